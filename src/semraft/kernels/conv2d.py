@@ -17,7 +17,7 @@ from semraft.kernels.compiled import has_cpu_kernel
 from semraft.kernels.cpu import winograd
 
 MIN_CHANNELS = 32
-MIN_TILES = 64
+MIN_TILES = 24
 """Fewer channels or tiles are convolved directly: Winograd's transforms cost more than its products save."""
 CONTIGUOUS_IS_FASTER = torch.backends.cpu.get_cpu_capability() in ("DEFAULT", "AVX2")
 """Without AVX-512 gradients of channels_last convolutions take up to three times as long as of contiguous

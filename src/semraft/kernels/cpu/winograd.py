@@ -12,7 +12,7 @@ channels_last: a pixel's channels lie together in memory.
 """
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import numpy as np
@@ -131,17 +131,28 @@ def _convolve(
         memory_format=torch.channels_last,
     )
     shift = spectrum.new_zeros(out_channels) if bias is None else bias.detach()
-    block = BLOCK * torch.get_num_threads()
-    spectra, products = (spectrum.new_empty(points, block, number) for number in (channels, out_channels))
     tiles = count_tiles(result.shape, kernel_size)
-    number = batch * tiles[0] * tiles[1]
-    for first in range(0, number, block):
-        count = min(block, number - first)
+    blocks = _blocks(batch * math.prod(tiles), BLOCK, points, (channels, out_channels), spectrum)
+    for first, count, (spectra, products) in blocks:
         _to_points(parts, kernel_size, spectra, first, count, tiles)
-        _multiply(spectra[:, :count], spectrum, products[:, :count])
+        _multiply(spectra, spectrum, products)
         arguments = (products.numpy(), _pixels(result), shift.numpy(), first, tiles, kernel_size[1] == 1)
         in_threads(from_points, count, *arguments)
     return result
+
+
+def _blocks(
+    tiles: int, tiles_per_thread: int, points: int, channels: Sequence[int], like: Tensor
+) -> Iterator[tuple[int, int, list[Tensor]]]:
+    """Blocks of tiles: the first tile, their count, and a buffer "points count C" for each C of `channels`.
+
+    The buffers of a short block are contiguous too: into a slice torch multiplies matrix by matrix.
+    """
+    block = min(tiles, tiles_per_thread * torch.get_num_threads())
+    buffers = [like.new_empty(points * block, width) for width in channels]
+    for first in range(0, tiles, block):
+        count = min(block, tiles - first)
+        yield first, count, [buffer[: points * count].view(points, count, -1) for buffer in buffers]
 
 
 def _multiply(spectra: Tensor, spectrum: Tensor, products: Tensor) -> None:
@@ -157,17 +168,14 @@ def _correlate(parts: Sequence[Tensor], gradient: Tensor, kernel_size: tuple[int
     *_, gradient_to_points = _TRANSFORMS[max(kernel_size)]
     points = math.prod(TILE + taps - 1 if taps > 1 else 1 for taps in kernel_size)
     channels, out_channels = sum(part.shape[1] for part in parts), gradient.shape[1]
-    total = gradient.new_zeros(points, channels, out_channels)
-    block = 2 * BLOCK * torch.get_num_threads()
-    left, right = total.new_empty(points, block, channels), total.new_empty(points, block, out_channels)
+    total = gradient.new_empty(points, channels, out_channels)
     tiles = count_tiles(gradient.shape, kernel_size)
-    number = gradient.shape[0] * tiles[0] * tiles[1]
-    for first in range(0, number, block):
-        count = min(block, number - first)
+    blocks = _blocks(len(gradient) * math.prod(tiles), 2 * BLOCK, points, (channels, out_channels), total)
+    for first, count, (left, right) in blocks:
         _to_points(parts, kernel_size, left, first, count, tiles)
         arguments = (_pixels(gradient), right.numpy(), first, tiles, kernel_size[1] == 1)
         in_threads(gradient_to_points, count, *arguments)
-        total.baddbmm_(left[:, :count].transpose(1, 2), right[:, :count])
+        total.baddbmm_(left.transpose(1, 2), right, beta=1 if first else 0)  # 0: `total` is not read.
     return total
 
 
