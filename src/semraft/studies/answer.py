@@ -81,18 +81,18 @@ ANSWER = Study(
 _LATE = changed(
     _BASE,
     data={
-        "crop": (64, 208),
+        "crop": (64, 128),
         "validation": ("world",),
         "validation_pairs": 50,
         "world": {"size": (80, 256)},
     },
     optim=OptimConfig(steps=6000, batch=2, learning_rate=1e-4, weight_decay=1e-5),
-    num_updates=6,
-    validation_updates=12,
+    num_updates=4,
+    validation_updates=8,
     validate_every=500,
     validate_start=True,
 )
-"""The original study's proportions, rate and schedule, as small as RAFT can be trained."""
+"""The original study's rate and schedule, and twice the refinements in validation; as small as can be."""
 
 LATE = Study(
     name="late",
