@@ -115,9 +115,15 @@ def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
     found: dict[str, dict[str, str]] = {}
     for run in runs:
         for entry in run.environment.get("data", {}).get("train", []):
-            runs_by_fingerprint = found.setdefault(str(entry.get("name")), {})
+            runs_by_fingerprint = found.setdefault(training_set_name(run, str(entry.get("name"))), {})
             runs_by_fingerprint.setdefault(str(entry.get("fingerprint")), run.name)
     return found
+
+
+def training_set_name(run: Run, name: str) -> str:
+    """The name of a run's training set, with its number of pairs where the run limits it on purpose."""
+    pairs = run.config.get("data.train_pairs")
+    return f"{name} ({pairs} pairs)" if pairs else name
 
 
 def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:

@@ -92,7 +92,8 @@ class Run:
 
     def validation(self, split: str) -> dict[str, Any]:
         """The record of a split's validation draw: `ids` and `fingerprint`."""
-        return dict(self.environment.get("data", {}).get("validation", {}).get(split, {}))
+        draw = self.environment.get("data", {}).get("validation", {}).get(split, {})
+        return {name: value for name, value in draw.items() if name != "trained_on"}  # That is the run's own.
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

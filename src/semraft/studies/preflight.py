@@ -11,6 +11,7 @@ from semraft.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
     refuse_extended,
+    training_set_name,
     without_fingerprints,
 )
 from semraft.analysis.runs import Run, load_run
@@ -91,8 +92,8 @@ def _refuse_other_data(runs: Sequence[Run]) -> None:
     seen: dict[tuple[str, str], tuple[Run, Any]] = {}
     for run in runs:
         data = run.environment["data"]
-        entries = {("train", entry["name"]): entry for entry in data["train"]}
-        entries |= {("validation", name): entry for name, entry in data["validation"].items()}
+        entries = {("train", training_set_name(run, entry["name"])): entry for entry in data["train"]}
+        entries |= {("validation", name): run.validation(name) for name in data["validation"]}
         for (part, name), entry in entries.items():
             one, other = seen.setdefault((part, name), (run, entry))
             if entry != other:

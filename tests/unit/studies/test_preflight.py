@@ -8,10 +8,12 @@ from typing import Any
 
 import pytest
 
+from semraft.analysis.comparability import require_one_protocol
+from semraft.analysis.runs import load_run
 from semraft.config import DataConfig, LossConfig, ModelConfig, RunConfig, to_json
 from semraft.studies.catalog import STUDIES
 from semraft.studies.job import Job
-from semraft.studies.preflight import StudyStopped, check_comparable
+from semraft.studies.preflight import StudyStopped, begun, check_comparable
 from semraft.studies.study import START
 
 BASE = RunConfig()
@@ -192,3 +194,18 @@ def test_a_run_starts_from_the_start_of_its_own_seed(tmp_path: Path) -> None:
         check_comparable([begun("unpaired", str(tmp_path / inside.format(1)))], "unpaired")
     with pytest.raises(ValueError, match=r"run with model\.weights"):
         check_comparable([replace(begun("untold", str(tmp_path / inside.format(0))), start=None)], "untold")
+
+
+def test_variants_may_train_on_fewer_pairs_or_on_validation_pictures(
+    good: Sequence[Job], tmp_path: Path
+) -> None:
+    """Red when: a study stops at its variant with --data.train-pairs, as if files were missing; or two seeds
+    of that variant may have other data."""
+    few = replace(BASE, data=replace(BASE.data, train_pairs=40))
+    validation = {"kitti": DATA["validation"]["kitti"] | {"trained_on": 1}}
+    one, other = ({"train": [{"name": "viper", "fingerprint": x}], "validation": validation} for x in "bc")
+    jobs = [*good, begin(tmp_path, "few", 0, few, data=one)]
+    check_comparable(jobs, "base")
+    require_one_protocol([load_run(job.run) for job in begun(jobs)], {})
+    with pytest.raises(ValueError, match=r"different data under the name viper \(40 pairs\)"):
+        check_comparable([*jobs, begin(tmp_path, "few", 1, few, data=other)], "base")
