@@ -149,6 +149,9 @@ class DataConfig:
     no_truth_in: tuple[str, ...] = ()
     """Conditions of scenes, as their ids name them (`night`, `fog`, `rain`), whose training pairs have
     pictures and labels alone: a domain that nobody has measured flow in."""
+    pictures_only: tuple[str, ...] = ()
+    """Training sets of which only the pictures are used: no flow truth, and every label is ignored. Terms
+    with `where=unsupervised` learn from them."""
     validation: tuple[str, ...] = ("world",)
     """Data sets to validate on; one without a root is left out with a warning."""
     validation_pairs: int = 200

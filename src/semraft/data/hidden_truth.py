@@ -9,7 +9,7 @@ import numpy as np
 
 from semraft.data.loader import limit_pairs
 from semraft.run_records import condition_of
-from semraft.sample import FlowDataset, FlowSample, required
+from semraft.sample import IGNORE_LABEL, FlowDataset, FlowSample, required
 
 
 def hide_truth(
@@ -44,6 +44,29 @@ def hide_truth(
         # A function of the module, no closure: a loader process that is spawned gets it pickled.
         hide=partial(_without_truth, with_truth, truth),
         provides=dataset.provides - {"backward_flow", "backward_valid"},
+    )
+
+
+def pictures_only(dataset: FlowDataset) -> FlowDataset:
+    """The data set for a training on its pictures alone: no valid flow, no occlusion, every label ignored.
+
+    It has labels even if its files have none, so that the other sets of a mixture keep theirs.
+    """
+    return dataclasses.replace(dataset, hide=_pictures_of, provides=frozenset({"labels1", "labels2"}))
+
+
+def _pictures_of(sample: FlowSample) -> FlowSample:
+    ignored = np.full(sample.valid.shape, IGNORE_LABEL, np.uint8)
+    return FlowSample(
+        id=sample.id,
+        scene=sample.scene,
+        dataset=sample.dataset,
+        image1=sample.image1,
+        image2=sample.image2,
+        flow=np.zeros_like(sample.flow),
+        valid=np.zeros_like(sample.valid),
+        labels1=ignored,
+        labels2=ignored,
     )
 
 

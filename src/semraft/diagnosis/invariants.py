@@ -12,6 +12,7 @@ import numpy as np
 from jaxtyping import Int64
 from numpy.lib.stride_tricks import sliding_window_view
 
+from semraft.config.data import parse_mixture
 from semraft.diagnosis.record import Record, Values, with_truth
 from semraft.diagnosis.symptoms import FALSE_ALARM, Finding, again, first
 
@@ -124,15 +125,18 @@ def flow_truth(record: Record) -> Check | None:
     """Batches have pixels with flow truth."""
     steps, part = record.pulse.known("trusted_frac")
     data, optim = record.config.data, record.config.optim
-    if data.truth_frac == 0:
-        return Check("no flow truth is asked for (--data.truth-frac 0)")
+    shares = dict(parse_mixture(data.train))
+    supervised = sum(share for name, share in shares.items() if name not in data.pictures_only)
+    truth_frac = data.truth_frac * supervised / sum(shares.values())
+    if truth_frac == 0:
+        return Check("no flow truth is asked for (--data.truth-frac 0, --data.pictures-only)")
     found = np.flatnonzero(part > 0)
     gaps = np.diff(np.concatenate([[-1], found, [len(part)]])) - 1
     least = np.full(len(gaps), EMPTY_LINES)
     least[0] = EMPTY_AT_FIRST
-    if data.truth_frac < 1 and len(steps):  # Pairs without truth may follow each other by chance.
+    if truth_frac < 1 and len(steps):  # Pairs without truth may follow each other by chance.
         samples = optim.batch * max(1, int(steps[0]))
-        least = np.maximum(least, math.log(FALSE_ALARM) / math.log1p(-data.truth_frac) / samples)
+        least = np.maximum(least, math.log(FALSE_ALARM) / math.log1p(-truth_frac) / samples)
     if data.no_truth_in:  # The same, but only the run shows how many pairs have such a condition.
         least[0] = max(least[0], EMPTY_LINES)
         if 0 < len(found) < len(part):

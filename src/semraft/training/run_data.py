@@ -9,7 +9,7 @@ from semraft.config import DataConfig, RunConfig
 from semraft.config.data import by_name, is_by_name, parse_mixture, parse_roots
 from semraft.data import MADE, open_dataset
 from semraft.data.held_out import part_of_split
-from semraft.data.hidden_truth import hide_truth
+from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, limit_pairs, validation_draw
 from semraft.data.requirements import (
     doubtful_table,
@@ -38,6 +38,8 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
     mixture = parse_mixture(config.train)
     names = [name for name, _ in mixture]
     roots = parse_roots(config.root, names)
+    if unknown := [name for name in config.pictures_only if name not in names]:
+        raise ValueError(f"--data.pictures-only {unknown[0]}: the training sets are {', '.join(names)}")
     datasets = []
     for name in names:
         dataset = _opened(config, name, roots[name], "train")
@@ -45,8 +47,11 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
             dataset = limit_pairs(dataset, config.train_pairs, config.draw_seed)
         if name == "world":
             dataset = keep_in_memory(dataset, WORLD_MEMORY_MB)
-        hidden = hide_truth(dataset, config.truth, config.truth_frac, config.draw_seed, config.no_truth_in)
-        datasets.append(hidden)
+        datasets.append(
+            pictures_only(dataset)
+            if name in config.pictures_only
+            else hide_truth(dataset, config.truth, config.truth_frac, config.draw_seed, config.no_truth_in)
+        )
     if config.no_truth_in:
         conditions = {condition_of(pair.id) for dataset in datasets for pair in dataset.pairs}
         if unknown := [name for name in config.no_truth_in if name not in conditions]:

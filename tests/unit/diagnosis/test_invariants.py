@@ -1,6 +1,7 @@
 """semraft.diagnosis.invariants: the sentence of each where it holds, and missing flow truth."""
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -87,13 +88,11 @@ def test_batch_norm_that_overflows_is_one_that_moves() -> None:
     assert found.first_step == 5
 
 
-def with_truth(
-    text: str, truth_frac: float = 1.0, every: int = 1, no_truth_in: tuple[str, ...] = ()
-) -> Record:
+def with_truth(text: str, every: int = 1, **data: Any) -> Record:
     """A line of batches of one sample for each letter, with truth where it is x."""
     config = replace(
         CONFIG,
-        data=replace(CONFIG.data, truth_frac=truth_frac, no_truth_in=no_truth_in),
+        data=replace(CONFIG.data, **data),
         optim=replace(CONFIG.optim, batch=1),
     )
     lines = [
@@ -114,6 +113,9 @@ def with_truth(
         (with_truth(45 * ".", truth_frac=0.25), 1),
         (with_truth(8 * ".", truth_frac=0.25, every=10), 10),
         (with_truth(60 * ".", truth_frac=0.0), None),
+        (with_truth(8 * ".", train="world:1,kitti:3", pictures_only=("kitti",)), None),
+        (with_truth(45 * ".", train="world:1,kitti:3", pictures_only=("kitti",)), 1),
+        (with_truth(60 * ".", train="kitti", pictures_only=("kitti",)), None),
         (with_truth(8 * "." + "x", no_truth_in=("night",)), None),
         (with_truth("x" + 5 * ("x" + 21 * "."), no_truth_in=("night",)), None),
         (with_truth(40 * "x" + 40 * ".", no_truth_in=("night",)), 41),

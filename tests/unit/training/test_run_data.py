@@ -5,11 +5,13 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import torch
 
 from semraft.cli import main
-from semraft.config import DataConfig, WorldConfig
+from semraft.config import DataConfig, OptimConfig, WorldConfig
+from semraft.data.loader import training_batches
 from semraft.data.world.export import synthesize
-from semraft.sample import DamagedFile
+from semraft.sample import IGNORE_LABEL, DamagedFile, required
 from semraft.training.run_data import (
     data_record,
     fingerprint,
@@ -152,3 +154,23 @@ def test_resuming_asks_for_the_same_data(
     next(tmp_path.glob("viper/val/flow/*/*.npz")).unlink()
     assert main.run(["train", "--resume", run, "--extend", "1"]) == 2
     assert "validation set viper-val has 1 pairs, 2 when the run began" in capsys.readouterr().err
+
+
+def test_a_set_gives_its_pictures_only_and_the_other_keeps_its_labels(folders: Path) -> None:
+    """Red when: truth of KITTI reaches the training, or the mixture has no labels as KITTI lacks some."""
+    whole = DataConfig(train="viper,kitti", root=str(folders), crop=(64, 64), workers=0)
+    before, after = (
+        next(training_batches(*training_data(config), config, 0, OptimConfig(steps=1, batch=8))).batch
+        for config in (whole, replace(whole, pictures_only=("kitti",)))
+    )
+    kitti = torch.tensor([name.isdigit() for name in after.ids])
+    assert before.valid[kitti].any()
+    assert not after.valid[kitti].any()
+    assert not after.flow[kitti].any()
+    assert after.occluded1 is None
+    assert torch.equal(after.flow[~kitti], before.flow[~kitti])
+    assert torch.equal(after.image2, before.image2)
+    for labels in (after.labels1, after.labels2):
+        assert torch.equal((required(labels) == IGNORE_LABEL).flatten(1).all(1), kitti)
+    with pytest.raises(ValueError, match=r"--data\.pictures-only sintel: the training sets are viper, kitti"):
+        training_data(replace(whole, pictures_only=("sintel",)))
