@@ -26,10 +26,11 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     recipe was run with different settings, by those too.
     """
     groups: dict[str, list[Run]] = {}
+    starts = {run.config.get("model.weights") for run in runs}
     for run in runs:
         key = {field: value for field, value in run.config.items() if field not in SAME_VARIANT_FIELDS}
-        # Runs of several seeds may each start from the run of their own seed.
-        key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
+        if len(starts) > 1:  # Runs of several seeds may each start from the run of their own seed.
+            key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
         groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
     members = list(groups.values())
     folders = [(name, group) for group in members for name in {_folder_name(run) for run in group}]

@@ -1,4 +1,4 @@
-"""The studies `answer` and `late`: do labels help a network that has learnt flow, and does V1 harm it?
+"""The studies `answer`, `real` and `late`: do labels help a trained network, and does V1 harm it?
 
 `answer` has five regimes, each with its own base. docs/answer.md has the plans, which were written before
 the first runs, and what came of them.
@@ -6,7 +6,7 @@ the first runs, and what came of them.
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, changed, with_terms
 from semraft.config.recipes import RECIPES, along_the_flow
-from semraft.studies.study import Study
+from semraft.studies.study import START, Study
 
 _BASE = changed(
     RECIPES["world-base"].config,
@@ -76,6 +76,39 @@ ANSWER = Study(
     against={
         f"{regime}-{name}": f"{regime}-base" for regime, variants in _VARIANTS.items() for name in variants
     },
+)
+
+_DECODING = with_terms(changed(_BASE, model={"heads": ("decoder",)}), "segmentation:0.5")
+_REAL = changed(
+    _DECODING,
+    model={"weights": START},
+    optim={"steps": 100, "learning_rate": 1e-4, "ema": 0.95},
+    validate_every=100,
+)
+_WITH_KITTI = changed(_REAL, data={"train": "world,kitti", "pictures_only": ("kitti",)})
+_ON_KITTI = "share=0.4,where=unsupervised,mask=forward-backward,ramp=10"
+
+REAL = Study(
+    name="real",
+    about="do real frames without any truth help, by their pictures and by the labels of the network's own "
+    "decoder? five seeds; give --data.root kitti=FOLDER",
+    variants={
+        "real-base": _REAL,
+        "real-pictures": with_terms(_WITH_KITTI, f"census:{_ON_KITTI}"),
+        "real-labels": with_terms(
+            _WITH_KITTI, f"census:{_ON_KITTI}", f"signed-distance:{_ON_KITTI},labels=decoder"
+        ),
+    },
+    base="real-base",
+    seeds=ANSWER.seeds,
+    may_differ=("loss", "data.train", "data.pictures_only"),
+    start=Study(
+        name="real-start",
+        about="the weights that come with semraft, with a decoder that has learnt the classes of the world",
+        variants={"base": changed(_DECODING, optim={"steps": 400}, validate_every=400)},
+        base="base",
+        seeds=(100,),  # None of the study's, whose batches it would have seen.
+    ),
 )
 
 _LATE = changed(

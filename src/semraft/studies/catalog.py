@@ -2,7 +2,7 @@
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, changed, with_terms
 from semraft.config.recipes import RECIPES, along_the_flow
-from semraft.studies.answer import ANSWER, LATE
+from semraft.studies.answer import ANSWER, LATE, REAL
 from semraft.studies.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
 from semraft.studies.study import START, Study
 
@@ -135,6 +135,7 @@ STUDIES = {
             may_differ=("num_updates",),
         ),
         ANSWER,
+        REAL,
         LATE,
         DIVERGENCE,
         DIVERGENCE_SEEDS,

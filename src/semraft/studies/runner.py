@@ -44,6 +44,8 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
     folder = folder.resolve()
     begins = jobs_of(study.start, folder / START) if study.start else []
     starts = {job.seed: job.last_checkpoint for job in begins}
+    if len(begins) == 1:
+        starts = dict.fromkeys(study.seeds, begins[0].last_checkpoint)
     return [
         Job(study=folder, variant=variant, seed=seed, steps=config.optim.steps, start=starts.get(seed))
         for seed in study.seeds

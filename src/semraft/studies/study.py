@@ -49,7 +49,8 @@ class Study:
     """Variant -> what it is compared with, where that is another one than `base`."""
     start: "Study | None" = None
     """A study of one variant that is run first. Each run starts from its last checkpoint of the same seed, so
-    that variants differ by what they do and not by where chance led them before: `model.weights` is START."""
+    that variants differ by what they do and not by where chance led them before: `model.weights` is START.
+    A start with a single seed is the start of all runs."""
 
     def __post_init__(self) -> None:
         for name in (self.name, *self.variants):
@@ -59,8 +60,12 @@ class Study:
             raise ValueError(f"study {self.name}: base {self.base!r} is none of {', '.join(self.variants)}")
         if unknown := [name for pair in self.against.items() for name in pair if name not in self.variants]:
             raise ValueError(f"study {self.name}: `against` names {unknown[0]!r}, which is no variant of it")
-        if self.start and (len(self.start.variants) > 1 or not set(self.seeds) <= set(self.start.seeds)):
-            raise ValueError(f"study {self.name}: its start must be one variant with all of its seeds")
+        if self.start:
+            has_seeds = len(self.start.seeds) == 1 or set(self.seeds) <= set(self.start.seeds)
+            if len(self.start.variants) > 1 or not has_seeds:
+                raise ValueError(
+                    f"study {self.name}: its start must be one variant with all of its seeds, or with one"
+                )
         if any((config.model.weights == START) != bool(self.start) for config in self.variants.values()):
             raise ValueError(
                 f"study {self.name}: model.weights is {START!r} if there is a start, and only then"

@@ -89,3 +89,10 @@ def test_how_numbers_are_written() -> None:
     of_a_later_version = {"name": "matching", "weight": 0.3, "options": {"radius": 2}, "begin": 5}
     assert short_setting([of_a_later_version]) == "matching:0.3,radius=2,begin=5"
     assert short_setting(None) == "null"
+
+
+def test_seeds_from_one_earlier_run_are_one_variant(tmp_path: Path) -> None:
+    """Red when: the run whose seed is in the name of the common start is a variant of its own."""
+    model = ModelConfig(weights="runs/base-seed0/checkpoints/last.pt")
+    paths = [make_run(tmp_path / str(seed), config=make_config(seed=seed, model=model)) for seed in (0, 1)]
+    assert len(variants([load_run(path) for path in paths])) == 1

@@ -18,6 +18,7 @@ import pytest
 from semraft.cli import main
 from semraft.config import LossConfig, OptimConfig, RunConfig
 from semraft.studies import runner
+from semraft.studies.catalog import STUDIES
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import StudyStopped
 from semraft.studies.study import Study
@@ -329,3 +330,11 @@ def test_a_base_of_an_earlier_command_counts(tmp_path: Path, monkeypatch: pytest
     own = [job for job in runner.prepare(STUDY, tmp_path) if job.variant == "base"]
     assert runner.run_jobs(own, "base", engine()) == {}
     assert runner.report(tmp_path, STUDY).startswith("the page\nsummary: ")
+
+
+def test_runs_begin_at_the_start_of_their_seed_or_at_the_only_one(tmp_path: Path) -> None:
+    for name, starts in (("movers", range(5)), ("real", [100] * 5)):
+        found = {job.seed: job.start for job in runner.jobs_of(STUDIES[name], tmp_path)}
+        assert list(found.values()) == [
+            tmp_path / f"start/runs/base-seed{seed}/checkpoints/last.pt" for seed in starts
+        ]

@@ -46,7 +46,7 @@ def test_variants_differ_in_what_the_study_is_about() -> None:
         ({"variants": {"base": BASE, "v/1": V1}}, "in a name"),
         ({"start": replace(STUDY, variants={"base": BASE})}, "if there is a start, and only then"),
         ({"start": STUDY}, "one variant with all of its seeds"),
-        ({"start": replace(STUDY, variants={"base": BASE}, seeds=(0,))}, "one variant with all of its seeds"),
+        ({"start": replace(STUDY, variants={"base": BASE}, seeds=(0, 7))}, "all of its seeds, or with one"),
     ],
 )
 def test_what_is_no_study(change: dict[str, object], says: str) -> None:
