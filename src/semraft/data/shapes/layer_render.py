@@ -15,7 +15,7 @@ from semraft.data.shapes.layer_textures import LEVEL_STARTS, LEVELS, TextureBank
 from semraft.data.shapes.layer_textures import SIDE as TEXTURE_SIDE
 from semraft.data.shapes.layered_scene import Layers
 from semraft.data.shapes.outlines import EVERYWHERE, OutlineBank
-from semraft.data.shapes.points import distances, onto_surface, slopes
+from semraft.data.shapes.points import distances, inlined, onto_surface, slopes
 from semraft.kernels.compiled import njit
 
 NEAR_PX = 0.75
@@ -25,8 +25,8 @@ _TILE_PX, _BLOCK_PX = 5.0 + NEAR_PX, 22.0 + NEAR_PX
 """From the middle of a tile, and of a block of 4x4 tiles, to what may be near its farthest pixel's centre."""
 _FINEST = 1.3
 """Texels a pixel that a texture is read at, at most."""
-_ONE = np.uint64(1)
-_POINTS = (_TILE + 2) ** 2
+_PIXELS, _LINE = _TILE**2, _TILE + 2
+_POINTS = _LINE**2
 """Points of a tile with an edge of one pixel around it: their distances give the slopes at its own pixels."""
 _PI = math.pi
 
@@ -66,8 +66,10 @@ def _paint(
     height, width = layer.shape
     middle_x, middle_y = (width - 1) / 2, (height - 1) / 2
     full = np.zeros(((height + 7) // 8, (width + 7) // 8), np.bool_)
-    points, indices = np.empty((3, _POINTS)), np.empty((3, _POINTS), np.uint32)
-    shares = np.empty((2, _POINTS), np.float32)
+    points, indices = np.empty((3, _POINTS)), np.empty((3, _PIXELS), np.uint32)
+    shares, covered = np.empty((2, _PIXELS), np.float32), np.empty(_PIXELS, np.float32)
+    corners, levels = np.empty((4, _PIXELS), np.int32), np.empty((texels.shape[2], _PIXELS), np.uint32)
+    red, green, blue = levels[0], levels[len(levels) // 2], levels[-1]  # A grey texture has one channel.
     a, b, signed = points[0], points[1], points[2]
     fresh = np.zeros(full.shape, np.bool_)
     fresh[: height // _TILE, : width // _TILE] = True  # Whole tiles that nothing is painted on.
@@ -85,27 +87,32 @@ def _paint(
             if middle > reach:
                 continue
             edge = 0 if middle < -reach else 1
-            size = _lattice(x, y, edge, a, b)
+            size = _lattice(x, y, 1, a, b) if edge else _lattice(x, y, 0, a, b)  # Constants: unrolled.
             onto_surface(to_plane, shears, shear_count, frame, k, a, b, size)
+            close, covers = _reach(steep, i, shears, shear_count, frame, k, NEAR_PX), True
             if edge:
                 distances(outline, form, fields, k, a, b, signed, size)
+                misses, covers = _coverage(signed, close, covered)
+                if misses:
+                    continue
+                _drop_edge(points)
             level = _level(to_texel, k, steep, i)
-            _find_texels(to_texel, k, level, level_starts[level], a, b, size, indices, shares)
-            if edge == 0 and fresh[tile_y, tile_x]:
-                _fill_tile(
-                    k, colors, surface, indices, shares, tile_y * _TILE, tile_x * _TILE, color, layer, clear
-                )
+            _find_texels(to_texel, k, level, level_starts[level], a, b, indices, shares)
+            _read_texels(surface, indices, shares, corners, levels)
+            if covers and fresh[tile_y, tile_x]:
+                _fill_tile(k, colors, red, green, blue, tile_y * _TILE, tile_x * _TILE, color, layer)
                 full[tile_y, tile_x] = True
                 continue
+            if covers:
+                signed[:], covered[:] = -np.inf, 1
             fresh[tile_y, tile_x] = False
-            close = _reach(steep, i, shears, shear_count, frame, k, NEAR_PX)
             full[tile_y, tile_x] = _paint_tile(
-                k, edge, close, signed, colors, surface, indices, shares, tile_y * _TILE, tile_x * _TILE,
-                color, layer, near, clear,
+                k, close, signed, covered, colors, red, green, blue, tile_y * _TILE, tile_x * _TILE, color,
+                layer, near, clear,
             )  # fmt: skip
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def _find_tiles(
     frame, to_plane, shears, shear_count, boxes, outline, form, fields, k, middle_x, middle_y, full, found,
@@ -138,7 +145,7 @@ def _find_tiles(
     return count
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def _measure(frame, to_plane, shears, shear_count, outline, form, fields, k, points, steep, count):
     """Points of a frame to the places on a layer's surface; and there, signed distances from its outline and
@@ -147,7 +154,7 @@ def _measure(frame, to_plane, shears, shear_count, outline, form, fields, k, poi
     distances(outline, form, fields, k, points[0], points[1], points[2], count)
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def _level(to_texel, k, steep, i):
     """The halving of a texture that has at most _FINEST texels a pixel."""
@@ -166,7 +173,7 @@ def _level(to_texel, k, steep, i):
     return level
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def _lattice(x, y, edge, xs, ys):
     """The points of a tile whose first pixel is (x, y), with an edge of so many pixels around it, row by row;
@@ -178,7 +185,7 @@ def _lattice(x, y, edge, xs, ys):
     return side * side
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def _reach(steep, number, shears, shear_count, frame, k, radius_px):
     """A bound of how far on a layer's surface a radius around a tile's middle goes: the longest that the
@@ -195,9 +202,9 @@ def _reach(steep, number, shears, shear_count, frame, k, radius_px):
     return reach
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
-def _find_texels(to_texel, k, level, start, a, b, count, indices, shares):
+def _find_texels(to_texel, k, level, start, a, b, indices, shares):
     """The four texels around each place: index of the first, steps to the right and down, and the shares by
     which the place lies between them."""
     side, shrink = np.int32(TEXTURE_SIDE >> level), 1.0 / (1 << level)
@@ -213,7 +220,7 @@ def _find_texels(to_texel, k, level, start, a, b, count, indices, shares):
         shrink * to_texel[k, 1, 1],
         shrink * (to_texel[k, 1, 2] + 0.5) - 0.5,
     )
-    for i in range(np.uint64(count)):
+    for i in range(_PIXELS):
         s, t = s_a * a[i] + s_b * b[i] + s_0, t_a * a[i] + t_b * b[i] + t_0
         floor_s, floor_t = np.floor(s), np.floor(t)
         shares[0, i], shares[1, i] = s - floor_s, t - floor_t
@@ -223,86 +230,93 @@ def _find_texels(to_texel, k, level, start, a, b, count, indices, shares):
         indices[2, i] = (((row + one) & last) - (row & last)) * side
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
-def _paint_tile(
-    k, edge, close, signed, colors, texels, indices, shares, top, left, color, layer, near, clear
-):  # fmt: skip
-    """Paints one layer on one tile; returns whether nothing behind it can be seen there any more.
+def _read_texels(texels, indices, shares, corners, levels):
+    """The level of each channel of a texture at each place: four texels read bilinearly, rounded."""
+    for channel in range(texels.shape[1]):
+        for i in range(_PIXELS):  # Apart from the arithmetic, which then uses vectors.
+            at, right, down = indices[0, i], indices[1, i], indices[2, i]
+            corners[0, i], corners[1, i] = texels[at, channel], texels[np.uint32(at + right), channel]
+            at = np.uint32(at + down)
+            corners[2, i], corners[3, i] = texels[at, channel], texels[np.uint32(at + right), channel]
+        for i in range(_PIXELS):
+            upper, lower = np.float32(corners[0, i]), np.float32(corners[2, i])
+            upper += shares[0, i] * (np.float32(corners[1, i]) - upper)
+            lower += shares[0, i] * (np.float32(corners[3, i]) - lower)
+            levels[channel, i] = np.int32(upper + shares[1, i] * (lower - upper) + np.float32(0.5))
 
-    The points have an edge of 1 pixel around the tile if a border may cross it, 0 if none does.
+
+@inlined
+@no_type_check
+def _coverage(signed, close, covered):
+    """The part of each pixel of a tile inside an outline, from the distances of a tile with an edge.
+
+    Returns whether all pixels are outside, and whether all are inside, none of them `close` to the border.
     """
+    misses = covers = True
+    for row in range(_TILE):
+        for column in range(_TILE):
+            i = (row + 1) * _LINE + column + 1
+            here = signed[i]
+            # The larger of both sides': an outline's inside is thin, or turns, within a pixel.
+            along_x = max(abs(signed[i + 1] - here), abs(here - signed[i - 1]))
+            along_y = max(abs(signed[i + _LINE] - here), abs(here - signed[i - _LINE]))
+            slope = np.sqrt(along_x * along_x + along_y * along_y)
+            part = max(0.0, min(1.0, 0.5 - here / max(slope, 1e-9)))
+            covered[row * _TILE + column] = part
+            misses &= (part == 0) & (here >= close)
+            covers &= (part == 1) & (here <= -close)
+    return misses, covers
+
+
+@inlined
+@no_type_check
+def _drop_edge(points):
+    """Moves a tile's own pixels to the front of the points of a tile with an edge."""
+    for n in range(len(points)):
+        for row in range(_TILE):
+            for column in range(_TILE):
+                points[n, row * _TILE + column] = points[n, (row + 1) * _LINE + column + 1]
+
+
+@inlined
+@no_type_check
+def _paint_tile(k, close, signed, covered, colors, red, green, blue, top, left, color, layer, near, clear):
+    """Paints one layer on one tile; returns whether nothing behind it can be seen there any more."""
     height, width = layer.shape
-    channels, line = texels.shape[1], np.uint64(_TILE + 2 * edge)
     full = True
-    for row in range(np.uint64(top), np.uint64(min(top + _TILE, height))):
-        first = np.uint64((row - top + edge) * line + edge)
-        for column in range(np.uint64(left), np.uint64(min(left + _TILE, width))):
-            i = first + (column - np.uint64(left))
-            seen = clear[row, column]
+    for row in range(min(_TILE, height - top)):
+        y = np.uint64(top + row)
+        for column in range(min(_TILE, width - left)):
+            x, i = np.uint64(left + column), np.uint64(row * _TILE + column)
+            seen = clear[y, x]
             if seen == 0:
                 continue
-            share = seen
-            if edge == 0:
-                if layer[row, column] < 0:
-                    layer[row, column] = k
-            else:
-                here = signed[i]
-                if layer[row, column] < 0:
-                    if abs(here) < close:
-                        near[row, column] = True
-                    if here < 0:
-                        layer[row, column] = k
-                # The larger of both sides': an outline's inside is thin, or turns, within a pixel.
-                along_x = max(abs(signed[i + _ONE] - here), abs(here - signed[i - _ONE]))
-                along_y = max(abs(signed[i + line] - here), abs(here - signed[i - line]))
-                slope = np.sqrt(along_x * along_x + along_y * along_y)
-                share *= np.float32(max(0.0, min(1.0, 0.5 - here / max(slope, 1e-9))))
-                if share == 0:
-                    full = False
-                    continue
-            red = green = blue = _blended(texels, indices, shares, i, 0)
-            if channels == 3:
-                green = _blended(texels, indices, shares, i, 1)
-                blue = _blended(texels, indices, shares, i, 2)
-            color[row, column, 0] += share * colors[red, 0]
-            color[row, column, 1] += share * colors[green, 1]
-            color[row, column, 2] += share * colors[blue, 2]
-            seen -= share
-            clear[row, column] = seen
-            if seen > 0:
-                full = False
+            if layer[y, x] < 0:
+                if abs(signed[i]) < close:
+                    near[y, x] = True
+                if signed[i] < 0:
+                    layer[y, x] = k
+            share = seen * covered[i]
+            if share > 0:
+                color[y, x, 0] += share * colors[red[i], 0]
+                color[y, x, 1] += share * colors[green[i], 1]
+                color[y, x, 2] += share * colors[blue[i], 2]
+                clear[y, x] = seen - share
+            full &= share == seen
     return full
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
-def _fill_tile(k, colors, texels, indices, shares, top, left, color, layer, clear):
+def _fill_tile(k, colors, red, green, blue, top, left, color, layer):
     """As `_paint_tile`, for a layer that covers a tile on which nothing is painted: half of all pixels."""
-    channels = texels.shape[1]
-    for row in range(np.uint64(_TILE)):
-        y = np.uint64(top) + row
-        for column in range(np.uint64(_TILE)):
-            x = np.uint64(left) + column
-            i = row * np.uint64(_TILE) + column
-            red = green = blue = _blended(texels, indices, shares, i, 0)
-            if channels == 3:
-                green = _blended(texels, indices, shares, i, 1)
-                blue = _blended(texels, indices, shares, i, 2)
-            color[y, x, 0] = colors[red, 0]
-            color[y, x, 1] = colors[green, 1]
-            color[y, x, 2] = colors[blue, 2]
+    for row in range(_TILE):
+        y = np.uint64(top + row)
+        for column in range(_TILE):
+            x, i = np.uint64(left + column), row * _TILE + column
+            color[y, x, 0] = colors[red[i], 0]
+            color[y, x, 1] = colors[green[i], 1]
+            color[y, x, 2] = colors[blue[i], 2]
             layer[y, x] = k
-            clear[y, x] = 0
-
-
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
-def _blended(texels, indices, shares, i, c):
-    """Four texels of a channel read bilinearly, rounded."""
-    at, right, down = indices[0, i], indices[1, i], indices[2, i]
-    share_s, share_t = shares[0, i], shares[1, i]
-    upper, lower = np.float32(texels[at, c]), np.float32(texels[np.uint32(at + down), c])
-    upper += share_s * (np.float32(texels[np.uint32(at + right), c]) - upper)
-    lower += share_s * (np.float32(texels[np.uint32(at + down + right), c]) - lower)
-    return np.uint32(upper + share_t * (lower - upper) + np.float32(0.5))

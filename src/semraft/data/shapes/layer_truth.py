@@ -29,7 +29,7 @@ def flow_and_occlusion(
     )  # fmt: skip
     _cover(
         1 - frame, layers.to_plane, layers.shears, layers.shear_count, layers.boxes, layers.outline,
-        layers.form, outlines.fields, asked[:, :count], occluded.reshape(-1),
+        layers.form, outlines.fields, asked[:, :count].copy(), occluded.reshape(-1),
     )  # fmt: skip
     return flow, occluded, stays
 
@@ -44,44 +44,46 @@ def _follow(
     height, width = layer.shape
     middle_x, middle_y = (width - 1) / 2, (height - 1) / 2
     x, y = np.empty(width), np.empty(width)
-    u, v = np.empty(width, np.float32), np.empty(width, np.float32)
+    run_x, run_y = np.empty(width), np.empty(width)
+    columns = np.arange(width).astype(np.float32)  # Without AVX-512 loops that convert them have no vectors.
     questions = 0
     at, half = np.empty(width, np.int32), np.float32(0.5)
     last_x, last_y = np.float32(width - 1), np.float32(height - 1)
     for row in range(height):
+        seen, hidden, in_frame, vectors = layer[row], occluded[row], stays[row], flow[row].ravel()
         start = 0
         while start < width:
-            k, stop = layer[row, start], start + 1
-            while stop < width and layer[row, stop] == k:
+            k, stop = seen[start], start + 1
+            while stop < width and seen[np.uint64(stop)] == k:
                 stop += 1
-            count = stop - start
-            for i in range(count):
-                x[i], y[i] = start + i - middle_x, row - middle_y
-            project(to_plane, frame, k, x, y, count)
-            move(shears, shear_count, frame, k, x, y, count)
-            project(from_plane, 1 - frame, k, x, y, count)
+            count, first = stop - start, np.uint64(start)
             for i in range(np.uint64(count)):
-                u[i], v[i] = x[i] - (start + i - middle_x), y[i] - (row - middle_y)
+                run_x[i], run_y[i] = columns[first + i] - middle_x, row - middle_y
+            project(to_plane, frame, k, run_x, run_y, count)
+            move(shears, shear_count, frame, k, run_x, run_y, count)
+            project(from_plane, 1 - frame, k, run_x, run_y, count)
             for i in range(np.uint64(count)):
-                column = np.uint64(start) + i
-                flow[row, column, 0], flow[row, column, 1] = u[i], v[i]
-                # By the flow as it is stored, so that both agree at the frame's border.
-                end_x, end_y = np.float32(column) + u[i], np.float32(row) + v[i]
-                inside = (end_x >= 0) & (end_x <= last_x) & (end_y >= 0) & (end_y <= last_y)
-                stays[row, column] = inside
-                at[i] = np.int32(end_y + half) * np.int32(width) + np.int32(end_x + half) if inside else -1
-            for i in range(np.uint64(count)):
-                column, place = np.uint64(start) + i, at[i]
-                if place < 0:
-                    occluded[row, column] = True
-                elif near[np.uint64(place)]:
-                    occluded[row, column] = False
-                    asked[0, questions], asked[1, questions] = x[i], y[i]
-                    asked[2, questions], asked[3, questions] = row * width + column, k
-                    questions += 1
-                else:
-                    occluded[row, column] = other_layer[np.uint64(place)] < k
+                x[first + i], y[first + i] = run_x[i], run_y[i]
             start = stop
+        for i in range(width):
+            u, v = np.float32(x[i] - (columns[i] - middle_x)), np.float32(y[i] - (row - middle_y))
+            vectors[2 * i], vectors[2 * i + 1] = u, v
+        for i in range(width):
+            # By the flow as it is stored, so that both agree at the frame's border.
+            end_x, end_y = columns[i] + vectors[2 * i], np.float32(row) + vectors[2 * i + 1]
+            inside = (end_x >= 0) & (end_x <= last_x) & (end_y >= 0) & (end_y <= last_y)
+            in_frame[i] = inside
+            at[i] = np.int32(end_y + half) * np.int32(width) + np.int32(end_x + half) if inside else -1
+        for i in range(width):
+            if at[i] < 0:
+                hidden[i] = True
+            elif near[np.uint64(at[i])]:
+                hidden[i] = False
+                asked[0, questions], asked[1, questions] = x[i], y[i]
+                asked[2, questions], asked[3, questions] = row * width + i, seen[i]
+                questions += 1
+            else:
+                hidden[i] = other_layer[np.uint64(at[i])] < seen[i]
     return questions
 
 
@@ -90,16 +92,18 @@ def _follow(
 def _cover(frame, to_plane, shears, shear_count, boxes, outline, form, fields, asked, occluded):
     """Marks the pixels whose end, as asked, is behind any layer in front of their own."""
     count = asked.shape[1]
-    points, places = np.empty((3, count)), np.empty(count, np.int64)
+    points, places, behind = np.empty((3, count)), np.empty(count, np.int64), np.empty(count, np.bool_)
     middle_x, middle_y = (boxes[frame, -1, 3] - 1) / 2, (boxes[frame, -1, 1] - 1) / 2
     for j in range(outline.size - 1):
         top, bottom = boxes[frame, j, 0] - middle_y, boxes[frame, j, 1] - middle_y
         left, right = boxes[frame, j, 2] - middle_x, boxes[frame, j, 3] - middle_x
         inside = 0
-        for i in range(count):
+        for i in range(count):  # Without branches, so that it uses vectors.
             x, y = asked[0, i], asked[1, i]
-            if asked[3, i] > j and left <= x < right and top <= y < bottom:
-                points[0, inside], points[1, inside], places[inside] = x, y, i
+            behind[i] = (asked[3, i] > j) & (left <= x) & (x < right) & (top <= y) & (y < bottom)
+        for i in range(count):
+            if behind[i]:
+                points[0, inside], points[1, inside], places[inside] = asked[0, i], asked[1, i], i
                 inside += 1
         onto_surface(to_plane, shears, shear_count, frame, j, points[0], points[1], inside)
         distances(outline, form, fields, j, points[0], points[1], points[2], inside)

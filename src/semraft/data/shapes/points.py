@@ -1,6 +1,6 @@
 """Points from frames to layers and back: compiled functions on lists of points, in place.
 
-Lists, because a call costs as much as several points, and loops over a list use the processor's vectors.
+Lists, because loops over a list use the processor's vectors.
 Every operation is the same for a point whatever list it stands in.
 """
 
@@ -11,8 +11,11 @@ import numpy as np
 from semraft.data.shapes.outlines import BARS, EVERYWHERE, SIDE
 from semraft.kernels.compiled import njit
 
+inlined = njit(cache=True, nogil=True, error_model="numpy", forceinline=True)
+"""Compiles a function into its callers: a call with many arrays costs as much as several points."""
 
-@njit(cache=True, nogil=True, error_model="numpy")
+
+@inlined
 @no_type_check
 def project(planes, frame, k, x, y, count):
     """Points through the homography of a frame and a layer."""
@@ -24,7 +27,7 @@ def project(planes, frame, k, x, y, count):
         x[i], y[i] = (a * x[i] + b * y[i] + c) * scale, (d * x[i] + e * y[i] + f) * scale
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def bend(shears, k, number, sign, x, y, count):
     """Points through a shear of a layer, or with sign -1 back.
@@ -41,7 +44,7 @@ def bend(shears, k, number, sign, x, y, count):
         x[i], y[i] = x[i] + u_x * value, y[i] + u_y * value
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def move(shears, shear_count, frame, k, x, y, count):
     """Points of a layer's plane through the shears of its motion, from a frame to the other."""
@@ -53,7 +56,7 @@ def move(shears, shear_count, frame, k, x, y, count):
             bend(shears, k, shears_of_motion - 1 - i, -1.0, x, y, count)
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def onto_surface(to_plane, shears, shear_count, frame, k, x, y, count):
     """Points of a frame to the places on a layer's surface that they show."""
@@ -64,7 +67,7 @@ def onto_surface(to_plane, shears, shear_count, frame, k, x, y, count):
         bend(shears, k, 2 + i, 1.0, x, y, count)
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def distances(outline, form, fields, k, a, b, signed, count):
     """Signed distances from places on a layer's surface to its outline, negative inside."""
@@ -79,23 +82,23 @@ def distances(outline, form, fields, k, a, b, signed, count):
             bar = max(-beyond, min(beyond, np.floor(b[i] / period + 0.5)))
             signed[i] = max(abs(a[i]) - shift, abs(b[i] - period * bar) - half_width)
         return
-    middle = (SIDE - 1) / 2
+    middle, field = (SIDE - 1) / 2, fields[number].ravel()
+    right, down = np.uint64(1), np.uint64(SIDE)
     for i in range(np.uint64(count)):
         column, row = a[i] + middle, b[i] + middle
         inside_x, inside_y = max(0.0, min(SIDE - 1.001, column)), max(0.0, min(SIDE - 1.001, row))
-        left, top = np.uint64(inside_x), np.uint64(inside_y)
-        right, bottom = left + np.uint64(1), top + np.uint64(1)
+        left, top = np.floor(inside_x), np.floor(inside_y)
+        at = np.uint64(np.int64(top * SIDE + left))  # Floats to unsigned numbers are slow without AVX-512.
         share_x, share_y = inside_x - left, inside_y - top
-        upper, lower = np.float64(fields[number, top, left]), np.float64(fields[number, bottom, left])
-        upper += share_x * (fields[number, top, right] - upper)
-        lower += share_x * (fields[number, bottom, right] - lower)
+        upper, lower = np.float64(field[at]), np.float64(field[at + down])
+        upper += share_x * (field[at + right] - upper)
+        lower += share_x * (field[at + down + right] - lower)
         value = upper + share_y * (lower - upper)
-        if inside_x != column or inside_y != row:  # Beyond the field: at least so far away.
-            value += max(abs(column - inside_x), abs(row - inside_y))
+        value += max(abs(column - inside_x), abs(row - inside_y))  # Beyond the field: at least so far away.
         signed[i] = abs(value - shift) - half_width if half_width > 0 else value
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
+@inlined
 @no_type_check
 def slopes(to_plane, shears, shear_count, frame, k, x, y, steep, count):
     """As `onto_surface`, with the derivatives of each place by its point: da/dx, da/dy, db/dx, db/dy."""

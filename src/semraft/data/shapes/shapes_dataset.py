@@ -69,9 +69,7 @@ def scene(shapes: ShapesConfig, index: int, split: str = "train") -> FlowSample:
         cast(shadows, frame, outlines, seen.color)
         pictures.append(develop(seen.color, light, frame))
     # No instance behind the last object: the background is none.
-    instance = np.arange(1, len(layers.outline) + 1, dtype=np.int32)
-    instance[-1] = 0
-    layer1, layer2 = (seen.layer.astype(np.intp) for seen in (first, second))
+    instances = [(seen.layer + 1) * (seen.layer < len(layers.outline) - 1) for seen in (first, second)]
     valid = np.ones(shapes.size, bool)
     name = f"{split}/{index:06d}"
     return FlowSample(
@@ -85,11 +83,11 @@ def scene(shapes: ShapesConfig, index: int, split: str = "train") -> FlowSample:
         valid_noc=stays,
         backward_flow=backward_flow,
         backward_valid=valid.copy(),
-        instances1=instance.take(layer1),
-        instances2=instance.take(layer2),
+        instances1=instances[0].astype(np.int32),
+        instances2=instances[1].astype(np.int32),
         occluded1=occluded1,
         occluded2=occluded2,
-        moving1=layers.own_motion.take(layer1),
+        moving1=layers.own_motion.take(first.layer),
     )
 
 
