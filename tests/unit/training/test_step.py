@@ -22,7 +22,7 @@ from tests.helpers import collate, make_sample
 from tests.test_architecture import imports_of
 
 SOURCE = Path(semraft.__file__).parent
-MOST_FILES = {"losses": 5, "models": 5, "ops": 1, "kernels": 6, "training": 1, "": 4}
+MOST_FILES = {"losses": 5, "models": 5, "ops": 1, "kernels": 7, "training": 1, "": 4}
 """Room -> its files that run Python in a step of the smallest recipe; "": the others together."""
 
 
@@ -38,11 +38,11 @@ def own_files(frame: FrameType | None) -> list[tuple[str, str]]:
 
 
 def test_files_that_run_python_in_a_step() -> None:
-    """Of `world-base`, in float32. Red when: a step runs through one more file of a room."""
+    """Of `world-base` at its crop, in float32. Red when: a step runs through one more file of a room."""
     config = replace(RECIPES["world-base"].config, precision="float32")
     state = initial_state(config, torch.device("cpu"))
     state.model.train()
-    batch = collate([make_sample(np.random.default_rng(seed), 64, 72) for seed in range(2)])
+    batch = collate([make_sample(np.random.default_rng(seed), *config.data.crop) for seed in range(2)])
     training_step(state, batch, config)  # Kernels are compiled.
     seen: set[str] = set()
 
