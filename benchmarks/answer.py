@@ -1,9 +1,10 @@
-"""The numbers of docs/answer.md, from the folder of a study `answer`.
+"""The numbers of docs/answer.md, from the folder of a study `answer` or `real`.
 
     python -m benchmarks.answer FOLDER [--json FILE] [--mix-with FILE]
 
-Prints a table for each regime: differences from its base with their 95 % interval over seeds and scenes. With
---json the runs and comparisons are written as well.
+Prints a table for each regime: differences from its base with the 95 % interval over seeds and scenes (KITTI
+of a few pairs: over seeds), and KITTI by speed and refinement. With --json the runs and comparisons are added
+to that file, where they replace earlier ones of the same variant, seed and start.
 
 With --mix-with the weights of each run are mixed with those it began with, as by `semraft convert`, and
 scored as the runs were; prints their means over seeds.
@@ -20,6 +21,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.analysis.statistics import paired_t
+from semraft.analysis.study_file import STUDY
 from semraft.analysis.summary import summarize_study
 from semraft.config import load_config
 from semraft.evaluation.evaluate import evaluate
@@ -41,19 +43,33 @@ METRICS = {
 }
 """Metric on the world's scenes -> its name in the tables; all are EPE in pixels."""
 KITTI_METRICS = {"epe_image_mean": "kitti_epe", "fl": "kitti_fl"}
+KITTI_DETAILS = {
+    "epe_speed_0_10": "below 10 px",
+    "epe_speed_10_40": "10 to 40 px",
+    "epe_speed_40": "above 40 px",
+    "epe_iter_005": "6 refinements",
+    "epe_iter_011": "12 refinements",
+    "epe_iter_023": "24 refinements",
+}
+"""The same on KITTI, as means over pixels."""
+REGIMES = {"dense": "a", "longer": "b", "static": "b-short", "few": "c", "real": "d", "dark": "d-dark"}
+"""First word of a variant -> its regime in docs/answer.md."""
+IDENTITY = ("regime", "variant", "seed", "start", "against", "split", "metric")
+"""Fields that tell the records of a results file apart."""
 
 
 def runs_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
     """A record a run: regime, variant, seed and metrics, those on KITTI among them."""
-    found: dict[tuple[str, int], dict[str, float]] = {}
+    found: dict[tuple[str, str, int], dict[str, float]] = {}
+    on_kitti = KITTI_METRICS | {name: f"kitti_{name}" for name in KITTI_DETAILS}
     for entry in summary["runs"]:
-        names = KITTI_METRICS if entry["split"] == KITTI else {name: name for name in (*METRICS, "fl", "1px")}
-        metrics = found.setdefault((entry["variant"], entry["seed"]), {})
+        names = on_kitti if entry["split"] == KITTI else {name: name for name in (*METRICS, "fl", "1px")}
+        regime, _, variant = entry["variant"].partition("-")
+        metrics = found.setdefault((REGIMES[regime], variant, entry["seed"]), {})
         metrics |= {ours: entry["metrics"][name] for name, ours in names.items() if name in entry["metrics"]}
     return [
-        dict(zip(("regime", "variant"), variant.split("-", 1), strict=True))
-        | {"seed": seed, "metrics": metrics}
-        for (variant, seed), metrics in found.items()
+        {"regime": regime, "variant": variant, "seed": seed, "metrics": metrics}
+        for (regime, variant, seed), metrics in found.items()
     ]
 
 
@@ -68,7 +84,7 @@ def mixed_runs(folder: Path, start: Path, start_frac: float) -> list[dict[str, A
             metrics = evaluate(predict, dataset, indices).metrics
             name = run.name.rsplit("-seed", 1)[0]
             entries.append({"variant": name, "seed": config.seed, "split": split, "metrics": metrics})
-    return runs_of({"runs": entries})
+    return [run | {"regime": f"{run['regime']}-mixed"} for run in runs_of({"runs": entries})]
 
 
 def over_seeds(runs: list[dict[str, Any]], metric: str) -> str:
@@ -116,8 +132,31 @@ def table(summary: Mapping[str, Any], base: str) -> str:
 
 def _cell(entry: Mapping[str, Any]) -> str:
     low, high = entry["crossed"]["low"], entry["crossed"]["high"]
+    if low is None and len(entry["by_seed"]) > 1:  # Too few scenes.
+        found = paired_t(np.array(list(entry["by_seed"].values())))
+        low, high = found.low, found.high
     interval = "" if low is None else f" ({low:+.3f} to {high:+.3f})"
     return f"{entry['difference']:+.3f}{interval}, {entry['relative_pct'][0]:+.1f} %"
+
+
+def kitti_table(summary: Mapping[str, Any]) -> str:
+    """Each variant's EPE on KITTI by speed and by refinement, as a Markdown table of means over seeds."""
+    rows = [["KITTI, EPE in px", *KITTI_DETAILS.values()], ["---"] * (len(KITTI_DETAILS) + 1)]
+    rows += [
+        [entry["variant"], *(f"{entry['metrics'].get(name, np.nan):.2f}" for name in KITTI_DETAILS)]
+        for entry in summary["means"]
+        if entry["split"] == KITTI
+    ]
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+
+
+def add_results(path: Path, start: str, results: Mapping[str, list[dict[str, Any]]]) -> None:
+    """Adds records to the lists of a results file: a study is run in parts, on several days and machines."""
+    known = json.loads(path.read_text()) if path.exists() else {}
+    for name, records in results.items():
+        every = [*known.get(name, []), *({"start": start} | record for record in records)]
+        known[name] = list({tuple(map(record.get, IDENTITY)): record for record in every}.values())
+    path.write_text(json.dumps(known, indent=1, allow_nan=False) + "\n")
 
 
 @dataclass(frozen=True)
@@ -132,18 +171,21 @@ class Options:
 
 def main() -> None:
     options = tyro.cli(Options, description=__doc__)
+    study: Mapping[str, Any] = json.loads((options.folder / STUDY).read_text())
+    start = Path(study.get("start", study)["protocol"]["model.weights"]).name
     if options.mix_with:
         runs = mixed_runs(options.folder, options.mix_with, options.mix_frac)
         if options.json:
-            options.json.write_text(json.dumps({"runs": runs}, indent=1, allow_nan=False) + "\n")
+            add_results(options.json, start, {"runs": runs})
         print(*(over_seeds(runs, metric) for metric in runs[0]["metrics"]), sep="\n")
         return
     _, summary = summarize_study(options.folder)
     for base in (name for name in summary["variants"] if name.endswith("-base")):
         print(table(summary, base), end="\n\n")
+    if KITTI in summary["splits"]:
+        print(kitti_table(summary))
     if options.json:
-        numbers = {"runs": runs_of(summary), "comparisons": comparisons_of(summary)}
-        options.json.write_text(json.dumps(numbers, indent=1, allow_nan=False) + "\n")
+        add_results(options.json, start, {"runs": runs_of(summary), "comparisons": comparisons_of(summary)})
 
 
 if __name__ == "__main__":

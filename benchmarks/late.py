@@ -1,0 +1,68 @@
+"""The late worsening of docs/answer.md, from the folder of a study `late`.
+
+    python -m benchmarks.late FOLDER [--json FILE]
+
+Prints the change of each variant's errors from the middle of the training to its end, with the 95 % interval
+over seeds. With --json the curves and verdicts of the runs are written as well.
+"""
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+
+import numpy as np
+import tyro
+from tyro.conf import Positional
+
+from semraft.analysis.runs import Run
+from semraft.analysis.statistics import paired_t
+from semraft.analysis.summary import finished_runs
+from semraft.analysis.variants import variants
+
+CURVES = {"validation EPE": ("world-val", "epe"), "flow loss of training": ("train", "flow_loss")}
+PARTS = 12
+MIDDLE, END = slice(5, 7), slice(10, 12)
+"""Twelfths of a training: of 6000 steps 2501 to 3500, where the original study turned, and 5001 to 6000."""
+
+
+def course(run: Run, split: str, metric: str) -> list[float]:
+    """The mean of a metric in each twelfth of a run; the validation before the first step is in none."""
+    steps, values = run.curve(split, metric)
+    parts = (steps - 1) * PARTS // run.steps
+    return [float(values[parts == part].mean()) for part in range(PARTS)]
+
+
+def late_change(courses: list[list[float]]) -> str:
+    """Cells of a table from the `course` of each seed: middle, end, and the change with its interval."""
+    middle, end = (np.array(courses)[:, part].mean(axis=1) for part in (MIDDLE, END))
+    pct = paired_t(100 * (end / middle - 1))
+    change = f"{pct.difference:+.1f} % ({pct.low:+.1f} to {pct.high:+.1f})"
+    return f"{middle.mean():.3f} | {end.mean():.3f} | {change}"
+
+
+@dataclass(frozen=True)
+class Options:
+    """The folder of the study, and the file for its curves."""
+
+    folder: Positional[Path]
+    json: Path | None = None
+
+
+def main() -> None:
+    options = tyro.cli(Options, description=__doc__)
+    records = []
+    print("| variant | seeds | error | middle | end | change |", "| --- " * 6 + "|", sep="\n")
+    for variant, runs in variants(finished_runs(options.folder)).items():
+        curves = [{name: course(run, *curve) for name, curve in CURVES.items()} for run in runs]
+        for name in CURVES:
+            print(f"| `{variant}` | {len(runs)} | {name} | {late_change([own[name] for own in curves])} |")
+        records += [
+            {"variant": variant, "seed": run.seed, "verdict": run.verdict.get("state"), **own}
+            for run, own in zip(runs, curves, strict=True)
+        ]
+    if options.json:
+        options.json.write_text(json.dumps({"runs": records}, indent=1, allow_nan=False) + "\n")
+
+
+if __name__ == "__main__":
+    main()
