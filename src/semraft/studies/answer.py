@@ -1,7 +1,7 @@
 """The studies `answer`, `real` and `late`: do labels help a trained network, and does V1 harm it?
 
-`answer` has five regimes, each with its own base. docs/answer.md has the plans, which were written before
-the first runs, and what came of them.
+`answer` has five regimes, each with its own base. docs/answer.md has the results, docs/answer-log.md the
+plans, which were written before the first runs.
 """
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, changed, with_terms
