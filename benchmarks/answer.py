@@ -21,7 +21,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.analysis.statistics import paired_t
-from semraft.analysis.study_file import STUDY
+from semraft.analysis.study_file import read_study
 from semraft.analysis.summary import summarize_study
 from semraft.config import load_config
 from semraft.evaluation.evaluate import evaluate
@@ -117,24 +117,23 @@ def comparisons_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
 def table(summary: Mapping[str, Any], base: str) -> str:
     """The variants of a regime as rows of a Markdown table: base's errors, and the differences from them."""
     means = {entry["split"]: entry["metrics"] for entry in summary["means"] if entry["variant"] == base}
-    found = [entry for entry in comparisons_of(summary) if entry["against"] == base]
+    found = [entry for entry in summary["comparisons"] if entry["against"] == base]
     variants = list(dict.fromkeys(entry["variant"] for entry in found))
-    cells = {(entry["variant"], entry["split"], entry["metric"]): _cell(entry) for entry in found}
+    cells = {(entry["variant"], entry["split"], entry["metric"]): entry for entry in found}
     rows = [(WORLD, metric, name) for metric, name in METRICS.items()]
     if KITTI in means:
         rows += [(KITTI, "epe_image_mean", "KITTI 2015"), (KITTI, "fl", "KITTI 2015, Fl in %")]
     lines = [f"| EPE, px | {' | '.join([base, *variants])} |", "| --- " * (len(variants) + 2) + "|"]
     for split, metric, name in rows:
-        row = [f"{means[split][metric]:.3f}", *(cells[variant, split, metric] for variant in variants)]
+        row = [f"{means[split][metric]:.3f}", *(_cell(cells[other, split, metric]) for other in variants)]
         lines.append(f"| {name} | {' | '.join(row)} |")
     return "\n".join(lines)
 
 
 def _cell(entry: Mapping[str, Any]) -> str:
     low, high = entry["crossed"]["low"], entry["crossed"]["high"]
-    if low is None and len(entry["by_seed"]) > 1:  # Too few scenes.
-        found = paired_t(np.array(list(entry["by_seed"].values())))
-        low, high = found.low, found.high
+    if low is None:  # Too few scenes: the interval over seeds.
+        low, high = entry["low"], entry["high"]
     interval = "" if low is None else f" ({low:+.3f} to {high:+.3f})"
     return f"{entry['difference']:+.3f}{interval}, {entry['relative_pct'][0]:+.1f} %"
 
@@ -171,7 +170,7 @@ class Options:
 
 def main() -> None:
     options = tyro.cli(Options, description=__doc__)
-    study: Mapping[str, Any] = json.loads((options.folder / STUDY).read_text())
+    study = read_study(options.folder)
     start = Path(study.get("start", study)["protocol"]["model.weights"]).name
     if options.mix_with:
         runs = mixed_runs(options.folder, options.mix_with, options.mix_frac)

@@ -92,7 +92,7 @@ def test_how_numbers_are_written() -> None:
 
 
 def test_seeds_from_one_earlier_run_are_one_variant(tmp_path: Path) -> None:
-    """Red when: the run whose seed is in the name of the common start is a variant of its own."""
+    """Red when: the run whose seed is in the name of the common start is apart from the others."""
     model = ModelConfig(weights="runs/base-seed0/checkpoints/last.pt")
     paths = [make_run(tmp_path / str(seed), config=make_config(seed=seed, model=model)) for seed in (0, 1)]
-    assert len(variants([load_run(path) for path in paths])) == 1
+    assert [len(group) for group in variants([load_run(path) for path in paths]).values()] == [2]
