@@ -125,7 +125,7 @@ def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
     last_difference, last_seen = compared(flows[-1])
     best: Undone | None = None
     for number, flow in enumerate(flows[:-1], start=1):
-        if np.abs(flow - flows[-1]).sum(-1).mean() < UNDONE_PX:
+        if 2 * np.abs(flow - flows[-1]).mean() < UNDONE_PX:  # Of both components together.
             continue
         difference, seen = compared(flow)
         both = seen & last_seen

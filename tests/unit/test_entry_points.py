@@ -170,3 +170,12 @@ def test_threads_wait_asleep_but_in_trainings(monkeypatch: pytest.MonkeyPatch) -
         with pytest.raises(SystemExit):
             main()
         assert os.environ.get("OMP_WAIT_POLICY") == policy
+
+
+def test_garbage_is_collected_again_after_the_imports() -> None:
+    """Red when: torch is imported before `fast_imports`, which then does nothing; or collection stays off."""
+    program = (
+        "import gc; from semraft.cli.main import run; run(['predict', 'a.png', 'b.png']); "
+        "print(gc.isenabled(), gc.get_freeze_count() > len(gc.get_objects()))"
+    )
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "True True\n"

@@ -17,7 +17,7 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
-from semraft.cli import data_commands, network_commands, product_commands, stop, study_commands
+from semraft.cli import data_commands, fast_imports, network_commands, product_commands, stop, study_commands
 from semraft.cli.options import Json, print_table, require_writable, run_config
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, TermConfig, load_config
@@ -82,13 +82,13 @@ def train(arguments: Sequence[str]) -> None:
         return
     # It is of this sitting, not of the run: a run is the same however often it was stopped and resumed.
     max_minutes = math.inf if minutes is None else minutes
+    with fast_imports():
+        from semraft.training import loop
     if config.altered:
         from semraft.faults import altered_training
 
         altered_training.train(config, run, resume, max_minutes)
     else:
-        from semraft.training import loop
-
         loop.train(config, run, resume, max_minutes)
     if leads:
         print(f"run: {run}")

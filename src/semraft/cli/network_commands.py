@@ -9,6 +9,7 @@ from typing import Annotated, Literal
 import tyro
 from tyro.conf import Positional
 
+from semraft.cli import fast_imports
 from semraft.cli.options import (
     DatasetName,
     Device,
@@ -68,8 +69,9 @@ def evaluate(
         size: Height and width of the scenes of `world` or `shapes`, if not the data set's own.
         photographs: Take the scenes of `world` as a camera does (data.world.photographs of a training).
     """
-    from semraft.evaluation import evaluate_command
-    from semraft.evaluation.evaluate import write_per_sample
+    with fast_imports():
+        from semraft.evaluation import evaluate_command
+        from semraft.evaluation.evaluate import write_per_sample
 
     if not checkpoints and not flow:
         raise ValueError("give a checkpoint, one of zero, constant, farneback, dis, or --flow FOLDER")
@@ -141,9 +143,10 @@ def predict(
             at half, a quarter ... of their size, for fast motion and large frames; previous, that of the pair
             before (RAFT's warm start).
     """
-    from semraft import inference, prediction, runtime, shipped
-    from semraft.frames import Cut, frame_pairs, spread_pairs
-    from semraft.overlay import Overlay
+    with fast_imports():
+        from semraft import inference, prediction, runtime, shipped
+        from semraft.frames import Cut, frame_pairs, spread_pairs
+        from semraft.overlay import Overlay
 
     if out is None and overlay is None:
         raise ValueError("give --out DIR for files, or --overlay FILE.mp4 for a video")

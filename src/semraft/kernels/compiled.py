@@ -3,6 +3,9 @@
 Numba keeps compiled code beside the sources or in the user's home and fails where neither can be written, as
 in a container whose user owns nothing. Then it goes into a folder of the user's own under the system's
 temporary one.
+
+Compiled loops copy arrays element by element. For `a[:] = b` Numba compiles the text of an error message,
+which takes three seconds of a first call.
 """
 
 import os

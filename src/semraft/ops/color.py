@@ -27,7 +27,7 @@ def flow_to_color(
     """
     if max_px is not None and not max_px > 0:
         raise ValueError(f"max_px: {max_px}, expected more than 0")
-    seen = np.isfinite(flow).all(-1)
+    seen = np.isfinite(flow[..., 0]) & np.isfinite(flow[..., 1])
     if valid is not None:
         seen &= valid
     u, v = np.moveaxis(np.where(seen[..., None], flow, 0).astype(np.float32), -1, 0)

@@ -155,7 +155,8 @@ def _unfilter(rows, pixel_bytes, samples):
     for number in range(len(rows)):
         kind, stored, above, row = rows[number, 0], rows[number, 1:], samples[number], samples[number + 1]
         if kind == _NONE:
-            row[ahead:] = stored[: end - ahead]
+            for x in range(ahead, end):
+                row[x] = stored[x - ahead]
         elif kind == _SUB:
             for x in range(ahead, end):
                 row[x] = stored[x - ahead] + row[x - ahead]

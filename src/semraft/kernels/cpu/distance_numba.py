@@ -35,7 +35,8 @@ def _search(start, stop, mask, radius_px, squared):
                 row[x] = min(row[x], distance) ** 2
         for y in range(height):
             nearest = squared[number, y]
-            nearest[:] = of_rows[y]
+            for x in range(width):
+                nearest[x] = of_rows[y, x]
             for step in range(1, radius_px):
                 further = np.int16(step * step)
                 if y >= step:

@@ -177,7 +177,8 @@ def _sums(pixels, first_pixel, total, squares):
     change, bits = np.empty(channels, np.float32), np.empty(BLOCK * channels, np.uint32)
     for g in range(groups):
         origin = opened(pixels[g, :1], bits)[0].copy()
-        first_pixel[g] = origin
+        for c in range(channels):
+            first_pixel[g, c] = origin[c]
         for first in range(0, count, BLOCK):
             block = opened(pixels[g, first : min(first + BLOCK, count)], bits)
             part[:], part_squares[:] = 0, 0

@@ -80,7 +80,8 @@ def _combine(start, stop, weights, neighbours, pixels):
                     for p in range(64):
                         total[p] = total[p] + value * weight[p]
                 for i in range(8):
-                    pixels[image, c, 8 * y + i, 8 * x : 8 * x + 8] = total[8 * i : 8 * i + 8]
+                    for j in range(8):
+                        pixels[image, c, 8 * y + i, 8 * x + j] = total[8 * i + j]
 
 
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
@@ -94,7 +95,8 @@ def _combine_backward(start, stop, weights, neighbours, gradient, of_mask, of_ne
         for x in range(width):
             for c in range(channels):
                 for i in range(8):
-                    own[c, 8 * i : 8 * i + 8] = gradient[image, c, 8 * y + i, 8 * x : 8 * x + 8]
+                    for j in range(8):
+                        own[c, 8 * i + j] = gradient[image, c, 8 * y + i, 8 * x + j]
             mean[:] = 0
             for k in range(9):
                 weight, share = weights[image, y, x, k], of_mask[image, y, x, k]

@@ -146,7 +146,8 @@ def from_points_3x3(start, stop, products, results, shift, first, tiles, down):
                 line[0, c], line[1, c] = r0 + shift[c], r1 + shift[c]
                 line[2, c], line[3, c] = r2 + shift[c], r3 + shift[c]
             for j in range(min(4, width - 4 * column)):
-                result[4 * row + i, 4 * column + j] = line[j]
+                for c in range(channels):
+                    result[4 * row + i, 4 * column + j, c] = line[j, c]
 
 
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
@@ -213,10 +214,9 @@ def from_points_5(start, stop, products, results, shift, first, tiles, down):
             line[0, c], line[1, c] = r0 + shift[c], r1 + shift[c]
             line[2, c], line[3, c] = r2 + shift[c], r3 + shift[c]
         for j in range(min(4, (height - 4 * row) if down else (width - 4 * column))):
-            if down:
-                result[4 * row + j, column] = line[j]
-            else:
-                result[row, 4 * column + j] = line[j]
+            pixel = result[4 * row + j, column] if down else result[row, 4 * column + j]
+            for c in range(channels):
+                pixel[c] = line[j, c]
 
 
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
