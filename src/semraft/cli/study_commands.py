@@ -13,6 +13,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli.options import Json, print_table, run_config
+from semraft.config.data import DataConfig, parse_mixture, parse_roots
 from semraft.studies.study import START, Study, load_study, override
 
 
@@ -57,11 +58,14 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
     """Runs a study, what it starts from first; returns the runs that failed and what they said."""
     from semraft.studies import runner
 
-    if study.start and (failed := _run(study.start, folder / START, replace(options, only="*"))):
-        return failed
     wanted = {name: fnmatch.filter(study.variants, name) for name in options.only.split(",")}
     if unknown := [name for name, found in wanted.items() if not found]:
         raise ValueError(f"--only {unknown[0]}: the variants are {', '.join(study.variants)}")
+    if study.start:
+        for variant in chain(*wanted.values()):  # Before the start, which may train for days.
+            _require_roots(variant, study.variants[variant].data)
+        if failed := _run(study.start, folder / START, replace(options, only="*")):
+            return failed
     jobs = [job for job in runner.prepare(study, folder) if job.variant in chain(*wanted.values())]
     launcher = shlex.split(options.launcher)
     engine = runner.engine(study, jobs=options.jobs, ray=options.ray, launcher=launcher)
@@ -73,6 +77,15 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
     for name, why in failed.items():
         print(f"! {name} failed: {why} ({folder / 'jobs' / name}.log)")
     return failed
+
+
+def _require_roots(variant: str, data: DataConfig) -> None:
+    """Refuses a variant with a training set whose folder is not given."""
+    from semraft.data import MADE
+
+    for name, root in parse_roots(data.root, [name for name, _ in parse_mixture(data.train)]).items():
+        if root is None and name not in MADE:
+            raise ValueError(f"{variant} trains on {name}: give --data.root {name}=FOLDER")
 
 
 def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) -> None:

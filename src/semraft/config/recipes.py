@@ -33,7 +33,7 @@ class Recipe:
 V1 = TermConfig(name="semantic-v1", weight=0.5)
 """The study's semantic loss at the weight its notes give."""
 MATCHING = TermConfig(name="matching", weight=0.5)
-"""The demo's minutes need it: 2.41 px after 250 steps, 2.82 without (one seed, docs/experiments.md)."""
+"""Short runs from scratch need it: 2.41 px after 250 steps, 2.82 without (one seed, docs/experiments.md)."""
 
 STUDY = RunConfig(
     # 100 pairs of VIPER, the least that the study took, and KITTI whole: 1.7 % of the time, with 200 2.8 %.
@@ -116,7 +116,7 @@ def _idea_recipes() -> dict[str, Recipe]:
             _on_the_world(f"{warp},{there}"),
         ),
         "world-signed-distance": Recipe(
-            "the demo's third run: things stay as deep inside their class along the flow, and look the same",
+            "things stay as deep inside their class along the flow, and look the same",
             _on_the_world(*along_the_flow(0.4, 0.2, f"where=things,{_RAMPED}")),
         ),
         "world-occlusion": Recipe(
@@ -280,12 +280,8 @@ def named(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
 
 RECIPES = named(
     {
-        "world-base": Recipe(
-            "the demo's base run: tiny RAFT on the procedural world, minutes on two cores", WORLD
-        ),
-        "world-semantic-v1": Recipe(
-            "the demo's semantic run: world-base with semantic smoothness V1", _with_v1(WORLD)
-        ),
+        "world-base": Recipe("tiny RAFT on the procedural world, minutes on two cores", WORLD),
+        "world-semantic-v1": Recipe("world-base with semantic smoothness V1", _with_v1(WORLD)),
         "world-long": Recipe(
             "tiny RAFT on the procedural world, 40 minutes on one core: a lower EPE than OpenCV DIS (medium)",
             changed(

@@ -23,6 +23,8 @@ from semraft.tracking import CONFIG, ENVIRONMENT
 _WITHIN_STUDY = 5  # start/runs/VARIANT-seedK/checkpoints/last.pt
 SETTLED = ("precision", "model.batch_norm")
 """Fields whose `auto` a run replaces by what it means on its machine."""
+CHOOSE_PAIRS = ("data.split", "data.draw_seed", "data.validation_pairs", "data.world.", "data.shapes.")
+"""Fields, and groups of fields, that change the pairs of a data set."""
 
 
 class StudyStopped(RuntimeError):
@@ -99,7 +101,13 @@ def _refuse_other_data(runs: Sequence[Run]) -> None:
             if entry != other:
                 pairs, others = (found.get("pairs", len(found.get("ids", ()))) for found in (other, entry))
                 what = "other files" if pairs == others else f"{pairs} and {others} pairs"
-                raise ValueError(
-                    f"{one.name} and {run.name} found different data under the name {name}, {what}: put its "
-                    "files back, and remove the folder of the run that began without them, to run it again"
-                )
+                fault = f"{one.name} and {run.name} found different data under the name {name}, {what}"
+                raise ValueError(f"{fault}: {_advice(one, run)}")
+
+
+def _advice(one: Run, other: Run) -> str:
+    """The way to equal data for two runs: by their options where these differ, else by their files."""
+    for field, value in one.config.items():
+        if field.startswith(CHOOSE_PAIRS) and value != other.config.get(field):
+            return f"give all variants the same {field}, and choose another --out"
+    return "put its files back, and remove the folder of the run that began without them, to run it again"

@@ -209,3 +209,11 @@ def test_variants_may_train_on_fewer_pairs_or_on_validation_pictures(
     require_one_protocol([load_run(job.run) for job in begun(jobs)], {})
     with pytest.raises(ValueError, match=r"different data under the name viper \(40 pairs\)"):
         check_comparable([*jobs, begin(tmp_path, "few", 1, few, data=other)], "base")
+
+
+def test_other_pairs_by_an_option_are_not_blamed_on_files(good: Sequence[Job], tmp_path: Path) -> None:
+    """Red when: variants that hold out different pairs are told to put files back."""
+    held = replace(BASE, data=replace(BASE.data, split="0.2"))
+    data = DATA | {"train": [{"name": "viper", "fingerprint": "b"}]}
+    with pytest.raises(ValueError, match=r"give all variants the same data\.split"):
+        check_comparable([*good, begin(tmp_path, "held", 0, held, data=data)], "base")

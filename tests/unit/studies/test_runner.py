@@ -284,6 +284,17 @@ def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     assert main.run(["study", "run", "smoke", "--only", "base,v2", *arguments]) == 2
 
 
+@pytest.mark.parametrize(("only", "said"), [("*", "give --data.root kitti=FOLDER"), ("v2", "--only v2")])
+def test_a_wrong_call_is_refused_before_the_start_trains(
+    only: str, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Red when: a missing root or an unknown variant is found only after the study's start has run."""
+    arguments = ["--out", str(tmp_path), "--launcher", shlex.join(FAKE), "--optim.steps", "3"]
+    assert main.run(["study", "run", "real", "--only", only, *arguments]) == 2
+    assert said in capsys.readouterr().err
+    assert not any(tmp_path.iterdir())
+
+
 def test_runs_start_from_the_run_of_their_seed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """From the command line. Red when: a run starts before what it starts from is done, or from another seed;
     or a finished study that was moved is taken for another protocol."""
