@@ -142,8 +142,12 @@ CONFLICT_SHARE_PCT = 10.0
 
 
 def conflict(record: Record) -> Iterator[Finding]:
-    """A large gradient of a term against that of the flow loss, at two watched steps in a row."""
-    for term in (chosen.name for chosen in record.config.loss.terms):
+    """A large gradient of a term against that of the flow loss, at two watched steps in a row.
+
+    Not of a term that replaces missing flow truth: it is there to keep what the flow loss would forget.
+    """
+    without_truth = ("unsupervised", "things") if record.config.data.truth == "static" else ("unsupervised",)
+    for term in (chosen.name for chosen in record.config.loss.terms if chosen.where not in without_truth):
         steps, cosine, share = record.health.known(f"cosine_{term}_update", f"share_pct_{term}")
         against = (cosine < CONFLICT_COSINE) & (share > CONFLICT_SHARE_PCT)
         if (place := again(against, 2, of=2)) is not None:

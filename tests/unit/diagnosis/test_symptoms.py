@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 import numpy as np
 import pytest
@@ -197,6 +198,20 @@ def test_flow_that_comes_down_to_its_length_does_not_shrink() -> None:
 def test_a_conflict_with_a_small_term_does_not_matter() -> None:
     small = changed(quiet(), "share_pct_semantic-v1", set_from(1, 9.0))
     assert not list(symptoms.conflict(changed(small, "cosine_semantic-v1_update", set_from(120, -0.5))))
+
+
+@pytest.mark.parametrize(
+    ("where", "truth", "named"),
+    [("things", "static", 0), ("unsupervised", "all", 0), ("things", "all", 1), ("all", "static", 1)],
+)
+def test_a_term_that_replaces_truth_may_oppose_the_flow_loss(where: str, truth: Any, named: int) -> None:
+    """Red when: the recommended loss for movers is accused; or any term is excused where truth is sparse."""
+    record = changed(quiet(), "share_pct_semantic-v1", set_from(1, 18.0))
+    record = changed(record, "cosine_semantic-v1_update", set_from(120, -0.6))
+    config = record.config
+    loss = replace(config.loss, terms=tuple(replace(term, where=where) for term in config.loss.terms))
+    config = replace(config, loss=loss, data=replace(config.data, truth=truth))
+    assert len(list(symptoms.conflict(replace(record, config=config)))) == named
 
 
 def test_a_run_of_any_length_is_judged() -> None:
