@@ -38,14 +38,16 @@ scenes; of scenes that are clear or overcast alone."""
 
 _COURSE = "ramp=20,schedule=flow-loss"
 
-_THINGS, _TWICE = (along_the_flow(share, share, f"where=things,{_COURSE}") for share in (0.2, 0.4))
+RECOMMENDED = along_the_flow(0.4, 0.4, f"where=things,{_COURSE}")
+"""The terms for data with labels, but without flow truth on moving objects."""
+_THINGS = along_the_flow(0.2, 0.2, f"where=things,{_COURSE}")
 _PICTURES = (f"census:share=0.4,where=unsupervised,{_COURSE}",)
 _V1 = {"v1": ("semantic-v1:0.5",), "v1-share": (f"semantic-v1:share=0.05,{_COURSE}",)}
 _PLANES = ("motion-model:0.25,where=static", "boundary-weight:0.02,where=things")
 _VARIANTS = {
     "dense": {**_V1, "planes": _PLANES},
-    "static": {"things": _THINGS, "things-twice": _TWICE, "pictures": _PICTURES, **_V1},
-    "longer": {"things": _TWICE, "pictures": _PICTURES},
+    "static": {"things": _THINGS, "things-twice": RECOMMENDED, "pictures": _PICTURES, **_V1},
+    "longer": {"things": RECOMMENDED, "pictures": _PICTURES},
     "few": {**_V1, "planes": _PLANES},
     "dark": {
         "labels": along_the_flow(0.2, 0.2, f"where=unsupervised,{_COURSE}"),

@@ -1,8 +1,8 @@
 """The studies that come with semraft."""
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, changed, with_terms
-from semraft.config.recipes import RECIPES, along_the_flow
-from semraft.studies.answer import ANSWER, LATE, REAL
+from semraft.config.recipes import RECIPES
+from semraft.studies.answer import ANSWER, LATE, REAL, RECOMMENDED
 from semraft.studies.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
 from semraft.studies.study import START, Study
 
@@ -31,6 +31,7 @@ def _demo(*terms: str) -> RunConfig:
         RECIPES["world-base"].config,
         data={
             "crop": (128, 256),
+            "truth": "static",  # The case in which labels help (docs/answer.md).
             "validation_pairs": 100,
             "world": {"size": (160, 320), "photographs": True},
         },
@@ -75,12 +76,12 @@ STUDIES = {
         ),
         Study(
             name="world",
-            about="the demo's: the weights that come with semraft fine-tuned on the driving world, with and "
-            "without semantic losses, two seeds each, minutes on two cores",
+            about="the demo's: the weights that come with semraft fine-tuned on the driving world without "
+            "flow truth on moving objects; base, V1 and the recommended loss, two seeds, minutes",
             variants={
                 "base": _demo(),
                 "semantic-v1": _demo("semantic-v1:0.5"),
-                "signed-distance": _demo(*along_the_flow(0.4, 0.2, "where=things,ramp=20")),
+                "signed-distance": _demo(*RECOMMENDED),
             },
             base="base",
             seeds=(0, 1),

@@ -156,6 +156,8 @@ def test_the_shipped_studies() -> None:
     world = STUDIES["world"].variants
     assert list(world) == ["base", "semantic-v1", "signed-distance"]
     assert {config.model.weights for config in world.values()} == {"small"}
+    recommended, third = STUDIES["answer"].variants["longer-things"], world["signed-distance"]
+    assert (third.loss, third.data.truth) == (recommended.loss, recommended.data.truth)
     smoke = STUDIES["smoke"]
     assert (len(smoke.variants), len(smoke.seeds)) == (2, 2)
     ideas = STUDIES["ideas"]
