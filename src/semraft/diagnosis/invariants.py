@@ -14,7 +14,7 @@ from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.config.data import parse_mixture
 from semraft.diagnosis.record import Record, Values, with_truth
-from semraft.diagnosis.symptoms import FALSE_ALARM, Finding, again, first
+from semraft.diagnosis.symptoms import FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
 
 RATE_RATIO = 1.5
 SWAPPED_FRACS, SWAPPED_ALARM = (1e-4, 0.01), 5.0
@@ -203,6 +203,9 @@ PULL = 1.25
 """A floor so many times the value is more than the difference that noise makes."""
 RULED = 0.05
 """A value below this part of the floor: the flow is the one that the term prefers."""
+LINES_PER_PULL, MOST_PULLS = 10, 10
+"""A long run has more batches that pull by chance. A bias takes one such batch for every LINES_PER_PULL lines
+that the run will have, at most MOST_PULLS, within twice as many lines."""
 
 
 def heavy_term(record: Record) -> Iterator[Finding]:
@@ -218,14 +221,19 @@ def heavy_term(record: Record) -> Iterator[Finding]:
         pulls = (floor > PULL * value) & (share > PULLING_SHARE_PCT) & (steps > 1)
         if not pulls.any():
             continue
+        planned_lines = record.config.optim.steps * len(steps) // steps[-1]
+        count = int(np.clip(planned_lines // LINES_PER_PULL, 1, MOST_PULLS))
         ruled = (value < RULED * floor) & pulls
-        place = int((ruled if ruled.any() else pulls).argmax())
+        starts = [at for at in (first(ruled), again(pulls, count, of=2 * count)) if at is not None]
+        if not starts:
+            continue
+        place, since = starts[0], min(starts)
         name = "term-too-heavy" if ruled.any() else "term-biased"
         evidence = (
             f"{term} has {share[place]:.0f} % of the gradient and pulls away from the truth: it is "
             f"{floor[place]:.3g} there and {value[place]:.3g} on the prediction"
         )
-        yield Finding(name, _weight_since(record, term, int(steps[pulls.argmax()])), evidence, term)
+        yield Finding(name, _weight_since(record, term, int(steps[since])), evidence, term)
 
 
 def _weight_since(record: Record, term: str, seen: int) -> int:
@@ -236,7 +244,7 @@ def _weight_since(record: Record, term: str, seen: int) -> int:
 
 
 def alarm(hits: Values, seen: Values, fracs: tuple[float, float], height: float) -> int | None:
-    """The line at which hits became as frequent as the second of `fracs`, by a cumulative sum (Page 1954).
+    """The line at which hits became as frequent as the second of `fracs`, by a cumulative sum.
 
     Args:
         hits: Of each line.
@@ -246,15 +254,8 @@ def alarm(hits: Values, seen: Values, fracs: tuple[float, float], height: float)
     """
     usual, alarming = fracs
     gains = hits * np.log(alarming / usual) + (seen - hits) * np.log((1 - alarming) / (1 - usual))
-    total, start = 0.0, 0
-    for place, gain in enumerate(gains):
-        if total + gain <= 0:
-            total, start = 0.0, place + 1
-            continue
-        total += gain
-        if total > height:
-            return start
-    return None
+    lines = cumulative_sum_alarm(gains, height)
+    return lines.start if lines else None
 
 
 def _samples(

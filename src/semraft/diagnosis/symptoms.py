@@ -139,20 +139,22 @@ def shrinkage(record: Record) -> Iterator[Finding]:
 
 CONFLICT_COSINE = -0.2
 CONFLICT_SHARE_PCT = 10.0
+CONFLICT_SUM = 6.0
+"""The cosines of a sound term's batches spread by 0.25 to 0.5 around 0, so a few negative ones mean nothing.
+A mean of -0.5 reaches this sum in 20 lines."""
 
 
 def conflict(record: Record) -> Iterator[Finding]:
-    """A large gradient of a term against that of the flow loss, at two watched steps in a row.
-
-    Not of a term that replaces missing flow truth: it is there to keep what the flow loss would forget.
-    """
-    without_truth = ("unsupervised", "things") if record.config.data.truth == "static" else ("unsupervised",)
-    for term in (chosen.name for chosen in record.config.loss.terms if chosen.where not in without_truth):
-        steps, cosine, share = record.health.known(f"cosine_{term}_update", f"share_pct_{term}")
-        against = (cosine < CONFLICT_COSINE) & (share > CONFLICT_SHARE_PCT)
-        if (place := again(against, 2, of=2)) is not None:
-            evidence = f"cosine {cosine[place]:.2f} with the flow gradient at {share[place]:.0f} % of all"
-            yield Finding("gradient-conflict", int(steps[place]), evidence, term)
+    """A large gradient of a term that stays against that of the flow loss, by a cumulative sum of cosines."""
+    for term in (chosen.name for chosen in record.config.loss.terms):
+        steps, cosine, share = record.health.finite(f"cosine_{term}_update", f"share_pct_{term}")
+        gains = CONFLICT_COSINE - np.where(share > CONFLICT_SHARE_PCT, cosine, 0)
+        if lines := cumulative_sum_alarm(gains, CONFLICT_SUM):
+            evidence = (
+                f"cosine {cosine[lines].mean():.2f} with the flow gradient at {share[lines].mean():.0f} % of "
+                f"all, in the mean of {len(steps[lines])} batches"
+            )
+            yield Finding("gradient-conflict", int(steps[lines.start]), evidence, term)
 
 
 def dead_term(record: Record) -> Iterator[Finding]:
@@ -205,6 +207,18 @@ def change_point(values: Values, at_least: int, rise: float) -> tuple[int, float
     p = np.where(change >= rise, welch_p(change, variances, counts), 1.0)
     place = int(p.argmin())
     return (int(places[place]), float(p[place]), float(change[place])) if p[place] < FALSE_ALARM else None
+
+
+def cumulative_sum_alarm(gains: Values, height: float) -> slice | None:
+    """The first consecutive lines whose gains add up to more than `height` (CUSUM, Page 1954)."""
+    total, start = 0.0, 0
+    for place, gain in enumerate(gains):
+        total += gain
+        if total <= 0:
+            total, start = 0.0, place + 1
+        elif total > height:
+            return slice(start, place + 1)
+    return None
 
 
 def welch_p(rise: Values, variances: np.ndarray, counts: np.ndarray | int) -> Values:

@@ -5,6 +5,7 @@ from itertools import product
 
 import numpy as np
 from jaxtyping import Bool, Float64
+from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.diagnosis.record import Record, Series
 from semraft.diagnosis.symptoms import Finding, learnt_at
@@ -13,6 +14,9 @@ from semraft.metrics import SPEED_EDGES_PX, SPEEDS
 LEAST_CHANGE = 0.02
 VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
 """Numbers of validations in a row, and the times of their usual difference that all are above the best."""
+MOST_AVERAGED = 8
+"""The best of many validations is a lucky one. So the best level is a mean of consecutive validations: of a
+third of those so far, and at most so many."""
 WORSE_THAN_START_FRAC = 0.1
 UNDONE_FRAC = 0.15
 LEAST_RISE_PX = 0.1
@@ -24,7 +28,7 @@ SPEED_WORDS = dict(
 
 
 def validation_worsening(record: Record) -> Iterator[Finding]:
-    """A validation error that left its best value in this training, by more than validations differ."""
+    """A validation error that left its best level in this training, by more than validations differ."""
     for split, found in record.validation.items():
         steps, epe_px = found.finite("epe")
         steps, epe_px = steps[steps > record.begin], epe_px[steps > record.begin]
@@ -32,9 +36,11 @@ def validation_worsening(record: Record) -> Iterator[Finding]:
         for last, (row, apart) in product(range(3, len(epe_px)), VALIDATIONS_APART):
             if (before := last + 1 - row) < 2:
                 continue
-            best = int(epe_px[:before].argmin())
+            averaged = min(max(before // 3, 1), MOST_AVERAGED)
+            level_px = sliding_window_view(epe_px[:before], averaged).mean(axis=1).min()
             usual = max(float(np.median(np.abs(changes[:before]))), LEAST_CHANGE)
-            if np.log(epe_px[before : last + 1] / epe_px[best]).min() > apart * usual:
+            if np.log(epe_px[before : last + 1] / level_px).min() > apart * usual:
+                best = int(epe_px[:before].argmin())
                 was, now = (
                     f"{epe_px[best]:.2f} px at step {steps[best]}",
                     f"{epe_px[last]:.2f} at {steps[last]}",

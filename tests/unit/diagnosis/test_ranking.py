@@ -160,7 +160,8 @@ def test_each_term_is_told_of_what_it_does_itself(tmp_path: Path) -> None:
         ("term-biased", {"floor_matching": 0.2, "value_matching": 0.1}, "pulls away from the truth"),
         ("term-too-heavy", {"cosine_matching_update": -0.5}, "cosine -0.50 with the flow gradient"),
     ):
-        lines = set_from(health(share_pct=30.0), onset=1, **values)
+        last = set_from(health(share_pct=30.0), onset=1, **values)[-1]
+        lines = [last | {"step": step} for step in range(5, 121, 5)]
         found = terms_of(diagnose(write_run(tmp_path / name, config=TWO, pulses=pulse(), healths=lines)))
         assert found["matching"].name == name
         assert expected in found["matching"].evidence_for[0]

@@ -2,19 +2,20 @@
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
 
 import numpy as np
 import pytest
+from benchmarks import long_runs
 from scipy import stats
 
-from semraft.config import LossConfig, ModelConfig, RunConfig, parse_term
+from semraft.config import ModelConfig, OptimConfig, RunConfig, with_terms
 from semraft.diagnosis import invariants, symptoms, validation_symptoms
 from semraft.diagnosis.record import Record, Series
 from semraft.diagnosis.verdict import judge
 
 STEPS = 200
-CONFIG = RunConfig(loss=LossConfig(terms=(parse_term("matching:0.5"), parse_term("semantic-v1:0.5"))))
+CONFIG = with_terms(RunConfig(optim=OptimConfig(steps=2 * STEPS)), "matching:0.5", "semantic-v1:0.5")
+"""A short run; its records end half way."""
 
 
 def sound(seed: int = 0, config: RunConfig = CONFIG, count: int = STEPS) -> Record:
@@ -96,7 +97,6 @@ def test_sound_noise_is_healthy(seed: int) -> None:
         (symptoms.worsening, "epe_px", from_step(120, 1.6), 10),
         (symptoms.collapse, "epe_px", from_step(120, 1.2), 15),
         (symptoms.shrinkage, "length_px", from_step(120, 0.5), 6),
-        (symptoms.conflict, "cosine_semantic-v1_update", set_from(120, -0.5), 0),
         (symptoms.dead_term, "gradient_norm_semantic-v1", set_from(120, 0.0), 0),
     ],
 )
@@ -105,8 +105,6 @@ def test_a_sign_is_seen_where_it_begins(
 ) -> None:
     """Red when: a detector is deaf, or places what it sees elsewhere."""
     record = sound(3)
-    if detector is symptoms.conflict:
-        record = changed(record, "share_pct_semantic-v1", set_from(1, 30.0))
     assert not list(detector(record))
     (found,) = detector(changed(record, name, change))
     assert abs(found.first_step - 120) <= near
@@ -141,8 +139,6 @@ def quiet() -> Record:
         (symptoms.worsening, "epe_px", from_step(120, 1.03), from_step(120, 1.08)),
         (symptoms.collapse, "epe_px", from_step(120, 1.02), from_step(120, 1.05)),
         (symptoms.shrinkage, "length_px", from_step(120, 0.9), from_step(120, 0.8)),
-        (symptoms.conflict, "cosine_semantic-v1_update", set_from(120, -0.1), set_from(120, -0.3)),
-        (symptoms.conflict, "cosine_semantic-v1_update", lambda steps, values: -0.5 * (steps == 120), None),
         (
             symptoms.dead_term,
             "gradient_norm_semantic-v1",
@@ -195,23 +191,37 @@ def test_flow_that_comes_down_to_its_length_does_not_shrink() -> None:
     assert not list(symptoms.shrinkage(short))
 
 
-def test_a_conflict_with_a_small_term_does_not_matter() -> None:
-    small = changed(quiet(), "share_pct_semantic-v1", set_from(1, 9.0))
-    assert not list(symptoms.conflict(changed(small, "cosine_semantic-v1_update", set_from(120, -0.5))))
-
-
 @pytest.mark.parametrize(
-    ("where", "truth", "named"),
-    [("things", "static", 0), ("unsupervised", "all", 0), ("things", "all", 1), ("all", "static", 1)],
+    ("cosine", "share_pct", "lines", "since"),
+    [(-0.5, 30, 21, [120]), (-0.3, 30, 90, [120]), (-0.9, 30, 5, []), (-0.15, 30, 90, []), (-0.5, 9, 90, [])],
 )
-def test_a_term_that_replaces_truth_may_oppose_the_flow_loss(where: str, truth: Any, named: int) -> None:
-    """Red when: the recommended loss for movers is accused; or any term is excused where truth is sparse."""
-    record = changed(quiet(), "share_pct_semantic-v1", set_from(1, 18.0))
-    record = changed(record, "cosine_semantic-v1_update", set_from(120, -0.6))
-    config = record.config
-    loss = replace(config.loss, terms=tuple(replace(term, where=where) for term in config.loss.terms))
-    config = replace(config, loss=loss, data=replace(config.data, truth=truth))
-    assert len(list(symptoms.conflict(replace(record, config=config)))) == named
+def test_a_conflict_is_large_and_lasts(cosine: float, share_pct: int, lines: int, since: list[int]) -> None:
+    """Red when: a few batches, a slight cosine or a small term are enough, or a conflict is dated wrongly."""
+    record = changed(sound(count=90 + 30 * lines), "share_pct_semantic-v1", set_from(1, share_pct))
+    record = changed(record, "cosine_semantic-v1_update", set_from(120, cosine))
+    assert [found.first_step for found in symptoms.conflict(record)] == since
+
+
+@pytest.mark.parametrize("case", long_runs.SOUND)
+def test_sound_runs_of_days_are_healthy(case: str) -> None:
+    """Red when: a rule takes a few noisy batches, or the luckiest validation, in a run of any length."""
+    rng = np.random.default_rng(2)
+    assert sum(long_runs.is_accused(long_runs.SOUND[case](rng)) for _ in range(40)) <= 1
+
+
+@pytest.mark.parametrize("case", long_runs.HARMFUL)
+def test_harm_in_runs_of_days_is_found(case: str) -> None:
+    """Red when: the rules for long runs find nothing."""
+    rng = np.random.default_rng(2)
+    assert sum(long_runs.is_detected(long_runs.HARMFUL[case](rng)) for _ in range(20)) >= 17
+
+
+def test_a_term_that_rules_is_named_at_once_in_a_long_run() -> None:
+    """Red when: a flow that the term has flattened waits for as many batches as a slight bias does."""
+    record = changed(sound(config=long_runs.EMPTY.config), "share_pct_semantic-v1", set_from(180, 60.0))
+    assert not list(invariants.heavy_term(record))
+    (found,) = invariants.heavy_term(changed(record, "value_semantic-v1", set_from(180, 0.001)))
+    assert (found.name, found.first_step) == ("term-too-heavy", 180)
 
 
 def test_a_run_of_any_length_is_judged() -> None:
