@@ -20,7 +20,7 @@ from benchmarks.gpu_check.setting import (
 )
 from torch import Tensor, nn
 
-from semraft import runtime
+from semraft.kernels import conv2d
 from semraft.losses import sequence_loss
 from semraft.models.raft import ARCHITECTURES
 from semraft.models.weights import convert
@@ -123,7 +123,7 @@ def work_of(flows: Flows, case: Case, precision: str, images: tuple[Tensor, Tens
     valid = torch.ones(case.batch, *case.size, dtype=torch.bool, device=device)
 
     def autocast() -> contextlib.AbstractContextManager[None]:
-        return runtime.autocast(device, precision)
+        return conv2d.autocast(device, precision)
 
     def train() -> None:
         with autocast():

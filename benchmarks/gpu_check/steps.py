@@ -21,7 +21,6 @@ from benchmarks.gpu_check.setting import (
 )
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from semraft import runtime
 from semraft.config import (
     DataConfig,
     LossConfig,
@@ -32,6 +31,7 @@ from semraft.config import (
     parse_term,
 )
 from semraft.data.loader import training_batches
+from semraft.kernels.conv2d import autocast
 from semraft.losses import sequence_loss
 from semraft.sample import FlowBatch
 from semraft.training import run_data
@@ -129,7 +129,7 @@ def networks(config: RunConfig, batch: FlowBatch, setting: Setting) -> dict[str,
 
     def step() -> None:
         optimizer.zero_grad(set_to_none=True)
-        with runtime.autocast(batch.flow.device, config.precision):
+        with autocast(batch.flow.device, config.precision):
             frames = batch.image1 / 127.5 - 1, batch.image2 / 127.5 - 1
             flows = network(*frames, num_flow_updates=config.num_updates)
         sequence_loss(flows, batch.flow, batch.valid, config.loss.gamma).backward()

@@ -1,7 +1,7 @@
 """Agreement of processes on the end of a training: at one step for all, so that none waits for another.
 
 Endings that can be foreseen are agreed on: a request to stop, a batch that can't be read, numbers that are
-not finite (`agreed_ending`, in the one exchange that every step has), and work that fails in one process
+not finite (`training.step.agreed_ending`, one exchange in every step), and work that fails in one process
 (`by_all`). A process that is killed agrees on nothing: the next exchange with it fails
 (`lost_processes_named`), or torchrun ends the others.
 """
@@ -12,8 +12,6 @@ from enum import IntEnum
 from pathlib import Path
 
 import torch
-from jaxtyping import Bool
-from torch import Tensor
 
 from semraft import runtime
 from semraft.losses.reduction import largest_over_processes
@@ -44,15 +42,6 @@ class Ending(IntEnum):
     """The next batch can't be read."""
     NOT_FINITE = 4
     """Loss or gradient: the weights are not moved."""
-
-
-def agreed_ending(own: Ending, finite: Bool[Tensor, ""]) -> Ending:
-    """The gravest ending of all processes: of each its `own`, or NOT_FINITE.
-
-    One number is exchanged and read; this read waits for the device.
-    """
-    gravest = torch.where(finite, float(own), float(Ending.NOT_FINITE))
-    return Ending(int(largest_over_processes(gravest)))
 
 
 @contextmanager

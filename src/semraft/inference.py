@@ -14,6 +14,7 @@ from semraft import runtime
 from semraft.classical import fused
 from semraft.config import CorrelationKind, Precision
 from semraft.data.files.pictures import encode
+from semraft.kernels.conv2d import autocast
 from semraft.models.encoder import STRIDE
 from semraft.models.raft import MIN_SIZE_PX, RAFT
 from semraft.models.weights import load_model
@@ -282,7 +283,7 @@ def on_device(
     ]
     was_training = model.training
     model.eval()
-    with runtime.autocast(parameter.device, precision):
+    with autocast(parameter.device, precision):
         prediction: Prediction = model(
             *images, num_updates, flow_init=first, labels1=classes[0], labels2=classes[1], keep=keep
         )

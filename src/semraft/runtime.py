@@ -1,12 +1,11 @@
 """The machine a run sees: device, precision, processes, and the record of what it ran on."""
 
-import contextlib
 import ctypes
 import os
 import platform
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from importlib.metadata import PackageNotFoundError, version
@@ -238,33 +237,6 @@ def choose_precision(name: str, device: torch.device) -> Precision:
     if name not in get_args(Precision):
         raise ValueError(f"no precision is called {name!r}: use auto, {', '.join(get_args(Precision))}")
     return cast(Precision, name)
-
-
-def autocast(device: torch.device, precision: Precision) -> contextlib.AbstractContextManager[Any]:
-    """The context a network's forward pass runs in. float32 is float32 in it, on a GPU too, not TF32."""
-    if precision == "float32":
-        return _cudnn("allow_tf32", False)
-    return torch.autocast(device.type, dtype=getattr(torch, precision))
-
-
-@contextlib.contextmanager
-def one_size() -> Iterator[None]:
-    """Inside, cuDNN times its algorithms once for each size of images and then takes the fastest: for
-    training, whose crops are of one size. Not where torch is asked to be deterministic: another process may
-    find another algorithm the fastest."""
-    with _cudnn("benchmark", not torch.are_deterministic_algorithms_enabled()):
-        yield
-
-
-@contextlib.contextmanager
-def _cudnn(name: str, value: bool) -> Iterator[None]:
-    """Inside, this attribute of `torch.backends.cudnn` is so."""
-    before = getattr(torch.backends.cudnn, name)
-    setattr(torch.backends.cudnn, name, value)
-    try:
-        yield
-    finally:
-        setattr(torch.backends.cudnn, name, before)
 
 
 def synchronize(device: torch.device) -> None:

@@ -29,8 +29,7 @@ from semraft.config import (
 from semraft.data.loader import TrainingBatch, training_batches
 from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict
-from semraft.losses.objective import Objective, objective
-from semraft.losses.term_weights import MEASURED_STEPS
+from semraft.losses.objective import MEASURED_STEPS, Objective, objective
 from semraft.monitor import monitor
 from semraft.sample import DamagedFile
 from semraft.training import loop, run_data, step

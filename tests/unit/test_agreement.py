@@ -7,15 +7,10 @@ import pytest
 import torch
 
 from semraft import agreement
-from semraft.agreement import (
-    Ending,
-    TrainingStopped,
-    agreed_ending,
-    by_all,
-    joined_processes,
-    lost_processes_named,
-)
+from semraft.agreement import Ending, TrainingStopped, by_all, joined_processes, lost_processes_named
 from semraft.runtime import Processes
+from semraft.training import step
+from semraft.training.step import agreed_ending
 
 FINITE, NOT_FINITE = torch.tensor(True), torch.tensor(False)
 GLOO = "[../third_party/gloo/gloo/transport/tcp/pair.cc:553] Connection closed by peer [127.0.0.1]:12011"
@@ -30,7 +25,8 @@ def other(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         says.append(float(value))
         return torch.maximum(value, torch.tensor(says.pop(0)))
 
-    monkeypatch.setattr(agreement, "largest_over_processes", largest)
+    for module in (agreement, step):
+        monkeypatch.setattr(module, "largest_over_processes", largest)
     return says
 
 

@@ -12,6 +12,7 @@ import pytest
 import torch
 
 from semraft import runtime
+from semraft.kernels.conv2d import autocast
 
 CPU = torch.device("cpu")
 
@@ -138,14 +139,6 @@ def test_what_a_device_computes_is_compared_with_the_cpu(monkeypatch: pytest.Mon
     assert wrong("gradient", 1.1) == "its gradient of a small network is 10 % from the CPU's"
     assert wrong("flow", 1.1).startswith("its flow")
     assert wrong("flow", math.nan).startswith("its flow")
-
-
-def test_autocast_is_off_in_full_precision() -> None:
-    a = torch.ones(3, 3)
-    with runtime.autocast(CPU, "float32"):
-        assert (a @ a).dtype == torch.float32
-    with runtime.autocast(CPU, "bfloat16"):
-        assert (a @ a).dtype == torch.bfloat16
 
 
 @pytest.mark.parametrize(
@@ -285,25 +278,10 @@ def test_freed_memory_is_kept() -> None:
 def test_float32_is_float32_on_a_gpu(have: Have, monkeypatch: pytest.MonkeyPatch) -> None:
     """Red when: cuDNN may round to TF32 in a command, or in a prediction of a program of one's own."""
     monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", True)
-    with runtime.autocast(torch.device("cuda", 0), "float32"):
+    with autocast(torch.device("cuda", 0), "float32"):
         assert not torch.backends.cudnn.allow_tf32
     assert torch.backends.cudnn.allow_tf32
     have("cuda", 1)
     runtime.choose_device("cuda")
     assert not torch.backends.cudnn.allow_tf32
     assert torch.get_float32_matmul_precision() == "highest"
-
-
-def test_algorithms_are_chosen_for_one_size_inside_only() -> None:
-    """Red when: a validation, whose images are of many sizes, times algorithms for each of them."""
-    before, inside = torch.backends.cudnn.benchmark, []
-
-    def stopped() -> None:
-        with runtime.one_size():
-            inside.append(torch.backends.cudnn.benchmark)
-            raise RuntimeError("stopped")
-
-    with pytest.raises(RuntimeError, match="stopped"):
-        stopped()
-    assert inside == [True]
-    assert torch.backends.cudnn.benchmark == before

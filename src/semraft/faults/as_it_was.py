@@ -13,8 +13,7 @@ from torch import Tensor
 from semraft.config import LossConfig
 from semraft.data.augment import GREY, resize
 from semraft.data.taxonomy import CLASSES
-from semraft.losses.auxiliary_term import term_inputs
-from semraft.losses.objective import Objective, objective, supervised_pixels
+from semraft.losses.objective import Objective, objective, supervised_pixels, term_inputs
 from semraft.losses.reduction import distance_from, in_turn, quickest, refinement_sum
 from semraft.losses.terms import TERMS
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowSample, Prediction
@@ -77,7 +76,7 @@ def v1_values(
     """V1 at each refinement, with the mask or the mean of the original code."""
     (chosen,) = (term for term in config.terms if term.name == "semantic-v1")
     trusted = batch.trusted(config.max_flow_px)
-    inputs = term_inputs(TERMS["semantic-v1"], chosen, prediction, batch, trusted)
+    inputs = term_inputs(chosen, prediction, batch, trusted)
     labels = inputs.labels1
     counted = trusted & (labels != IGNORE_LABEL)  # B H W, or B B H W with an axis that was forgotten.
     counted = counted & (inputs.acting[:, None] if "v1-broadcast-mask" in altered else inputs.acting)

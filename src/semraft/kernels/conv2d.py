@@ -1,12 +1,13 @@
-"""Convolutions by the fastest algorithm of the device, and the layer that holds their weights.
+"""Convolutions by the fastest algorithm of the device, their precision, and the layer with their weights.
 
 Equivalent to `conv2d`. Weights are laid out for the algorithm once (`prepare`), then used on many inputs: by
 all refinements.
 """
 
+import contextlib
 import math
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
 
 import torch
 from jaxtyping import Float
@@ -73,6 +74,33 @@ def direct(x: Float[Tensor, "B C H W"], kernel: Kernel, stride: int = 1) -> Floa
         return F.conv2d(x, kernel.weight, kernel.bias, stride, padding)
     y = F.conv2d(x.contiguous(), kernel.weight, kernel.bias, stride, padding)
     return y.contiguous(memory_format=torch.channels_last)
+
+
+def autocast(device: torch.device, precision: str) -> contextlib.AbstractContextManager[Any]:
+    """The context a network's forward pass runs in. float32 is float32 in it, on a GPU too, not TF32."""
+    if precision == "float32":
+        return _cudnn("allow_tf32", False)
+    return torch.autocast(device.type, dtype=getattr(torch, precision))
+
+
+@contextlib.contextmanager
+def one_size() -> Iterator[None]:
+    """Inside, cuDNN times its algorithms once for each size of images and then takes the fastest: for
+    training, whose crops are of one size. Not where torch is asked to be deterministic: another process may
+    find another algorithm the fastest."""
+    with _cudnn("benchmark", not torch.are_deterministic_algorithms_enabled()):
+        yield
+
+
+@contextlib.contextmanager
+def _cudnn(name: str, value: bool) -> Iterator[None]:
+    """Inside, this attribute of `torch.backends.cudnn` is so."""
+    before = getattr(torch.backends.cudnn, name)
+    setattr(torch.backends.cudnn, name, value)
+    try:
+        yield
+    finally:
+        setattr(torch.backends.cudnn, name, before)
 
 
 def computed_in(x: Tensor) -> torch.dtype:

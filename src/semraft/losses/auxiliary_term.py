@@ -3,7 +3,7 @@
 import inspect
 import typing
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from typing import Any, Literal
 
 import torch
@@ -12,7 +12,7 @@ from torch import Tensor
 
 from semraft.config import TermConfig
 from semraft.losses.masks import occluded_pixels, region
-from semraft.losses.reduction import Flows, quickest
+from semraft.losses.reduction import Flows
 from semraft.ops.labels import segment_ids
 from semraft.sample import FlowBatch, Prediction, required
 
@@ -32,13 +32,17 @@ class TermInputs:
 
     prediction: Prediction
     batch: FlowBatch
+    term: "Term"
     config: TermConfig
-    mask: str
-    """The method that finds occluded pixels, a name of TermConfig.mask other than `auto`."""
     trusted: Bool[Tensor, "B H W"]
     """V: pixels with trusted flow truth."""
     flows: Flows
     """The prediction's; on a GPU all terms share one stack of them."""
+
+    @property
+    def mask(self) -> str:
+        """The method that finds occluded pixels, a name of TermConfig.mask other than `auto`."""
+        return self.term.mask_of(self.config)
 
     @property
     def region(self) -> Bool[Tensor, "B H W"]:
@@ -105,18 +109,6 @@ class Term:
         """Names of its options, beside those of every term (COMMON_OPTIONS)."""
         return (*self.place, *own_options(self))
 
-    def evaluate(
-        self,
-        config: TermConfig,
-        prediction: Prediction,
-        batch: FlowBatch,
-        trusted: Bool[Tensor, "B H W"],
-        flows: Flows | None = None,
-    ) -> Float[Tensor, " N"]:
-        """Its values before its weight, one for each refinement or a single one; see `term_inputs`."""
-        inputs = term_inputs(self, config, prediction, batch, trusted, flows)
-        return self.values(inputs, **option_values(self, config))
-
     def mask_of(self, config: TermConfig) -> str:
         """The method that finds occluded pixels, `auto` resolved."""
         return self.mask if config.mask == "auto" else config.mask
@@ -148,33 +140,6 @@ COMMON_OPTIONS = frozenset(
     {"name", "weight", "share", "measure_after", "measure_again", "ramp", "schedule", "modulation", "options"}
 )
 """The fields of TermConfig that every term has."""
-
-
-def term_inputs(
-    term: Term,
-    config: TermConfig,
-    prediction: Prediction,
-    batch: FlowBatch,
-    trusted: Bool[Tensor, "B H W"],
-    flows: Flows | None = None,
-) -> TermInputs:
-    """The inputs of a term, with labels of the data or of the network's decoder (option `labels`).
-
-    Args:
-        flows: `quickest(prediction.flows)`, if it is known already.
-    """
-    if config.labels == "decoder":  # No gradient reaches it.
-        logits = required(prediction.segmentation1), required(prediction.segmentation2)
-        labels1, labels2 = (of_frame.detach().argmax(dim=1) for of_frame in logits)
-        batch = replace(batch, labels1=labels1, labels2=labels2, instances1=None, instances2=None)
-    return TermInputs(
-        prediction=prediction,
-        batch=batch,
-        config=config,
-        mask=term.mask_of(config),
-        trusted=trusted,
-        flows=quickest(prediction.flows) if flows is None else flows,
-    )
 
 
 def own_options(term: Term) -> Mapping[str, inspect.Parameter]:

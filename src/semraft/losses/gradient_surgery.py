@@ -18,7 +18,7 @@ from torch.linalg import vector_norm
 from semraft.config import LossConfig
 from semraft.losses.objective import Objective
 from semraft.losses.reduction import mean_over_processes, process_count, refinement_sum
-from semraft.losses.term_weights import gradients_of
+from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 
 Gradients = Sequence[Tensor | None]

@@ -1,6 +1,7 @@
-"""The auxiliary loss terms by name."""
+"""The auxiliary loss terms by name, and their checks before the first step."""
 
-from semraft.losses.auxiliary_term import Term
+from semraft.config import LossConfig
+from semraft.losses.auxiliary_term import PASSES, Term, check_options
 from semraft.losses.boundary import BOUNDARY_WEIGHT
 from semraft.losses.label_consistency import LABEL_DISTANCE, LABEL_WARP, SIGNED_DISTANCE
 from semraft.losses.matching import MATCHING
@@ -28,3 +29,51 @@ TERMS: dict[str, Term] = {
     "zero-forcing": ZERO_FORCING,
     "transform-consistency": TRANSFORM_CONSISTENCY,
 }
+
+
+def needed_passes(config: LossConfig) -> frozenset[str]:
+    """The fields of a prediction that terms read and a further pass of the network must give."""
+    return PASSES.intersection(
+        field for chosen in config.terms for field in TERMS[chosen.name].needed_heads(chosen)
+    )
+
+
+def check_terms(
+    config: LossConfig, provides: dict[str, frozenset[str]], heads: frozenset[str] = frozenset()
+) -> None:
+    """Refuses, before the first step, losses that are unknown, doubled, or need what is not there.
+
+    `provides` has the optional fields of each data set's samples, `heads` those of a prediction that the
+    network gives.
+
+    Raises:
+        ValueError: One line: which term, what it needs, what does not have it.
+    """
+    for dataset, given in provides.items():
+        if config.occluded == "leave-out" and "occluded1" not in given:
+            raise ValueError(
+                f"--loss.occluded leave-out needs occluded1, which data set {dataset!r} does not have: take "
+                f"--loss.occluded keep, or train on other data"
+            )
+    names = [chosen.name for chosen in config.terms]
+    for chosen in config.terms:
+        if chosen.name not in TERMS:
+            raise ValueError(f"no loss term is called {chosen.name!r}: choose from {', '.join(TERMS)}")
+        if names.count(chosen.name) > 1:
+            raise ValueError(f"loss term {chosen.name!r} is given twice")
+        term = TERMS[chosen.name]
+        check_options(term, chosen)
+        for dataset, given in provides.items():
+            missing = [need for need in term.needed_fields(chosen) if need not in given]
+            if missing:
+                way_out = "choose mask=forward-backward, " if "occluded1" in missing else ""
+                raise ValueError(
+                    f"loss term {chosen.name!r} needs {' and '.join(missing)}, which data set {dataset!r} "
+                    f"does not have: take the term out, {way_out}or train on other data"
+                )
+        lacking = [need for need in term.needed_heads(chosen) if need not in heads | PASSES]
+        if lacking:
+            raise ValueError(
+                f"loss term {chosen.name!r} needs {' and '.join(lacking)}, which the network does not give: "
+                f"take the term out, or choose a network with that head"
+            )

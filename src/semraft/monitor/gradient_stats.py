@@ -21,6 +21,7 @@ from torch import Tensor, nn
 from semraft.config import LossConfig, RunConfig
 from semraft.evaluation.evaluate import place_masks
 from semraft.losses.gradient_surgery import StepGradients
+from semraft.losses.objective import term_values
 from semraft.losses.reduction import mean_over_processes
 from semraft.losses.terms import TERMS
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS, measure, metric_name, pool
@@ -195,13 +196,13 @@ def floors(
         name, term = chosen.name, TERMS[chosen.name]
         if term.acts_on != "flow":
             continue
-        values[f"floor_{name}"], values[f"value_{name}"] = term.evaluate(chosen, both, batch, trusted)
+        values[f"floor_{name}"], values[f"value_{name}"] = term_values(chosen, both, batch, trusted)
         for label, place in present:
             if "where" not in term.options:
-                values[f"floor_{name}_{label}"] = term.evaluate(chosen, both, batch, trusted & place)[0]
+                values[f"floor_{name}_{label}"] = term_values(chosen, both, batch, trusted & place)[0]
             elif chosen.where in ("all", label):
                 of_class = replace(chosen, where=label)
-                values[f"floor_{name}_{label}"] = term.evaluate(of_class, both, batch, trusted)[0]
+                values[f"floor_{name}_{label}"] = term_values(of_class, both, batch, trusted)[0]
     return values
 
 

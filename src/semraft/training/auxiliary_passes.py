@@ -4,9 +4,9 @@ import numpy as np
 from torch import nn
 from torch.profiler import record_function
 
-from semraft import runtime
 from semraft.config import RunConfig
-from semraft.losses.objective import needed_passes
+from semraft.kernels.conv2d import autocast
+from semraft.losses.terms import needed_passes
 from semraft.models.memory import FrozenRunningStats
 from semraft.models.raft import RAFT
 from semraft.ops.crops import draw_view, view_image, view_labels
@@ -33,7 +33,7 @@ def add_passes(
     if "backward_flow" in needed:
         assert isinstance(model, RAFT)
         model.eval()  # Batch norm uses its running statistics.
-        with record_function("backward flow"), runtime.autocast(device, config.precision):
+        with record_function("backward flow"), autocast(device, config.precision):
             prediction.backward_flow = model.backward_flow(
                 batch.image2, prediction, config.num_updates, labels1=batch.labels1, labels2=batch.labels2
             )
@@ -47,7 +47,7 @@ def add_passes(
         None if labels is None else view_labels(labels, view) for labels in (batch.labels1, batch.labels2)
     )
     updates = min(config.num_updates, UPDATES)
-    precise = runtime.autocast(device, config.precision)
+    precise = autocast(device, config.precision)
     with record_function("auxiliary passes"), FrozenRunningStats(model), precise:
         if "still" in needed:
             prediction.still = model(image1, image1, updates, labels1=labels1, labels2=labels1)

@@ -16,7 +16,7 @@ from semraft.agreement import TrainingStopped, by_all
 from semraft.clearml_session import ClearMLSession
 from semraft.config import RunConfig, load_config, to_json
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
-from semraft.losses.term_weights import never_acting
+from semraft.losses.shares import never_acting
 from semraft.models.heads import is_of_head
 from semraft.monitor.monitor import Monitor
 from semraft.records import read_json

@@ -19,7 +19,7 @@ from semraft.data.requirements import (
 )
 from semraft.data.taxonomy import CLASSES
 from semraft.evaluation.validate import Validation
-from semraft.losses.objective import check_terms
+from semraft.losses.terms import check_terms
 from semraft.models.heads import given_by
 from semraft.run_records import RunData, condition_of
 from semraft.sample import FlowDataset, Pair

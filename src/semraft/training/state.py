@@ -15,9 +15,9 @@ from torch.nn.parallel import DistributedDataParallel
 
 from semraft import runtime, tracking
 from semraft.config import RunConfig
+from semraft.losses.objective import TermWeights
 from semraft.losses.reduction import process_count
-from semraft.losses.term_weights import TermWeights
-from semraft.losses.terms import TERMS
+from semraft.losses.terms import TERMS, needed_passes
 from semraft.models.raft import RAFT
 from semraft.models.weights import (
     CHECKPOINT_VERSION,
@@ -64,6 +64,8 @@ class TrainingState:
     optimizer: torch.optim.Optimizer
     scaler: torch.amp.GradScaler
     term_weights: TermWeights
+    has_auxiliary_passes: bool
+    """Whether a term needs further forward passes (`training.auxiliary_passes`)."""
     step: int = 0
     """Number of steps done."""
     window: dict[str, Tensor] = field(default_factory=dict)
@@ -212,6 +214,7 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
         average=average,
         optimizer=make_optimizer(model, config.optim, term_weights.log_variances.values()),
         term_weights=term_weights,
+        has_auxiliary_passes=bool(needed_passes(config.loss)),
         scaler=torch.amp.GradScaler(device.type, enabled=config.precision == "float16"),
     )
 

@@ -9,8 +9,9 @@ from torch import Tensor, nn
 from torch.profiler import record_function
 
 from semraft import runtime
-from semraft.agreement import Ending, WentWrong, agreed_ending
+from semraft.agreement import Ending, WentWrong
 from semraft.config import LossConfig, RunConfig
+from semraft.kernels.conv2d import autocast, one_size
 from semraft.losses.gradient_surgery import (
     Gradients,
     StepGradients,
@@ -19,9 +20,9 @@ from semraft.losses.gradient_surgery import (
     flow_gradient,
     term_gradients,
 )
-from semraft.losses.objective import Objective, needed_passes, objective
-from semraft.losses.reduction import refinement_sum
-from semraft.losses.term_weights import NoGradient, is_measured
+from semraft.losses.objective import Objective, is_measured, objective
+from semraft.losses.reduction import largest_over_processes, refinement_sum
+from semraft.losses.shares import NoGradient, measure_shares
 from semraft.models.raft import RAFT
 from semraft.sample import FlowBatch, Prediction
 from semraft.step_result import StepResult
@@ -36,7 +37,7 @@ class NoShare(WentWrong):
     """A training stopped because the share of a term can't be measured."""
 
 
-@runtime.one_size()
+@one_size()
 def training_step(
     state: TrainingState,
     batch: FlowBatch,
@@ -55,7 +56,7 @@ def training_step(
     prediction = predict(state, batch, config)
     weights = state.term_weights.at(state.step + 1, config)
     losses = (loss_function or objective)(prediction, batch, config.loss, weights)
-    measured = measure_shares(losses, state, config)
+    measured = measure_due_shares(losses, state, config)
     gradients = backward(losses, weights, state, config, separate_terms)
     ending = agreed_ending(own_ending(), is_finite(losses, gradients, state))
     result = StepResult(
@@ -76,18 +77,18 @@ def training_step(
 def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Prediction:
     """The network's prediction for a batch in the run's precision, with the auxiliary passes of the terms."""
     assert config.precision != "auto"
-    precise = runtime.autocast(batch.image1.device, config.precision)
+    precise = autocast(batch.image1.device, config.precision)
     with record_function("network forward"), precise:
         prediction: Prediction = state.network(
             batch.image1, batch.image2, config.num_updates, labels1=batch.labels1, labels2=batch.labels2
         )
-    if needed_passes(config.loss):
+    if state.has_auxiliary_passes:
         add_passes(prediction, state.model, batch, config, state.step + 1)
     return prediction
 
 
-def measure_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
-    """`TermWeights.measure_shares` of the step, where any is due.
+def measure_due_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
+    """`measure_shares` of the step, where any is due.
 
     Raises:
         NoShare: A term has no share of the gradient.
@@ -96,8 +97,8 @@ def measure_shares(losses: Objective, state: TrainingState, config: RunConfig) -
         return {}  # Without `get_scale`, which waits for the device.
     trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
     try:
-        return state.term_weights.measure_shares(
-            losses, trained, config.loss, state.step + 1, state.scaler.get_scale()
+        return measure_shares(
+            state.term_weights, losses, trained, config.loss, state.step + 1, state.scaler.get_scale()
         )
     except NoGradient as error:
         raise NoShare(str(error)) from error
@@ -185,6 +186,15 @@ def is_finite(losses: Objective, gradients: StepGradients, state: TrainingState)
     """Whether the loss is finite, and the gradient too: but a gradient scaler itself skips such a step."""
     total = losses.total if state.scaler.is_enabled() else losses.total + gradients.norm
     return total.isfinite()
+
+
+def agreed_ending(own: Ending, finite: Bool[Tensor, ""]) -> Ending:
+    """The gravest ending of all processes: of each its `own`, or NOT_FINITE.
+
+    One number is exchanged and read; this read waits for the device.
+    """
+    gravest = torch.where(finite, float(own), float(Ending.NOT_FINITE))
+    return Ending(int(largest_over_processes(gravest)))
 
 
 def _now(device: torch.device) -> float:

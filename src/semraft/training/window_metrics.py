@@ -8,10 +8,10 @@ from jaxtyping import Float32
 from torch import Tensor
 
 from semraft.config import LossConfig, RunConfig
-from semraft.losses.auxiliary_term import option_values, term_inputs
+from semraft.losses.auxiliary_term import option_values
 from semraft.losses.motion import motion_model_by_class
+from semraft.losses.objective import changing_weights, term_inputs
 from semraft.losses.reduction import gathered, mean_over_processes, refinement_sum
-from semraft.losses.term_weights import changing_weights
 from semraft.losses.terms import TERMS
 from semraft.metrics import measure, metric_name, pool
 from semraft.ops.classes import CLASSES
@@ -93,7 +93,7 @@ def motion_by_class(prediction: Prediction, batch: FlowBatch, config: LossConfig
     for chosen in config.terms:
         if chosen.name == "motion-model":
             term = TERMS[chosen.name]
-            inputs = term_inputs(term, chosen, prediction, batch, batch.trusted(config.max_flow_px))
+            inputs = term_inputs(chosen, prediction, batch, batch.trusted(config.max_flow_px))
             model = option_values(term, chosen)["plane_model"]
             found = motion_model_by_class(prediction.flow.detach(), inputs.segments1, inputs.acting, model)
             return {metric_name(term.scalar, CLASSES[label].name): value for label, value in found.items()}

@@ -10,7 +10,8 @@ from torch import Tensor
 from semraft.config import LossConfig, parse_term
 from semraft.faults.as_it_was import objective_as_it_was
 from semraft.losses import sequence_loss
-from semraft.losses.objective import check_terms, objective
+from semraft.losses.objective import objective
+from semraft.losses.terms import check_terms
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, Prediction
 
 BATCH, HEIGHT, WIDTH, UPDATES, GAMMA = 3, 9, 14, 2, 0.85

@@ -11,7 +11,7 @@ from torch import Tensor
 from torch.nn import functional as F
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from semraft.kernels.conv2d import Convolution, convolve, in_parts, prepare, prepare_all
+from semraft.kernels.conv2d import Convolution, autocast, convolve, in_parts, one_size, prepare, prepare_all
 from semraft.kernels.cpu import winograd
 from semraft.kernels.cpu import winograd_transforms as kernels
 
@@ -211,3 +211,26 @@ def test_parts_are_read_more_finely_than_half_precision() -> None:
     assert torch.equal(in_parts(x), x)
     for exact, found in (outputs, gradients):
         assert (found - exact).norm() < 0.02 * exact.norm()
+
+
+def test_autocast_is_off_in_full_precision() -> None:
+    a = torch.ones(3, 3)
+    with autocast(a.device, "float32"):
+        assert (a @ a).dtype == torch.float32
+    with autocast(a.device, "bfloat16"):
+        assert (a @ a).dtype == torch.bfloat16
+
+
+def test_algorithms_are_chosen_for_one_size_inside_only() -> None:
+    """Red when: a validation, whose images are of many sizes, times algorithms for each of them."""
+    before, inside = torch.backends.cudnn.benchmark, []
+
+    def stopped() -> None:
+        with one_size():
+            inside.append(torch.backends.cudnn.benchmark)
+            raise RuntimeError("stopped")
+
+    with pytest.raises(RuntimeError, match="stopped"):
+        stopped()
+    assert inside == [True]
+    assert torch.backends.cudnn.benchmark == before

@@ -10,9 +10,9 @@ from torch import Tensor
 
 from semraft.config import LossConfig, TermConfig
 from semraft.losses import matching, semantic_smoothness_v1, sequence_loss, smoothness
-from semraft.losses.objective import check_terms, objective, sequence_values
+from semraft.losses.objective import objective, sequence_values
 from semraft.losses.reduction import masked_mean
-from semraft.losses.terms import TERMS
+from semraft.losses.terms import TERMS, check_terms
 from semraft.sample import FlowBatch, Prediction, trusted_pixels
 
 BATCH, HEIGHT, WIDTH, UPDATES = 3, 16, 24, 4

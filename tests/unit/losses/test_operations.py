@@ -12,7 +12,7 @@ import torch.distributed
 from torch import Tensor
 
 from semraft.config import LossConfig, TermConfig
-from semraft.losses.objective import objective
+from semraft.losses.objective import objective, term_values
 from semraft.losses.reduction import Flows
 from semraft.losses.terms import TERMS
 from tests.property.test_loss_laws import UPDATES, VARIANTS, make, value
@@ -47,7 +47,7 @@ def test_flows_may_be_judged_one_after_another_or_at_once(term: TermConfig) -> N
     batch = replace(batch, flow=torch.where(trusted[:, None], batch.flow, torch.nan))
 
     def judged(flows: Flows) -> tuple[Tensor, tuple[Tensor | None, ...]]:
-        values = TERMS[term.name].evaluate(term, prediction, batch, trusted, flows)
+        values = term_values(term, prediction, batch, trusted, flows)
         assert values.isfinite().all()
         weights = torch.arange(1, 1 + len(values))
         gradients = torch.autograd.grad((weights * values).sum(), prediction.flows, allow_unused=True)

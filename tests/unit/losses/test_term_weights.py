@@ -7,16 +7,15 @@ import torch
 from torch import nn
 
 from semraft.config import LossConfig, OptimConfig, RunConfig, TermConfig, parse_term
-from semraft.losses.objective import Objective
-from semraft.losses.term_weights import (
+from semraft.losses.objective import (
     MEASURED_STEPS,
-    NoGradient,
+    Objective,
     TermWeights,
     changing_weights,
     is_measured,
-    never_acting,
     scheduled_frac,
 )
+from semraft.losses.shares import NoGradient, measure_shares, never_acting
 
 SHARED = TermConfig(name="label-warp", share=0.4)
 
@@ -108,7 +107,7 @@ def measure_all(chosen: TermConfig, steps: int) -> tuple[dict[int, dict[str, flo
     weights, found = TermWeights(), {}
     for step in range(1, steps + 1):
         losses = losses_of(shared, own, step)
-        known = weights.measure_shares(losses, [shared, own], config, step, 2.0**10)
+        known = measure_shares(weights, losses, [shared, own], config, step, 2.0**10)
         losses.total.backward()  # The graph is still there.
         if known:
             found[step] = known
@@ -147,14 +146,14 @@ def test_a_term_without_a_gradient_has_no_share() -> None:
     weights = TermWeights()
     idle = Objective(total=flow, values={"flow_loss": flow[None], "label_warp_loss": 0 * flow[None]})
     for step in range(1, 8):
-        weights.measure_shares(idle, [shared], config, step, 1.0)
+        measure_shares(weights, idle, [shared], config, step, 1.0)
     with pytest.raises(NoGradient, match=r"'label-warp' has no share .* over 8 batches up to step 8"):
-        weights.measure_shares(idle, [shared], config, 8, 1.0)
+        measure_shares(weights, idle, [shared], config, 8, 1.0)
     weights = TermWeights()
     for step in range(1, 9):
         term = shared.sum() * (float("inf") if step == 3 else 2.0)
         losses = Objective(total=flow, values={"flow_loss": flow[None], "label_warp_loss": term[None]})
-        known = weights.measure_shares(losses, [shared], config, step, 1.0)
+        known = measure_shares(weights, losses, [shared], config, step, 1.0)
     assert known == {"label-warp": pytest.approx(0.2)}
 
 

@@ -11,10 +11,10 @@ from scipy.ndimage import label as connected
 from semraft import losses
 from semraft.config import LossConfig, TermConfig, parse_term
 from semraft.data.taxonomy import CLASSES
-from semraft.losses.auxiliary_term import COMMON_OPTIONS, DECODED, PASSES, own_options, term_inputs
+from semraft.losses.auxiliary_term import COMMON_OPTIONS, DECODED, PASSES, own_options
 from semraft.losses.masks import occluded_pixels, region
-from semraft.losses.objective import check_terms, needed_passes, objective
-from semraft.losses.terms import TERMS
+from semraft.losses.objective import objective, term_inputs
+from semraft.losses.terms import TERMS, check_terms, needed_passes
 from semraft.ops.classes import PLANAR, RIGID, THINGS
 from semraft.ops.labels import largest_segments, present, segment_ids
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, Prediction
@@ -203,9 +203,9 @@ def test_masks_by_name() -> None:
         assert torch.equal(found, hidden)
     assert occluded_pixels("none", prediction, batch) is None
     chosen = TermConfig(name="label-warp")
-    assert torch.equal(term_inputs(TERMS["label-warp"], chosen, prediction, batch, exact).acting, ~exact)
+    assert torch.equal(term_inputs(chosen, prediction, batch, exact).acting, ~exact)
     trustless = TermConfig(name="census", where="unsupervised", mask="forward-backward")
-    inputs = term_inputs(TERMS["census"], trustless, prediction, batch, exact)
+    inputs = term_inputs(trustless, prediction, batch, exact)
     assert torch.equal(inputs.acting, ~exact & ~left)
 
 

@@ -8,7 +8,7 @@ import torch
 from torch import Tensor
 
 from semraft.config import parse_term
-from semraft.losses.terms import TERMS
+from semraft.losses.objective import term_values
 from semraft.sample import FlowBatch, Prediction
 
 BATCH, HEIGHT, WIDTH, UPDATES = 2, 13, 18, 3
@@ -95,4 +95,4 @@ def term_value(text: str, flow: Tensor, labels1: Tensor) -> float:
     )
     prediction = Prediction(flows=[flow], features1=flow, features2=flow)
     chosen = parse_term(text)
-    return float(TERMS[chosen.name].evaluate(chosen, prediction, batch, batch.valid))
+    return float(term_values(chosen, prediction, batch, batch.valid))

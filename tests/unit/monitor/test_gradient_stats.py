@@ -24,7 +24,7 @@ from semraft.losses.gradient_surgery import (
 )
 from semraft.losses.objective import Objective, objective
 from semraft.losses.reduction import refinement_sum
-from semraft.losses.term_weights import gradients_of
+from semraft.losses.shares import gradients_of
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.monitor import gradient_stats

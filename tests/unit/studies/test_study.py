@@ -8,7 +8,7 @@ import pytest
 from semraft.analysis.study_file import read_study
 from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.config.recipes import RECIPES
-from semraft.losses.objective import check_terms
+from semraft.losses.terms import check_terms
 from semraft.models.heads import given_by
 from semraft.studies.catalog import STUDIES
 from semraft.studies.runner import prepare

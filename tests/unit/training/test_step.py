@@ -22,7 +22,7 @@ from tests.helpers import collate, make_sample
 from tests.test_architecture import imports_of
 
 SOURCE = Path(semraft.__file__).parent
-MOST_FILES = {"losses": 5, "models": 5, "ops": 1, "kernels": 7, "training": 1, "": 4}
+MOST_FILES = {"losses": 3, "models": 5, "ops": 1, "kernels": 6, "training": 1, "": 2}
 """Room -> its files that run Python in a step of the smallest recipe; "": the others together."""
 
 
@@ -50,11 +50,12 @@ def test_files_that_run_python_in_a_step() -> None:
         if event == "call" and frame.f_code.co_filename.startswith(str(SOURCE)):
             seen.add(str(Path(frame.f_code.co_filename).relative_to(SOURCE)))
 
-    sys.setprofile(note)
+    before = sys.gettrace()
+    sys.settrace(note)  # Not `setprofile`: Numba reports compiled loops to it, which run no Python.
     try:
         training_step(state, batch, config)
     finally:
-        sys.setprofile(None)
+        sys.settrace(before)
     counts = dict.fromkeys(MOST_FILES, 0)
     for file in seen:
         room = file.partition("/")[0]

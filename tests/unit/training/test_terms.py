@@ -10,8 +10,7 @@ import torch
 
 from semraft.agreement import TrainingStopped
 from semraft.config import LossConfig, OptimConfig, RunConfig, parse_term
-from semraft.losses.objective import Objective, objective
-from semraft.losses.term_weights import MEASURED_STEPS
+from semraft.losses.objective import MEASURED_STEPS, Objective, objective
 from semraft.training import loop, step
 from tests.unit.training.test_loop import CONFIG, last
 
