@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 import numpy as np
-from jaxtyping import Int64
+from jaxtyping import Bool, Int64
 from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.config.data import parse_mixture
@@ -219,12 +219,8 @@ def heavy_term(record: Record) -> Iterator[Finding]:
         names = (f"{quantity}_{term}" for quantity in ("share_pct", "floor", "value"))
         steps, share, floor, value = record.health.finite(*names)
         pulls = (floor > PULL * value) & (share > PULLING_SHARE_PCT) & (steps > 1)
-        if not pulls.any():
-            continue
-        planned_lines = record.config.optim.steps * len(steps) // steps[-1]
-        count = int(np.clip(planned_lines // LINES_PER_PULL, 1, MOST_PULLS))
         ruled = (value < RULED * floor) & pulls
-        starts = [at for at in (first(ruled), again(pulls, count, of=2 * count)) if at is not None]
+        starts = [at for at in (first(ruled), _lasting_pull(record, steps, pulls)) if at is not None]
         if not starts:
             continue
         place, since = starts[0], min(starts)
@@ -234,6 +230,19 @@ def heavy_term(record: Record) -> Iterator[Finding]:
             f"{floor[place]:.3g} there and {value[place]:.3g} on the prediction"
         )
         yield Finding(name, _weight_since(record, term, int(steps[since])), evidence, term)
+
+
+def _lasting_pull(
+    record: Record, steps: Int64[np.ndarray, " N"], pulls: Bool[np.ndarray, " N"]
+) -> int | None:
+    """The first line from which on more batches pull than by chance."""
+    for at in np.flatnonzero(pulls):
+        # The end of its cycle, not of the run: an extension must not undo an earlier verdict.
+        _, end, _ = record.config.optim.cycle_at(int(steps[at]) - 1)
+        count = np.clip(end * (at + 1) // steps[at] // LINES_PER_PULL, 1, MOST_PULLS)
+        if pulls[at : at + 2 * count].sum() >= count:
+            return int(at)
+    return None
 
 
 def _weight_since(record: Record, term: str, seen: int) -> int:

@@ -145,8 +145,12 @@ A mean of -0.5 reaches this sum in 20 lines."""
 
 
 def conflict(record: Record) -> Iterator[Finding]:
-    """A large gradient of a term that stays against that of the flow loss, by a cumulative sum of cosines."""
-    for term in (chosen.name for chosen in record.config.loss.terms):
+    """A large gradient of a term that stays against that of the flow loss, by a cumulative sum of cosines.
+
+    Not of a term that replaces missing flow truth: it is there to keep what the flow loss would forget.
+    """
+    without_truth = ("unsupervised", "things") if record.config.data.truth == "static" else ("unsupervised",)
+    for term in (chosen.name for chosen in record.config.loss.terms if chosen.where not in without_truth):
         steps, cosine, share = record.health.finite(f"cosine_{term}_update", f"share_pct_{term}")
         gains = CONFLICT_COSINE - np.where(share > CONFLICT_SHARE_PCT, cosine, 0)
         if lines := cumulative_sum_alarm(gains, CONFLICT_SUM):

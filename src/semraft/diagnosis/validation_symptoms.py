@@ -7,16 +7,14 @@ import numpy as np
 from jaxtyping import Bool, Float64
 from numpy.lib.stride_tricks import sliding_window_view
 
-from semraft.diagnosis.record import Record, Series
+from semraft.diagnosis.record import Record, Series, Values
 from semraft.diagnosis.symptoms import Finding, learnt_at
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS
 
 LEAST_CHANGE = 0.02
 VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
 """Numbers of validations in a row, and the times of their usual difference that all are above the best."""
-MOST_AVERAGED = 8
-"""The best of many validations is a lucky one. So the best level is a mean of consecutive validations: of a
-third of those so far, and at most so many."""
+MOST_AVERAGED, MOST_LUCK = 8, 3.0
 WORSE_THAN_START_FRAC = 0.1
 UNDONE_FRAC = 0.15
 LEAST_RISE_PX = 0.1
@@ -36,11 +34,10 @@ def validation_worsening(record: Record) -> Iterator[Finding]:
         for last, (row, apart) in product(range(3, len(epe_px)), VALIDATIONS_APART):
             if (before := last + 1 - row) < 2:
                 continue
-            averaged = min(max(before // 3, 1), MOST_AVERAGED)
-            level_px = sliding_window_view(epe_px[:before], averaged).mean(axis=1).min()
+            level_px = _best_level(epe_px[:before])
             usual = max(float(np.median(np.abs(changes[:before]))), LEAST_CHANGE)
             if np.log(epe_px[before : last + 1] / level_px).min() > apart * usual:
-                best = int(epe_px[:before].argmin())
+                best = int(np.flatnonzero(epe_px[:before] <= level_px)[-1])
                 was, now = (
                     f"{epe_px[best]:.2f} px at step {steps[best]}",
                     f"{epe_px[last]:.2f} at {steps[last]}",
@@ -111,6 +108,19 @@ def refinement_errors(found: Series) -> tuple[np.ndarray, Float64[np.ndarray, "N
         return np.empty(0, np.int64), np.empty((0, 0))
     steps, *errors_px = found.finite(*names)
     return steps, np.stack(errors_px, axis=1)
+
+
+def _best_level(epe_px: Values) -> float:
+    """The lowest level of two or more validation errors: the best of many noisy ones is below it by luck.
+
+    It is the least mean of consecutive errors: a third of all, at most MOST_AVERAGED. Such a mean lags behind
+    a falling error, so it is kept within MOST_LUCK times the noise above the best.
+    """
+    averaged = min(max(len(epe_px) // 3, 1), MOST_AVERAGED)
+    mean_px, best_px = sliding_window_view(epe_px, averaged).mean(axis=1).min(), epe_px.min()
+    changes = np.diff(np.log(epe_px))
+    noise = np.median(np.abs(changes - np.median(changes)))
+    return float(np.clip(mean_px, best_px, best_px * np.exp(MOST_LUCK * noise)))
 
 
 def _lasting(wrong: Bool[np.ndarray, " N"], record: Record) -> int | None:

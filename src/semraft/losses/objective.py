@@ -93,7 +93,8 @@ def objective(
 ) -> Objective:
     """L_flow + sum of weight x term, each summed over refinements with the gamma weights.
 
-    A term of weight 0 is computed and reported, and changes nothing.
+    A term of weight 0 is computed and reported, and changes nothing. Options of terms are not checked here,
+    but by `check_terms`.
 
     Args:
         weights: Term name -> its weight at this step (`TermWeights.at`); without, that of the configuration.

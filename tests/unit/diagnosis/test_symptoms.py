@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 import numpy as np
 import pytest
@@ -222,6 +223,37 @@ def test_a_term_that_rules_is_named_at_once_in_a_long_run() -> None:
     assert not list(invariants.heavy_term(record))
     (found,) = invariants.heavy_term(changed(record, "value_semantic-v1", set_from(180, 0.001)))
     assert (found.name, found.first_step) == ("term-too-heavy", 180)
+
+
+@pytest.mark.parametrize(
+    ("where", "truth", "named"),
+    [("things", "static", 0), ("unsupervised", "all", 0), ("things", "all", 1), ("all", "static", 1)],
+)
+def test_a_term_that_replaces_truth_may_oppose_the_flow_loss(where: str, truth: Any, named: int) -> None:
+    """Red when: the recommended loss for movers is accused; or any term is excused where truth is sparse."""
+    record = changed(sound(count=900), "share_pct_semantic-v1", set_from(1, 18.0))
+    record = changed(record, "cosine_semantic-v1_update", set_from(120, -0.6))
+    config = record.config
+    loss = replace(config.loss, terms=tuple(replace(term, where=where) for term in config.loss.terms))
+    config = replace(config, loss=loss, data=replace(config.data, truth=truth))
+    assert len(list(symptoms.conflict(replace(record, config=config)))) == named
+
+
+def test_an_extension_keeps_a_bias_that_was_found() -> None:
+    """Red when: the batches that a bias takes are counted by the length of the extended run."""
+    optim = OptimConfig(steps=100_000, restarts=((STEPS, 1e-4),))
+    record = changed(sound(config=replace(CONFIG, optim=optim)), "share_pct_semantic-v1", set_from(180, 60.0))
+    assert [found.name for found in invariants.heavy_term(record)] == ["term-biased"]
+
+
+@pytest.mark.parametrize(
+    "before_px", [0.97 ** np.arange(-23, 1), np.array([1.02, 0.97, *[1.02, 1.0, 1.03, 1.01] * 5, 1.02, 1.0])]
+)
+def test_a_late_jump_of_validation_is_found_and_dated(before_px: np.ndarray) -> None:
+    """Red when: a mean that lags behind a falling error hides it, or an early lucky validation dates it."""
+    found = Series(steps=10 * np.arange(1, 29), values={"epe": np.append(before_px, [1.12] * 4)})
+    (jump,) = validation_symptoms.validation_worsening(replace(sound(), validation={"val": found}))
+    assert jump.first_step == 241
 
 
 def test_a_run_of_any_length_is_judged() -> None:
