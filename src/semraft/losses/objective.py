@@ -11,7 +11,7 @@ from torch import Tensor, nn
 from torch.profiler import record_function
 
 from semraft.config import LossConfig, RunConfig, TermConfig
-from semraft.losses.auxiliary_term import TermInputs
+from semraft.losses.auxiliary_term import TermInputs, option_values
 from semraft.losses.reduction import (
     Flows,
     PixelValues,
@@ -93,8 +93,7 @@ def objective(
 ) -> Objective:
     """L_flow + sum of weight x term, each summed over refinements with the gamma weights.
 
-    A term of weight 0 is computed and reported, and changes nothing. Options of terms are not checked here,
-    but by `check_terms`.
+    A term of weight 0 is computed and reported, and changes nothing.
 
     Args:
         weights: Term name -> its weight at this step (`TermWeights.at`); without, that of the configuration.
@@ -127,7 +126,8 @@ def term_values(
 ) -> Float[Tensor, " N"]:
     """The values of a term before its weight, one for each refinement or a single one; see `term_inputs`."""
     inputs = term_inputs(config, prediction, batch, trusted, flows)
-    return inputs.term.values(inputs, **config.options)
+    options = option_values(inputs.term, config) if config.options else {}
+    return inputs.term.values(inputs, **options)
 
 
 def term_inputs(
