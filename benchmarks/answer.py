@@ -1,10 +1,12 @@
 """The numbers of docs/answer.md, from the folder of a study `answer` or `real`.
 
-    python -m benchmarks.answer FOLDER [--json FILE] [--mix-with FILE]
+    python -m benchmarks.answer FOLDER [--json FILE] [--against VARIANT] [--mix-with FILE]
 
 Prints a table for each regime: differences from its base with the 95 % interval over seeds and scenes (KITTI
 of a few pairs: over seeds), and KITTI by speed and refinement. With --json the runs and comparisons are added
 to that file, where they replace earlier ones of the same variant, seed and start.
+
+With --against the differences are from that variant, of the others of its regime.
 
 With --mix-with the weights of each run are mixed with those it began with, as by `semraft convert`, and
 scored as the runs were; prints their means over seeds.
@@ -22,7 +24,7 @@ from tyro.conf import Positional
 
 from semraft.analysis.statistics import paired_t
 from semraft.analysis.study_file import read_study
-from semraft.analysis.summary import summarize_study
+from semraft.analysis.summary import compare, summarize_study
 from semraft.config import load_config
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.validate import network_predictor
@@ -164,6 +166,7 @@ class Options:
 
     folder: Positional[Path]
     json: Path | None = None
+    against: str = ""
     mix_with: Path | None = None
     mix_frac: float = 0.7
 
@@ -178,8 +181,13 @@ def main() -> None:
             add_results(options.json, start, {"runs": runs})
         print(*(over_seeds(runs, metric) for metric in runs[0]["metrics"]), sep="\n")
         return
-    _, summary = summarize_study(options.folder)
-    for base in (name for name in summary["variants"] if name.endswith("-base")):
+    finished, summary = summarize_study(options.folder)
+    bases = [name for name in summary["variants"] if name.endswith("-base")]
+    if options.against:
+        regime, bases = options.against.partition("-")[0], [options.against]
+        of_regime = [run for run in finished if run.name.startswith(f"{regime}-")]
+        summary = compare(of_regime, summary["protocol"], options.against)
+    for base in bases:
         print(table(summary, base), end="\n\n")
     if KITTI in summary["splits"]:
         print(kitti_table(summary))

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from semraft.analysis.variants import format_value, is_compared, lower_is_better
 from semraft.metrics import ALL, METRICS, OF_HEADS, STRATA, split_metric_name
 
-KEY_METRICS = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc", *OF_HEADS)
+KEY_METRICS = ("epe", "epe_image_mean", "epe_moving", "1px", "3px", "5px", "fl", "wauc", *OF_HEADS)
 """The columns of the table of results, where a run has them; every other metric is told by stratum."""
 
 

@@ -58,7 +58,7 @@ def test_every_number_of_the_tables_is_one_of_the_files(tmp_path: Path) -> None:
     page = render(tmp_path, make_four(tmp_path))
     results = [cell for cell in page.cells if cell.strata is None]
     shown = {(cell.row[1], cell.metric): cell for cell in results}
-    assert len(results) == 6 * 7  # Two means and four seeds of seven key metrics.
+    assert len(results) == 6 * 8  # Two means and four seeds of eight key metrics.
     epe = [cell.value for cell in results if cell.metric == "epe"]
     assert epe == [2.5, 2.0, 3.0, 1.875, 1.5, 2.25]
     assert [cell.value for cell in results if cell.metric == "fl"] == [10 * value for value in epe]
@@ -74,7 +74,7 @@ def test_the_best_variant_is_marked_in_every_column(tmp_path: Path) -> None:
     page = render(tmp_path, make_four(tmp_path))
     assert {cell.row[0] for cell in page.cells if cell.strata is None and cell.best} == {"world-semantic-v1"}
     assert {cell.metric for cell in page.cells if cell.strata is None and cell.best} == {
-        "epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc"
+        "epe", "epe_image_mean", "epe_moving", "1px", "3px", "5px", "fl", "wauc"
     }  # fmt: skip
 
 
@@ -221,7 +221,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     assert text == final_table(loaded, compare(loaded, {}, "world-base"))
     lines = text.splitlines()
     assert lines[0] == "world-val, 2 pairs"
-    assert lines[1].split() == ["seed", "step", "epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc"]
+    assert " ".join(lines[1].split()) == "seed step epe epe_image_mean epe_moving 1px 3px 5px fl wauc"
     assert lines[2].split()[:5] == ["world-base", "mean", "of", "2", "400"]
     assert lines[5].split()[5] == "1.875*"
     assert "! Every run: not validated on kitti: no root given" in lines

@@ -54,7 +54,7 @@ def test_nan_is_a_dash_and_never_best(tmp_path: Path) -> None:
 
 def test_strata_are_told_in_the_order_of_the_table(tmp_path: Path) -> None:
     table = table_of(two_variants(tmp_path))
-    assert table.key_metrics == ["epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc"]
+    assert table.key_metrics == ["epe", "epe_image_mean", "epe_moving", "1px", "3px", "5px", "fl", "wauc"]
     assert table.by_stratum() == {
         "epe": {
             "all": "epe",
