@@ -207,7 +207,10 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
     carried = 1 if launcher else len(gpus) or max(1, cores // processes)
     jobs = jobs or min(len(study.variants) * len(study.seeds), carried)
     own = str(max(1, cores // jobs))
-    threads = {} if launcher else {"OMP_NUM_THREADS": own, CORES: own}
+    # Fewer threads if the user asks: beside other work, threads that wait for a core slow a run many times.
+    asked = os.environ.get("OMP_NUM_THREADS", "")
+    fewest = asked if asked.isdecimal() and 0 < int(asked) < int(own) else own
+    threads = {} if launcher else {"OMP_NUM_THREADS": fewest, CORES: own}
     return partial(local_engine, jobs, gpus, threads, launcher)
 
 

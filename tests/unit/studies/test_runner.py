@@ -93,7 +93,7 @@ def test_cells_are_told_their_part_of_the_cores(monkeypatch: pytest.MonkeyPatch)
     """Red when: every job starts loader workers for the whole machine, or `auto` ones count as jobs; or no
     jobs at a time are as many as the cores carry."""
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(8)), raising=False)
-    monkeypatch.setattr(runner, "visible_gpus", lambda: ["0", "1"])
+    monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     for gpus, jobs, cores in ((["0", "1"], 2, "4"), ([], 4, "2")):
         monkeypatch.setattr(runner, "visible_gpus", lambda gpus=gpus: gpus)
         made = runner.engine(STUDY, jobs=None, ray="", launcher=())
@@ -102,6 +102,16 @@ def test_cells_are_told_their_part_of_the_cores(monkeypatch: pytest.MonkeyPatch)
     for none in (0, -1):
         with pytest.raises(ValueError, match=f"--jobs is {none}: expected 1 or more"):
             runner.engine(STUDY, jobs=none, ray="", launcher=())
+
+
+@pytest.mark.parametrize(("asked", "threads"), [("1", "1"), ("16", "4"), ("0", "4"), ("2,1", "4")])
+def test_a_limit_of_threads_is_kept(monkeypatch: pytest.MonkeyPatch, asked: str, threads: str) -> None:
+    """Red when: a study takes all cores of a shared machine, or each job takes the threads of all jobs."""
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(8)), raising=False)
+    monkeypatch.setenv("OMP_NUM_THREADS", asked)
+    made = runner.engine(STUDY, jobs=2, ray="", launcher=())
+    assert isinstance(made, partial)
+    assert made.args[2]["OMP_NUM_THREADS"] == threads
 
 
 def test_a_gpu_that_is_hidden_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
