@@ -46,7 +46,13 @@ _V1 = {"v1": ("semantic-v1:0.5",), "v1-share": (f"semantic-v1:share=0.05,{_COURS
 _PLANES = ("motion-model:0.25,where=static", "boundary-weight:0.02,where=things")
 _VARIANTS = {
     "dense": {**_V1, "planes": _PLANES},
-    "static": {"things": _THINGS, "things-twice": RECOMMENDED, "pictures": _PICTURES, **_V1},
+    "static": {
+        "things": _THINGS,
+        "things-twice": RECOMMENDED,
+        "pictures": _PICTURES,
+        "pictures-twice": (f"census:share=0.8,where=unsupervised,{_COURSE}",),
+        **_V1,
+    },
     "longer": {"things": RECOMMENDED, "pictures": _PICTURES},
     "few": {**_V1, "planes": _PLANES},
     "dark": {
