@@ -139,17 +139,23 @@ recipes (`semraft recipes` says what they are):
 {recipes}"""
 
 
-def report(runs: Positional[tuple[Path, ...]], /, out: Path = Path("report.html")) -> None:
+def report(
+    runs: Positional[tuple[Path, ...]],
+    /,
+    out: Path = Path("report.html"),
+    without_pictures: Annotated[tuple[str, ...], tyro.conf.arg(metavar="SPLIT ...")] = (),
+) -> None:
     """Compare runs on one self-contained page.
 
     Args:
         runs: Folders of runs, or of one study.
         out: The page to write.
+        without_pictures: Validation splits whose frames may not be passed on, as `kitti`. Their numbers stay.
     """
     from semraft.report.report import write_report
 
     require_writable(out)
-    print(write_report(list(runs), out))
+    print(write_report(list(runs), out, without_pictures))
     print(f"report: {out.resolve()}")
 
 

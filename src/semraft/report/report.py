@@ -4,6 +4,7 @@ Numbers come from the summary, caveats, curves and pictures from the files besid
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -35,16 +36,18 @@ TRAINING_CURVES = ("total_loss", "flow_loss", "epe", "1px", "gradient_norm", "le
 """Metrics with a training curve, besides every other loss."""
 
 
-def write_report(paths: Sequence[Path], out: Path) -> str:
+def write_report(paths: Sequence[Path], out: Path, without_pictures: Sequence[str] = ()) -> str:
     """Writes the page that compares runs, and returns their `final_table`.
 
     Runs are compared with the variant of the first. The page of a study is that of its finished runs, and
     shows the numbers of its summary.json, which is written anew.
 
-    `paths` are run directories, or the directory of one study.
+    `paths` are run directories, or the directory of one study. The page has the numbers of the validation
+    splits in `without_pictures`, but none of their frames, labels or flow.
 
     Raises:
-        ValueError: No runs, a folder that is not a run directory, or a study whose runs may not be compared.
+        ValueError: No runs, a folder that is not a run directory, a study whose runs may not be compared, or
+            a split that no run has.
     """
     if not paths:
         raise ValueError("a report needs at least one run directory, got none")
@@ -53,8 +56,19 @@ def write_report(paths: Sequence[Path], out: Path) -> str:
     else:
         runs = [load_run(path) for path in {path.resolve(): path for path in paths}.values()]
         numbers = compare(runs, {}, next(iter(variants(runs))))
-    write_page(runs, numbers, out)
+    write_page(_without_pictures(runs, without_pictures), numbers, out)
     return final_table(runs, numbers)
+
+
+def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
+    known = {split for run in runs for split in (*run.splits, *run.pair_files)}
+    if unknown := set(splits) - known:  # A typing error must not publish the pictures.
+        there = ", ".join(sorted(known)) or "none"
+        raise ValueError(f"--without-pictures: no run has the split {min(unknown)!r}; they have {there}")
+    return [
+        replace(run, pair_files={name: files for name, files in run.pair_files.items() if name not in splits})
+        for run in runs
+    ]
 
 
 def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:

@@ -253,3 +253,18 @@ def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
         write_report(runs, tmp_path / "report.html")
         sizes.append((tmp_path / "report.html").stat().st_size)
     assert sizes[0] + 11 * (sizes[1] - sizes[0]) < 8e6, f"with one and two pairs: {sizes} bytes"
+
+
+def test_a_page_without_the_pictures_of_a_split_is_that_of_runs_that_saved_none(tmp_path: Path) -> None:
+    """Red when: anything of the split's pairs is on the page, or another split loses its pictures."""
+    runs, out = make_four(tmp_path), tmp_path / "report.html"
+    write_report(runs, out)
+    before = out.read_text()
+    for run in runs:
+        shutil.copytree(run / "pairs" / SPLIT, run / "pairs" / "kitti")
+    write_report(runs, out)
+    assert out.read_text().count("data:image") > before.count("data:image")
+    write_report(runs, out, without_pictures=["kitti"])
+    assert out.read_text() == before
+    with pytest.raises(ValueError, match="no run has the split 'kiti'; they have kitti, world-val"):
+        write_report(runs, out, without_pictures=["kiti"])
