@@ -1,6 +1,6 @@
 """The numbers of docs/answer.md, from the folder of a study `answer` or `real`.
 
-    python -m benchmarks.answer FOLDER [--json FILE] [--against VARIANT] [--mix-with FILE]
+    python -m benchmarks.answer FOLDER [--json FILE] [--against VARIANT] [--mix-with FILE [--only NAME ...]]
 
 Prints a table for each regime: differences from its base with the 95 % interval over seeds and scenes (KITTI
 of a few pairs: over seeds), and KITTI by speed and refinement. With --json the runs and comparisons are added
@@ -9,11 +9,11 @@ to that file, where they replace earlier ones of the same variant, seed and star
 With --against the differences are from that variant, of the others of its regime.
 
 With --mix-with the weights of each run are mixed with those it began with, as by `semraft convert`, and
-scored as the runs were; prints their means over seeds.
+scored as the runs were; prints their means over seeds. --only names the variants, the reference first.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -75,10 +75,10 @@ def runs_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
     ]
 
 
-def mixed_runs(folder: Path, start: Path, start_frac: float) -> list[dict[str, Any]]:
+def mixed_runs(folder: Path, start: Path, start_frac: float, variants: Sequence[str]) -> list[dict[str, Any]]:
     """As `runs_of`, of the weights of each run mixed with its start's."""
     entries = []
-    for run in sorted((folder / "runs").glob("*-seed*")):
+    for run in (run for variant in variants for run in sorted(folder.glob(f"runs/{variant}-seed*"))):
         config = load_config(run / "config.json")
         model = mixed(load(run / "checkpoints" / "last.pt"), load(start), start_frac)
         predict = network_predictor(model, config.validation_updates, config.precision)
@@ -116,20 +116,26 @@ def comparisons_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
     ]
 
 
+def markdown(titles: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """A Markdown table."""
+    return "\n".join(f"| {' | '.join(row)} |" for row in (titles, ["---"] * len(titles), *rows))
+
+
 def table(summary: Mapping[str, Any], base: str) -> str:
     """The variants of a regime as rows of a Markdown table: base's errors, and the differences from them."""
     means = {entry["split"]: entry["metrics"] for entry in summary["means"] if entry["variant"] == base}
     found = [entry for entry in summary["comparisons"] if entry["against"] == base]
-    variants = list(dict.fromkeys(entry["variant"] for entry in found))
+    regime = base.partition("-")[0]  # The bases of other regimes are compared with the study's base too.
+    variants = list(dict.fromkeys(entry["variant"] for entry in found if entry["variant"].startswith(regime)))
     cells = {(entry["variant"], entry["split"], entry["metric"]): entry for entry in found}
     rows = [(WORLD, metric, name) for metric, name in METRICS.items()]
     if KITTI in means:
         rows += [(KITTI, "epe_image_mean", "KITTI 2015"), (KITTI, "fl", "KITTI 2015, Fl in %")]
-    lines = [f"| EPE, px | {' | '.join([base, *variants])} |", "| --- " * (len(variants) + 2) + "|"]
+    lines = []
     for split, metric, name in rows:
         row = [f"{means[split][metric]:.3f}", *(_cell(cells[other, split, metric]) for other in variants)]
-        lines.append(f"| {name} | {' | '.join(row)} |")
-    return "\n".join(lines)
+        lines.append([name, *row])
+    return markdown(["EPE, px", base, *variants], lines)
 
 
 def _cell(entry: Mapping[str, Any]) -> str:
@@ -142,13 +148,12 @@ def _cell(entry: Mapping[str, Any]) -> str:
 
 def kitti_table(summary: Mapping[str, Any]) -> str:
     """Each variant's EPE on KITTI by speed and by refinement, as a Markdown table of means over seeds."""
-    rows = [["KITTI, EPE in px", *KITTI_DETAILS.values()], ["---"] * (len(KITTI_DETAILS) + 1)]
-    rows += [
+    rows = [
         [entry["variant"], *(f"{entry['metrics'].get(name, np.nan):.2f}" for name in KITTI_DETAILS)]
         for entry in summary["means"]
         if entry["split"] == KITTI
     ]
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    return markdown(["KITTI, EPE in px", *KITTI_DETAILS.values()], rows)
 
 
 def add_results(path: Path, start: str, results: Mapping[str, list[dict[str, Any]]]) -> None:
@@ -169,14 +174,14 @@ class Options:
     against: str = ""
     mix_with: Path | None = None
     mix_frac: float = 0.7
+    only: tuple[str, ...] = ("*",)
 
 
-def main() -> None:
-    options = tyro.cli(Options, description=__doc__)
+def main(options: Options) -> None:
     study = read_study(options.folder)
     start = Path(study.get("start", study)["protocol"]["model.weights"]).name
     if options.mix_with:
-        runs = mixed_runs(options.folder, options.mix_with, options.mix_frac)
+        runs = mixed_runs(options.folder, options.mix_with, options.mix_frac, options.only)
         if options.json:
             add_results(options.json, start, {"runs": runs})
         print(*(over_seeds(runs, metric) for metric in runs[0]["metrics"]), sep="\n")
@@ -196,4 +201,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(tyro.cli(Options, description=__doc__))

@@ -4,12 +4,15 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+from benchmarks import answer
 from benchmarks.answer import add_results, runs_of
+from benchmarks.answer_tables import RESULTS, change, main_tables
 from benchmarks.late import course, late_change
 
 from semraft.analysis.runs import load_run
 from semraft.studies.answer import ANSWER, REAL
-from tests.unit.analysis.fake_runs import make_run
+from tests.unit.analysis.fake_runs import make_run, make_study
 
 
 def test_results_of_other_variants_and_starts_are_kept(tmp_path: Path) -> None:
@@ -27,3 +30,45 @@ def test_a_late_rise_is_measured_between_the_planned_steps(tmp_path: Path) -> No
     logged = {"val": {step: {"epe": step / 1000} for step in range(0, 6001, 500)}}
     rising = course(replace(load_run(make_run(tmp_path / "a")), steps=6000, logged=logged), "val", "epe")
     assert late_change([rising, rising]).startswith("3.250 | 5.750 | +76.9 %")
+
+
+@pytest.mark.parametrize(
+    ("against", "titles", "difference"),
+    [
+        ("", "static-base | static-pictures | static-things", "-0.500"),
+        ("static-pictures", "static-pictures | static-base | static-things", "-0.200"),
+    ],
+)
+def test_a_table_has_one_regime_against_the_reference_that_was_asked_for(
+    against: str,
+    titles: str,
+    difference: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """Red when: --against is ignored, or the base of another regime is a column."""
+    effects = {"static-base": 0, "static-pictures": -0.3, "static-things": -0.5, "dense-base": -1}
+    study = make_study(tmp_path, {name: [effect] * 3 for name, effect in effects.items()})
+    changes = {"base": "static-base", "protocol": {"model.weights": ""}}
+    (study / "study.json").write_text(json.dumps(json.loads((study / "study.json").read_text()) | changes))
+    monkeypatch.setattr(answer, "METRICS", {"epe": "all pixels"})
+    answer.main(answer.Options(study, against=against))
+    first, _, row = capsys.readouterr().out.splitlines()[:3]
+    assert first == f"| EPE, px | {titles} |"
+    assert row.split(" | ")[-1].startswith(difference)
+
+
+def test_a_change_has_the_interval_over_seeds_and_scenes_where_there_is_one() -> None:
+    """Red when: the narrower interval over seeds is shown, or a missing seed is not named."""
+    found = {"difference": -1.0, "relative_pct": [-25, -30, -20], "by_seed": dict.fromkeys("01234")}
+    assert change(found | {"crossed": {"low": -2.2, "high": 0.2}}) == "-25.0 (-55.0 to +5.0)"
+    few = {"crossed": {"low": None, "high": None}, "by_seed": dict.fromkeys("012")}
+    assert change(found | few) == "-25.0 (-30.0 to -20.0), 3 seeds"
+
+
+def test_the_documents_have_the_numbers_of_the_results_file() -> None:
+    """Red when: runs are added and the tables of `python -m benchmarks.answer_tables` are not copied."""
+    docs, (world, kitti) = RESULTS.parents[1], main_tables()
+    assert world in (docs.parent / "README.md").read_text(encoding="utf-8")
+    assert all(table in (docs / "answer.md").read_text(encoding="utf-8") for table in (world, kitti))
