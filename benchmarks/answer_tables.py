@@ -1,6 +1,8 @@
 """The two main tables of docs/answer.md, from docs/results/answer.json; the first is in the README too.
 
-python -m benchmarks.answer_tables
+    python -m benchmarks.answer_tables
+
+Prints the planned test of V1 on KITTI too, which takes six cells of the second table together.
 """
 
 import json
@@ -8,8 +10,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 from benchmarks.answer import KITTI, WORLD, markdown
 
+from semraft.analysis.statistics import paired_t
 from semraft.studies.answer import ANSWER, REAL
 
 RESULTS = Path(__file__).parents[1] / "docs" / "results" / "answer.json"
@@ -39,6 +43,12 @@ COLUMNS = {
     WORLD: {"epe_moving": "moving objects", "epe": "all pixels"},
     KITTI: {"epe_image_mean": "KITTI EPE", "fl": "KITTI Fl"},
 }
+V1_CELLS = [
+    (start, regime, variant)
+    for start, regime in (("small", "c"), ("small", "d-dark"), ("raft-small.pth", "b-short"))
+    for variant in ("v1", "v1-share")
+]
+"""The cells with V1 that had not begun when the others suggested a gain on KITTI."""
 
 
 def change(comparison: Mapping[str, Any]) -> str:
@@ -80,5 +90,20 @@ def main_tables() -> list[str]:
     return [main_table(comparisons, split) for split in COLUMNS]
 
 
+def pooled_change(runs: Sequence[Mapping[str, Any]], cells: Sequence[tuple[str, str, str]]) -> str:
+    """The change of KITTI's EPE in per cent over cells (start, regime, variant), with its 95 % interval.
+
+    Cells share seeds and bases, so they are not independent: each seed gives one value, its mean over them.
+    """
+    epe = {(r["start"], r["regime"], r["variant"], r["seed"]): r["metrics"]["kitti_epe"] for r in runs}
+    ratios = [
+        [epe[start, regime, variant, seed] / epe[start, regime, "base", seed] for seed in ANSWER.seeds]
+        for start, regime, variant in cells
+    ]
+    found = paired_t(100 * (np.mean(ratios, axis=0) - 1))
+    return f"{found.difference:+.1f} % ({found.low:+.1f} to {found.high:+.1f})"
+
+
 if __name__ == "__main__":
     print(*main_tables(), sep="\n\n")
+    print("\nV1 on KITTI:", pooled_change(json.loads(RESULTS.read_text())["runs"], V1_CELLS))

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from benchmarks import answer
 from benchmarks.answer import add_results, runs_of
-from benchmarks.answer_tables import RESULTS, change, main_tables
+from benchmarks.answer_tables import RESULTS, change, main_tables, pooled_change
 from benchmarks.late import course, late_change
 
 from semraft.analysis.runs import load_run
@@ -65,6 +65,18 @@ def test_a_change_has_the_interval_over_seeds_and_scenes_where_there_is_one() ->
     assert change(found | {"crossed": {"low": -2.2, "high": 0.2}}) == "-25.0 (-55.0 to +5.0)"
     few = {"crossed": {"low": None, "high": None}, "by_seed": dict.fromkeys("012")}
     assert change(found | few) == "-25.0 (-30.0 to -20.0), 3 seeds"
+
+
+def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
+    """Red when: ten runs count as ten samples, or a run is divided by another seed's or start's base."""
+    runs = [
+        {"start": start, "regime": "c", "variant": variant, "seed": seed, "metrics": {"kitti_epe": epe}}
+        for seed in range(5)
+        for start, base in (("small", 4 + seed), ("public", 2))
+        for variant, epe in (("base", base), ("v1", base * (1 - seed / 10)))
+    ]
+    # 0, -10, ... -40 %: a standard error of 7.07, and t is 2.776 for five seeds.
+    assert pooled_change(runs, [("small", "c", "v1"), ("public", "c", "v1")]) == "-20.0 % (-39.6 to -0.4)"
 
 
 def test_the_documents_have_the_numbers_of_the_results_file() -> None:
