@@ -148,7 +148,7 @@ def share(record: Record, term: str) -> Iterator[Fact]:
     """A term's share of the gradient."""
     found = record.health.known(f"share_pct_{term}")[1]
     if len(found):
-        text = f"{term} has up to {found.max():.2g} % of the gradient, lately {found[-1]:.2g} %"
+        text = f"{term} has up to {found.max():.4g} % of the gradient, lately {found[-1]:.4g} %"
         yield Fact(text, bool(found.max() > HEAVY_SHARE_PCT))
 
 

@@ -115,7 +115,7 @@ def test_what_a_term_does() -> None:
     """Red when: a sign is turned, or a threshold is not asked."""
     for share, heavy in ((50.0, True), (40.0, False)):
         lines = set_from(health(share_pct=share), onset=100, share_pct_matching=4.0)
-        says_share = (f"up to {share:.2g} % of the gradient, lately 4 %", heavy)
+        says_share = (f"up to {share:g} % of the gradient, lately 4 %", heavy)
         assert says(evidence.share(made(healths=lines), TERM), says_share)
     for floor, expected in ((0.2, ("away from", True)), (0.05, ("towards", False))):
         lines = [line | {"floor_matching": floor, "value_matching": 0.1} for line in health()]
