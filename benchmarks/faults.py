@@ -39,8 +39,8 @@ from semraft.diagnosis.verdict import judge
 from semraft.faults.altered_recipes import ALTERED_RECIPES
 from semraft.faults.altered_training import train
 from semraft.faults.fault_config import FAULTS, Fault, FaultConfig, fault_of
-from semraft.records import read_lines
 from semraft.run_records import StepLine
+from semraft.storage.records import read_lines
 from semraft.tracking import HEALTH, VERDICT
 
 NAMED = {"v1-weight": ("term-too-heavy", "term-biased"), "v1-constant": ("term-biased",)}

@@ -36,8 +36,8 @@ from semraft.cli.main import OUT_OF_TIME
 from semraft.config import load_config
 from semraft.config.pretraining import CHAINS
 from semraft.models.weights import Layout, revert, shorten
-from semraft.records import read_lines
 from semraft.run_records import MetricsLine
+from semraft.storage.records import read_lines
 
 CARD, MILESTONE = "milestone.json", "milestone.safetensors"
 CARRIED_FILES = (tracking.CONFIG, tracking.ENVIRONMENT, tracking.METRICS)

@@ -3,6 +3,10 @@
 from importlib import import_module
 from typing import Any
 
+from semraft.compat.modules import install_finder
+
+install_finder()
+
 __version__ = "0.1.0"
 
 _HOMES = {

@@ -18,8 +18,8 @@ import cv2
 import numpy as np
 
 from semraft.data.files.pictures import read_image
-from semraft.npz import require_size
 from semraft.sample import DamagedFile, Image
+from semraft.storage.npz import require_size
 
 IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp")
 VIDEOS = (".mp4", ".avi", ".mov", ".mkv", ".webm", ".m4v")

@@ -9,7 +9,7 @@ import numpy as np
 
 from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.sample import Flow, Image
-from semraft.writing import naming
+from semraft.storage.atomic import naming
 
 CODECS = {".mp4": "mp4v", ".avi": "MJPG", ".webm": "VP80"}
 FLOW_FRAC = 0.6

@@ -22,9 +22,9 @@ from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import warp
 from semraft.overlay import Overlay
-from semraft.records import read_lines
 from semraft.sample import Estimate, Flow, Image, Mask
-from semraft.writing import append_line
+from semraft.storage.atomic import append_line
+from semraft.storage.records import read_lines
 
 Format = Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted"]
 BOTH_WAYS: set[Format] = {"sheet", "backward", "untrusted"}

@@ -8,7 +8,7 @@ from typing import Annotated, NotRequired, Required, TypedDict
 
 import msgspec
 
-from semraft.records import Count
+from semraft.storage.records import Count
 
 PAIR_LAYOUT = {
     "id": ("str", ""),

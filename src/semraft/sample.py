@@ -17,7 +17,7 @@ import numpy as np
 import torch
 from jaxtyping import Bool, Float, Float32, Int32, Int64, UInt8
 
-from semraft.records import DamagedFile as DamagedFile
+from semraft.storage.records import DamagedFile as DamagedFile
 
 Image = UInt8[np.ndarray, "H W 3"]
 """A frame, H W 3: RGB, uint8, 0 to 255."""

@@ -8,11 +8,11 @@ from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
-from semraft.records import read_lines
 from semraft.run_records import StepLine
-from semraft.writing import append_line as append_line
-from semraft.writing import whole_file as whole_file
-from semraft.writing import write_text as write_text
+from semraft.storage.atomic import append_line as append_line
+from semraft.storage.atomic import whole_file as whole_file
+from semraft.storage.atomic import write_text as write_text
+from semraft.storage.records import read_lines
 
 CONFIG = "config.json"
 ENVIRONMENT = "environment.json"

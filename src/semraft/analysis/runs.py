@@ -15,8 +15,6 @@ from jaxtyping import Bool, Float16, Float64, UInt8
 
 from semraft.config import flat
 from semraft.config.earlier_versions import read_upgraded
-from semraft.npz import read_npz
-from semraft.records import DamagedFile, read_json, read_lines, read_table, shaped
 from semraft.run_records import (
     PAIR_LAYOUT,
     PAIR_MAY_LACK,
@@ -27,6 +25,8 @@ from semraft.run_records import (
     VerdictFile,
     condition_of,
 )
+from semraft.storage.npz import read_npz
+from semraft.storage.records import DamagedFile, read_json, read_lines, read_table, shaped
 from semraft.tracking import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")

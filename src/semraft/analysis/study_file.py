@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
-from semraft.records import Count, DamagedFile, read_json
+from semraft.storage.records import Count, DamagedFile, read_json
 
 STUDY, RUNS = "study.json", "runs"
 """In the folder of a study: its description, and the folder of its run directories."""

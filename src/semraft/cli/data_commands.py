@@ -10,7 +10,7 @@ from tyro.conf import Positional
 
 from semraft.cli.options import DatasetName, Json, LabelTable, require_writable, require_writable_folder
 from semraft.config import WorldConfig
-from semraft.writing import write_text
+from semraft.storage.atomic import write_text
 
 
 def synthesize(

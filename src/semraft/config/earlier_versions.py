@@ -7,7 +7,7 @@ alone become its own options.
 from pathlib import Path
 from typing import Any
 
-from semraft.records import DamagedFile, read_json
+from semraft.storage.records import DamagedFile, read_json
 
 RETIRED = {
     ("data", "draws"): {"fixed": "fixed-draws"},

@@ -15,7 +15,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from semraft.config.data import DataConfig, require, require_range
 from semraft.config.earlier_versions import read_upgraded
 from semraft.config.term import TermConfig, parse_term
-from semraft.records import shaped
+from semraft.storage.records import shaped
 
 Precision = Literal["float32", "bfloat16", "float16"]
 

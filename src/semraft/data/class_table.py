@@ -15,7 +15,7 @@ from semraft.data.files.table_rows import Row, read_rows
 from semraft.data.taxonomy import CLASSES, classes_of
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, AnyTable, OwnTable, SourceClass
-from semraft.writing import write_text
+from semraft.storage.atomic import write_text
 
 COLUMNS = ("id", "color", "name", "common", "thing", "moves")
 COMMON = {entry.name: entry.id for entry in CLASSES} | {"ignored": IGNORE_LABEL}

@@ -6,8 +6,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Literal
 
-from semraft.records import read_text
 from semraft.sample import FlowDataset
+from semraft.storage.records import read_text
 
 
 def part_of_split(

@@ -22,7 +22,7 @@ from semraft.describe.label_classes import ClassGuess, Sure, classes_of_colors, 
 from semraft.describe.names import files_in, series_of
 from semraft.describe.pairing import MAX_ERROR_RATIO, NEXT, Candidate, Family, Fit, families_of, pair_up
 from semraft.sample import spread
-from semraft.writing import write_text
+from semraft.storage.atomic import write_text
 
 LOOKED_AT = 3
 """Files of a series, spread evenly, that are opened for its kind."""

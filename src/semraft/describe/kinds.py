@@ -15,8 +15,8 @@ from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import read_ids, read_image, stored_pixels, whole
 from semraft.data.taxonomy import packed_colors
 from semraft.frames import IMAGES
-from semraft.records import read_bytes
 from semraft.sample import DamagedFile
+from semraft.storage.records import read_bytes
 
 FLOW_SUFFIXES = (".flo", ".flo5", ".pfm", ".npy", ".npz")
 PICTURES_OF = re.compile(r"flow|viz|vis$|depth|disp|overlay|sheet|error|(?<=[a-z_-])colou?r", re.IGNORECASE)

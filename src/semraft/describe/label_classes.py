@@ -19,8 +19,8 @@ from semraft.data.taxonomy import (
     SourceClass,
     packed_colors,
 )
-from semraft.records import read_bytes
 from semraft.sample import IGNORE_LABEL
+from semraft.storage.records import read_bytes
 
 NAME_THEM = "write the name and the common class of each into the file"
 Sure = Literal["sure", "likely", "guess"]

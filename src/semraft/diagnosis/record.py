@@ -11,8 +11,8 @@ import numpy as np
 from jaxtyping import Bool, Float64, Int64
 
 from semraft.config import RunConfig, load_config
-from semraft.records import DamagedFile, lines_of
 from semraft.run_records import MetricsLine, StepLine
+from semraft.storage.records import DamagedFile, lines_of
 from semraft.tracking import CONFIG, HEALTH, METRICS, PULSE
 
 Line = dict[str, Any]

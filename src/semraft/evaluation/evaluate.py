@@ -41,7 +41,7 @@ from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import warp
 from semraft.runtime import own_cores
 from semraft.sample import DamagedFile, Estimate, FlowDataset, FlowSample, Problem
-from semraft.writing import json_ready, write_text
+from semraft.storage.atomic import json_ready, write_text
 
 Predict = Callable[[FlowSample], Sequence[Float32[np.ndarray, "H W 2"]] | Estimate]
 """A sample -> the flow after each refinement, the last one being the prediction, and often only that one; an

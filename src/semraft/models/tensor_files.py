@@ -13,7 +13,7 @@ import safetensors
 import torch
 from torch import Tensor
 
-from semraft.records import DamagedFile
+from semraft.storage.records import DamagedFile
 
 
 def read_tensors(path: Path | str) -> Any:

@@ -22,8 +22,8 @@ from semraft.models.conditioning import conditioning_of
 from semraft.models.heads import heads_of
 from semraft.models.raft import ARCHITECTURES, RAFT
 from semraft.models.tensor_files import read_tensors as read_tensors
-from semraft.records import DamagedFile, shaped
 from semraft.shipped import card, is_shipped, weights_file
+from semraft.storage.records import DamagedFile, shaped
 
 CHECKPOINT_VERSION = 1
 """Version of a checkpoint's layout, under the key `semraft` that marks a file as ours."""

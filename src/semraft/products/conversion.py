@@ -14,7 +14,7 @@ from torch import Tensor
 from semraft.inference import load, predict
 from semraft.models.raft import RAFT
 from semraft.models.weights import CHECKPOINT_VERSION, Layout, revert
-from semraft.writing import write_bytes
+from semraft.storage.atomic import write_bytes
 
 ENDINGS = (".pt", ".pth", ".safetensors")
 PARITY_PX = 1e-3

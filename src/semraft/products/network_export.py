@@ -15,7 +15,7 @@ from semraft.inference import on_device
 from semraft.models.encoder import STRIDE
 from semraft.models.raft import RAFT
 from semraft.products.conversion import made_pair
-from semraft.writing import write_bytes
+from semraft.storage.atomic import write_bytes
 
 ExportFormat = Literal["onnx", "torch-export"]
 MAX_SIZE_PX = 8192

@@ -20,7 +20,7 @@ from semraft.inference import Start, carried_forward, predict
 from semraft.models.raft import RAFT
 from semraft.models.tensor_files import digest_of
 from semraft.sample import Flow
-from semraft.writing import whole_file, write_text
+from semraft.storage.atomic import whole_file, write_text
 
 Benchmark = Literal["kitti", "sintel", "spring", "viper"]
 PACKED_BY = {

@@ -8,7 +8,7 @@ import hashlib
 from pathlib import Path
 from typing import Any
 
-from semraft.records import read_json
+from semraft.storage.records import read_json
 
 HERE = Path(__file__).parent
 DEFAULT = "small"

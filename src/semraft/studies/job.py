@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import IO
 
 from semraft.analysis.study_file import RUNS
-from semraft.records import lines_of
 from semraft.run_lock import NO_LOCKS
 from semraft.run_records import MetricsLine
+from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS
 from semraft.tracking import CHECKPOINTS, CONFIG, METRICS, is_same_file
 

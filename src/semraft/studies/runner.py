@@ -23,8 +23,8 @@ from semraft.analysis.study_file import STUDY, read_study
 from semraft.analysis.summary import SUMMARY
 from semraft.config import RunConfig, to_json
 from semraft.config.data import CORES
-from semraft.records import DamagedFile
 from semraft.report.report import write_report
+from semraft.storage.records import DamagedFile
 from semraft.studies.job import Engine, Job, Submit, complaint, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import begun, check_comparable
 from semraft.studies.study import JOBS, START, Study, settle

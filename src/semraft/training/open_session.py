@@ -19,9 +19,9 @@ from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.losses.shares import never_acting
 from semraft.models.heads import is_of_head
 from semraft.monitor.monitor import Monitor
-from semraft.records import read_json
 from semraft.run_lock import lock_run
 from semraft.run_records import Environment
+from semraft.storage.records import read_json
 from semraft.training import run_data
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start

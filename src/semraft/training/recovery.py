@@ -20,8 +20,8 @@ from semraft.diagnosis.rollback import (
 from semraft.diagnosis.symptoms import Finding
 from semraft.losses.reduction import largest_over_processes
 from semraft.monitor.monitor import Monitor
-from semraft.records import read_lines
 from semraft.run_records import MetricsLine
+from semraft.storage.records import read_lines
 from semraft.training.state import TrainingState, checkpoints_of, link_checkpoint
 
 SOUND_KEPT = 3

@@ -27,7 +27,7 @@ from semraft.models.weights import (
     read_tensors,
     settle_batch_norm,
 )
-from semraft.records import Count, DamagedFile
+from semraft.storage.records import Count, DamagedFile
 from semraft.training.optim import make_optimizer
 
 

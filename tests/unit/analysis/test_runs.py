@@ -13,7 +13,7 @@ import pytest
 
 from semraft.analysis.runs import Cause, Health, health_of, load_pair, load_run
 from semraft.config import TermConfig
-from semraft.records import DamagedFile
+from semraft.storage.records import DamagedFile
 from tests.unit.analysis.fake_runs import IDS, SPLIT, make_run
 
 

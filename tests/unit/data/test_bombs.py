@@ -16,7 +16,7 @@ from semraft.data.files import png
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.models.weights import load_model
-from semraft.records import DamagedFile
+from semraft.storage.records import DamagedFile
 
 
 def png_of(side: int) -> bytes:

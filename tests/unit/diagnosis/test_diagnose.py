@@ -13,8 +13,8 @@ from semraft.config import load_config
 from semraft.diagnosis.diagnose import diagnose
 from semraft.diagnosis.rollback import plan
 from semraft.diagnosis.symptoms import Finding
-from semraft.records import DamagedFile
 from semraft.report.diagnosis_section import charts
+from semraft.storage.records import DamagedFile
 from semraft.tracking import append_line
 from tests.helpers import PATIENCE_S
 from tests.unit.analysis.page import UPLOT, Page

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from semraft.data.datasets.pairs import find_folder, frame_numbers, make_dataset, new_listing
-from semraft.records import read_text
 from semraft.sample import DamagedFile, FlowDataset, Pair
+from semraft.storage.records import read_text
 
 SPLIT_FILES = ("FlyingChairs_train_val.txt", "chairs_split.txt")
 """Line n is 1 if pair n is for training, 2 if for validation. The second name is that of RAFT's copy."""

@@ -18,9 +18,9 @@ from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import decode_image, read_image, whole
 from semraft.data.taxonomy import LabelTable
 from semraft.ops.warp import in_frame, match_positions
-from semraft.records import read_bytes
 from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, FramePart, Pair, Problem, Window
 from semraft.sample import WrongSize as WrongSize
+from semraft.storage.records import read_bytes
 
 Listing = Callable[[Path], dict[str, int]]
 """Folder -> name and size in bytes of each of its files; empty where there is no folder."""

@@ -12,8 +12,8 @@ import numpy as np
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
 from semraft.data.taxonomy import LabelTable, read_labels, virtual_kitti_instances
-from semraft.records import read_text
 from semraft.sample import Choose, DamagedFile, FlowDataset, Pair
+from semraft.storage.records import read_text
 
 VALIDATION_SCENES = ("Scene02",)
 """There is no official split. Scenes are held out whole: the ten variants drive the same way past the same

@@ -16,10 +16,10 @@ from jaxtyping import Bool, Float, Float32
 
 from semraft.data.files import png
 from semraft.data.files.pictures import chosen, encode, stored_pixels
-from semraft.npz import npz_keys, read_npy, read_npz, require_size
-from semraft.records import read_bytes
 from semraft.sample import Choose, DamagedFile, FramePart
-from semraft.writing import whole_file, write_bytes
+from semraft.storage.atomic import whole_file, write_bytes
+from semraft.storage.npz import npz_keys, read_npy, read_npz, require_size
+from semraft.storage.records import read_bytes
 
 Encoding = Literal["kitti", "virtual-kitti"]
 ENCODINGS: tuple[Encoding, ...] = get_args(Encoding)

@@ -20,9 +20,9 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 from semraft.data.datasets.pairs import SamplePart, new_listing, read_whole
 from semraft.data.files.packed_arrays import PackedFile, Stored, to_bytes
-from semraft.records import Count, DamagedFile, read_json
 from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, Origin, Pair, Problem, Window
-from semraft.writing import write_bytes, write_text
+from semraft.storage.atomic import write_bytes, write_text
+from semraft.storage.records import Count, DamagedFile, read_json
 
 MANIFEST = "manifest.json"
 UNFINISHED = "packing.json"

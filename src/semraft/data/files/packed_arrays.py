@@ -19,9 +19,9 @@ from jaxtyping import Shaped
 
 from semraft.data.files.pictures import decode_image
 from semraft.data.files.png import InflateError
-from semraft.npz import require_size
-from semraft.records import Count, DamagedFile, parsed, shaped
 from semraft.sample import Window
+from semraft.storage.npz import require_size
+from semraft.storage.records import Count, DamagedFile, parsed, shaped
 
 LARGEST_FILE = 2**30
 """Bytes of the largest image file that is read from a pack."""

@@ -16,10 +16,10 @@ import numpy as np
 from jaxtyping import Bool, Int32, Integer, Shaped, UInt8, UInt16
 
 from semraft.data.files import png
-from semraft.npz import MOST_PIXELS, require_size
-from semraft.records import read_bytes
 from semraft.sample import Choose, DamagedFile, FramePart, Window
-from semraft.writing import write_bytes
+from semraft.storage.atomic import write_bytes
+from semraft.storage.npz import MOST_PIXELS, require_size
+from semraft.storage.records import read_bytes
 
 _PNM = re.compile(rb"P([1-6])(?:\s+#[^\n]*)*\s+(\d{1,9})(?:\s+#[^\n]*)*\s+(\d{1,9})\s")
 _NO_FRAME = {0xC4, 0xC8, 0xCC}

@@ -16,8 +16,8 @@ from isal import isal_zlib
 from jaxtyping import UInt8, UInt16
 
 from semraft.kernels.compiled import njit
-from semraft.npz import MOST_INFLATED, require_size
 from semraft.sample import DamagedFile, Window
+from semraft.storage.npz import MOST_INFLATED, require_size
 
 SIGNATURE = b"\x89PNG\r\n\x1a\n"
 GREY, RGB, PALETTE, RGBA = 0, 2, 3, 6

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.records import parsed
+from semraft.storage.records import parsed
 
 
 class Row(NamedTuple):

@@ -29,7 +29,7 @@ from semraft.data.world.bodies import CAR, LARGE_VEHICLE
 from semraft.data.world.driving_scene import scene, stage
 from semraft.data.world.textures import Split
 from semraft.sample import FlowSample, Image, Labels, Mask, required
-from semraft.writing import whole_file, write_text
+from semraft.storage.atomic import whole_file, write_text
 
 Layout = Literal["viper", "virtual-kitti", "kitti"]
 

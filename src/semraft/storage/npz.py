@@ -17,7 +17,7 @@ from typing import IO, Any
 
 import numpy as np
 
-from semraft.records import DamagedFile, read_bytes
+from semraft.storage.records import DamagedFile, read_bytes
 
 MOST_PIXELS = 2**26
 """Largest frame that is read from any file: 67 million pixels, twice those of 8K. Larger ones are refused by

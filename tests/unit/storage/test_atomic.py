@@ -12,7 +12,6 @@ from typing import Any
 import numpy as np
 import pytest
 
-from semraft import writing
 from semraft.data.class_table import write_classes
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image
@@ -20,7 +19,8 @@ from semraft.data.taxonomy import VIPER_CLASSES
 from semraft.describe import folder as described
 from semraft.overlay import Overlay
 from semraft.products.submission import write_archive
-from semraft.writing import append_line, whole_file, write_bytes, write_text
+from semraft.storage import atomic
+from semraft.storage.atomic import append_line, whole_file, write_bytes, write_text
 
 
 @pytest.fixture
@@ -93,7 +93,7 @@ def test_the_rest_of_a_line_follows_its_first_part(tmp_path: Path, monkeypatch: 
         def write(self, data: Any) -> int:
             return super().write(data[:5])
 
-    monkeypatch.setattr(writing, "open", lambda path, mode, buffering: Halting(path, "a"), raising=False)
+    monkeypatch.setattr(atomic, "open", lambda path, mode, buffering: Halting(path, "a"), raising=False)
     append_line(tmp_path / "a.jsonl", {"a": 12})
     assert (tmp_path / "a.jsonl").read_text() == '{"a": 12}\n'
 

@@ -1,0 +1,1 @@
+"""Compatibility with earlier releases: their import paths and command-line options."""

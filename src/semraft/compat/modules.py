@@ -1,0 +1,53 @@
+"""Import paths of earlier releases, mapped to the modules that hold the same code today.
+
+An old path gives the same module object as the new one, so classes compare equal and a patched attribute is
+seen under both names. Nothing is imported until an old path is requested.
+"""
+
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+from importlib.abc import Loader, MetaPathFinder
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
+from types import ModuleType
+
+MOVED_MODULES: dict[str, str] = {
+    "semraft.records": "semraft.storage.records",
+    "semraft.npz": "semraft.storage.npz",
+    "semraft.writing": "semraft.storage.atomic",
+}
+"""Old module path -> current path. A package stands for its submodules too."""
+
+
+def current_path(path: str) -> str | None:
+    """Return the current path of a moved module, or None if the module has not moved."""
+    if path in MOVED_MODULES:
+        return MOVED_MODULES[path]
+    package, _, name = path.rpartition(".")
+    moved_package = current_path(package) if package else None
+    return moved_package and f"{moved_package}.{name}"
+
+
+class MovedModuleFinder(MetaPathFinder, Loader):
+    """Import hook that resolves the paths in `MOVED_MODULES`."""
+
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        """Return a spec for an old path whose current module exists."""
+        current = current_path(fullname)
+        if current is None or find_spec(current) is None:
+            return None
+        return ModuleSpec(fullname, self, loader_state=current)
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Replace the empty placeholder by the current module: an import returns what `sys.modules` holds."""
+        assert module.__spec__ is not None
+        sys.modules[module.__name__] = import_module(module.__spec__.loader_state)
+
+
+def install_finder() -> None:
+    """Make the old import paths available."""
+    # It comes first because the standard finder would load the submodule of a moved package a second time.
+    sys.meta_path.insert(0, MovedModuleFinder())

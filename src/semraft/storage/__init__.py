@@ -1,0 +1,1 @@
+"""Checked readers and atomic writes. Nothing here imports torch."""
