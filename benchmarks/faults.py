@@ -39,9 +39,9 @@ from semraft.diagnosis.verdict import judge
 from semraft.faults.altered_recipes import ALTERED_RECIPES
 from semraft.faults.altered_training import train
 from semraft.faults.fault_config import FAULTS, Fault, FaultConfig, fault_of
-from semraft.run_records import StepLine
+from semraft.runs.directory import HEALTH, VERDICT
+from semraft.runs.schema import StepLine
 from semraft.storage.records import read_lines
-from semraft.tracking import HEALTH, VERDICT
 
 NAMED = {"v1-weight": ("term-too-heavy", "term-biased"), "v1-constant": ("term-biased",)}
 """Faults whose cause has other names. V1 is biased: too high a weight shows as both."""

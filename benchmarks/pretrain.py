@@ -31,16 +31,16 @@ import safetensors.torch
 import torch
 from torch import Tensor
 
-from semraft import tracking
 from semraft.cli.main import OUT_OF_TIME
 from semraft.config import load_config
 from semraft.config.pretraining import CHAINS
 from semraft.models.weights import Layout, revert, shorten
-from semraft.run_records import MetricsLine
+from semraft.runs import directory
+from semraft.runs.schema import MetricsLine
 from semraft.storage.records import read_lines
 
 CARD, MILESTONE = "milestone.json", "milestone.safetensors"
-CARRIED_FILES = (tracking.CONFIG, tracking.ENVIRONMENT, tracking.METRICS)
+CARRIED_FILES = (directory.CONFIG, directory.ENVIRONMENT, directory.METRICS)
 """The texts of a run that a carried file has beside its checkpoint."""
 MOMENTS = ("exp_avg", "exp_avg_sq")
 SPARE_S = 20.0
@@ -48,12 +48,12 @@ SPARE_S = 20.0
 
 
 def last_checkpoint(run: Path) -> Path:
-    return run / tracking.CHECKPOINTS / "last.pt"
+    return run / directory.CHECKPOINTS / "last.pt"
 
 
 def is_finished(run: Path) -> bool:
     step = torch.load(last_checkpoint(run), weights_only=True, map_location="cpu")["step"]
-    return bool(step >= load_config(run / tracking.CONFIG).optim.steps)
+    return bool(step >= load_config(run / directory.CONFIG).optim.steps)
 
 
 def latest_stage(out: Path, stages: list[str]) -> str | None:
@@ -102,13 +102,13 @@ def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> 
     assert stage is not None
     run = out / stage
     saved = torch.load(last_checkpoint(run), weights_only=True, map_location="cpu")
-    with tracking.whole_file(out / MILESTONE) as file:
+    with directory.whole_file(out / MILESTONE) as file:
         file.write(half_precision(saved["model"], "princeton", saved["arch"]))
     config, environment = (
-        load_config(run / tracking.CONFIG),
-        json.loads((run / tracking.ENVIRONMENT).read_text()),
+        load_config(run / directory.CONFIG),
+        json.loads((run / directory.ENVIRONMENT).read_text()),
     )
-    metrics = read_lines(run / tracking.METRICS, MetricsLine).records
+    metrics = read_lines(run / directory.METRICS, MetricsLine).records
     scored = {line["split"]: line for line in metrics if line["split"] != "train"}
     kept = ("step", "epe", "1px", "fl")
     card = {
@@ -129,7 +129,7 @@ def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> 
     point = {name: card[name] for name in ("recipe", "step", "scores")}
     before = [earlier for earlier in read_card(out).get("curve", []) if earlier != point]
     card["curve"] = [*before, point]
-    tracking.write_text(out / CARD, json.dumps(card, indent=1) + "\n")
+    directory.write_text(out / CARD, json.dumps(card, indent=1) + "\n")
     return card
 
 
@@ -163,7 +163,7 @@ def pack(out: Path, stages: list[str], carried: Path) -> None:
         moments |= {name: moments[name].bfloat16() for name in MOMENTS}
     texts = {name: (run / name).read_text() for name in CARRIED_FILES if (run / name).exists()}
     content = {"stage": stage, "checkpoint": saved, "texts": texts, "card": json.dumps(read_card(out))}
-    with tracking.whole_file(carried) as file:
+    with directory.whole_file(carried) as file:
         torch.save(content, file)
 
 
@@ -171,14 +171,14 @@ def unpack(carried: Path, out: Path) -> None:
     """Lays out the run that a carried file holds."""
     content = torch.load(carried, weights_only=True, map_location="cpu")
     run = out / content["stage"]
-    (run / tracking.CHECKPOINTS).mkdir(parents=True)
+    (run / directory.CHECKPOINTS).mkdir(parents=True)
     for name, text in content["texts"].items():
-        tracking.write_text(run / name, text)
+        directory.write_text(run / name, text)
     for moments in content["checkpoint"]["optimizer"]["state"].values():
         moments |= {name: moments[name].float() for name in MOMENTS}
-    with tracking.whole_file(last_checkpoint(run)) as file:
+    with directory.whole_file(last_checkpoint(run)) as file:
         torch.save(content["checkpoint"], file)
-    tracking.write_text(out / CARD, content["card"])
+    directory.write_text(out / CARD, content["card"])
 
 
 def hours_so_far(before: dict[str, Any], began_s: float) -> dict[str, float]:

@@ -15,11 +15,11 @@ from urllib.parse import urlsplit
 import numpy as np
 
 from semraft.ops.color import flow_to_color
-from semraft.run_records import PAIR_LAYOUT, PAIR_MAY_LACK
+from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, write_text
+from semraft.runs.schema import PAIR_LAYOUT, PAIR_MAY_LACK
 from semraft.sample import Image
 from semraft.storage.npz import read_npz
 from semraft.storage.records import read_text
-from semraft.tracking import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, write_text
 
 PROJECT = "semraft"
 FOLDER = "clearml"

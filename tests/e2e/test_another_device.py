@@ -203,7 +203,7 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
         from semraft.monitor.monitor import Monitor
         from semraft.training.window_metrics import add_step, window_means
         from semraft.monitor.step_stats import line_of
-        from semraft import tracking
+        from semraft.runs import directory
         from pathlib import Path
         from unittest.mock import Mock
         from semraft.training.state import initial_state
@@ -234,7 +234,7 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
             long = replace(config, optim=replace(config.optim, steps=9000))
             monitor = Monitor(run=Path("run"), config=long,
                 model=state.model, optimizer=state.optimizer, scaler=state.scaler,
-                statistics=state.statistics, tracker=Mock(spec=tracking.Tracker))
+                statistics=state.statistics, tracker=Mock(spec=directory.Tracker))
             for step in range(1, 4):
                 with stand_in.tallied() as tally:
                     result = training_step(state, batch, config, separates_terms(config, step))

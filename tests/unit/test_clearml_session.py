@@ -19,7 +19,7 @@ CODE = """
 import sys
 from pathlib import Path
 from semraft.clearml_session import ClearMLSession
-from semraft.tracking import Tracker
+from semraft.runs.directory import Tracker
 
 run = Path(sys.argv[1])
 with Tracker(run, 1, [ClearMLSession(run, 1)]) as tracker:

@@ -15,7 +15,8 @@ from jaxtyping import Bool, Float16, Float64, UInt8
 
 from semraft.config import flat
 from semraft.config.earlier_versions import read_upgraded
-from semraft.run_records import (
+from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
+from semraft.runs.schema import (
     PAIR_LAYOUT,
     PAIR_MAY_LACK,
     Environment,
@@ -27,7 +28,6 @@ from semraft.run_records import (
 )
 from semraft.storage.npz import read_npz
 from semraft.storage.records import DamagedFile, read_json, read_lines, read_table, shaped
-from semraft.tracking import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")
 """Metrics that are pooled by the condition of the scene: night, fog, rain."""

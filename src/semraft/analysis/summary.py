@@ -25,8 +25,8 @@ from semraft.analysis.runs import Run, health_of, load_run
 from semraft.analysis.statistics import holm
 from semraft.analysis.study_file import RUNS, read_study
 from semraft.analysis.variants import comparable, variants
+from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.storage.atomic import json_ready, write_text
-from semraft.tracking import CONFIG, ENVIRONMENT
 
 SUMMARY = "summary.json"
 

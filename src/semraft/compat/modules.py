@@ -16,6 +16,9 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.records": "semraft.storage.records",
     "semraft.npz": "semraft.storage.npz",
     "semraft.writing": "semraft.storage.atomic",
+    "semraft.tracking": "semraft.runs.directory",
+    "semraft.run_records": "semraft.runs.schema",
+    "semraft.run_lock": "semraft.runs.lock",
 }
 """Old module path -> current path. A package stands for its submodules too."""
 

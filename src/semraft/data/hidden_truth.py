@@ -8,7 +8,7 @@ from typing import Literal
 import numpy as np
 
 from semraft.data.loader import limit_pairs
-from semraft.run_records import condition_of
+from semraft.runs.schema import condition_of
 from semraft.sample import IGNORE_LABEL, FlowDataset, FlowSample, required
 
 

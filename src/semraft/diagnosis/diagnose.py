@@ -11,10 +11,10 @@ from semraft.diagnosis.rollback import read_rollbacks
 from semraft.diagnosis.run_diff import Comparison, compare_records
 from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict, judge, validation_notes
-from semraft.run_records import MetricsLine, VerdictFile
+from semraft.runs.directory import HEALTH, METRICS, PULSE, VERDICT
+from semraft.runs.schema import MetricsLine, VerdictFile
 from semraft.storage.atomic import json_ready
 from semraft.storage.records import read_json
-from semraft.tracking import HEALTH, METRICS, PULSE, VERDICT
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

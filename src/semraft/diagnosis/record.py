@@ -11,9 +11,9 @@ import numpy as np
 from jaxtyping import Bool, Float64, Int64
 
 from semraft.config import RunConfig, load_config
-from semraft.run_records import MetricsLine, StepLine
+from semraft.runs.directory import CONFIG, HEALTH, METRICS, PULSE
+from semraft.runs.schema import MetricsLine, StepLine
 from semraft.storage.records import DamagedFile, lines_of
-from semraft.tracking import CONFIG, HEALTH, METRICS, PULSE
 
 Line = dict[str, Any]
 """A line of a .jsonl file: `step`, and numbers by name."""

@@ -8,7 +8,7 @@ from semraft.config import RunConfig
 from semraft.diagnosis.record import read_whole_lines
 from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict
-from semraft.tracking import CHECKPOINTS, ROLLBACKS
+from semraft.runs.directory import CHECKPOINTS, ROLLBACKS
 
 GOES_BACK = ("lower-rate", "drop-term")
 """The values of `when_worse` that need checkpoints to go back to."""

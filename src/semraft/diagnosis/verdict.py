@@ -12,9 +12,9 @@ from semraft.diagnosis.invariants import heavy_term
 from semraft.diagnosis.record import Record, by_cycle
 from semraft.diagnosis.symptoms import SYMPTOMS, Finding
 from semraft.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
-from semraft.run_records import Environment
+from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
+from semraft.runs.schema import Environment
 from semraft.storage.records import read_json
-from semraft.tracking import ENVIRONMENT, VERDICT, write_text
 
 State = Literal["healthy", "worse", "diverged", "stopped"]
 

@@ -21,9 +21,9 @@ from semraft.inference import Finish, precision_of
 from semraft.metrics import METRICS, OF_HEADS
 from semraft.models.raft import RAFT
 from semraft.models.weights import load_model
+from semraft.runs.directory import CONFIG
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
-from semraft.tracking import CONFIG
 
 SHOWN = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc")
 """The columns of the printed table; the rest is in the files."""

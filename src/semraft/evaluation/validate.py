@@ -9,7 +9,6 @@ import numpy as np
 import torch.distributed
 from torch import nn
 
-from semraft import tracking
 from semraft.agreement import by_all
 from semraft.config import Precision, RunConfig
 from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs, write_per_sample
@@ -17,6 +16,7 @@ from semraft.inference import EARLY_UPDATES, Finish, Start, decided, finished, o
 from semraft.losses.reduction import gathered, process_count
 from semraft.models.raft import RAFT
 from semraft.ops.endpoint import endpoint_error_sums
+from semraft.runs import directory
 from semraft.runtime import Processes
 from semraft.sample import Estimate, FlowDataset, FlowSample
 
@@ -95,7 +95,7 @@ def validate(
                 before_pair()
                 found = predict(sample)
                 if sample.id in kept:
-                    keep_pair(run / tracking.PAIRS / split, sample, found)
+                    keep_pair(run / directory.PAIRS / split, sample, found)
                 return found
 
             own[split] = score_pairs(
@@ -113,7 +113,7 @@ def validate(
 
 
 def write_validation(
-    evaluations: Mapping[str, Evaluation], run: Path, step: int, tracker: tracking.Tracker
+    evaluations: Mapping[str, Evaluation], run: Path, step: int, tracker: directory.Tracker
 ) -> float:
     """Writes metrics and per_sample.csv, and returns the first draw's EPE; Inf without any.
 
@@ -123,13 +123,13 @@ def write_validation(
         counts = {"pairs": float(len(evaluation.per_sample)), "skipped": float(len(evaluation.skipped))}
         tracker.log(step, split, evaluation.metrics | counts)
         for problem in evaluation.skipped:
-            tracking.append_line(
-                run / tracking.SKIPPED,
+            directory.append_line(
+                run / directory.SKIPPED,
                 {"step": step, "id": problem.pair_id, "path": str(problem.path), "reason": problem.detail},
             )
     if not evaluations:
         return math.inf
-    write_per_sample(run / tracking.PER_SAMPLE, evaluations)
+    write_per_sample(run / directory.PER_SAMPLE, evaluations)
     return next(iter(evaluations.values())).metrics["epe"]
 
 
@@ -159,7 +159,7 @@ def keep_pair(folder: Path, sample: FlowSample, found: Estimate) -> None:
         for name in ("labels1", "occluded1")
         if (array := getattr(of, name)) is not None
     }
-    with tracking.whole_file(folder / f"{sample.id.replace('/', '_')}.npz") as file:
+    with directory.whole_file(folder / f"{sample.id.replace('/', '_')}.npz") as file:
         np.savez_compressed(
             file,
             id=np.array(sample.id),

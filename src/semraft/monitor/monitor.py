@@ -8,7 +8,6 @@ from pathlib import Path
 import torch
 from tqdm import tqdm
 
-from semraft import tracking
 from semraft.agreement import Ending
 from semraft.config import RunConfig
 from semraft.diagnosis.record import RecordReader
@@ -25,6 +24,7 @@ from semraft.monitor.step_stats import (
     line_of,
     update_statistics,
 )
+from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.step_result import StepResult
 
@@ -50,7 +50,7 @@ class Monitor:
     """Those of the steps since the last line of pulse.jsonl; a checkpoint keeps the list."""
     step: InitVar[int] = 0
     """The number of steps done."""
-    tracker: tracking.Tracker | None = None
+    tracker: directory.Tracker | None = None
     """None in a process that does not write."""
     verdict: Verdict | None = field(default=None, init=False)
     """The last one."""
@@ -116,7 +116,7 @@ class Monitor:
         for rollback in read_rollbacks(self.run):
             print(f"! {self.run} {rollback.text()}", file=sys.stderr)
         part = f"{self.share_pct:.1f} % of the time"
-        print(f"monitoring took {part}: {self.run / tracking.HEALTH}", file=sys.stderr)
+        print(f"monitoring took {part}: {self.run / directory.HEALTH}", file=sys.stderr)
 
     def close(self) -> None:
         """Takes its hooks off the model."""
@@ -151,6 +151,6 @@ class Monitor:
             return
         line = line_of(self.statistics)
         self.statistics.clear()
-        tracking.append_line(self.run / tracking.PULSE, {"step": step, **line})
+        directory.append_line(self.run / directory.PULSE, {"step": step, **line})
         if is_judged(step, self.config):
             self.tracker.draw(step, "pulse", line)

@@ -13,7 +13,7 @@ import jinja2
 from markupsafe import Markup
 
 from semraft.analysis.variants import definition, format_value
-from semraft.tracking import write_text
+from semraft.runs.directory import write_text
 
 COMMON = (
     *("report.js", "vendor/uPlot.iife.min.js", "charts.js"),

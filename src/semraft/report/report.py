@@ -24,7 +24,7 @@ from semraft.report.hover_data import STEPS_PER_PX, UNKNOWN
 from semraft.report.page import write_html
 from semraft.report.pair_pictures import MAX_PAIRS, change_colors, data_uri, error_colors, pair_pictures
 from semraft.report.tables import Table, tables
-from semraft.tracking import scalar_name
+from semraft.runs.directory import scalar_name
 
 EXTREMES = 5
 """Number of the largest gains, and of the largest losses, of single pairs that are listed."""

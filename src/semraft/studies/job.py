@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import IO
 
 from semraft.analysis.study_file import RUNS
-from semraft.run_lock import NO_LOCKS
-from semraft.run_records import MetricsLine
+from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
+from semraft.runs.lock import NO_LOCKS
+from semraft.runs.schema import MetricsLine
 from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS
-from semraft.tracking import CHECKPOINTS, CONFIG, METRICS, is_same_file
 
 STOPPED = -signal.SIGTERM
 """The exit code of a job that was stopped because the study was."""

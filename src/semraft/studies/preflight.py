@@ -16,9 +16,9 @@ from semraft.analysis.comparability import (
 )
 from semraft.analysis.runs import Run, load_run
 from semraft.config import load_config
+from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.studies.job import Job
 from semraft.studies.study import differing_fields, settings_of
-from semraft.tracking import CONFIG, ENVIRONMENT
 
 _WITHIN_STUDY = 5  # start/runs/VARIANT-seedK/checkpoints/last.pt
 SETTLED = ("precision", "model.batch_norm")

@@ -24,11 +24,11 @@ from semraft.analysis.summary import SUMMARY
 from semraft.config import RunConfig, to_json
 from semraft.config.data import CORES
 from semraft.report.report import write_report
+from semraft.runs.directory import write_text
 from semraft.storage.records import DamagedFile
 from semraft.studies.job import Engine, Job, Submit, complaint, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import begun, check_comparable
 from semraft.studies.study import JOBS, START, Study, settle
-from semraft.tracking import write_text
 
 WATCH_S = 1.0
 KNOCK_S = 5.0

@@ -13,7 +13,7 @@ from typing import Any
 
 from semraft.analysis.study_file import STUDY, VARIANT, read_study
 from semraft.config import RunConfig, flat, load_config, to_json
-from semraft.tracking import write_text
+from semraft.runs.directory import write_text
 
 JOBS = "jobs"
 START = "start"

@@ -11,7 +11,7 @@ from typing import Any
 import torch
 from tqdm import tqdm
 
-from semraft import runtime, tracking
+from semraft import runtime
 from semraft.agreement import TrainingStopped, by_all
 from semraft.clearml_session import ClearMLSession
 from semraft.config import RunConfig, load_config, to_json
@@ -19,8 +19,9 @@ from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.losses.shares import never_acting
 from semraft.models.heads import is_of_head
 from semraft.monitor.monitor import Monitor
-from semraft.run_lock import lock_run
-from semraft.run_records import Environment
+from semraft.runs import directory
+from semraft.runs.lock import lock_run
+from semraft.runs.schema import Environment
 from semraft.storage.records import read_json
 from semraft.training import run_data
 from semraft.training.provenance import fingerprints
@@ -80,8 +81,8 @@ def _begin(
     config = resolve_config(apply_rollbacks(asked, read_rollbacks(run)), device)
     training, weights = run_data.checked_training_data(config)
     validation, left_out = run_data.checked_validation_data(config)
-    if resume and processes.leads and (run / tracking.ENVIRONMENT).exists():
-        recorded = read_json(run / tracking.ENVIRONMENT, Environment).get("data", {})
+    if resume and processes.leads and (run / directory.ENVIRONMENT).exists():
+        recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
         run_data.require_same_data(recorded, training, validation, config.data.damaged)
     seed = config.seed if draw_seed is None else draw_seed
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
@@ -118,7 +119,7 @@ def _begin(
     tracker = None
     if processes.leads:
         sessions = [ClearMLSession(run, state.step + 1)] if config.tracker == "clearml" else []
-        tracker = held.enter_context(tracking.Tracker(run, state.step + 1, sessions))
+        tracker = held.enter_context(directory.Tracker(run, state.step + 1, sessions))
     monitor = Monitor(
         run=run,
         config=config,
@@ -153,8 +154,8 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
     """Writes the records of a new run, and prints its warnings."""
     if config.model.arch != "tiny" and not config.model.weights:
         record["warnings"].append("starts from random weights; --model.weights FILE fine-tunes a checkpoint")
-    tracking.create_run(run, to_json(config))
-    tracking.write_text(run / tracking.ENVIRONMENT, json.dumps(record, indent=2))
+    directory.create_run(run, to_json(config))
+    directory.write_text(run / directory.ENVIRONMENT, json.dumps(record, indent=2))
     left_out = [f"not validated on {name}" for name in record["data"]["left_out"]]
     for warning in record["warnings"] + left_out:
         print(f"! {warning}", file=sys.stderr)
@@ -172,7 +173,7 @@ def _record_extension(
     Raises:
         ValueError: Its last extension is not over: a command that a queue repeats would extend it again.
     """
-    known, environment = load_config(run / tracking.CONFIG), run / tracking.ENVIRONMENT
+    known, environment = load_config(run / directory.CONFIG), run / directory.ENVIRONMENT
     if config.optim.restarts == known.optim.restarts:
         return
     planned, recorded = known.optim.steps, read_json(environment, Environment)
@@ -184,8 +185,8 @@ def _record_extension(
         )
     entry = {"after_step": planned, "steps": config.optim.steps}
     entry |= runtime.environment_record(device, config.precision, processes)
-    tracking.write_text(environment, json.dumps({**recorded, "extensions": [*before, entry]}, indent=2))
-    tracking.write_text(run / tracking.CONFIG, to_json(config))
+    directory.write_text(environment, json.dumps({**recorded, "extensions": [*before, entry]}, indent=2))
+    directory.write_text(run / directory.CONFIG, to_json(config))
     rollbacks = read_rollbacks(run)
     rate = f"{apply_rollbacks(config, rollbacks).optim.cycles[-1].peak:g}"
     lowered = ", lowered by the run's rollbacks" if rollbacks else ""

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import torch
 
-from semraft import tracking
 from semraft.agreement import WentWrong
 from semraft.config import RunConfig
 from semraft.diagnosis.rollback import (
@@ -20,7 +19,8 @@ from semraft.diagnosis.rollback import (
 from semraft.diagnosis.symptoms import Finding
 from semraft.losses.reduction import largest_over_processes
 from semraft.monitor.monitor import Monitor
-from semraft.run_records import MetricsLine
+from semraft.runs import directory
+from semraft.runs.schema import MetricsLine
 from semraft.storage.records import read_lines
 from semraft.training.state import TrainingState, checkpoints_of, link_checkpoint
 
@@ -62,15 +62,15 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
             return f"stopped at step {step}, as --when-worse stop says: {what}"
         why = f"after {MAX_ROLLBACKS} rollbacks" if rollback else "and no checkpoint is from before that"
         return f"stopped at step {step}, {why}: {what}"
-    best = run / tracking.CHECKPOINTS / "best.pt"
+    best = run / directory.CHECKPOINTS / "best.pt"
     for path in [checkpoints.pop(saved) for saved in sorted(checkpoints) if saved > rollback.step]:
-        if best.exists() and tracking.is_same_file(best, path):
+        if best.exists() and directory.is_same_file(best, path):
             best.unlink()
         path.unlink()
     if not best.exists():
         _link_best(run, checkpoints)
     link_checkpoint(checkpoints[rollback.step], "last.pt")
-    tracking.append_line(run / tracking.ROLLBACKS, asdict(rollback))
+    directory.append_line(run / directory.ROLLBACKS, asdict(rollback))
     print(f"! {run} {rollback.text()}", file=sys.stderr)
     return ""
 
@@ -78,7 +78,7 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
 def _link_best(run: Path, checkpoints: dict[int, Path]) -> None:
     """Gives best.pt to the checkpoint with the lowest EPE on the first validation set, if any has one."""
     lines = [
-        line for line in read_lines(run / tracking.METRICS, MetricsLine).records if line["split"] != "train"
+        line for line in read_lines(run / directory.METRICS, MetricsLine).records if line["split"] != "train"
     ]
     errors_px = {
         line["step"]: line["epe"]
@@ -92,13 +92,13 @@ def _link_best(run: Path, checkpoints: dict[int, Path]) -> None:
 def keep_start(state: TrainingState, run: Path, config: RunConfig) -> None:
     """Keeps a checkpoint of the weights before the first step, where a run may go back to them."""
     if config.when_worse in GOES_BACK:
-        state.save(run / tracking.CHECKPOINTS / "sound-000000.pt", config)
+        state.save(run / directory.CHECKPOINTS / "sound-000000.pt", config)
 
 
 def keep_sound(run: Path, step: int, config: RunConfig) -> None:
     """Keeps last.pt under its step's number too, where a run may go back to it."""
     if config.when_worse not in GOES_BACK:
         return
-    link_checkpoint(run / tracking.CHECKPOINTS / "last.pt", f"sound-{step:06d}.pt")
+    link_checkpoint(run / directory.CHECKPOINTS / "last.pt", f"sound-{step:06d}.pt")
     for path in checkpoints_of(run, "sound")[1:-SOUND_KEPT]:  # The first is the start.
         path.unlink()

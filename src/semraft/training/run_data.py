@@ -21,7 +21,7 @@ from semraft.data.taxonomy import CLASSES
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.heads import given_by
-from semraft.run_records import RunData, condition_of
+from semraft.runs.schema import RunData, condition_of
 from semraft.sample import FlowDataset, Pair
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")

@@ -12,12 +12,13 @@ from typing import Any
 import torch
 from tqdm import tqdm
 
-from semraft import runtime, tracking
+from semraft import runtime
 from semraft.agreement import Ending, OutOfTime, TrainingStopped, WentWrong, by_all
 from semraft.config import RunConfig
 from semraft.data.loader import TrainingBatch
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.monitor.monitor import Monitor, is_judged
+from semraft.runs import directory
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.step_result import StepResult
 from semraft.training.recovery import goes_back, keep_sound
@@ -43,7 +44,7 @@ class Session:
     upcoming: TrainingBatch | Exception | None
     """The batch after the current one; None after the last; the error if it can't be read."""
     validation: Validation
-    tracker: tracking.Tracker | None
+    tracker: directory.Tracker | None
     """None in processes that do not write."""
     monitor: Monitor
     progress: Any
@@ -82,12 +83,12 @@ class Session:
         is_due = self._is_validated(step)
         if step == 0:
             is_due = bool(config.model.weights and config.validate_start and self.validation)
-        last = self.run / tracking.CHECKPOINTS / "last.pt"
+        last = self.run / directory.CHECKPOINTS / "last.pt"
         validated = last.with_name(numbered(step))
-        if not is_due or (validated.exists() and tracking.is_same_file(validated, last)):
+        if not is_due or (validated.exists() and directory.is_same_file(validated, last)):
             return
-        for name in (tracking.METRICS, tracking.SKIPPED) if self.processes.leads else ():
-            tracking.forget_validation(self.run / name, step)
+        for name in (directory.METRICS, directory.SKIPPED) if self.processes.leads else ():
+            directory.forget_validation(self.run / name, step)
         self._validate()
 
     def _is_validated(self, step: int) -> bool:
@@ -111,9 +112,11 @@ class Session:
         """Writes the records of a step, and the metrics of the window that ends with it."""
         step, config = result.step, self.config
         for problem in self.skipped:  # Every process writes its own.
-            tracking.append_line(self.run / tracking.SKIPPED, {"step": step, **problem})
+            directory.append_line(self.run / directory.SKIPPED, {"step": step, **problem})
         for name, weight in result.measured.items() if self.processes.leads else ():
-            tracking.append_line(self.run / tracking.WEIGHTS, {"step": step, "term": name, "weight": weight})
+            directory.append_line(
+                self.run / directory.WEIGHTS, {"step": step, "term": name, "weight": weight}
+            )
             what = f"loss term {name}: weight {weight:.4g}, measured up to step {step}"
             tqdm.write(what, file=sys.stderr)
         add_step(self.state.window, result, config.loss)
@@ -165,7 +168,7 @@ class Session:
             if self.tracker is not None:
                 score = write_validation(scored, self.run, state.step, self.tracker)
                 improved, state.best = score < state.best, min(score, state.best)
-                path = self.run / tracking.CHECKPOINTS / numbered(state.step)
+                path = self.run / directory.CHECKPOINTS / numbered(state.step)
                 state.save(path, config)
                 # Studies take a run for done when last.pt is its last checkpoint: it comes last.
                 for name in ("best.pt", "last.pt") if improved else ("last.pt",):
@@ -174,7 +177,7 @@ class Session:
         state.model.train()
 
     def _save(self) -> None:
-        self.state.save(self.run / tracking.CHECKPOINTS / "last.pt", self.config)
+        self.state.save(self.run / directory.CHECKPOINTS / "last.pt", self.config)
         self.saved_step = self.state.step
 
     def save_on_the_way_out(self, reason: BaseException) -> None:

@@ -13,7 +13,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
-from semraft import runtime, tracking
+from semraft import runtime
 from semraft.config import RunConfig
 from semraft.losses.objective import TermWeights
 from semraft.losses.reduction import process_count
@@ -27,6 +27,7 @@ from semraft.models.weights import (
     read_tensors,
     settle_batch_norm,
 )
+from semraft.runs import directory
 from semraft.storage.records import Count, DamagedFile
 from semraft.training.optim import make_optimizer
 
@@ -46,7 +47,7 @@ class TrainingCheckpoint(Checkpoint, total=False):
     pulses: list[dict[str, Tensor]]
 
 
-RECORDS = (tracking.METRICS, tracking.HEALTH, tracking.PULSE, tracking.SKIPPED, tracking.WEIGHTS)
+RECORDS = (directory.METRICS, directory.HEALTH, directory.PULSE, directory.SKIPPED, directory.WEIGHTS)
 """Files of a run that a resumed run truncates to the step of its checkpoint."""
 UNREADABLE = (DamagedFile, OSError)
 """Errors of `load_checkpoint` on a file that is damaged, for whatever reason."""
@@ -142,19 +143,19 @@ class TrainingState:
         # In memory first: torch would turn the error of a full disk into one that does not name it.
         packed = io.BytesIO()
         torch.save(saved, packed)
-        with tracking.whole_file(path) as file:
+        with directory.whole_file(path) as file:
             file.write(packed.getbuffer())
 
     def restore(self, run: Path, device: torch.device, leads: bool) -> None:
         """Restores a run's last checkpoint; the leading process truncates its records to that step."""
-        saved, path = load_last_checkpoint(run), run / tracking.CHECKPOINTS / "last.pt"
+        saved, path = load_last_checkpoint(run), run / directory.CHECKPOINTS / "last.pt"
         try:
             self._restore(saved, device)
         except (RuntimeError, LookupError, TypeError, AttributeError, ValueError) as error:
             reason = next(iter(str(error).splitlines()), type(error).__name__)
-            raise DamagedFile(path, f"is not of the run in {run / tracking.CONFIG}: {reason}") from error
+            raise DamagedFile(path, f"is not of the run in {run / directory.CONFIG}: {reason}") from error
         for name in RECORDS if leads else ():
-            tracking.forget_after(run / name, self.step)
+            directory.forget_after(run / name, self.step)
 
     def forget_terms(self, names: Iterable[str]) -> None:
         """Takes out what a checkpoint has of loss terms that a rollback has dropped."""
@@ -234,7 +235,7 @@ def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
     Raises:
         DamagedFile: It is damaged; with the latest sound one of a validated step, and how to go on from that.
     """
-    last = run / tracking.CHECKPOINTS / "last.pt"
+    last = run / directory.CHECKPOINTS / "last.pt"
     try:
         return load_checkpoint(last)
     except UNREADABLE as error:
@@ -255,7 +256,7 @@ def numbered(step: int) -> str:
 
 def checkpoints_of(run: Path, kind: str) -> list[Path]:
     """A run's checkpoints KIND-STEP.pt, by step."""
-    found = (run / tracking.CHECKPOINTS).glob(f"{kind}-*.pt")
+    found = (run / directory.CHECKPOINTS).glob(f"{kind}-*.pt")
     return sorted(found, key=lambda path: int(path.stem.removeprefix(f"{kind}-")))
 
 
@@ -266,7 +267,7 @@ def link_checkpoint(path: Path, name: str) -> None:
     try:
         os.link(path, partial)
     except OSError:  # gcsfuse, SMB, exFAT and others refuse with codes of their own.
-        with open(path, "rb") as source, tracking.whole_file(path.with_name(name)) as copied:
+        with open(path, "rb") as source, directory.whole_file(path.with_name(name)) as copied:
             shutil.copyfileobj(source, copied)
         return
     os.replace(partial, path.with_name(name))

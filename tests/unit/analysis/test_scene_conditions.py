@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from semraft.analysis.runs import load_run
-from semraft.run_records import condition_of
+from semraft.runs.schema import condition_of
 from tests.unit.analysis.fake_runs import SPLIT, make_environment, make_run, rewrite
 
 IDS = ("val/night-00001", "val/fog-00002", "val/night-00003", "val/clear-00004")

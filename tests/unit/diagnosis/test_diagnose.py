@@ -14,8 +14,8 @@ from semraft.diagnosis.diagnose import diagnose
 from semraft.diagnosis.rollback import plan
 from semraft.diagnosis.symptoms import Finding
 from semraft.report.diagnosis_section import charts
+from semraft.runs.directory import append_line
 from semraft.storage.records import DamagedFile
-from semraft.tracking import append_line
 from tests.helpers import PATIENCE_S
 from tests.unit.analysis.page import UPLOT, Page
 from tests.unit.diagnosis.made_runs import ONSET, health, pulse, set_from, validation, write_run

@@ -8,8 +8,8 @@ import pytest
 
 from semraft.config import RunConfig, to_json
 from semraft.diagnosis.record import RecordReader, read_record, read_whole_lines
-from semraft.run_records import StepLine
-from semraft.tracking import append_line
+from semraft.runs.directory import append_line
+from semraft.runs.schema import StepLine
 
 
 @pytest.fixture

@@ -9,7 +9,6 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from semraft import tracking
 from semraft.agreement import Ending
 from semraft.config import RunConfig, parse_term, to_json
 from semraft.data import open_dataset
@@ -17,6 +16,7 @@ from semraft.faults.altered_recipes import ALTERED_RECIPES
 from semraft.faults.altered_training import altered_step, inject, train
 from semraft.faults.fault_config import Fault, FaultConfig, fault_of
 from semraft.monitor.monitor import Monitor
+from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.training.state import initial_state
 from tests.helpers import collate
@@ -55,7 +55,7 @@ def observed(
         optimizer=state.optimizer,
         scaler=state.scaler,
         statistics=state.statistics,
-        tracker=Mock(spec=tracking.Tracker),
+        tracker=Mock(spec=directory.Tracker),
     )
     for _ in range(steps):
         result = altered_step(frozenset(), fault_of(config.altered), state, batch, config)

@@ -11,7 +11,6 @@ import numpy as np
 import pytest
 import torch
 
-from semraft import tracking
 from semraft.config import LossConfig, ModelConfig, RunConfig, WorldConfig, parse_term
 from semraft.config.recipes import RECIPES
 from semraft.data import open_dataset
@@ -29,6 +28,7 @@ from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.monitor import gradient_stats
 from semraft.monitor.monitor import Monitor
+from semraft.runs import directory
 from semraft.sample import FlowBatch, Prediction
 from semraft.training.state import TrainingState, initial_state
 from semraft.training.step import training_step
@@ -247,7 +247,7 @@ def monitor_of(state: TrainingState, config: RunConfig, run: Path) -> Monitor:
         optimizer=state.optimizer,
         scaler=state.scaler,
         statistics=state.statistics,
-        tracker=Mock(spec=tracking.Tracker),
+        tracker=Mock(spec=directory.Tracker),
     )
 
 

@@ -9,11 +9,11 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from semraft import tracking
 from semraft.agreement import Ending
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, parse_term, to_json
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.monitor.monitor import Monitor, is_judged
+from semraft.runs import directory
 from semraft.sample import FlowBatch, Prediction
 from semraft.training.state import TrainingState, initial_state
 from tests.helpers import result_of
@@ -48,7 +48,7 @@ def monitor_of(run: Path, state: TrainingState, config: RunConfig = CONFIG, writ
         optimizer=state.optimizer,
         scaler=state.scaler,
         statistics=state.statistics,
-        tracker=Mock(spec=tracking.Tracker) if writes else None,
+        tracker=Mock(spec=directory.Tracker) if writes else None,
     )
 
 
@@ -120,11 +120,11 @@ def test_a_verdict_every_ten_lines(run: Path, state: TrainingState) -> None:
 def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.CaptureFixture[str]) -> None:
     """Red when: every verdict names it again, a second cause is left out, or rollbacks are forgotten."""
     rollback = {"step": 1, "seen_at": 2, "first_step": 2, "cause": "spike", "evidence": "it jumped"}
-    tracking.append_line(run / "rollbacks.jsonl", rollback)
+    directory.append_line(run / "rollbacks.jsonl", rollback)
     monitor = monitor_of(run, state)
     for step, rate, largest in ((2, 1.0, 8.0), (4, 30.0, 8.0), (6, 30.0, 1e6)):
         line = {"step": step, "rate_ratio": rate, "correlation_abs_max": largest}
-        tracking.append_line(run / "pulse.jsonl", line)
+        directory.append_line(run / "pulse.jsonl", line)
         monitor.judge()
     named = [line.partition(":")[0] for line in capsys.readouterr().err.splitlines()]
     assert named == ["! learning-rate since step 4", "! half-overflow since step 6"]

@@ -13,10 +13,10 @@ import torch
 from benchmarks import pretrain
 from benchmarks.pretrain import MILESTONE, next_command, pack, read_card, unpack, write_milestone
 
-from semraft import tracking
 from semraft.config import to_json
 from semraft.config.pretraining import CHAINS
 from semraft.models.weights import load_state
+from semraft.runs import directory
 from semraft.training.state import TrainingState, initial_state
 
 STAGES = list(CHAINS["gpu"])
@@ -32,9 +32,9 @@ def make_run(run: Path, step: int, steps: int) -> TrainingState:
         parameter.grad = torch.randn_like(parameter)
     state.optimizer.step()
     state.step = step
-    tracking.create_run(run, to_json(config))
-    tracking.write_text(run / tracking.ENVIRONMENT, json.dumps({"commit": "abc", "data": {"train": []}}))
-    state.save(run / tracking.CHECKPOINTS / "last.pt", config)
+    directory.create_run(run, to_json(config))
+    directory.write_text(run / directory.ENVIRONMENT, json.dumps({"commit": "abc", "data": {"train": []}}))
+    state.save(run / directory.CHECKPOINTS / "last.pt", config)
     return state
 
 
@@ -48,7 +48,7 @@ def test_the_chain_goes_on_where_it_stopped(tmp_path: Path) -> None:
     assert command() == ["train", first, "--output", str(tmp_path / first), "--seed", "3"]
     given = ["train", second, "--model.weights", "w.pth", "--output", str(tmp_path / second), "--seed", "3"]
     assert command("w.pth", second) == given
-    tracking.create_run(tmp_path / first, "killed before its first checkpoint")
+    directory.create_run(tmp_path / first, "killed before its first checkpoint")
     assert command()[1] == first
     assert not (tmp_path / first).exists()
 
@@ -67,7 +67,7 @@ def test_one_small_file_carries_a_stage_to_another_machine(tmp_path: Path) -> No
     state = make_run(here / STAGES[1], 7, 9)
     assert state.average is not None
     line = {"step": 7, "split": "shapes-val", "epe": 2.5, "1px": 0.5, "fl": 20.0, "wauc": 50.0}
-    tracking.append_line(here / STAGES[1] / tracking.METRICS, line)
+    directory.append_line(here / STAGES[1] / directory.METRICS, line)
     card = write_milestone(here, STAGES, HOURS)
     pack(here, STAGES, carried)
     assert carried.stat().st_size < 16e6

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import torch
 
-from semraft import tracking
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, TermConfig
+from semraft.runs import directory
 from semraft.training.state import initial_state, link_checkpoint, load_checkpoint
 
 CONFIG = RunConfig(
@@ -44,8 +44,8 @@ def test_a_second_name_where_there_are_no_hard_links(
             assert old.read() in (b"old", b"")
         assert os.fstat(old.fileno()).st_nlink == 0
     assert last.samefile(path) == hard_links
-    assert tracking.is_same_file(last, path)
-    assert not tracking.is_same_file(last, Path(__file__))
+    assert directory.is_same_file(last, path)
+    assert not directory.is_same_file(last, Path(__file__))
     assert sorted(file.name for file in tmp_path.iterdir()) == ["last.pt", "step-000002.pt"]
     with pytest.raises(FileNotFoundError):
         link_checkpoint(tmp_path / "gone.pt", "last.pt")
@@ -66,7 +66,7 @@ def test_what_a_checkpoint_holds_comes_back_where_it_belongs(tmp_path: Path) -> 
     """On a device that is not the CPU, where AdamW is fused and counts steps beside its weights. Red when: a
     checkpoint is read to the device, and sums of the CPU then meet those of the device; or AdamW's moments or
     counters stay on the CPU."""
-    (tmp_path / tracking.CHECKPOINTS).mkdir()
+    (tmp_path / directory.CHECKPOINTS).mkdir()
     saved = initial_state(CONFIG, CPU)
     for group in saved.optimizer.param_groups:
         for parameter in group["params"]:
@@ -76,7 +76,7 @@ def test_what_a_checkpoint_holds_comes_back_where_it_belongs(tmp_path: Path) -> 
     saved.window = {"flow_loss": torch.ones(12), "steps": torch.ones(())}
     saved.term_weights.shares = {"semantic-v1": torch.ones(4, dtype=torch.float64)}
     saved.statistics = [{"epe_px": torch.ones(())}]
-    saved.save(tmp_path / tracking.CHECKPOINTS / "last.pt", CONFIG)
+    saved.save(tmp_path / directory.CHECKPOINTS / "last.pt", CONFIG)
     state = initial_state(CONFIG, ELSEWHERE)
     state.restore(tmp_path, ELSEWHERE, leads=True)
     *of_network, of_log_variance = devices(state.optimizer.state_dict()["state"]).values()

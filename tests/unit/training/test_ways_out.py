@@ -16,13 +16,13 @@ from typing import Any
 import pytest
 import torch
 
-from semraft import tracking
 from semraft.agreement import TrainingStopped, WentWrong, lost_processes_named
 from semraft.cli import main
 from semraft.config import ModelConfig, RunConfig, to_json
 from semraft.data.loader import TrainingBatch, training_batches
 from semraft.monitor import step_stats
-from semraft.run_lock import LOCK, lock_run
+from semraft.runs import directory
+from semraft.runs.lock import LOCK, lock_run
 from semraft.runtime import Processes
 from semraft.sample import DamagedFile
 from semraft.step_result import StepResult
@@ -235,7 +235,7 @@ def test_loader_processes_end_where_a_training_fails_before_its_first_step(
         finally:
             ended.append(True)
 
-    monkeypatch.setattr(tracking, "Tracker", raising(OSError("no room")))
+    monkeypatch.setattr(directory, "Tracker", raising(OSError("no room")))
     with pytest.raises(OSError, match="no room") as told:
         loop.train(CONFIG, tmp_path / "run", open_batches=batches)
     assert ended
@@ -275,7 +275,7 @@ def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
     """Red when: two processes write into one folder; the lock outlives its process; or a lock that is held
     for no reason any more has to be removed by hand."""
     holder = (
-        "import sys; from pathlib import Path; from semraft.run_lock import lock_run; "
+        "import sys; from pathlib import Path; from semraft.runs.lock import lock_run; "
         "lock = lock_run(Path(sys.argv[1])); print('held', flush=True); sys.stdin.read()"
     )
     process = subprocess.Popen(

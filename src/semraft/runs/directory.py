@@ -8,7 +8,7 @@ from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
-from semraft.run_records import StepLine
+from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import whole_file as whole_file
 from semraft.storage.atomic import write_text as write_text
