@@ -31,11 +31,11 @@ import torch
 import tyro
 from benchmarks.fault_data import Layout, data_root
 
-from semraft.agreement import TrainingStopped
 from semraft.config import ModelConfig, RunConfig, load_config, parse_term
 from semraft.config.recipes import RECIPES
 from semraft.diagnosis.record import Record, read_record
 from semraft.diagnosis.verdict import judge
+from semraft.distributed import TrainingStopped
 from semraft.faults.altered_recipes import ALTERED_RECIPES
 from semraft.faults.altered_training import train
 from semraft.faults.fault_config import FAULTS, Fault, FaultConfig, fault_of

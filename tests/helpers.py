@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 import torch
 
-from semraft.agreement import Ending
 from semraft.config import AugmentConfig
 from semraft.data.augment import augment as augment_part
 from semraft.data.augment import draw_window, resize
 from semraft.data.block import block_of
+from semraft.distributed import Ending
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
 from semraft.sample import FlowBatch, FlowSample, Prediction, Window

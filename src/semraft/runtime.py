@@ -1,4 +1,4 @@
-"""The machine a run sees: device, precision, processes, and the record of what it ran on."""
+"""The machine a run sees: device, precision, and the record of what it ran on."""
 
 import ctypes
 import os
@@ -6,8 +6,7 @@ import platform
 import subprocess
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any, Literal, cast, get_args
@@ -16,8 +15,10 @@ import torch
 import torch.distributed
 from torch import Tensor
 
+from semraft import distributed
 from semraft.config import ModelConfig, Precision
 from semraft.config.data import CORES
+from semraft.distributed import Processes as Processes
 from semraft.models.weights import build_model
 
 MOST_WORKERS, MOST_WORKERS_ON_CPU = 16, 2
@@ -31,68 +32,6 @@ _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 """Names of mallopt(3)'s parameters in malloc.h."""
 _LARGEST_THRESHOLD = 32 << 20
 """Bytes: glibc takes no larger one, and above it a block is better given back than left as a hole."""
-
-STEP_WAIT = timedelta(minutes=10)
-"""Time limit of an exchange in a step: a process that comes later than that is taken for lost."""
-PATIENCE = timedelta(hours=1)
-"""The same where processes validate, or wait while the first one writes. One that has ended is noticed at
-once."""
-LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as docs/slurm.md has it"
-
-
-@dataclass(frozen=True, slots=True)
-class Processes:
-    """The place of this process among those that train together."""
-
-    rank: int = 0
-    count: int = 1
-    patient: torch.distributed.ProcessGroup | None = None
-    """All of them, exchanging tensors of the CPU, with PATIENCE. None: alone."""
-
-    @property
-    def leads(self) -> bool:
-        """Whether this process writes the run's files."""
-        return self.rank == 0
-
-
-def join_processes(device: torch.device) -> Processes:
-    """Joins the processes that torchrun has started, each on its own `device`; alone without torchrun.
-
-    Refuses a command that SLURM has started several times, and a type of device that processes can't share.
-    """
-    tasks = int(os.environ.get("SLURM_NTASKS", "1"))
-    if "RANK" not in os.environ:
-        if tasks > 1:
-            raise ValueError(
-                f"this is a job of {tasks} SLURM tasks, and torchrun is to start the processes of a run: "
-                f"{LAUNCH}; or train on one device with srun --nodes=1 --ntasks=1"
-            )
-        return Processes()
-    launchers = int(os.environ.get("SLURM_STEP_NUM_TASKS", "1"))
-    nodes = int(os.environ.get("GROUP_WORLD_SIZE", "1"))
-    if launchers > nodes:
-        raise ValueError(
-            f"srun has started torchrun {launchers} times, which is to train on {nodes} nodes: {LAUNCH}"
-        )
-    backend = torch.distributed.get_default_backend_for_device(device.type)
-    if device.type != "cpu" and backend == "gloo":
-        raise ValueError(f"several processes can't train on {device.type}: start one, or take --device cpu")
-    torch.distributed.init_process_group(
-        backend, timeout=STEP_WAIT, device_id=None if device.type == "cpu" else device
-    )
-    patient = torch.distributed.new_group(backend="gloo", timeout=PATIENCE)
-    return Processes(int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"]), patient)
-
-
-def leave_processes(processes: Processes) -> None:
-    """Leaves the process group, if there still is one, when all do.
-
-    A process that ends while a thread of gloo's still holds a tensor of the last exchange is aborted (pytorch
-    pull request 179291); the others' arrival, with no tensor in it, comes after that.
-    """
-    if torch.distributed.is_initialized():
-        torch.distributed.barrier(processes.patient)
-        torch.distributed.destroy_process_group()
 
 
 def keep_freed_memory() -> None:
@@ -281,3 +220,8 @@ def _commit() -> str | None:
     except (OSError, subprocess.CalledProcessError):  # No git on this machine, or no checkout.
         return None
     return found.stdout.strip()
+
+
+# Names of release 0.1.0.
+LAUNCH, PATIENCE, STEP_WAIT = distributed.LAUNCH, distributed.PATIENCE, distributed.STEP_WAIT
+join_processes, leave_processes = distributed.join_processes, distributed.leave_processes

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from semraft.agreement import Ending
+from semraft.distributed import Ending
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
 from semraft.sample import Prediction

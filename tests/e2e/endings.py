@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 import torch
 
-from semraft import runtime
+from semraft import distributed
 from semraft.config import (
     DataConfig,
     LossConfig,
@@ -168,10 +168,10 @@ def config_of(case: Callable[[Patch], None]) -> RunConfig:
 
 def main() -> None:
     folder = Path(sys.argv[1])
-    processes = runtime.join_processes(torch.device("cpu"))
+    processes = distributed.join_processes(torch.device("cpu"))
     left: list[bool] = []
 
-    def leave(processes: runtime.Processes) -> None:
+    def leave(processes: distributed.Processes) -> None:
         if not left:  # Once they have left there is nothing to leave.
             left.append(True)
             torch.distributed.barrier(processes.patient)  # They stay together for the next case.
@@ -179,8 +179,8 @@ def main() -> None:
     for case in CASES:
         left.clear()
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(runtime, "join_processes", lambda device: processes)
-            patch.setattr(runtime, "leave_processes", leave)
+            patch.setattr(distributed, "join_processes", lambda device: processes)
+            patch.setattr(distributed, "leave_processes", leave)
             case(patch)
             try:
                 run = folder / (asked if case is resumed else case).__name__

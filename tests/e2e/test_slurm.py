@@ -82,9 +82,9 @@ def test_two_tasks_of_a_step_train_together(script: Path) -> None:
     """With torchrun itself, both tasks on this machine. Red when: the script's options no longer make a group
     of two processes, or what torchrun and srun say together is refused."""
     joined = (
-        "import torch, torch.distributed as d; from semraft import runtime; "
-        "p = runtime.join_processes(torch.device('cpu')); x = torch.tensor([p.rank + 1.0]); d.all_reduce(x); "
-        "print(p.count, float(x)); runtime.leave_processes(p)"
+        "import torch, torch.distributed as d; from semraft import distributed, runtime; "
+        "p = distributed.join_processes(torch.device('cpu')); x = torch.tensor([p.rank + 1.0]); d.all_reduce(x); "
+        "print(p.count, float(x)); distributed.leave_processes(p)"
     )
     tasks = [
         subprocess.Popen(

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import torch
 
-from semraft import runtime
+from semraft import distributed, runtime
 from semraft.kernels.conv2d import autocast
 
 CPU = torch.device("cpu")
@@ -174,9 +174,9 @@ def test_loader_workers_go_by_the_cores_of_this_process(
 
 
 def test_alone_without_a_launcher(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert runtime.join_processes(CPU) == runtime.Processes(rank=0, count=1)
+    assert distributed.join_processes(CPU) == distributed.Processes(rank=0, count=1)
     monkeypatch.setenv("SLURM_NTASKS", "1")
-    assert runtime.join_processes(CPU).count == 1
+    assert distributed.join_processes(CPU).count == 1
 
 
 @pytest.mark.parametrize(
@@ -191,7 +191,7 @@ def test_several_tasks_of_slurm_without_torchrun_are_told_what_to_type(
     for name, value in ({"SLURM_NTASKS": "4"} | started_by).items():
         monkeypatch.setenv(name, value)
     with pytest.raises(ValueError, match=r"4 SLURM tasks.*srun --ntasks-per-node=1 torchrun"):
-        runtime.join_processes(CPU)
+        distributed.join_processes(CPU)
 
 
 TORCHRUN = {"RANK": "5", "WORLD_SIZE": "8", "LOCAL_RANK": "1", "GROUP_WORLD_SIZE": "2"}
@@ -221,16 +221,16 @@ def test_processes_join_on_their_own_devices(
     for name, value in TORCHRUN.items():
         monkeypatch.setenv(name, value)
     device = torch.device("cuda", 1)
-    assert runtime.join_processes(device) == runtime.Processes(rank=5, count=8)
+    assert distributed.join_processes(device) == distributed.Processes(rank=5, count=8)
     assert groups == [("nccl", device), ("gloo", None)]
     groups.clear()
-    runtime.join_processes(torch.device("xpu", 1))
+    distributed.join_processes(torch.device("xpu", 1))
     assert groups[0][0] == "xccl"
     groups.clear()
-    runtime.join_processes(CPU)
+    distributed.join_processes(CPU)
     assert groups == [("gloo", None), ("gloo", None)]
     with pytest.raises(ValueError, match="several processes can't train on mps"):
-        runtime.join_processes(torch.device("mps", 0))
+        distributed.join_processes(torch.device("mps", 0))
 
 
 def test_torchrun_inside_an_allocation_of_many_tasks(
@@ -242,16 +242,16 @@ def test_torchrun_inside_an_allocation_of_many_tasks(
     """
     for name, value in (TORCHRUN | {"SLURM_NTASKS": "8", "SLURM_PROCID": "0"}).items():
         monkeypatch.setenv(name, value)
-    assert runtime.join_processes(CPU).count == 8
+    assert distributed.join_processes(CPU).count == 8
     monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "2")
-    assert runtime.join_processes(CPU).count == 8
+    assert distributed.join_processes(CPU).count == 8
     monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "8")
     with pytest.raises(ValueError, match=r"started torchrun 8 times, .* 2 nodes: srun --ntasks-per-node=1"):
-        runtime.join_processes(CPU)
+        distributed.join_processes(CPU)
 
 
 def test_the_record_says_what_it_ran_on() -> None:
-    record = runtime.environment_record(CPU, "float32", runtime.Processes())
+    record = runtime.environment_record(CPU, "float32", distributed.Processes())
     assert record["torch"] == torch.__version__
     assert record["precision"] == "float32"
     assert record["processes"] == 1

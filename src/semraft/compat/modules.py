@@ -19,6 +19,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.tracking": "semraft.runs.directory",
     "semraft.run_records": "semraft.runs.schema",
     "semraft.run_lock": "semraft.runs.lock",
+    "semraft.agreement": "semraft.distributed",
 }
 """Old module path -> current path. A package stands for its submodules too."""
 

@@ -9,15 +9,13 @@ import numpy as np
 import torch.distributed
 from torch import nn
 
-from semraft.agreement import by_all
 from semraft.config import Precision, RunConfig
+from semraft.distributed import Processes, by_all, gathered, process_count
 from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs, write_per_sample
 from semraft.inference import EARLY_UPDATES, Finish, Start, decided, finished, on_device
-from semraft.losses.reduction import gathered, process_count
 from semraft.models.raft import RAFT
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
-from semraft.runtime import Processes
 from semraft.sample import Estimate, FlowDataset, FlowSample
 
 PADDED_BELOW = ("kitti", "kitti-2012")

@@ -9,8 +9,8 @@ from typing import Any
 import torch
 from torch import nn
 
-from semraft.agreement import Ending
 from semraft.config import RunConfig, TermConfig
+from semraft.distributed import Ending
 from semraft.faults.as_it_was import objective_as_it_was, resize_as_it_was
 from semraft.faults.fault_config import FaultConfig, fault_of
 from semraft.faults.faulty_batches import faulty_batches

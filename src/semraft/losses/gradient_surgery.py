@@ -16,8 +16,9 @@ from torch import Tensor, nn
 from torch.linalg import vector_norm
 
 from semraft.config import LossConfig
+from semraft.distributed import mean_over_processes, process_count
 from semraft.losses.objective import Objective
-from semraft.losses.reduction import mean_over_processes, process_count, refinement_sum
+from semraft.losses.reduction import refinement_sum
 from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 

@@ -5,16 +5,9 @@ from typing import Literal
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
+from semraft.distributed import mean_over_processes
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
-from semraft.losses.reduction import (
-    Flows,
-    Loss,
-    PixelValues,
-    at_least_float32,
-    masked_mean,
-    mean_over_processes,
-    over_refinements,
-)
+from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, masked_mean, over_refinements
 from semraft.ops.classes import PLANAR, RIGID
 from semraft.ops.motion_models import RIDGE, PlaneModel, model_residuals, model_segments
 

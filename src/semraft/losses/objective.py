@@ -11,12 +11,12 @@ from torch import Tensor, nn
 from torch.profiler import record_function
 
 from semraft.config import LossConfig, RunConfig, TermConfig
+from semraft.distributed import mean_over_processes
 from semraft.losses.auxiliary_term import TermInputs, option_values
 from semraft.losses.reduction import (
     Flows,
     PixelValues,
     distance_from,
-    mean_over_processes,
     quickest,
     refinement_means,
     refinement_sum,

@@ -6,14 +6,14 @@ stacked, for a twelfth of the launches. `quickest` chooses.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, TypeVar
 
 import torch
-import torch.distributed
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
-Item = TypeVar("Item")
+from semraft import distributed
+from semraft.distributed import mean_over_processes, process_count
+
 Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"]
 """The flow after each refinement, in pixels."""
 Loss = Float[Tensor, ""] | Float[Tensor, " T"]
@@ -85,42 +85,12 @@ def at_least_float32(values: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape"]
     return values if values.dtype == torch.float64 else values.float()
 
 
-def process_count() -> int:
-    """Number of processes that train together; 1 without a process group."""
-    return torch.distributed.get_world_size() if torch.distributed.is_initialized() else 1
-
-
-def mean_over_processes(value: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape"]:
-    """The mean of a tensor over all processes, without gradient."""
-    value = value.detach()
-    if process_count() == 1:
-        return value
-    total = value.clone()
-    torch.distributed.all_reduce(total)
-    return total / process_count()
-
-
-def largest_over_processes(
-    value: Float[Tensor, ""], group: torch.distributed.ProcessGroup | None = None
-) -> Float[Tensor, ""]:
-    """The largest value over the processes of `group`, or over all."""
-    if process_count() == 1:
-        return value
-    largest = value.clone()
-    torch.distributed.all_reduce(largest, torch.distributed.ReduceOp.MAX, group)
-    return largest
-
-
-def gathered(own: Item, group: torch.distributed.ProcessGroup | None = None) -> list[Item]:
-    """The items of all processes in the order of their ranks, exchanged by `group` or by all."""
-    if process_count() == 1:
-        return [own]
-    everyone: list[Any] = [None] * process_count()
-    torch.distributed.all_gather_object(everyone, own, group)
-    return everyone
-
-
 def refinement_sum(values: Float[Tensor, " T"], gamma: float) -> Float[Tensor, ""]:
     """Sum of one value per refinement, weighted by gamma^(N-t): the last has weight 1 (RAFT, equation 7)."""
     weights = gamma ** torch.arange(len(values) - 1, -1, -1, dtype=torch.float32, device=values.device)
     return (values * weights).sum()
+
+
+# Names of release 0.1.0.
+Item, gathered = distributed.Item, distributed.gathered
+largest_over_processes = distributed.largest_over_processes

@@ -7,8 +7,9 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.config import LossConfig, TermConfig
+from semraft.distributed import mean_over_processes
 from semraft.losses.objective import MEASURED_STEPS, Objective, TermWeights, is_measured
-from semraft.losses.reduction import mean_over_processes, refinement_sum
+from semraft.losses.reduction import refinement_sum
 from semraft.losses.terms import TERMS
 
 

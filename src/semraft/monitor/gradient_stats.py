@@ -19,10 +19,10 @@ from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
 from semraft.config import LossConfig, RunConfig
+from semraft.distributed import mean_over_processes
 from semraft.evaluation.evaluate import place_masks
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import term_values
-from semraft.losses.reduction import mean_over_processes
 from semraft.losses.terms import TERMS
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS, measure, metric_name, pool
 from semraft.models.raft import RAFT

@@ -8,11 +8,11 @@ from pathlib import Path
 import torch
 from tqdm import tqdm
 
-from semraft.agreement import Ending
 from semraft.config import RunConfig
 from semraft.diagnosis.record import RecordReader
 from semraft.diagnosis.rollback import VALIDATED_STEPS, is_acted_on, read_rollbacks
 from semraft.diagnosis.verdict import Verdict, judge, write_verdict
+from semraft.distributed import Ending
 from semraft.models.raft import RAFT
 from semraft.monitor import gradient_stats
 from semraft.monitor.gradient_stats import ActivationRanges, has_statistics

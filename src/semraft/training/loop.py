@@ -6,9 +6,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from semraft import runtime
-from semraft.agreement import joined_processes
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
+from semraft.distributed import joined_processes
 from semraft.monitor.gradient_stats import separates_terms
 from semraft.step_result import StepResult
 from semraft.training.open_session import open_session

@@ -11,11 +11,11 @@ from typing import Any
 import torch
 from tqdm import tqdm
 
-from semraft import runtime
-from semraft.agreement import TrainingStopped, by_all
+from semraft import distributed, runtime
 from semraft.clearml_session import ClearMLSession
 from semraft.config import RunConfig, load_config, to_json
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
+from semraft.distributed import TrainingStopped, by_all
 from semraft.losses.shares import never_acting
 from semraft.models.heads import is_of_head
 from semraft.monitor.monitor import Monitor
@@ -37,7 +37,7 @@ def open_session(
     run: Path,
     resume: bool,
     device: torch.device,
-    processes: runtime.Processes,
+    processes: distributed.Processes,
     is_late: Callable[[], bool],
     open_batches: OpenBatches,
     draw_seed: int | None,
@@ -66,7 +66,7 @@ def _begin(
     run: Path,
     resume: bool,
     device: torch.device,
-    processes: runtime.Processes,
+    processes: distributed.Processes,
     is_late: Callable[[], bool],
     open_batches: OpenBatches,
     draw_seed: int | None,
@@ -162,7 +162,7 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
 
 
 def _record_extension(
-    run: Path, config: RunConfig, step: int, device: torch.device, processes: runtime.Processes
+    run: Path, config: RunConfig, step: int, device: torch.device, processes: distributed.Processes
 ) -> None:
     """Writes the plan of an extended run; nothing, where `config` has the cycles of the run's config.json.
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import torch
 
-from semraft.agreement import WentWrong
 from semraft.config import RunConfig
 from semraft.diagnosis.rollback import (
     GOES_BACK,
@@ -17,7 +16,7 @@ from semraft.diagnosis.rollback import (
     sound_checkpoints,
 )
 from semraft.diagnosis.symptoms import Finding
-from semraft.losses.reduction import largest_over_processes
+from semraft.distributed import WentWrong, largest_over_processes
 from semraft.monitor.monitor import Monitor
 from semraft.runs import directory
 from semraft.runs.schema import MetricsLine

@@ -12,10 +12,10 @@ from typing import Any
 import torch
 from tqdm import tqdm
 
-from semraft import runtime
-from semraft.agreement import Ending, OutOfTime, TrainingStopped, WentWrong, by_all
+from semraft import distributed
 from semraft.config import RunConfig
 from semraft.data.loader import TrainingBatch
+from semraft.distributed import Ending, OutOfTime, TrainingStopped, WentWrong, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.monitor.monitor import Monitor, is_judged
 from semraft.runs import directory
@@ -38,7 +38,7 @@ class Session:
     run: Path
     config: RunConfig
     """Without `auto`, and with the changes of the run's rollbacks."""
-    processes: runtime.Processes
+    processes: distributed.Processes
     state: TrainingState
     source: Generator[TrainingBatch, None, None]
     upcoming: TrainingBatch | Exception | None
@@ -213,7 +213,7 @@ class Session:
         """
         if ending is Ending.NONE:
             return
-        runtime.leave_processes(self.processes)
+        distributed.leave_processes(self.processes)
         if isinstance(self.upcoming, RuntimeError):
             raise self.upcoming
         if isinstance(self.upcoming, Exception):
@@ -251,7 +251,7 @@ def _not_finite(result: StepResult, batch: FlowBatch) -> str:
 
 
 @contextmanager
-def asked_to_stop(processes: runtime.Processes) -> Iterator[Callable[[], bool]]:
+def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], bool]]:
     """A function that returns whether SIGINT or SIGTERM came; alone, a second SIGINT is a Ctrl-C.
 
     Of several processes each gets the same request twice: SLURM or a terminal signals all that there are, and

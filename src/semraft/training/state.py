@@ -15,8 +15,8 @@ from torch.nn.parallel import DistributedDataParallel
 
 from semraft import runtime
 from semraft.config import RunConfig
+from semraft.distributed import process_count
 from semraft.losses.objective import TermWeights
-from semraft.losses.reduction import process_count
 from semraft.losses.terms import TERMS, needed_passes
 from semraft.models.raft import RAFT
 from semraft.models.weights import (

@@ -9,8 +9,8 @@ from torch import Tensor, nn
 from torch.profiler import record_function
 
 from semraft import runtime
-from semraft.agreement import Ending, WentWrong
 from semraft.config import LossConfig, RunConfig
+from semraft.distributed import Ending, WentWrong, largest_over_processes
 from semraft.kernels.conv2d import autocast, one_size
 from semraft.losses.gradient_surgery import (
     Gradients,
@@ -21,7 +21,7 @@ from semraft.losses.gradient_surgery import (
     term_gradients,
 )
 from semraft.losses.objective import Objective, is_measured, objective
-from semraft.losses.reduction import largest_over_processes, refinement_sum
+from semraft.losses.reduction import refinement_sum
 from semraft.losses.shares import NoGradient, measure_shares
 from semraft.models.raft import RAFT
 from semraft.sample import FlowBatch, Prediction

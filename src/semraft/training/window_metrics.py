@@ -8,10 +8,11 @@ from jaxtyping import Float32
 from torch import Tensor
 
 from semraft.config import LossConfig, RunConfig
+from semraft.distributed import gathered, mean_over_processes
 from semraft.losses.auxiliary_term import option_values
 from semraft.losses.motion import motion_model_by_class
 from semraft.losses.objective import changing_weights, term_inputs
-from semraft.losses.reduction import gathered, mean_over_processes, refinement_sum
+from semraft.losses.reduction import refinement_sum
 from semraft.losses.terms import TERMS
 from semraft.metrics import measure, metric_name, pool
 from semraft.ops.classes import CLASSES

@@ -10,13 +10,12 @@ import torch
 import torch.distributed
 import torch.multiprocessing
 
-from semraft.agreement import TrainingStopped
 from semraft.config import DataConfig, ModelConfig, RunConfig
+from semraft.distributed import Processes, TrainingStopped, leave_processes
 from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.validate import Validation, share_of, validate
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
-from semraft.runtime import Processes, leave_processes
 from semraft.sample import DamagedFile
 from tests.helpers import make_sample
 from tests.unit.evaluation.test_evaluate import make_dataset

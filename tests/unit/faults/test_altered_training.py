@@ -9,9 +9,9 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from semraft.agreement import Ending
 from semraft.config import RunConfig, parse_term, to_json
 from semraft.data import open_dataset
+from semraft.distributed import Ending
 from semraft.faults.altered_recipes import ALTERED_RECIPES
 from semraft.faults.altered_training import altered_step, inject, train
 from semraft.faults.fault_config import Fault, FaultConfig, fault_of

@@ -9,8 +9,8 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from semraft.agreement import Ending
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, parse_term, to_json
+from semraft.distributed import Ending
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.monitor.monitor import Monitor, is_judged
 from semraft.runs import directory

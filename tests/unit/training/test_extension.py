@@ -9,10 +9,10 @@ import pytest
 import torch
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
-from semraft.agreement import OutOfTime
 from semraft.cli import main
 from semraft.config import RunConfig, load_config, parse_term
 from semraft.config.run import LossConfig
+from semraft.distributed import OutOfTime
 from semraft.training import loop
 from tests.unit.training.test_loop import CONFIG, last, validated_at
 

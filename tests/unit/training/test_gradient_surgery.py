@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import torch
 
-from semraft.agreement import TrainingStopped
 from semraft.config import LossConfig, RunConfig, parse_term
+from semraft.distributed import TrainingStopped
 from semraft.losses.objective import Objective, objective
 from semraft.training import loop, step
 from tests.unit.training.test_loop import CONFIG, last

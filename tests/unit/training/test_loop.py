@@ -12,15 +12,15 @@ import pytest
 import torch
 
 import semraft
-from semraft.agreement import OutOfTime, TrainingStopped
+from semraft import distributed
 from semraft.config import DataConfig, ModelConfig, OptimConfig, RunConfig, WorldConfig, load_config
 from semraft.data.loader import TrainingBatch, training_batches
+from semraft.distributed import OutOfTime, Processes, TrainingStopped
 from semraft.evaluation.evaluate import Evaluation
 from semraft.losses.objective import Objective, objective
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.monitor import step_stats
-from semraft.runtime import Processes
 from semraft.step_result import StepResult
 from semraft.training import loop, session, state, step
 
@@ -94,7 +94,7 @@ def test_a_process_that_does_not_write_keeps_nothing_to_tell(
         kept.append(len(state.statistics))
         return step.training_step(state, *arguments)
 
-    monkeypatch.setattr(loop.runtime, "join_processes", lambda device: Processes(rank=1, count=2))
+    monkeypatch.setattr(distributed, "join_processes", lambda device: Processes(rank=1, count=2))
     data = replace(CONFIG.data, validation_pairs=2)  # One for it.
     config = replace(CONFIG, data=data, optim=replace(CONFIG.optim, batch=2))
     loop.train(config, tmp_path / "run", step=counted)

@@ -9,11 +9,11 @@ from typing import Literal
 
 import pytest
 
-from semraft.agreement import OutOfTime, TrainingStopped
 from semraft.config import LossConfig, parse_term
 from semraft.diagnosis.rollback import Rollback
 from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict
+from semraft.distributed import OutOfTime, TrainingStopped
 from semraft.monitor.monitor import Monitor
 from semraft.runs import directory
 from semraft.training import loop

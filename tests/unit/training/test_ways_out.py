@@ -16,14 +16,13 @@ from typing import Any
 import pytest
 import torch
 
-from semraft.agreement import TrainingStopped, WentWrong, lost_processes_named
 from semraft.cli import main
 from semraft.config import ModelConfig, RunConfig, to_json
 from semraft.data.loader import TrainingBatch, training_batches
+from semraft.distributed import Processes, TrainingStopped, WentWrong, lost_processes_named
 from semraft.monitor import step_stats
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runtime import Processes
 from semraft.sample import DamagedFile
 from semraft.step_result import StepResult
 from semraft.training import loop, session, state, step

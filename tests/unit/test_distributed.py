@@ -6,9 +6,15 @@ from pathlib import Path
 import pytest
 import torch
 
-from semraft import agreement
-from semraft.agreement import Ending, TrainingStopped, by_all, joined_processes, lost_processes_named
-from semraft.runtime import Processes
+from semraft import distributed
+from semraft.distributed import (
+    Ending,
+    Processes,
+    TrainingStopped,
+    by_all,
+    joined_processes,
+    lost_processes_named,
+)
 from semraft.training import step
 from semraft.training.step import agreed_ending
 
@@ -50,7 +56,7 @@ def test_a_process_that_never_comes_is_a_line(monkeypatch: pytest.MonkeyPatch, t
     alone = {"RANK": "0", "WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": "0"}
     for name, value in alone.items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setattr(agreement.runtime, "STEP_WAIT", timedelta(seconds=1))
+    monkeypatch.setattr(distributed, "STEP_WAIT", timedelta(seconds=1))
     with (
         pytest.raises(
             TrainingStopped, match=r"the processes of this run did not come together .*start them all again"
