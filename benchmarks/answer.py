@@ -28,7 +28,7 @@ from semraft.analysis.summary import compare, summarize_study
 from semraft.config import load_config
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.validate import network_predictor
-from semraft.inference import load
+from semraft.inference.api import load
 from semraft.products.conversion import mixed
 from semraft.training.run_data import validation_data
 

@@ -23,12 +23,12 @@ import numpy as np
 import torch
 
 import semraft
-from semraft.classical import opencv_flow
 from semraft.data.datasets import kitti
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.evaluation.validate import PADDED_BELOW
-from semraft.inference import Finish
+from semraft.inference.api import Finish
+from semraft.inference.classical import opencv_flow
 from semraft.metrics import evaluate_flow
 from semraft.sample import FlowSample
 

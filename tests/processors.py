@@ -30,7 +30,7 @@ ARITHMETIC = (
     "tests/unit/training/test_step.py",
     "tests/unit/data/test_augment.py",
     "tests/unit/data/world/test_driving_scene.py",
-    "tests/unit/test_inference.py",
+    "tests/unit/inference/test_api.py",
     "tests/unit/test_metrics.py",
 )
 COUNTING = "not every_recipe and not ask_a_device"

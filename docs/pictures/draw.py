@@ -9,9 +9,9 @@ from pathlib import Path
 import cv2
 import numpy as np
 
-from semraft.classical import opencv_flow
 from semraft.data.taxonomy import PALETTE
 from semraft.data.world.driving_scene import scene
+from semraft.inference.classical import opencv_flow
 from semraft.ops.color import flow_to_color, labels_to_color
 
 SIZE = (240, 640)

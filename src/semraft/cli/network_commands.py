@@ -144,9 +144,10 @@ def predict(
             before (RAFT's warm start).
     """
     with fast_imports():
-        from semraft import inference, prediction, runtime, shipped
+        from semraft import inference, runtime, shipped
         from semraft.frames import Cut, frame_pairs, spread_pairs
-        from semraft.overlay import Overlay
+        from semraft.inference import outputs
+        from semraft.inference.overlay import Overlay
 
     if out is None and overlay is None:
         raise ValueError("give --out DIR for files, or --overlay FILE.mp4 for a video")
@@ -194,10 +195,10 @@ def predict(
     asked = formats or (("flo", "kitti", "color", "sheet") if found.count == 1 else ("flo", "kitti", "color"))
     video = None
     if overlay is not None and found.frames_per_s is not None:
-        scale_px = prediction.fastest_px(estimate, spread_pairs(inputs[0], cut, 5))
+        scale_px = outputs.fastest_px(estimate, spread_pairs(inputs[0], cut, 5))
         video = Overlay(overlay, found.frames_per_s, scale_px)
     with video or nullcontext():
-        written = prediction.predict_pairs(
+        written = outputs.predict_pairs(
             estimate, found, out, asked if out else (), video, start == "previous"
         )
     if video is not None and written:

@@ -31,7 +31,7 @@ def convert(
         mix_frac: Their share in the mean, 0 to 1.
     """
     require_writable(out, source, mix_with)
-    from semraft.inference import load
+    from semraft.inference.api import load
     from semraft.products.conversion import convert_weights, mixed
 
     model = load(source)

@@ -20,6 +20,9 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.run_records": "semraft.runs.schema",
     "semraft.run_lock": "semraft.runs.lock",
     "semraft.agreement": "semraft.distributed",
+    "semraft.prediction": "semraft.inference.outputs",
+    "semraft.overlay": "semraft.inference.overlay",
+    "semraft.classical": "semraft.inference.classical",
 }
 """Old module path -> current path. A package stands for its submodules too."""
 

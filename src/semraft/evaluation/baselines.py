@@ -6,8 +6,8 @@ from typing import Literal
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.classical import opencv_flow
 from semraft.evaluation.evaluate import Predict, readable
+from semraft.inference.classical import opencv_flow
 from semraft.sample import FlowDataset, FlowSample
 
 BASELINES = ("zero", "constant", "farneback", "dis")

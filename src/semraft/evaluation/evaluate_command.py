@@ -17,7 +17,7 @@ from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files
 from semraft.evaluation.validate import network_predictor
-from semraft.inference import Finish, precision_of
+from semraft.inference.api import Finish, precision_of
 from semraft.metrics import METRICS, OF_HEADS
 from semraft.models.raft import RAFT
 from semraft.models.weights import load_model

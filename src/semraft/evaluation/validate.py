@@ -12,7 +12,7 @@ from torch import nn
 from semraft.config import Precision, RunConfig
 from semraft.distributed import Processes, by_all, gathered, process_count
 from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs, write_per_sample
-from semraft.inference import EARLY_UPDATES, Finish, Start, decided, finished, on_device
+from semraft.inference.api import EARLY_UPDATES, Finish, Start, decided, finished, on_device
 from semraft.models.raft import RAFT
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory

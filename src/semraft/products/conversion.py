@@ -11,7 +11,7 @@ import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
-from semraft.inference import load, predict
+from semraft.inference.api import load, predict
 from semraft.models.raft import RAFT
 from semraft.models.weights import CHECKPOINT_VERSION, Layout, revert
 from semraft.storage.atomic import write_bytes

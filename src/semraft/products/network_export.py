@@ -11,7 +11,7 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor, nn
 
-from semraft.inference import on_device
+from semraft.inference.api import on_device
 from semraft.models.encoder import STRIDE
 from semraft.models.raft import RAFT
 from semraft.products.conversion import made_pair

@@ -16,7 +16,7 @@ from tqdm import tqdm
 
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import read_image
-from semraft.inference import Start, carried_forward, predict
+from semraft.inference.api import Start, carried_forward, predict
 from semraft.models.raft import RAFT
 from semraft.models.tensor_files import digest_of
 from semraft.sample import Flow

@@ -14,7 +14,7 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.pictures import read_image
-from semraft.inference import carried_forward
+from semraft.inference.api import carried_forward
 from semraft.models.weights import build_model
 from semraft.products.submission import wanted_files
 

@@ -12,8 +12,8 @@ import torch
 
 import semraft
 from semraft import inference
-from semraft.classical import fused
 from semraft.config import ModelConfig
+from semraft.inference.classical import fused
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.products.conversion import convert_weights

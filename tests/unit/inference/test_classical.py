@@ -6,8 +6,8 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft import classical
 from semraft.data.world.driving_scene import scene
+from semraft.inference import classical
 from semraft.metrics import evaluate_flow
 
 

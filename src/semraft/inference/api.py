@@ -11,9 +11,9 @@ from jaxtyping import Float, Float32, Shaped
 from torch.nn import functional as F
 
 from semraft import runtime
-from semraft.classical import fused
 from semraft.config import CorrelationKind, Precision
 from semraft.data.files.pictures import encode
+from semraft.inference.classical import fused
 from semraft.kernels.conv2d import autocast
 from semraft.models.encoder import STRIDE
 from semraft.models.raft import MIN_SIZE_PX, RAFT

@@ -17,11 +17,11 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image, write_mask, write_palette
 from semraft.data.taxonomy import PALETTE
 from semraft.frames import FramePair, FramePairs
-from semraft.inference import carried_forward
+from semraft.inference.api import carried_forward
+from semraft.inference.overlay import Overlay
 from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import warp
-from semraft.overlay import Overlay
 from semraft.sample import Estimate, Flow, Image, Mask
 from semraft.storage.atomic import append_line
 from semraft.storage.records import read_lines

@@ -17,9 +17,15 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, read_mask, write_image
 from semraft.data.world.driving_scene import scene
 from semraft.frames import FramePair
-from semraft.inference import carried_forward, estimate
+from semraft.inference.api import carried_forward, estimate
+from semraft.inference.outputs import (
+    contact_sheet,
+    undone_refinements,
+    untrusted,
+    write_prediction,
+    written_before,
+)
 from semraft.models.weights import build_model
-from semraft.prediction import contact_sheet, undone_refinements, untrusted, write_prediction, written_before
 from semraft.sample import Estimate
 
 
