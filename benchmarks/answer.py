@@ -28,8 +28,8 @@ from semraft.analysis.summary import compare, summarize_study
 from semraft.config import load_config
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.validate import network_predictor
+from semraft.export.conversion import mixed
 from semraft.inference.api import load
-from semraft.products.conversion import mixed
 from semraft.training.run_data import validation_data
 
 WORLD, KITTI = "world-val", "kitti"

@@ -15,7 +15,7 @@ from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.models.weights import build_model
 from tests.test_docs import DOCS, ROOT, commands_of
-from tests.unit.products.test_submission import FRAMES, make_frames
+from tests.unit.export.test_submission import FRAMES, make_frames
 
 LESS = shlex.split(
     "--data.crop 64 64 --data.workers 0 --optim.steps 2 --optim.batch 1 --num-updates 1 "

@@ -17,7 +17,7 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
-from semraft.cli import data_commands, fast_imports, network_commands, product_commands, stop, study_commands
+from semraft.cli import data_commands, export_commands, fast_imports, network_commands, stop, study_commands
 from semraft.cli.options import Json, print_table, require_writable, run_config
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, TermConfig, load_config
@@ -237,11 +237,11 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
     "evaluate": network_commands.evaluate,
     "predict": network_commands.predict,
     "weights": network_commands.weights,
-    "convert": product_commands.convert,
-    "export": product_commands.export,
-    "submit": product_commands.submit,
+    "convert": export_commands.convert,
+    "export": export_commands.export,
+    "submit": export_commands.submit,
     "report": report,
-    "view": product_commands.view,
+    "view": export_commands.view,
     "diagnose": diagnose,
     "data synthesize": data_commands.synthesize,
     "data describe": data_commands.describe,
@@ -250,7 +250,7 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
     "recipes": recipes,
     "losses": losses,
     "datasets": datasets,
-    "completion": product_commands.completion,
+    "completion": export_commands.completion,
 }
 """Command -> function. One that returns a number means it as the exit code."""
 GROUPS = ("data", "study")

@@ -23,6 +23,8 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.prediction": "semraft.inference.outputs",
     "semraft.overlay": "semraft.inference.overlay",
     "semraft.classical": "semraft.inference.classical",
+    "semraft.products": "semraft.export",
+    "semraft.cli.product_commands": "semraft.cli.export_commands",
 }
 """Old module path -> current path. A package stands for its submodules too."""
 

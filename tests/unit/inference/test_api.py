@@ -13,10 +13,10 @@ import torch
 import semraft
 from semraft import inference
 from semraft.config import ModelConfig
+from semraft.export.conversion import convert_weights
 from semraft.inference.classical import fused
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
-from semraft.products.conversion import convert_weights
 from semraft.sample import DamagedFile
 
 

@@ -17,8 +17,8 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image
 from semraft.data.taxonomy import VIPER_CLASSES
 from semraft.describe import folder as described
+from semraft.export.submission import write_archive
 from semraft.inference.overlay import Overlay
-from semraft.products.submission import write_archive
 from semraft.storage import atomic
 from semraft.storage.atomic import append_line, whole_file, write_bytes, write_text
 

@@ -16,9 +16,9 @@ from torch import nn
 import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
+from semraft.export.network_export import write_graph
 from semraft.models.correlation import lookup, make_lookup, pyramid
 from semraft.models.weights import build_model
-from semraft.products.network_export import write_graph
 from tests.helpers import REAL_DATA
 
 PARITY_PX = 1e-3

@@ -111,7 +111,7 @@ def test_a_copy_that_differs_is_removed(
     def broken(state: dict[str, torch.Tensor], layout: Any, arch: str) -> dict[str, torch.Tensor]:
         return {name: value * 1.01 for name, value in revert(state, layout, arch).items()}
 
-    monkeypatch.setattr("semraft.products.conversion.revert", broken)
+    monkeypatch.setattr("semraft.export.conversion.revert", broken)
     with pytest.raises(RuntimeError, match="differs by"):
         run(["convert", str(small), str(tmp_path / "out.pth"), "--layout", "torchvision"])
     assert list(tmp_path.iterdir()) == []

@@ -31,8 +31,8 @@ def convert(
         mix_frac: Their share in the mean, 0 to 1.
     """
     require_writable(out, source, mix_with)
+    from semraft.export.conversion import convert_weights, mixed
     from semraft.inference.api import load
-    from semraft.products.conversion import convert_weights, mixed
 
     model = load(source)
     if mix_with:
@@ -61,7 +61,7 @@ def export(
     """
     require_writable(out, checkpoint)
     from semraft import inference
-    from semraft.products.network_export import export_network
+    from semraft.export.network_export import export_network
 
     model = inference.load(checkpoint)
     updates = model.validation_updates if num_updates is None else num_updates
@@ -97,7 +97,7 @@ def submit(
             in the same sequence, carried forward (Sintel, Spring).
     """
     from semraft import inference, runtime
-    from semraft.products.submission import PACKED_BY, write_submission
+    from semraft.export.submission import PACKED_BY, write_submission
 
     if out.suffix == ".zip":
         require_writable(out)

@@ -11,10 +11,10 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor, nn
 
+from semraft.export.conversion import made_pair
 from semraft.inference.api import on_device
 from semraft.models.encoder import STRIDE
 from semraft.models.raft import RAFT
-from semraft.products.conversion import made_pair
 from semraft.storage.atomic import write_bytes
 
 ExportFormat = Literal["onnx", "torch-export"]

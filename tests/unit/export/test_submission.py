@@ -14,9 +14,9 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.pictures import read_image
+from semraft.export.submission import wanted_files
 from semraft.inference.api import carried_forward
 from semraft.models.weights import build_model
-from semraft.products.submission import wanted_files
 
 SIZE = (64, 72)
 FRAMES = {
