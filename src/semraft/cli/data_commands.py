@@ -86,7 +86,7 @@ def describe(folder: Positional[Path], /, out: Path | None = None) -> None:
         folder: A folder with frames, and flow and labels if there are any, in any layout.
         out: The folder for both files; the folder itself without it.
     """
-    from semraft.describe import folder as described
+    from semraft.data.describe import folder as described
 
     where = out or folder
     if out is not None and folder.is_dir():

@@ -145,7 +145,7 @@ def predict(
     """
     with fast_imports():
         from semraft import inference, runtime, shipped
-        from semraft.frames import Cut, frame_pairs, spread_pairs
+        from semraft.data.frames import Cut, frame_pairs, spread_pairs
         from semraft.inference import outputs
         from semraft.inference.overlay import Overlay
 

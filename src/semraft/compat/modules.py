@@ -25,6 +25,8 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.classical": "semraft.inference.classical",
     "semraft.products": "semraft.export",
     "semraft.cli.product_commands": "semraft.cli.export_commands",
+    "semraft.frames": "semraft.data.frames",
+    "semraft.describe": "semraft.data.describe",
 }
 """Old module path -> current path. A package stands for its submodules too."""
 

@@ -15,8 +15,8 @@ from tqdm import tqdm
 
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image, write_mask, write_palette
+from semraft.data.frames import FramePair, FramePairs
 from semraft.data.taxonomy import PALETTE
-from semraft.frames import FramePair, FramePairs
 from semraft.inference.api import carried_forward
 from semraft.inference.overlay import Overlay
 from semraft.ops.color import color_wheel_legend, flow_to_color

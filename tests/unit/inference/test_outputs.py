@@ -15,8 +15,8 @@ from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, read_mask, write_image
+from semraft.data.frames import FramePair
 from semraft.data.world.driving_scene import scene
-from semraft.frames import FramePair
 from semraft.inference.api import carried_forward, estimate
 from semraft.inference.outputs import (
     contact_sheet,

@@ -11,7 +11,7 @@ from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_mask
-from semraft.frames import Cut, frame_pairs, spread_pairs
+from semraft.data.frames import Cut, frame_pairs, spread_pairs
 from semraft.inference.overlay import Overlay
 from semraft.models.weights import build_model
 

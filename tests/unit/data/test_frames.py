@@ -8,9 +8,9 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft import frames
+from semraft.data import frames
 from semraft.data.files.pictures import write_image
-from semraft.frames import Cut, FramePairs, frame_pairs
+from semraft.data.frames import Cut, FramePairs, frame_pairs
 
 
 def listed(folder: Path, files: list[str]) -> FramePairs:

@@ -18,11 +18,11 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
+from semraft.data.describe.kinds import Kind
+from semraft.data.describe.names import FrameNames, in_order, numbers, series_name, words
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
-from semraft.describe.kinds import Kind
-from semraft.describe.names import FrameNames, in_order, numbers, series_name, words
-from semraft.frames import consecutive
+from semraft.data.frames import consecutive
 from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import DamagedFile
 

@@ -8,7 +8,7 @@ from operator import and_
 from pathlib import Path
 
 from semraft.data.datasets.own_files import CLASSES_FILE, TABLES
-from semraft.frames import files_below
+from semraft.data.frames import files_below
 
 
 def files_in(folder: Path) -> list[Path]:

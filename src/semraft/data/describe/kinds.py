@@ -13,8 +13,8 @@ import numpy as np
 from semraft.data.files import png
 from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import read_ids, read_image, stored_pixels, whole
+from semraft.data.frames import IMAGES
 from semraft.data.taxonomy import packed_colors
-from semraft.frames import IMAGES
 from semraft.sample import DamagedFile
 from semraft.storage.records import read_bytes
 
