@@ -16,7 +16,7 @@ import tyro
 from semraft.config import OptimConfig, RunConfig, with_terms
 from semraft.diagnosis.record import Record, Series, series
 from semraft.diagnosis.verdict import judge
-from semraft.monitor.gradient_stats import STEPS_PER_TERM
+from semraft.training.monitor.gradient_stats import STEPS_PER_TERM
 
 STEPS, TERM = 100_000, "semantic-v1"
 EMPTY = Record(

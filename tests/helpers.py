@@ -18,7 +18,7 @@ from semraft.distributed import Ending
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
 from semraft.sample import FlowBatch, FlowSample, Prediction, Window
-from semraft.step_result import StepResult
+from semraft.training.step_result import StepResult
 
 PATIENCE_S = 900
 """After so long a process hangs; none takes a tenth of it, on a machine as busy as it may be."""

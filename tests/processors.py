@@ -24,7 +24,7 @@ ARITHMETIC = (
     "tests/unit/kernels/test_conv2d.py",
     "tests/unit/losses",
     "tests/unit/models",
-    "tests/unit/monitor",
+    "tests/unit/training/monitor",
     "tests/unit/ops",
     "tests/unit/training/test_auxiliary_passes.py",
     "tests/unit/training/test_step.py",

@@ -30,9 +30,9 @@ from semraft.data.loader import TrainingBatch, training_batches
 from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict
 from semraft.losses.objective import MEASURED_STEPS, Objective, objective
-from semraft.monitor import monitor
 from semraft.sample import DamagedFile
 from semraft.training import loop, run_data, step
+from semraft.training.monitor import monitor
 from semraft.training.state import TrainingState
 
 CONFIG = RunConfig(

@@ -27,6 +27,9 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.cli.product_commands": "semraft.cli.export_commands",
     "semraft.frames": "semraft.data.frames",
     "semraft.describe": "semraft.data.describe",
+    "semraft.monitor": "semraft.training.monitor",
+    "semraft.clearml_session": "semraft.training.clearml_tracker",
+    "semraft.step_result": "semraft.training.step_result",
 }
 """Old module path -> current path. A package stands for its submodules too."""
 

@@ -15,10 +15,10 @@ from semraft.faults.as_it_was import objective_as_it_was, resize_as_it_was
 from semraft.faults.fault_config import FaultConfig, fault_of
 from semraft.faults.faulty_batches import faulty_batches
 from semraft.sample import FlowBatch
-from semraft.step_result import StepResult
 from semraft.training import loop
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
+from semraft.training.step_result import StepResult
 
 TIMES_THE_RATE = 30
 V1_WEIGHTS = {"v1-weight": 20.0, "v1-constant": 5.0}

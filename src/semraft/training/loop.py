@@ -9,11 +9,11 @@ from semraft import runtime
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.distributed import joined_processes
-from semraft.monitor.gradient_stats import separates_terms
-from semraft.step_result import StepResult
+from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
 from semraft.training.session import OpenBatches
 from semraft.training.step import training_step
+from semraft.training.step_result import StepResult
 
 
 def train(

@@ -12,18 +12,18 @@ import torch
 from tqdm import tqdm
 
 from semraft import distributed, runtime
-from semraft.clearml_session import ClearMLSession
 from semraft.config import RunConfig, load_config, to_json
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.distributed import TrainingStopped, by_all
 from semraft.losses.shares import never_acting
 from semraft.models.heads import is_of_head
-from semraft.monitor.monitor import Monitor
 from semraft.runs import directory
 from semraft.runs.lock import lock_run
 from semraft.runs.schema import Environment
 from semraft.storage.records import read_json
 from semraft.training import run_data
+from semraft.training.clearml_tracker import ClearMLSession
+from semraft.training.monitor.monitor import Monitor
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch

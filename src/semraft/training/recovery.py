@@ -17,10 +17,10 @@ from semraft.diagnosis.rollback import (
 )
 from semraft.diagnosis.symptoms import Finding
 from semraft.distributed import WentWrong, largest_over_processes
-from semraft.monitor.monitor import Monitor
 from semraft.runs import directory
 from semraft.runs.schema import MetricsLine
 from semraft.storage.records import read_lines
+from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import TrainingState, checkpoints_of, link_checkpoint
 
 SOUND_KEPT = 3

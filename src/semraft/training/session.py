@@ -17,12 +17,12 @@ from semraft.config import RunConfig
 from semraft.data.loader import TrainingBatch
 from semraft.distributed import Ending, OutOfTime, TrainingStopped, WentWrong, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
-from semraft.monitor.monitor import Monitor, is_judged
 from semraft.runs import directory
 from semraft.sample import DamagedFile, FlowBatch
-from semraft.step_result import StepResult
+from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.state import TrainingState, link_checkpoint, numbered
+from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import add_step, window_metrics
 
 MOST_IDLE_STEPS = 100

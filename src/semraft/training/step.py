@@ -25,10 +25,10 @@ from semraft.losses.reduction import refinement_sum
 from semraft.losses.shares import NoGradient, measure_shares
 from semraft.models.raft import RAFT
 from semraft.sample import FlowBatch, Prediction
-from semraft.step_result import StepResult
 from semraft.training.auxiliary_passes import add_passes
 from semraft.training.optim import average_decay, move_average
 from semraft.training.state import TrainingState
+from semraft.training.step_result import StepResult
 
 LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
 

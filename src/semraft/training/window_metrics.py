@@ -19,8 +19,8 @@ from semraft.ops.classes import CLASSES
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.ops.fetch import fetched
 from semraft.sample import FlowBatch, Prediction
-from semraft.step_result import StepResult
 from semraft.training.state import TrainingState
+from semraft.training.step_result import StepResult
 
 
 def add_step(window: dict[str, Tensor], result: StepResult, config: LossConfig) -> None:

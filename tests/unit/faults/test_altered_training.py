@@ -15,9 +15,9 @@ from semraft.distributed import Ending
 from semraft.faults.altered_recipes import ALTERED_RECIPES
 from semraft.faults.altered_training import altered_step, inject, train
 from semraft.faults.fault_config import Fault, FaultConfig, fault_of
-from semraft.monitor.monitor import Monitor
 from semraft.runs import directory
 from semraft.sample import FlowBatch
+from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import initial_state
 from tests.helpers import collate
 

@@ -18,8 +18,8 @@ from semraft.faults.altered_recipes import ALTERED_RECIPES
 from semraft.faults.altered_training import altered_step
 from semraft.faults.as_it_was import resize_as_it_was
 from semraft.sample import FlowBatch, FlowSample
-from semraft.step_result import StepResult
 from semraft.training.state import TrainingState
+from semraft.training.step_result import StepResult
 from tests.helpers import make_sample
 
 SIZE, CROPS = (13, 19), [(24, 31), (11, 40), (9, 12)]

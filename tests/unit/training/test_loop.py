@@ -20,9 +20,9 @@ from semraft.evaluation.evaluate import Evaluation
 from semraft.losses.objective import Objective, objective
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
-from semraft.monitor import step_stats
-from semraft.step_result import StepResult
 from semraft.training import loop, session, state, step
+from semraft.training.monitor import step_stats
+from semraft.training.step_result import StepResult
 
 CONFIG = RunConfig(
     data=DataConfig(crop=(64, 64), workers=0, validation_pairs=1, world=WorldConfig(size=(64, 72), scenes=4)),

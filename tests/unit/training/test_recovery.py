@@ -14,14 +14,14 @@ from semraft.diagnosis.rollback import Rollback
 from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict
 from semraft.distributed import OutOfTime, TrainingStopped
-from semraft.monitor.monitor import Monitor
 from semraft.runs import directory
 from semraft.training import loop
+from semraft.training.monitor.monitor import Monitor
 from semraft.training.recovery import goes_back, keep_sound, keep_start
 from semraft.training.state import TrainingState, link_checkpoint
-from tests.unit.monitor import test_monitor
-from tests.unit.monitor.test_monitor import CONFIG, run, state, state_of
 from tests.unit.training import test_loop
+from tests.unit.training.monitor import test_monitor
+from tests.unit.training.monitor.test_monitor import CONFIG, run, state, state_of
 
 __all__ = ["run", "state"]
 

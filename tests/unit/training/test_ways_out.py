@@ -20,12 +20,12 @@ from semraft.cli import main
 from semraft.config import ModelConfig, RunConfig, to_json
 from semraft.data.loader import TrainingBatch, training_batches
 from semraft.distributed import Processes, TrainingStopped, WentWrong, lost_processes_named
-from semraft.monitor import step_stats
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
 from semraft.sample import DamagedFile
-from semraft.step_result import StepResult
 from semraft.training import loop, session, state, step
+from semraft.training.monitor import step_stats
+from semraft.training.step_result import StepResult
 from tests.helpers import PATIENCE_S
 from tests.unit.training.test_loop import CONFIG as ONE_CHECKPOINT_A_STEP
 from tests.unit.training.test_loop import last

@@ -15,10 +15,10 @@ from semraft.config import RunConfig
 from semraft.losses.objective import supervised_pixels
 from semraft.losses.reduction import masked_mean
 from semraft.losses.terms import TERMS
-from semraft.monitor.data_checks import between_frac, read
 from semraft.ops.fetch import fetched
 from semraft.sample import FlowBatch
-from semraft.step_result import StepResult
+from semraft.training.monitor.data_checks import between_frac, read
+from semraft.training.step_result import StepResult
 
 LINES = 1000
 SWAPPED_LESS, SCALED_LESS = 0.6, 0.85

@@ -26,10 +26,10 @@ from semraft.losses.reduction import refinement_sum
 from semraft.losses.shares import gradients_of
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
-from semraft.monitor import gradient_stats
-from semraft.monitor.monitor import Monitor
 from semraft.runs import directory
 from semraft.sample import FlowBatch, Prediction
+from semraft.training.monitor import gradient_stats
+from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import TrainingState, initial_state
 from semraft.training.step import training_step
 from tests.helpers import collate

@@ -9,7 +9,8 @@ import torch
 
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
-from semraft.monitor.data_checks import (
+from semraft.sample import FlowBatch
+from semraft.training.monitor.data_checks import (
     CUT,
     FACTORS,
     STRIDE_PX,
@@ -19,7 +20,6 @@ from semraft.monitor.data_checks import (
     read,
     read_by_tensors,
 )
-from semraft.sample import FlowBatch
 from tests.helpers import collate
 
 

@@ -1,4 +1,4 @@
-"""semraft.monitor.monitor: what is written and printed while a run goes on."""
+"""semraft.training.monitor.monitor: what is written and printed while a run goes on."""
 
 import json
 from dataclasses import replace
@@ -12,9 +12,9 @@ import torch
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, parse_term, to_json
 from semraft.distributed import Ending
 from semraft.losses.gradient_surgery import StepGradients
-from semraft.monitor.monitor import Monitor, is_judged
 from semraft.runs import directory
 from semraft.sample import FlowBatch, Prediction
+from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.state import TrainingState, initial_state
 from tests.helpers import result_of
 

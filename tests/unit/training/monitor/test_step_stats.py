@@ -1,4 +1,4 @@
-"""semraft.monitor.step_stats: what a step tells of itself, against numbers worked out by hand."""
+"""semraft.training.monitor.step_stats: what a step tells of itself, against numbers worked out by hand."""
 
 import math
 from dataclasses import replace
@@ -11,14 +11,14 @@ from semraft.config import DataConfig, LossConfig, OptimConfig, RunConfig
 from semraft.data import open_dataset
 from semraft.data.loader import training_sample
 from semraft.losses.objective import Objective
-from semraft.monitor.step_stats import (
+from semraft.sample import FlowBatch, Prediction
+from semraft.training.monitor.step_stats import (
     batch_statistics,
     flow_statistics,
     line_every,
     line_of,
     update_statistics,
 )
-from semraft.sample import FlowBatch, Prediction
 from tests.helpers import REAL_DATA, collate, needs_real_data, result_of
 
 CONFIG = RunConfig(loss=LossConfig(max_flow_px=50.0), optim=OptimConfig(steps=100, clip_norm=2.0))

@@ -12,13 +12,13 @@ from typing import Any
 import numpy as np
 import pytest
 
-from semraft import clearml_session
+from semraft.training import clearml_tracker
 from tests.helpers import PATIENCE_S, make_sample
 
 CODE = """
 import sys
 from pathlib import Path
-from semraft.clearml_session import ClearMLSession
+from semraft.training.clearml_tracker import ClearMLSession
 from semraft.runs.directory import Tracker
 
 run = Path(sys.argv[1])
@@ -121,9 +121,9 @@ def test_a_resumed_run_goes_on_in_its_task(tmp_path: Path, monkeypatch: pytest.M
             return SimpleNamespace(id=options["reuse_last_task_id"] or f"task-{len(asked)}")
 
     monkeypatch.setitem(sys.modules, "clearml", SimpleNamespace(Task=Task))
-    monkeypatch.setattr(clearml_session, "server_answers", lambda: True)
+    monkeypatch.setattr(clearml_tracker, "server_answers", lambda: True)
     for first_step in (1, 5, 9, 1):  # The last one begins again.
-        clearml_session.ClearMLSession(tmp_path, first_step)
+        clearml_tracker.ClearMLSession(tmp_path, first_step)
     assert [options["reuse_last_task_id"] for options in asked] == [False, "task-1", "task-1", False]
     # For the SDK False is no number: it would add the last step to those of a resumed run.
     assert all(options["continue_last_task"] == 0 for options in asked)

@@ -14,9 +14,11 @@ from semraft.diagnosis.rollback import VALIDATED_STEPS, is_acted_on, read_rollba
 from semraft.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.distributed import Ending
 from semraft.models.raft import RAFT
-from semraft.monitor import gradient_stats
-from semraft.monitor.gradient_stats import ActivationRanges, has_statistics
-from semraft.monitor.step_stats import (
+from semraft.runs import directory
+from semraft.sample import FlowBatch
+from semraft.training.monitor import gradient_stats
+from semraft.training.monitor.gradient_stats import ActivationRanges, has_statistics
+from semraft.training.monitor.step_stats import (
     StepStatistics,
     batch_statistics,
     flow_statistics,
@@ -24,9 +26,7 @@ from semraft.monitor.step_stats import (
     line_of,
     update_statistics,
 )
-from semraft.runs import directory
-from semraft.sample import FlowBatch
-from semraft.step_result import StepResult
+from semraft.training.step_result import StepResult
 
 JUDGED_LINES = 10
 """Lines of pulse.jsonl between two verdicts."""
