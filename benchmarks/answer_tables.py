@@ -14,7 +14,7 @@ import numpy as np
 from benchmarks.answer import KITTI, WORLD, markdown
 
 from semraft.analysis.statistics import paired_t
-from semraft.studies.answer import ANSWER, REAL
+from semraft.experiments.answer import ANSWER, REAL
 
 RESULTS = Path(__file__).parents[1] / "docs" / "results" / "answer.json"
 STARTS = {"raft-small.pth": "public weights", "small": "shipped weights"}

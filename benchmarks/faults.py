@@ -36,9 +36,9 @@ from semraft.config.recipes import RECIPES
 from semraft.diagnosis.record import Record, read_record
 from semraft.diagnosis.verdict import judge
 from semraft.distributed import TrainingStopped
-from semraft.faults.altered_recipes import ALTERED_RECIPES
-from semraft.faults.altered_training import train
-from semraft.faults.fault_config import FAULTS, Fault, FaultConfig, fault_of
+from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.experiments.faults.altered_training import train
+from semraft.experiments.faults.fault_config import FAULTS, Fault, FaultConfig, fault_of
 from semraft.runs.directory import HEALTH, VERDICT
 from semraft.runs.schema import StepLine
 from semraft.storage.records import read_lines

@@ -171,8 +171,8 @@ def test_status_of_a_study_that_has_not_begun(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Of all studies in studies/ without a folder's name, and never with a traceback."""
+    from semraft.experiments.catalog import STUDIES
     from semraft.studies import runner
-    from semraft.studies.catalog import STUDIES
 
     monkeypatch.chdir(tmp_path)
     assert call("study", "status") == 0

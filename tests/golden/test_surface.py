@@ -21,7 +21,7 @@ from semraft.cli.main import COMMANDS
 from semraft.config import ModelConfig, OptimConfig
 from semraft.config.recipes import RECIPES
 from semraft.data.loader import training_batches
-from semraft.faults.altered_recipes import ALTERED_RECIPES
+from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.losses.objective import objective
 from semraft.models.weights import build_model
 from semraft.sample import FlowDataset, FlowSample, Pair

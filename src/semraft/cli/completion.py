@@ -36,7 +36,7 @@ def words_of(command: str, function: Callable[..., object]) -> list[str]:
         from semraft.cli.train_help import options_of
         from semraft.config import RunConfig
         from semraft.config.recipes import RECIPES
-        from semraft.studies.catalog import STUDIES
+        from semraft.experiments.catalog import STUDIES
 
         names, own = [*RECIPES], ["resume", "extend", "peak", "from", "profile", "json", "max-minutes"]
         if command == "study run":

@@ -29,7 +29,7 @@ OUT_OF_TIME = 75
 def train(arguments: Sequence[str]) -> None:
     """Train a recipe, repeat a run (--from RUN) or go on with one (--resume RUN)."""
     from semraft.config.recipes import RECIPES
-    from semraft.faults.altered_recipes import ALTERED_RECIPES
+    from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 
     leads = os.environ.get("RANK", "0") == "0"
     if not arguments or arguments[0] in ("-h", "--help"):
@@ -85,7 +85,7 @@ def train(arguments: Sequence[str]) -> None:
     with fast_imports():
         from semraft.training import loop
     if config.altered:
-        from semraft.faults import altered_training
+        from semraft.experiments.faults import altered_training
 
         altered_training.train(config, run, resume, max_minutes)
     else:
@@ -191,7 +191,7 @@ def diagnose(
 def recipes(json: Json = False) -> None:
     """List the recipes of `semraft train`."""
     from semraft.config.recipes import RECIPES
-    from semraft.faults.altered_recipes import ALTERED_RECIPES
+    from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 
     print_table({name: recipe.about for name, recipe in (RECIPES | ALTERED_RECIPES).items()}, json)
 

@@ -46,7 +46,7 @@ def run(arguments: Sequence[str]) -> int:
     options, overrides = tyro.cli(
         RunOptions, args=list(arguments), prog="semraft study run", return_unknown_args=True
     )
-    from semraft.studies.catalog import STUDIES
+    from semraft.experiments.catalog import STUDIES
 
     found = STUDIES.get(options.study) or load_study(Path(options.study))
     study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
@@ -117,7 +117,7 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
 
 def shipped(json: Json = False) -> None:
     """List the studies that come with semraft."""
-    from semraft.studies.catalog import SMOKE, STUDIES
+    from semraft.experiments.catalog import SMOKE, STUDIES
 
     rows = {
         name: {

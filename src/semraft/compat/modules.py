@@ -30,6 +30,10 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.monitor": "semraft.training.monitor",
     "semraft.clearml_session": "semraft.training.clearml_tracker",
     "semraft.step_result": "semraft.training.step_result",
+    "semraft.faults": "semraft.experiments.faults",
+    "semraft.studies.catalog": "semraft.experiments.catalog",
+    "semraft.studies.answer": "semraft.experiments.answer",
+    "semraft.studies.divergence": "semraft.experiments.divergence",
 }
 """Old module path -> current path. A package stands for its submodules too."""
 

@@ -11,7 +11,7 @@ import pytest
 from semraft.analysis.comparability import require_one_protocol
 from semraft.analysis.runs import load_run
 from semraft.config import DataConfig, LossConfig, ModelConfig, RunConfig, to_json
-from semraft.studies.catalog import STUDIES
+from semraft.experiments.catalog import STUDIES
 from semraft.studies.job import Job
 from semraft.studies.preflight import StudyStopped, begun, check_comparable
 from semraft.studies.study import START

@@ -17,8 +17,8 @@ import pytest
 
 from semraft.cli import main
 from semraft.config import LossConfig, OptimConfig, RunConfig
+from semraft.experiments.catalog import STUDIES
 from semraft.studies import runner
-from semraft.studies.catalog import STUDIES
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import StudyStopped
 from semraft.studies.study import Study

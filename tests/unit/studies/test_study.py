@@ -8,9 +8,9 @@ import pytest
 from semraft.analysis.study_file import read_study
 from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.config.recipes import RECIPES
+from semraft.experiments.catalog import STUDIES
 from semraft.losses.terms import check_terms
 from semraft.models.heads import given_by
-from semraft.studies.catalog import STUDIES
 from semraft.studies.runner import prepare
 from semraft.studies.study import Study, load_study, override, settle
 from semraft.training.run_data import training_data

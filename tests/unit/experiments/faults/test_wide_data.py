@@ -8,7 +8,7 @@ from benchmarks import fault_data, faults
 
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
-from semraft.faults.fault_config import FAULTS, Fault, fault_of
+from semraft.experiments.faults.fault_config import FAULTS, Fault, fault_of
 
 CROP = (96, 192)
 

@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from semraft.config import RunConfig, to_json
-from semraft.faults.altered_recipes import ALTERED_RECIPES
-from semraft.faults.altered_training import draw_seed
-from semraft.faults.fault_config import AS_IT_WAS
+from semraft.experiments.catalog import STUDIES
+from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.experiments.faults.altered_training import draw_seed
+from semraft.experiments.faults.fault_config import AS_IT_WAS
 from semraft.losses.auxiliary_term import option_values
 from semraft.losses.terms import TERMS
 from semraft.models.weights import build_model
-from semraft.studies.catalog import STUDIES
 from semraft.studies.job import Job
 from semraft.studies.preflight import StudyStopped, check_comparable
 from semraft.studies.study import differing_fields, settings_of

@@ -10,8 +10,8 @@ import torch
 from semraft.config import DataConfig, OptimConfig
 from semraft.data.augment import Resize, resize
 from semraft.data.loader import CPU, TrainingBatch, training_batches
-from semraft.faults.as_it_was import bilinear
-from semraft.faults.fault_config import FaultConfig
+from semraft.experiments.faults.as_it_was import bilinear
+from semraft.experiments.faults.fault_config import FaultConfig
 from semraft.sample import FlowBatch, FlowDataset, FlowSample
 
 SWAPPED_ONE_IN = 100

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from semraft.config import LossConfig, WorldConfig, parse_term
 from semraft.config.recipes import MATCHING, RECIPES, V1, WORLD, Recipe, named
-from semraft.faults.fault_config import FAULTS, FaultConfig
+from semraft.experiments.faults.fault_config import FAULTS, FaultConfig
 
 
 def _fault_recipes() -> dict[str, Recipe]:

@@ -13,10 +13,10 @@ import torch
 from semraft.config import RunConfig
 from semraft.data.augment import Resize, resize
 from semraft.data.taxonomy import CLASSES, VIPER_CLASSES
-from semraft.faults import altered_training
-from semraft.faults.altered_recipes import ALTERED_RECIPES
-from semraft.faults.altered_training import altered_step
-from semraft.faults.as_it_was import resize_as_it_was
+from semraft.experiments.faults import altered_training
+from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.experiments.faults.altered_training import altered_step
+from semraft.experiments.faults.as_it_was import resize_as_it_was
 from semraft.sample import FlowBatch, FlowSample
 from semraft.training.state import TrainingState
 from semraft.training.step_result import StepResult

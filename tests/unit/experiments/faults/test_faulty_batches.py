@@ -10,9 +10,9 @@ import torch
 from semraft.config import DataConfig, OptimConfig, WorldConfig
 from semraft.data.augment import resize
 from semraft.data.loader import TrainingBatch
-from semraft.faults import faulty_batches as faults
-from semraft.faults.fault_config import SOUND, Fault, FaultConfig
-from semraft.faults.faulty_batches import faulty_batches, flow_not_scaled
+from semraft.experiments.faults import faulty_batches as faults
+from semraft.experiments.faults.fault_config import SOUND, Fault, FaultConfig
+from semraft.experiments.faults.faulty_batches import faulty_batches, flow_not_scaled
 from semraft.sample import FlowSample
 from semraft.training.monitor.data_checks import between_frac
 from semraft.training.run_data import training_data

@@ -12,9 +12,9 @@ import torch
 from semraft.config import RunConfig, parse_term, to_json
 from semraft.data import open_dataset
 from semraft.distributed import Ending
-from semraft.faults.altered_recipes import ALTERED_RECIPES
-from semraft.faults.altered_training import altered_step, inject, train
-from semraft.faults.fault_config import Fault, FaultConfig, fault_of
+from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.experiments.faults.altered_training import altered_step, inject, train
+from semraft.experiments.faults.fault_config import Fault, FaultConfig, fault_of
 from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.training.monitor.monitor import Monitor

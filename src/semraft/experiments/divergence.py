@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import RECIPES
-from semraft.faults.altered_recipes import ALTERED_RECIPES
+from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import START, Study
 
 _SEEDS = (0, 1, 2)

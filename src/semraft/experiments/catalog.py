@@ -2,8 +2,8 @@
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, changed, with_terms
 from semraft.config.recipes import RECIPES
-from semraft.studies.answer import ANSWER, LATE, REAL, RECOMMENDED
-from semraft.studies.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
+from semraft.experiments.answer import ANSWER, LATE, REAL, RECOMMENDED
+from semraft.experiments.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
 from semraft.studies.study import START, Study
 
 SMOKE = "smoke"

@@ -8,7 +8,7 @@ import torch
 from torch import Tensor
 
 from semraft.config import LossConfig, parse_term
-from semraft.faults.as_it_was import objective_as_it_was
+from semraft.experiments.faults.as_it_was import objective_as_it_was
 from semraft.losses import sequence_loss
 from semraft.losses.objective import objective
 from semraft.losses.terms import check_terms

@@ -11,7 +11,7 @@ from benchmarks.answer_tables import RESULTS, change, main_tables, pooled_change
 from benchmarks.late import course, late_change
 
 from semraft.analysis.runs import load_run
-from semraft.studies.answer import ANSWER, REAL
+from semraft.experiments.answer import ANSWER, REAL
 from tests.unit.analysis.fake_runs import make_run, make_study
 
 

@@ -11,9 +11,9 @@ from torch import nn
 
 from semraft.config import RunConfig, TermConfig
 from semraft.distributed import Ending
-from semraft.faults.as_it_was import objective_as_it_was, resize_as_it_was
-from semraft.faults.fault_config import FaultConfig, fault_of
-from semraft.faults.faulty_batches import faulty_batches
+from semraft.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
+from semraft.experiments.faults.fault_config import FaultConfig, fault_of
+from semraft.experiments.faults.faulty_batches import faulty_batches
 from semraft.sample import FlowBatch
 from semraft.training import loop
 from semraft.training.state import TrainingState

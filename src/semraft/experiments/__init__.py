@@ -1,0 +1,1 @@
+"""The named studies and fault injection. Only the command line imports this package."""
