@@ -83,7 +83,8 @@ def test_two_tasks_of_a_step_train_together(script: Path) -> None:
     of two processes, or what torchrun and srun say together is refused."""
     joined = (
         "import torch, torch.distributed as d; from semraft import distributed, runtime; "
-        "p = distributed.join_processes(torch.device('cpu')); x = torch.tensor([p.rank + 1.0]); d.all_reduce(x); "
+        "p = distributed.join_processes(torch.device('cpu')); x = torch.tensor([p.rank + 1.0]); "
+        "d.all_reduce(x); "
         "print(p.count, float(x)); distributed.leave_processes(p)"
     )
     tasks = [

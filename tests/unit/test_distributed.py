@@ -31,7 +31,7 @@ def other(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         says.append(float(value))
         return torch.maximum(value, torch.tensor(says.pop(0)))
 
-    for module in (agreement, step):
+    for module in (distributed, step):
         monkeypatch.setattr(module, "largest_over_processes", largest)
     return says
 

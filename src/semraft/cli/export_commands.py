@@ -1,6 +1,7 @@
 """Commands that hand networks and flow to other programs: `semraft convert` and others."""
 
 import sys
+from importlib import import_module
 from pathlib import Path
 from typing import Literal
 
@@ -123,8 +124,6 @@ def view(folder: Positional[Path], /, port: int = 8000) -> None:
 
 
 def completion() -> None:
-    """Print a script that completes commands and options in bash and zsh."""
-    from semraft.cli.completion import completion_script
-    from semraft.cli.main import COMMANDS
-
-    print(completion_script(COMMANDS), end="")
+    """Print the completion script. This is the name of release 0.1.0 for `semraft completion`."""
+    # Imported by name because `cli.main` imports this module.
+    import_module("semraft.cli.main").completion()

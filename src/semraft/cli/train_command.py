@@ -1,0 +1,133 @@
+"""The command `semraft train`."""
+
+import dataclasses
+import math
+import os
+import sys
+from collections.abc import Callable, Sequence
+from json import dumps
+from pathlib import Path
+
+from semraft.cli import fast_imports
+from semraft.cli.options import run_config
+from semraft.cli.train_help import train_help
+from semraft.config import RunConfig, load_config
+
+
+def train(arguments: Sequence[str]) -> None:
+    """Train a recipe, repeat a run (--from RUN) or go on with one (--resume RUN)."""
+    from semraft.config.recipes import RECIPES
+    from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+
+    leads = os.environ.get("RANK", "0") == "0"
+    if not arguments or arguments[0] in ("-h", "--help"):
+        print(TRAIN_HELP.format(recipes="\n".join(f"  {name}" for name in RECIPES)))
+        return
+    first, rest = arguments[0], list(arguments[1:])
+    minutes = _take_number(rest, "--max-minutes", "minutes, 0 or more", lambda number: number >= 0)
+    profiled, as_json = "--profile" in rest, "--json" in rest
+    if profiled:
+        rest = [option for option in rest if option not in ("--profile", "--json")]
+        if first == "--resume":
+            raise ValueError("--profile goes on with no run: take --from RUN instead of --resume RUN")
+    if first in ("--resume", "--from") and not rest:
+        raise ValueError(f"{first} needs the folder of a run")
+    if first == "--resume":
+        run, further = _run_folder(Path(rest[0])), rest[1:]
+        config, resume = load_config(run / "config.json"), (run / "checkpoints" / "last.pt").exists()
+        steps = _take_number(further, "--extend", "a number of steps", lambda n: n >= 1 and n.is_integer())
+        if steps is not None:
+            peak = _take_number(further, "--peak", "a learning rate above 0", lambda n: 0 < n < math.inf)
+            config = dataclasses.replace(config, optim=config.optim.extended(int(steps), peak))
+            if not (resume or further):
+                raise ValueError(
+                    f"{run} has no checkpoint to extend: `semraft train --resume {run}` begins it"
+                )
+        if further:
+            raise ValueError(f"--resume goes on exactly as before: take out {' '.join(further)}")
+        if not resume and leads:
+            print(f"! {run} has no checkpoint to go on from: it begins again", file=sys.stderr)
+    elif "--extend" in rest:
+        raise ValueError("--extend is for a run that has begun (--resume RUN); a new one has --optim.steps")
+    else:
+        named = first
+        if first == "--from":
+            source = Path(rest.pop(0))
+            named = f"--from {source}"
+            base = load_config(source if source.is_file() else _run_folder(source) / "config.json")
+            base = dataclasses.replace(base, output="")
+        elif recipe := (RECIPES | ALTERED_RECIPES).get(first):
+            base = recipe.config
+        else:
+            raise ValueError(f"no recipe is called {first!r}: `semraft recipes` lists them")
+        if {"-h", "--help", "--help-all"} & set(rest):
+            print(train_help(named, base, "--help-all" in rest))
+            return
+        config = run_config(base, rest, f"train {first}")
+        run, resume = Path(config.output or f"runs/{config.recipe}-seed{config.seed}"), False
+    if profiled:
+        _profile(config, as_json)
+        return
+    # It is of this sitting, not of the run: a run is the same however often it was stopped and resumed.
+    max_minutes = math.inf if minutes is None else minutes
+    with fast_imports():
+        from semraft.training import loop
+    if config.altered:
+        from semraft.experiments.faults import altered_training
+
+        altered_training.train(config, run, resume, max_minutes)
+    else:
+        loop.train(config, run, resume, max_minutes)
+    if leads:
+        print(f"run: {run}")
+
+
+def _take_number(options: list[str], name: str, expected: str, fits: Callable[[float], bool]) -> float | None:
+    """Takes `NAME NUMBER` out of the options of a training: None without it."""
+    if name not in options:
+        return None
+    place = options.index(name)
+    text = "".join(options[place + 1 : place + 2])
+    try:
+        number = float(text)
+    except ValueError:
+        number = math.nan
+    if not fits(number):
+        raise ValueError(f"{name} is {text!r}: expected {expected}")
+    del options[place : place + 2]
+    return number
+
+
+def _profile(config: RunConfig, as_json: bool) -> None:
+    """Prints what a step of a run costs; leaves nothing."""
+    if config.output:
+        raise ValueError(f"--profile writes no run: take out --output {config.output}")
+    if int(os.environ.get("WORLD_SIZE", "1")) > 1:
+        raise ValueError("--profile measures one process: start it without torchrun")
+    from semraft.training.profile import profile
+
+    found = profile(config)
+    print(dumps(found.to_json(), indent=2) if as_json else found.table())
+
+
+TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--model.weights FILE] [--seed N] [OPTION ...]
+       semraft train --from RUN [OPTION ...]     repeat a run, as its config.json has it (or any such file)
+       semraft train --resume RUN                go on exactly where it stopped
+       semraft train --resume RUN --extend STEPS [--peak RATE]   train it for more steps than were planned
+       semraft train RECIPE --profile [--json] [OPTION ...]   what a step costs, part by part; trains nothing
+       ... --max-minutes M                       stop with a checkpoint after M minutes, with exit code 75
+
+`semraft train RECIPE --help` lists the usual options with the recipe's values, --help-all the others
+too. Under torchrun the same command trains on several GPUs or machines (docs/slurm.md).
+
+--extend goes on with optimiser, sample order and step numbers. After the planned last step the learning
+rate, by then almost 0, has a new cycle: it rises again, to the peak of before or to RATE, and falls.
+
+recipes (`semraft recipes` says what they are):
+{recipes}"""
+
+
+def _run_folder(run: Path) -> Path:
+    if not (run / "config.json").exists():
+        raise ValueError(f"{run} is no run: it has no config.json")
+    return run
