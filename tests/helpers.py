@@ -14,7 +14,7 @@ from semraft.config import AugmentConfig
 from semraft.data.augment import augment as augment_part
 from semraft.data.augment import draw_window, resize
 from semraft.data.block import block_of
-from semraft.distributed import Ending
+from semraft.distributed import StopReason
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
 from semraft.sample import FlowBatch, FlowSample, Prediction, Window
@@ -103,7 +103,7 @@ def result_of(**fields: Any) -> StepResult:
             "log_variances": {},
             "measured": {},
             "gradients": StepGradients(norm=torch.ones(())),
-            "ending": Ending.NONE,
+            "ending": StopReason.NONE,
             **fields,
         }
     )

@@ -40,9 +40,11 @@ class Processes:
     """All of them, exchanging tensors of the CPU, with PATIENCE. None: alone."""
 
     @property
-    def leads(self) -> bool:
+    def is_main(self) -> bool:
         """Whether this process writes the run's files."""
         return self.rank == 0
+
+    leads = is_main  # Name of release 0.1.0.
 
 
 def join_processes(device: torch.device) -> Processes:
@@ -124,7 +126,7 @@ class TrainingStopped(RuntimeError):
     """The end of a training before its last step; the message has the reason and the way on."""
 
 
-class WentWrong(TrainingStopped):
+class TrainingFailed(TrainingStopped):
     """The end of a run that went wrong: what it has learnt since its last checkpoint is not kept."""
 
 
@@ -132,7 +134,7 @@ class OutOfTime(TrainingStopped):
     """The end of a session because its time is up; the training is to be resumed."""
 
 
-class Ending(IntEnum):
+class StopReason(IntEnum):
     """The reason to end a training at a step; of several processes the gravest, the largest, counts."""
 
     NONE = 0
@@ -211,3 +213,8 @@ def lost_processes_named(processes: Processes, run: Path) -> Iterator[None]:
 def _is_of_an_exchange(error: RuntimeError) -> bool:
     """Whether processes could not reach each other; gloo's errors have no class of their own."""
     return isinstance(error, torch.distributed.DistError) or "gloo" in str(error).lower()
+
+
+# Names of release 0.1.0.
+Ending = StopReason
+WentWrong = TrainingFailed

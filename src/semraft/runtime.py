@@ -21,7 +21,7 @@ from semraft.config.data import CORES
 from semraft.distributed import Processes as Processes
 from semraft.models.weights import build_model
 
-MOST_WORKERS, MOST_WORKERS_ON_CPU = 16, 2
+MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
 """Loader processes that `auto` starts at most beside a GPU, and for a training on the CPU."""
 TRIAL_TOLERANCE = 0.05
 """Relative distance of flow and gradient from the CPU's; rounding to TF32 stays well below it."""
@@ -157,8 +157,8 @@ def loader_workers(asked: int | Literal["auto"], device: torch.device) -> int:
     if asked != "auto":
         return asked
     if device.type == "cpu":
-        return min(MOST_WORKERS_ON_CPU, own_cores() // 4)
-    return min(MOST_WORKERS, max(2, own_cores() - 1))
+        return min(MAX_WORKERS_ON_CPU, own_cores() // 4)
+    return min(MAX_WORKERS, max(2, own_cores() - 1))
 
 
 def choose_precision(name: str, device: torch.device) -> Precision:
@@ -225,3 +225,5 @@ def _commit() -> str | None:
 # Names of release 0.1.0.
 LAUNCH, PATIENCE, STEP_WAIT = distributed.LAUNCH, distributed.PATIENCE, distributed.STEP_WAIT
 join_processes, leave_processes = distributed.join_processes, distributed.leave_processes
+MOST_WORKERS = MAX_WORKERS
+MOST_WORKERS_ON_CPU = MAX_WORKERS_ON_CPU

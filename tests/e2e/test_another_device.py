@@ -190,7 +190,7 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
     a third, for the classes that there are. A line of metrics or of pulse.jsonl is one wait. Terms that ask
     which labels occur (`ops.labels.present`) wait for it, once a step.
 
-    Red when: a number is read when it is found instead of with others (`fetched`), by float(), bool(), a
+    Red when: a number is read when it is found instead of with others (`copy_to_cpu`), by float(), bool(), a
     boolean index or a copy; or a constant is copied to the device in a plain step.
     """
     found = told(

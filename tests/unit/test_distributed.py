@@ -8,8 +8,8 @@ import torch
 
 from semraft import distributed
 from semraft.distributed import (
-    Ending,
     Processes,
+    StopReason,
     TrainingStopped,
     by_all,
     joined_processes,
@@ -36,19 +36,19 @@ def other(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return says
 
 
-@pytest.mark.parametrize("own", Ending)
-@pytest.mark.parametrize("others", Ending)
-def test_the_gravest_ending_of_all_counts(other: list[float], own: Ending, others: Ending) -> None:
+@pytest.mark.parametrize("own", StopReason)
+@pytest.mark.parametrize("others", StopReason)
+def test_the_gravest_ending_of_all_counts(other: list[float], own: StopReason, others: StopReason) -> None:
     """A signal or a clock of one. Red when: only the process that has it stops; or a stop hides a loss that
     is not finite, and the weights move."""
     other.append(float(others))
     assert agreed_ending(own, FINITE) is max(own, others)
     assert other == [float(own)]
-    assert agreed_ending(own, NOT_FINITE) is Ending.NOT_FINITE
+    assert agreed_ending(own, NOT_FINITE) is StopReason.NOT_FINITE
 
 
 def test_an_ending_alone_is_the_own() -> None:
-    assert [agreed_ending(own, FINITE) for own in Ending] == list(Ending)
+    assert [agreed_ending(own, FINITE) for own in StopReason] == list(StopReason)
 
 
 def test_a_process_that_never_comes_is_a_line(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

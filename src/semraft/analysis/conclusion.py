@@ -3,21 +3,21 @@
 from collections.abc import Sequence
 from typing import Any
 
-from semraft.analysis.statistics import CONFIDENCE, FEWEST_SCENES
+from semraft.analysis.statistics import CONFIDENCE, MIN_SCENES
 from semraft.analysis.variants import format_value, lower_is_better
 from semraft.metrics import METRICS
 
 METRIC = "epe"
 """The metric of every verdict."""
 
-FEWEST_SEEDS = 3
+MIN_SEEDS = 3
 """Fewer seeds have no verdict, whatever their interval."""
 
 
 def state_of(comparison: dict[str, Any]) -> str:
     """`better` or `worse` where every way of looking at a comparison agrees, else `undecided`.
 
-    It takes FEWEST_SEEDS and FEWEST_SCENES; a p over seeds and scenes together, Holm-corrected over the
+    It takes MIN_SEEDS and MIN_SCENES; a p over seeds and scenes together, Holm-corrected over the
     variants, below 5 %; and an interval that excludes zero without the most favourable scene.
     """
     if doubt(comparison):
@@ -28,11 +28,11 @@ def state_of(comparison: dict[str, Any]) -> str:
 def doubt(comparison: dict[str, Any]) -> str:
     """The first reason against a verdict on a comparison, as a clause; empty where there is a verdict."""
     seeds, over, best = (comparison[name] for name in ("seeds", "scenes", "without_best_scene"))
-    if seeds < FEWEST_SEEDS:
+    if seeds < MIN_SEEDS:
         return "one seed proves nothing" if seeds == 1 else f"{seeds} seeds prove nothing"
     if over is None:
         return "nothing is known of single scenes"
-    if over["count"] < FEWEST_SCENES:
+    if over["count"] < MIN_SCENES:
         return f"{counted(over['count'], 'scene')} can't speak for other scenes"
     p = comparison["p_holm"]
     if p is None or p >= 1 - CONFIDENCE:
@@ -78,7 +78,7 @@ def sentence(comparison: dict[str, Any]) -> str:
         parts.append(f"95 % interval {_signed(interval['low'])} to {_signed(interval['high'])} over {counts}")
     if state == "undecided":
         parts.append(doubt(comparison))
-        if comparison["smallest_visible"] is not None and seeds >= FEWEST_SEEDS:
+        if comparison["smallest_visible"] is not None and seeds >= MIN_SEEDS:
             visible = format_value(METRIC, comparison["smallest_visible"])
             parts.append(f"a difference of {visible} {unit} would have been seen four times in five")
     elif best is not None:
@@ -93,3 +93,7 @@ def _signed(value: float) -> str:
 def counted(number: int, noun: str) -> str:
     """A number with its noun: `1 seed`, `2 seeds`."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+# Names of release 0.1.0.
+FEWEST_SEEDS = MIN_SEEDS

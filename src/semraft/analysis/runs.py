@@ -27,7 +27,7 @@ from semraft.runs.schema import (
     condition_of,
 )
 from semraft.storage.npz import read_npz
-from semraft.storage.records import DamagedFile, read_json, read_lines, read_table, shaped
+from semraft.storage.records import DamagedFile, read_json, read_lines, read_table, validate_schema
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")
 """Metrics that are pooled by the condition of the scene: night, fog, rain."""
@@ -123,7 +123,7 @@ def load_run(path: Path) -> Run:
     for name in (CONFIG, ENVIRONMENT):
         if not (path / name).is_file():
             raise ValueError(f"{path} is not a run directory: {name} is missing")
-    config = shaped(path / CONFIG, flat(read_upgraded(path / CONFIG)), RunFields)
+    config = validate_schema(path / CONFIG, flat(read_upgraded(path / CONFIG)), RunFields)
     shapes = {METRICS: MetricsLine, SKIPPED: SkippedLine}
     lines = {name: read_lines(path / name, shape) for name, shape in shapes.items()}
     torn = [f"line {number} of {name}" for name, found in lines.items() for number in found.torn]

@@ -17,13 +17,13 @@ CONFIDENCE = 0.95
 POWER = 0.8
 """The chance to see an effect that "seeds needed" and "smallest visible difference" are about."""
 
-FEWEST_SCENES = 8
+MIN_SCENES = 8
 """With fewer scenes there is no interval over scenes: resampling so few covers less than 95 %."""
 
 DRAWS = 4000
 """Bootstrap samples of an interval: its ends then vary by a hundredth of its width from draw to draw."""
 
-MOST_SEEDS = 10_000
+MAX_SEEDS = 10_000
 """The most seeds that `seeds_needed` returns."""
 
 
@@ -119,7 +119,7 @@ def scene_interval(drawn: Float64[np.ndarray, "R M"], scenes: Float64[np.ndarray
         scenes: How many scenes it is of: those that have any weight.
     """
     low, high = np.full(len(scenes), np.nan), np.full(len(scenes), np.nan)
-    for count in np.unique(scenes[scenes >= FEWEST_SCENES]):
+    for count in np.unique(scenes[scenes >= MIN_SCENES]):
         columns = scenes == count
         tail = special.ndtr(special.stdtrit(count - 1, (1 - CONFIDENCE) / 2) * np.sqrt(count / (count - 1)))
         low[columns], high[columns] = np.nanquantile(drawn[:, columns], [tail, 1 - tail], axis=0)
@@ -145,7 +145,7 @@ def scene_counts(variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"]) -
 
 
 def crossed_interval(
-    variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"], fewest_scenes: int = FEWEST_SCENES
+    variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"], fewest_scenes: int = MIN_SCENES
 ) -> Estimate:
     """The interval of the mean difference over other seeds and other scenes at once; sums are "S C P".
 
@@ -210,7 +210,7 @@ def without_best_scene(
     kept = np.ones(variant.totals.shape[1:])
     kept[scene[parts.argmax(axis=1)], np.arange(len(parts))] = 0
     own, other = (Sums(runs.totals * kept, runs.weights * kept) for runs in (variant, base))
-    return scene, crossed_interval(own, other, parts, FEWEST_SCENES - 1)
+    return scene, crossed_interval(own, other, parts, MIN_SCENES - 1)
 
 
 def _others(runs: Sums) -> Sums:
@@ -271,7 +271,7 @@ def seeds_needed(effect: float, spread: float) -> int | None:
     """The fewest seeds whose paired t test sees such an effect four times in five.
 
     `effect` and `spread`, the standard deviation of a paired difference, share a unit. None beyond
-    MOST_SEEDS, or for no effect. An effect that matters is asked for, never the one just measured: that
+    MAX_SEEDS, or for no effect. An effect that matters is asked for, never the one just measured: that
     repeats its p value (Hoenig and Heisey, The American Statistician 55(1), 2001).
     """
     if not (effect and np.isfinite(effect) and np.isfinite(spread)):
@@ -284,9 +284,9 @@ def seeds_needed(effect: float, spread: float) -> int | None:
 
     most = 2  # Doubled until it is seen: far beyond, scipy's power fails.
     while not seen(most):
-        if most == MOST_SEEDS:
+        if most == MAX_SEEDS:
             return None
-        most = min(2 * most, MOST_SEEDS)
+        most = min(2 * most, MAX_SEEDS)
     return bisect_left(range(most), True, lo=most // 2 + 1, key=seen)
 
 
@@ -322,3 +322,8 @@ def area_under_curve(
     """The mean height of each curve over its steps, by trapezoids: it has the unit of the values."""
     widths = np.diff(steps)
     return np.asarray((values[:, 1:] + values[:, :-1]) / 2 @ widths / widths.sum())
+
+
+# Names of release 0.1.0.
+FEWEST_SCENES = MIN_SCENES
+MOST_SEEDS = MAX_SEEDS

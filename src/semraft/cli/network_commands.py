@@ -25,7 +25,7 @@ from semraft.cli.options import (
 )
 from semraft.config import ShapesConfig, WorldConfig
 
-MOST_LINES = 10
+MAX_LINES = 10
 """Frames that form no pair and are named; the others are counted."""
 
 
@@ -205,7 +205,7 @@ def predict(
         print(
             f"overlay: {overlay} ({found.frames_per_s:.5g} frames/s, full colour {video.fastest_px:.1f} px)"
         )
-    lines = found.left_out[:MOST_LINES]
+    lines = found.left_out[:MAX_LINES]
     if more := len(found.left_out) - len(lines):
         lines.append(f"and {more} more")
     for line in (found.gaps, *lines):
@@ -230,3 +230,7 @@ def weights(json: Json = False) -> None:
         for name, row in rows.items()
     }
     print_table(rows if json else short, json)
+
+
+# Names of release 0.1.0.
+MOST_LINES = MAX_LINES

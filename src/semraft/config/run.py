@@ -15,7 +15,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from semraft.config.data import DataConfig, require, require_range
 from semraft.config.earlier_versions import read_upgraded
 from semraft.config.term import TermConfig, parse_term
-from semraft.storage.records import shaped
+from semraft.storage.records import validate_schema
 
 Precision = Literal["float32", "bfloat16", "float16"]
 
@@ -279,4 +279,4 @@ def load_config(path: Path) -> RunConfig:
     Raises:
         DamagedFile: A name or value that no RunConfig has.
     """
-    return shaped(path, read_upgraded(path), RunConfig)
+    return validate_schema(path, read_upgraded(path), RunConfig)

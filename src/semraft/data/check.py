@@ -24,9 +24,9 @@ from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pai
 
 LABEL_FILES = 50
 """Label files, spread evenly, that tell label tables apart."""
-MOST_MOVING_FRAC = 0.8
+MAX_MOVING_FRAC = 0.8
 """Moving objects that cover more than this of a frame are a mask that is inverted."""
-MOST_NAMED = 20
+MAX_NAMED = 20
 """Problems that the text of a report names."""
 _BINS_PER_PX = 32
 _BINS = 2048 * _BINS_PER_PX
@@ -171,7 +171,7 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
     except DamagedFile as error:
         kind: Literal["size", "damaged"] = "size" if isinstance(error, WrongSize) else "damaged"
         return Problem(pair.id, error.path, kind, error.reason)
-    if sample.moving1 is not None and (covered := float(sample.moving1.mean())) > MOST_MOVING_FRAC:
+    if sample.moving1 is not None and (covered := float(sample.moving1.mean())) > MAX_MOVING_FRAC:
         path = pair.files.get("moving1", Path(pair.id))
         return Problem(pair.id, path, "misfit", f"{covered:.0%} of the frame are moving objects: inverted")
     flow = sample.flow[sample.valid]
@@ -234,7 +234,7 @@ def _flow_statistics(sums: Sums, longest_px: float) -> FlowStatistics | None:
 
 
 def as_text(report: Report) -> str:
-    """The report for a person to read, with the first MOST_NAMED problems by name.
+    """The report for a person to read, with the first MAX_NAMED problems by name.
 
     Shares of the classes are by the data set's own names, each with its common class; else by common names.
     """
@@ -247,10 +247,10 @@ def _lines(report: Report) -> Iterator[str]:
     yield f"provides: {', '.join(report.provides) or 'flow only'}"
     yield "sizes: " + (", ".join(f"{size} ({count})" for size, count in report.image_sizes.items()) or "none")
     yield f"problems: {', '.join(f'{count} {kind}' for kind, count in kinds.items()) or 'none'}"
-    for problem in report.problems[:MOST_NAMED]:
+    for problem in report.problems[:MAX_NAMED]:
         yield f"  {problem.kind:8} {problem.pair_id}: {problem.path}: {problem.detail}"
-    if len(report.problems) > MOST_NAMED:
-        yield f"  and {len(report.problems) - MOST_NAMED} more"
+    if len(report.problems) > MAX_NAMED:
+        yield f"  and {len(report.problems) - MAX_NAMED} more"
     if (flow := report.flow) is not None:
         yield f"flow: valid {flow.valid_frac:.1%}, mean u {flow.u_mean_px:.2f} px, v {flow.v_mean_px:.2f} px"
         yield (
@@ -279,3 +279,8 @@ def _lines(report: Report) -> Iterator[str]:
         yield from (f"    {error:7.2f}  {name}" for name, error in by_error)
         yield f"  ({alignment.CRITERION})"
     yield f"NOT SOUND: {'; '.join(report.contradictions)}" if report.contradictions else "sound"
+
+
+# Names of release 0.1.0.
+MOST_MOVING_FRAC = MAX_MOVING_FRAC
+MOST_NAMED = MAX_NAMED

@@ -203,9 +203,9 @@ PULL = 1.25
 """A floor so many times the value is more than the difference that noise makes."""
 RULED = 0.05
 """A value below this part of the floor: the flow is the one that the term prefers."""
-LINES_PER_PULL, MOST_PULLS = 10, 10
+LINES_PER_PULL, MAX_PULLS = 10, 10
 """A long run has more batches that pull by chance. A bias takes one such batch for every LINES_PER_PULL lines
-that the run will have, at most MOST_PULLS, within twice as many lines."""
+that the run will have, at most MAX_PULLS, within twice as many lines."""
 
 
 def heavy_term(record: Record) -> Iterator[Finding]:
@@ -239,7 +239,7 @@ def _lasting_pull(
     for at in np.flatnonzero(pulls):
         # The end of its cycle, not of the run: an extension must not undo an earlier verdict.
         _, end, _ = record.config.optim.cycle_at(int(steps[at]) - 1)
-        count = np.clip(end * (at + 1) // steps[at] // LINES_PER_PULL, 1, MOST_PULLS)
+        count = np.clip(end * (at + 1) // steps[at] // LINES_PER_PULL, 1, MAX_PULLS)
         if pulls[at : at + 2 * count].sum() >= count:
             return int(at)
     return None
@@ -287,3 +287,7 @@ def _check(
     if not len(steps):
         return None
     return Check(passed()) if at is None else Check(breach(at), int(steps[at]))
+
+
+# Names of release 0.1.0.
+MOST_PULLS = MAX_PULLS

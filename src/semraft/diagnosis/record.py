@@ -100,13 +100,13 @@ def by_cycle(record: Record) -> Iterator[Record]:
         )
 
 
-LEAST_TRUTH_FRAC = 0.001
+MIN_TRUTH_FRAC = 0.001
 """Lines of batches with less flow truth are left out of series of errors."""
 
 
 def with_truth(pulse: Series, *names: str) -> tuple[np.ndarray, ...]:
     """`Series.finite` of the lines that have flow truth; of all lines where it was not counted."""
-    return pulse.where(~(pulse.get("trusted_frac") < LEAST_TRUTH_FRAC)).finite(*names)
+    return pulse.where(~(pulse.get("trusted_frac") < MIN_TRUTH_FRAC)).finite(*names)
 
 
 class RecordReader:
@@ -191,3 +191,7 @@ def _whole_lines(path: Path, shape: type, begin: int = 0) -> tuple[list[Any], in
     if lines.torn:
         raise DamagedFile(path, f"line {lines.torn[0]} is no JSON")
     return lines.records, len(whole)
+
+
+# Names of release 0.1.0.
+LEAST_TRUTH_FRAC = MIN_TRUTH_FRAC

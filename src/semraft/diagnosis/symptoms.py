@@ -118,7 +118,7 @@ def collapse(record: Record) -> Iterator[Finding]:
 
 
 SHRUNK_FRAC = 0.15
-LEAST_MOTION_PX = 0.5
+MIN_MOTION_PX = 0.5
 """Least mean motion of batches whose length is judged: before a standing camera nearly all of it is 0."""
 
 
@@ -128,7 +128,7 @@ def shrinkage(record: Record) -> Iterator[Finding]:
     Flow that was longer and comes down to its length, as before a standing camera, is none.
     """
     steps, found, true = with_truth(record.pulse, "length_px", "true_length_px")
-    moves = true >= LEAST_MOTION_PX
+    moves = true >= MIN_MOTION_PX
     steps, found, true = steps[moves], found[moves], true[moves]
     lengths = np.minimum(np.log(np.maximum(found, 1e-3) / np.maximum(true, 1e-3)), 0)
     if change := change_point(-lengths, MIN_LINES, SHRUNK_FRAC):
@@ -250,3 +250,7 @@ def first(found: Bool[np.ndarray, " N"]) -> int | None:
 def again(found: Bool[np.ndarray, " N"], count: int = AGAIN, of: int = 5) -> int | None:
     """The first place of `found` from which on `count` of so many lines are found."""
     return next((int(at) for at in np.flatnonzero(found) if found[at : at + of].sum() >= count), None)
+
+
+# Names of release 0.1.0.
+LEAST_MOTION_PX = MIN_MOTION_PX

@@ -11,13 +11,13 @@ from semraft.diagnosis.record import Record, Series, Values
 from semraft.diagnosis.symptoms import Finding, learnt_at
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS
 
-LEAST_CHANGE = 0.02
+MIN_CHANGE = 0.02
 VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
 """Numbers of validations in a row, and the times of their usual difference that all are above the best."""
-MOST_AVERAGED, MOST_LUCK = 8, 3.0
+MAX_AVERAGED, MAX_LUCK = 8, 3.0
 WORSE_THAN_START_FRAC = 0.1
 UNDONE_FRAC = 0.15
-LEAST_RISE_PX = 0.1
+MIN_RISE_PX = 0.1
 """A smaller rise of an error is no symptom, however large a part of a small error it is."""
 LOW, HIGH = SPEED_EDGES_PX
 SPEED_WORDS = dict(
@@ -35,7 +35,7 @@ def validation_worsening(record: Record) -> Iterator[Finding]:
             if (before := last + 1 - row) < 2:
                 continue
             level_px = _best_level(epe_px[:before])
-            usual = max(float(np.median(np.abs(changes[:before]))), LEAST_CHANGE)
+            usual = max(float(np.median(np.abs(changes[:before]))), MIN_CHANGE)
             if np.log(epe_px[before : last + 1] / level_px).min() > apart * usual:
                 best = int(np.flatnonzero(epe_px[:before] <= level_px)[-1])
                 was, now = (
@@ -58,7 +58,7 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
         steps, epe_px = found.finite("epe")
         if not len(steps) or steps[0] != record.begin:
             continue
-        worse = epe_px[1:] > np.maximum((1 + WORSE_THAN_START_FRAC) * epe_px[0], epe_px[0] + LEAST_RISE_PX)
+        worse = epe_px[1:] > np.maximum((1 + WORSE_THAN_START_FRAC) * epe_px[0], epe_px[0] + MIN_RISE_PX)
         if (since := _lasting(worse, record)) is None:
             continue
         parts = [
@@ -87,7 +87,7 @@ def refinements_undone(record: Record) -> Iterator[Finding]:
         rise = errors_px[:, -1] / least_px - 1
         started = float(rise[0]) if steps[0] == record.begin else 0.0
         trained = steps > max(record.begin, learnt)
-        undone = (rise > max(UNDONE_FRAC, started)) & (errors_px[:, -1] > least_px + LEAST_RISE_PX)
+        undone = (rise > max(UNDONE_FRAC, started)) & (errors_px[:, -1] > least_px + MIN_RISE_PX)
         if (since := _lasting(undone[trained], record)) is None:
             continue
         best = int(errors_px[-1].argmin())
@@ -113,14 +113,14 @@ def refinement_errors(found: Series) -> tuple[np.ndarray, Float64[np.ndarray, "N
 def _best_level(epe_px: Values) -> float:
     """The lowest level of two or more validation errors: the best of many noisy ones is below it by luck.
 
-    It is the least mean of consecutive errors: a third of all, at most MOST_AVERAGED. Such a mean lags behind
-    a falling error, so it is kept within MOST_LUCK times the noise above the best.
+    It is the least mean of consecutive errors: a third of all, at most MAX_AVERAGED. Such a mean lags behind
+    a falling error, so it is kept within MAX_LUCK times the noise above the best.
     """
-    averaged = min(max(len(epe_px) // 3, 1), MOST_AVERAGED)
+    averaged = min(max(len(epe_px) // 3, 1), MAX_AVERAGED)
     mean_px, best_px = sliding_window_view(epe_px, averaged).mean(axis=1).min(), epe_px.min()
     changes = np.diff(np.log(epe_px))
     noise = np.median(np.abs(changes - np.median(changes)))
-    return float(np.clip(mean_px, best_px, best_px * np.exp(MOST_LUCK * noise)))
+    return float(np.clip(mean_px, best_px, best_px * np.exp(MAX_LUCK * noise)))
 
 
 def _lasting(wrong: Bool[np.ndarray, " N"], record: Record) -> int | None:
@@ -160,3 +160,10 @@ def _by_refinement(found: Series, begin: int) -> Iterator[str]:
     elif last < errors_px.shape[1]:
         now = f"refinement {last}: {errors_px[0, last - 1]:.2f}, now {errors_px[-1, last - 1]:.2f} px"
         yield f"worse from refinement {last + 1} on, better up to it ({now})"
+
+
+# Names of release 0.1.0.
+LEAST_CHANGE = MIN_CHANGE
+MOST_AVERAGED = MAX_AVERAGED
+MOST_LUCK = MAX_LUCK
+LEAST_RISE_PX = MIN_RISE_PX

@@ -51,7 +51,7 @@ BOUNDARY_PX = 5
 """Largest distance from a label boundary in the stratum `boundary`, in pixels."""
 
 _CLASS_NAMES = tuple(entry.name for entry in CLASSES)
-MOST_THREADS = 8
+MAX_THREADS = 8
 """Threads that read, and that score: a 1080p pair with all its maps is some 100 MB."""
 
 
@@ -171,12 +171,12 @@ def score_pairs(
 
 def readers() -> int:
     """Threads that read pairs."""
-    return min(MOST_THREADS, max(2, own_cores() // 2))
+    return min(MAX_THREADS, max(2, own_cores() // 2))
 
 
 def scorers() -> int:
     """Threads that score predictions."""
-    return min(MOST_THREADS, max(1, own_cores() // 2))
+    return min(MAX_THREADS, max(1, own_cores() // 2))
 
 
 def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
@@ -349,3 +349,7 @@ def _in_background(function: Callable[[Item], Result], items: Iterable[Item], ah
             yield pending.popleft().result()
     finally:
         threads.shutdown(wait=False, cancel_futures=True)
+
+
+# Names of release 0.1.0.
+MOST_THREADS = MAX_THREADS

@@ -12,7 +12,7 @@ from torch import nn
 from semraft.config import Precision, RunConfig
 from semraft.distributed import Processes, by_all, gathered, process_count
 from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs, write_per_sample
-from semraft.inference.api import EARLY_UPDATES, Finish, Start, decided, finished, on_device
+from semraft.inference.api import EARLY_UPDATES, Finish, Start, apply_fusion, run_model, to_estimate
 from semraft.models.raft import RAFT
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
@@ -35,7 +35,7 @@ def network_predictor(
     """
 
     def predict(sample: FlowSample) -> Estimate:
-        prediction = on_device(
+        prediction = run_model(
             model,
             sample.image1,
             sample.image2,
@@ -50,8 +50,8 @@ def network_predictor(
         flow_gt = torch.from_numpy(sample.flow).to(last.device).permute(2, 0, 1)[None]
         valid = torch.from_numpy(sample.valid).to(last.device)[None]
         errors_px = endpoint_error_sums(before, flow_gt, valid)
-        found = decided(replace(prediction, flows=[prediction.flows[:EARLY_UPDATES][-1], last]))
-        found = finished(model, sample.image1, sample.image2, found, found.flows[0], finish)
+        found = to_estimate(replace(prediction, flows=[prediction.flows[:EARLY_UPDATES][-1], last]))
+        found = apply_fusion(model, sample.image1, sample.image2, found, found.flows[0], finish)
         return replace(found, flows=found.flows[1:], errors_px=errors_px)
 
     return predict
@@ -101,7 +101,7 @@ def validate(
                 dataset,
                 share_of(indices, processes.rank, processes.count, len(first)),
                 damaged=config.data.damaged,
-                progress=processes.leads,
+                progress=processes.is_main,
             )
     shares = gathered(own, processes.patient)
     return {

@@ -12,7 +12,7 @@ from jaxtyping import Float, UInt8
 from torch import Tensor, nn
 
 from semraft.export.conversion import made_pair
-from semraft.inference.api import on_device
+from semraft.inference.api import run_model
 from semraft.models.encoder import STRIDE
 from semraft.models.raft import RAFT
 from semraft.storage.atomic import write_bytes
@@ -78,7 +78,7 @@ def export_network(model: RAFT, out: Path, kind: ExportFormat, num_updates: int)
             return None
         session = onnxruntime.InferenceSession(out, providers=["CPUExecutionProvider"])
         (flow,) = session.run(None, {"image1": image1, "image2": image2})
-    expected = on_device(model, image1[0], image2[0], num_updates, keep="last", start="zero").flows[0]
+    expected = run_model(model, image1[0], image2[0], num_updates, keep="last", start="zero").flows[0]
     return float(np.abs(flow - expected.permute(0, 2, 3, 1).numpy()).max())
 
 

@@ -20,7 +20,7 @@ from semraft.inference.api import Start, carried_forward, predict
 from semraft.models.raft import RAFT
 from semraft.models.tensor_files import digest_of
 from semraft.sample import Flow
-from semraft.storage.atomic import whole_file, write_text
+from semraft.storage.atomic import atomic_write, write_text
 
 Benchmark = Literal["kitti", "sintel", "spring", "viper"]
 PACKED_BY = {
@@ -130,7 +130,7 @@ def _in_turn(frames: Sequence[Path]) -> Iterator[tuple[Path, Path]]:
 
 def write_archive(out: Path, folder: Path, files: Sequence[str]) -> None:
     """Writes files of a folder into a .zip, as they are: a png is compressed already."""
-    with whole_file(out) as file, zipfile.ZipFile(file, "w") as archive:
+    with atomic_write(out) as file, zipfile.ZipFile(file, "w") as archive:
         for name in files:
             archive.write(folder / name, name)
 

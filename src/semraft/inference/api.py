@@ -13,13 +13,13 @@ from torch.nn import functional as F
 from semraft import runtime
 from semraft.config import CorrelationKind, Precision
 from semraft.data.files.pictures import encode
-from semraft.inference.classical import fused
+from semraft.inference.classical import fuse_with_classical
 from semraft.kernels.conv2d import autocast
 from semraft.models.encoder import STRIDE
 from semraft.models.raft import MIN_SIZE_PX, RAFT
 from semraft.models.weights import load_model
 from semraft.ops.color import flow_to_color
-from semraft.ops.occlusion import predicted
+from semraft.ops.occlusion import occlusion_mask
 from semraft.ops.warp import in_frame
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 
@@ -33,7 +33,7 @@ of their size, which begins at a quarter, and so on while they are large enough;
 frames, at any size."""
 
 Finish = Literal["as-validated", "none", "fused"]
-"""After the last refinement: as the weights were validated; nothing; or `classical.fused`."""
+"""After the last refinement: as the weights were validated; nothing; or `classical.fuse_with_classical`."""
 
 EARLY_UPDATES = 6
 """Most refinements of frames at half of their size, and those before the classical flow starts.
@@ -169,12 +169,12 @@ def estimate(
     start: Start = "as-validated",
     finish: Finish = "as-validated",
 ) -> Estimate:
-    """The flow after each refinement or after the last alone, with the heads' outputs; see `on_device`.
+    """The flow after each refinement or after the last alone, with the heads' outputs; see `run_model`.
 
-    The last flow, and that backward, are `finished`.
+    The last flow, and that backward, are `apply_fusion`.
     """
     finish = model.validation_finish if finish == "as-validated" else finish
-    prediction = on_device(
+    prediction = run_model(
         model,
         image1,
         image2,
@@ -185,13 +185,13 @@ def estimate(
         backward=backward,
         start=start,
     )
-    found = decided(prediction)
+    found = to_estimate(prediction)
     early = found.flows[0 if keep == "last" else min(num_updates, EARLY_UPDATES) - 1]
-    found = finished(model, image1, image2, found, early, finish)
+    found = apply_fusion(model, image1, image2, found, early, finish)
     return found if keep == "all" else replace(found, flows=found.flows[-1:])
 
 
-def finished(
+def apply_fusion(
     model: RAFT, image1: Image, image2: Image, found: Estimate, early: Flow, finish: Finish
 ) -> Estimate:
     """An estimate with its last flow, and that backward, fused with a classical one if that is asked for.
@@ -205,13 +205,13 @@ def finished(
     back = found.backward_flow
     return replace(
         found,
-        flows=[*before, fused(image1, image2, last, early)],
-        backward_flow=None if back is None else fused(image2, image1, back, back),
+        flows=[*before, fuse_with_classical(image1, image2, last, early)],
+        backward_flow=None if back is None else fuse_with_classical(image2, image1, back, back),
     )
 
 
 @torch.inference_mode()
-def on_device(
+def run_model(
     model: RAFT,
     image1: Image,
     image2: Image,
@@ -257,7 +257,7 @@ def on_device(
         halves: list[Any] = [
             cv2.resize(image, half[::-1], interpolation=cv2.INTER_AREA) for image in (image1, image2)
         ]
-        coarse = on_device(
+        coarse = run_model(
             model,
             halves[0],
             halves[1],
@@ -324,14 +324,14 @@ def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
 
 
 @torch.inference_mode()
-def decided(prediction: Prediction) -> Estimate:
+def to_estimate(prediction: Prediction) -> Estimate:
     """The arrays of one pair's prediction, heads decided."""
     back = prediction.backward_flow
     labels1, labels2 = (
         None if logits is None else logits[0].argmax(dim=0).byte().cpu().numpy()
         for logits in (prediction.segmentation1, prediction.segmentation2)
     )
-    occluded = None if prediction.occlusion is None else predicted(prediction.occlusion)[0].cpu().numpy()
+    occluded = None if prediction.occlusion is None else occlusion_mask(prediction.occlusion)[0].cpu().numpy()
     return Estimate(
         flows=[_to_array(flow) for flow in prediction.flows],
         backward_flow=None if back is None else _to_array(back),
@@ -344,3 +344,9 @@ def decided(prediction: Prediction) -> Estimate:
 def _to_array(flow: Float[torch.Tensor, "1 2 H W"]) -> Flow:
     array: Flow = flow[0].permute(1, 2, 0).float().cpu().numpy()
     return array
+
+
+# Names of release 0.1.0.
+decided = to_estimate
+finished = apply_fusion
+on_device = run_model

@@ -60,7 +60,7 @@ def opencv_flow(
     return np.asarray(flow, dtype=np.float32)
 
 
-def fused(image1: Image, image2: Image, flow: Flow, early: Flow) -> Flow:
+def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -> Flow:
     """A network's flow, replaced where another proposal matches the frames better.
 
     The others are DIS, started from the network's flow after its `early` refinements, and the motions of the
@@ -177,3 +177,7 @@ def _passed_on(
         before -= before.min(axis=0)
         added[index + 1] = (before[:, None] + switch).min(axis=0)
     return added
+
+
+# Names of release 0.1.0.
+fused = fuse_with_classical

@@ -9,7 +9,7 @@ import numpy as np
 
 from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.sample import Flow, Image
-from semraft.storage.atomic import naming
+from semraft.storage.atomic import errors_with_path
 
 CODECS = {".mp4": "mp4v", ".avi": "MJPG", ".webm": "VP80"}
 FLOW_FRAC = 0.6
@@ -69,7 +69,7 @@ class Overlay:
                 while video.grab():
                     found += 1
                 video.release()
-                with naming(self.path):
+                with errors_with_path(self.path):
                     if found < self.frames:  # OpenCV does not tell of a full disk.
                         raise OSError(errno.EIO, f"{found} of its {self.frames} frames got to the disk")
                     os.replace(self.partial, self.path)

@@ -39,7 +39,7 @@ def occluded_pixels(mask: str, prediction: Prediction, batch: FlowBatch) -> Bool
         covered = occlusion.forward_backward(forward, required(prediction.backward_flow).float())
         return covered | occlusion.out_of_frame(forward)
     if mask == "predicted":
-        return occlusion.predicted(required(prediction.occlusion))
+        return occlusion.occlusion_mask(required(prediction.occlusion))
     if mask == "same-label":
-        return occlusion.same_label(required(batch.labels1), required(batch.labels2))
+        return occlusion.label_mismatch(required(batch.labels1), required(batch.labels2))
     return None

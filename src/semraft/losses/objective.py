@@ -17,9 +17,9 @@ from semraft.losses.reduction import (
     Flows,
     PixelValues,
     distance_from,
-    quickest,
     refinement_means,
     refinement_sum,
+    stack_unless_cpu,
 )
 from semraft.losses.terms import TERMS
 from semraft.sample import MAX_FLOW_PX, FlowBatch, Prediction, required, trusted_pixels
@@ -99,7 +99,7 @@ def objective(
         weights: Term name -> its weight at this step (`TermWeights.at`); without, that of the configuration.
     """
     trusted = batch.trusted(config.max_flow_px)
-    flows = quickest(prediction.flows)
+    flows = stack_unless_cpu(prediction.flows)
     with record_function("flow loss"):
         supervised = supervised_pixels(batch, config)
         flow_values = sequence_values(flows, batch.flow, supervised, config.normalize)
@@ -152,7 +152,7 @@ def term_inputs(
         config=config,
         term=TERMS[config.name],
         trusted=trusted,
-        flows=quickest(prediction.flows) if flows is None else flows,
+        flows=stack_unless_cpu(prediction.flows) if flows is None else flows,
     )
 
 

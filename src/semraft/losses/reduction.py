@@ -2,7 +2,7 @@
 
 On a CPU the flows of the refinements come as a list and are reduced one after another: the tensors made from
 one flow are still in the cache when they are read, and freed before the next. On a GPU the flows come
-stacked, for a twelfth of the launches. `quickest` chooses.
+stacked, for a twelfth of the launches. `stack_unless_cpu` chooses.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -25,12 +25,12 @@ PixelLoss = Callable[[Float[Tensor, "t B 2 H W"]], PixelValues]
 """A loss before its reduction, as a function of the flow at some refinements, at least in float32."""
 
 
-def quickest(flows: Sequence[Float[Tensor, "B 2 H W"]]) -> Flows:
+def stack_unless_cpu(flows: Sequence[Float[Tensor, "B 2 H W"]]) -> Flows:
     """The flows as a list on the CPU, else stacked: see the module's description."""
     return flows if flows[0].device.type == "cpu" else torch.stack(list(flows))
 
 
-def in_turn(flows: Flows) -> Iterator[Float[Tensor, "t B 2 H W"]]:
+def iterate_flows(flows: Flows) -> Iterator[Float[Tensor, "t B 2 H W"]]:
     """Stacked flows at once, flows of a list one by one; at least in float32."""
     together = [flows] if isinstance(flows, Tensor) else (flow[None] for flow in flows)
     return (at_least_float32(some) for some in together)
@@ -39,7 +39,7 @@ def in_turn(flows: Flows) -> Iterator[Float[Tensor, "t B 2 H W"]]:
 def refinement_means(pixel_loss: PixelLoss, flows: Flows) -> Float[Tensor, " T"]:
     """`masked_mean` of a loss at each refinement; processes exchange all counts at once."""
     sums, counts = [], []
-    for some in in_turn(flows):
+    for some in iterate_flows(flows):
         values, mask = pixel_loss(some)
         sums.append(torch.where(mask, values, 0).flatten(1).sum(dim=1))
         if mask.ndim == values.ndim:
@@ -94,3 +94,5 @@ def refinement_sum(values: Float[Tensor, " T"], gamma: float) -> Float[Tensor, "
 # Names of release 0.1.0.
 Item, gathered = distributed.Item, distributed.gathered
 largest_over_processes = distributed.largest_over_processes
+quickest = stack_unless_cpu
+in_turn = iterate_flows

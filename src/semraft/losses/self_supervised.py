@@ -14,10 +14,10 @@ from semraft.losses.reduction import (
     Loss,
     at_least_float32,
     distance_from,
-    in_turn,
+    iterate_flows,
     over_refinements,
-    quickest,
     refinement_sum,
+    stack_unless_cpu,
 )
 from semraft.ops.crops import view_flow, view_mask
 from semraft.sample import required
@@ -32,7 +32,7 @@ def zero_forcing(
         flows: The predictions for a frame and itself, in pixels.
         occlusion: The occlusion logits for that pair after the last refinement; None without such a head.
     """
-    values = torch.cat([some.abs().sum(dim=2).mean(dim=(1, 2, 3)) for some in in_turn(flows)])
+    values = torch.cat([some.abs().sum(dim=2).mean(dim=(1, 2, 3)) for some in iterate_flows(flows)])
     if occlusion is not None:
         visible = F.softplus(at_least_float32(occlusion)).mean().to(values.dtype)
         values = torch.cat([values[:-1], (values[-1] + visible)[None]])
@@ -58,13 +58,13 @@ def transform_consistency(
 
 def _zero_forcing(inputs: TermInputs) -> Loss:
     still = required(inputs.prediction.still)
-    return zero_forcing(quickest(still.flows), still.occlusion, gamma=None)
+    return zero_forcing(stack_unless_cpu(still.flows), still.occlusion, gamma=None)
 
 
 def _transform_consistency(inputs: TermInputs) -> Loss:
     view, flows = required(inputs.prediction.viewed)
     target = view_flow(at_least_float32(inputs.prediction.flow.detach()), view)
-    return transform_consistency(quickest(flows), target, view_mask(inputs.acting, view), gamma=None)
+    return transform_consistency(stack_unless_cpu(flows), target, view_mask(inputs.acting, view), gamma=None)
 
 
 ZERO_FORCING = Term(

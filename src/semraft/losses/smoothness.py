@@ -8,7 +8,7 @@ from torch import Tensor
 
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelLoss, PixelValues, at_least_float32, over_refinements
-from semraft.ops.occlusion import same_label
+from semraft.ops.occlusion import label_mismatch
 from semraft.sample import IGNORE_LABEL
 
 CHARBONNIER_EPSILON = 1e-3
@@ -53,7 +53,7 @@ def semantic_smoothness_v1(
     `trusted_pixels`) and both frames have the same class at the same coordinates: the study's substitute for
     an occlusion mask, which it is not. Kept exactly so, that the study's divergence can be reproduced.
     """
-    return smoothness(flows, labels1, valid & ~same_label(labels1, labels2), 1, gamma)
+    return smoothness(flows, labels1, valid & ~label_mismatch(labels1, labels2), 1, gamma)
 
 
 def gradient_matching(

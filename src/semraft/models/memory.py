@@ -12,14 +12,14 @@ from torch.utils.checkpoint import checkpoint
 from semraft.config import Recompute
 from semraft.kernels.conv2d import computed_in
 
-Again = Literal["nothing", "ends", "everything"]
+RecomputeMode = Literal["nothing", "ends", "everything"]
 """Activations recomputed for the gradients instead of kept: `config.Recompute` without `auto`."""
 
 KEPT_FRAC = 1 / 2
 """Part of the free memory for kept activations; losses and the backward pass need the rest."""
 VOLUME_FRAC = 1 / 4
 """Part of the free memory for a stored correlation volume and its gradient."""
-KEPT_BYTES_PX: dict[Again, dict[str, tuple[int, int]]] = {
+KEPT_BYTES_PX: dict[RecomputeMode, dict[str, tuple[int, int]]] = {
     "nothing": {"large": (3450, 290), "small": (1490, 95), "tiny": (450, 95)},
     "ends": {"large": (90, 230), "small": (65, 95), "tiny": (55, 55)},
 }
@@ -42,7 +42,9 @@ def free_bytes(device: torch.device) -> int | None:
     return free + unused
 
 
-def choose_recompute(kind: Recompute, arch: str, images: Float[Tensor, "B 3 P Q"], num_updates: int) -> Again:
+def choose_recompute(
+    kind: Recompute, arch: str, images: Float[Tensor, "B 3 P Q"], num_updates: int
+) -> RecomputeMode:
     """The kind itself, or the meaning of `auto` for a step on so many pairs of images.
 
     On the CPU, where memory limits the size of frames: both ends, 7 % of a step's time for a third of its
@@ -72,7 +74,7 @@ def volumes_fit(batch: int, cells: int, trains: bool, device: torch.device) -> b
     return free is None or (2 if trains else 1) * volumes <= VOLUME_FRAC * free
 
 
-def recomputed(model: nn.Module, again: bool, function: Callable[..., Any], *arguments: Any) -> Any:
+def maybe_checkpoint(model: nn.Module, again: bool, function: Callable[..., Any], *arguments: Any) -> Any:
     """function(*arguments) of a part of `model`; if `again`, only the arguments are kept for gradients."""
     if not again or not torch.is_grad_enabled():
         return function(*arguments)
@@ -105,3 +107,8 @@ class FrozenRunningStats:
     def __exit__(self, *error: object) -> None:
         for norm, name, value in self.kept:
             setattr(norm, name, value)
+
+
+# Names of release 0.1.0.
+recomputed = maybe_checkpoint
+Again = RecomputeMode

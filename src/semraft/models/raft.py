@@ -15,7 +15,7 @@ from semraft.models.conditioning import LabelConditioning, classes_of_labels, cl
 from semraft.models.correlation import in_full_precision, make_lookup
 from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock, pad_to_multiple
 from semraft.models.heads import OcclusionHead, SegmentationDecoder, heads_of, make_head
-from semraft.models.memory import Again, choose_recompute, recomputed
+from semraft.models.memory import RecomputeMode, choose_recompute, maybe_checkpoint
 from semraft.models.update import (
     Kernels,
     MaskHead,
@@ -103,7 +103,7 @@ class RAFT(nn.Module):
         height, width = image1.shape[-2:]
         image1, image2 = _prepared(image1), _prepared(image2)
         again = choose_recompute(self.recompute, self.arch, image1, num_updates)
-        at_ends = partial(recomputed, self, again != "nothing")
+        at_ends = partial(maybe_checkpoint, self, again != "nothing")
         # One frame after the other on the CPU, whose caches hold the activations of one; else both together,
         # because small kernels leave a GPU idle and an exported graph is smaller.
         if image1.device.type == "cpu" and not torch.compiler.is_exporting():
@@ -132,12 +132,12 @@ class RAFT(nn.Module):
         num_updates: int,
         flow_init: Float[Tensor, "B 2 h w"] | None,
         keep: Literal["all", "last"] | int,
-        again: Again,
+        again: RecomputeMode,
     ) -> Iterator[Float[Tensor, "B D P Q"]]:
         """The flow of the padded frames after each refinement; a third channel of the last is occlusion."""
         lookup = make_lookup(features1, features2, self.levels, self.radius, num_updates, self.correlation)
-        at_ends = partial(recomputed, self, again != "nothing")
-        between = partial(recomputed, self, again == "everything")
+        at_ends = partial(maybe_checkpoint, self, again != "nothing")
+        between = partial(maybe_checkpoint, self, again == "everything")
         context = at_ends(self.context_encoder, image1)
         if self.label_conditioning is not None:
             context = context + self.label_conditioning(*classes)

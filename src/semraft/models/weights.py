@@ -23,7 +23,7 @@ from semraft.models.heads import heads_of
 from semraft.models.raft import ARCHITECTURES, RAFT
 from semraft.models.tensor_files import read_tensors as read_tensors
 from semraft.shipped import card, is_shipped, weights_file
-from semraft.storage.records import DamagedFile, shaped
+from semraft.storage.records import DamagedFile, validate_schema
 
 CHECKPOINT_VERSION = 1
 """Version of a checkpoint's layout, under the key `semraft` that marks a file as ours."""
@@ -220,7 +220,7 @@ def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
     if source["semraft"] != CHECKPOINT_VERSION:
         found = f"is of version {source['semraft']}"
         raise DamagedFile(path, f"{found}, this semraft reads {CHECKPOINT_VERSION}: update it")
-    return shaped(Path(path), source, shape)
+    return validate_schema(Path(path), source, shape)
 
 
 def unwrapped(source: Mapping[str, Any]) -> Mapping[str, Any]:

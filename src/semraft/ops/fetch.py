@@ -6,7 +6,7 @@ import torch
 from torch import Tensor
 
 
-def fetched(tensors: Sequence[Tensor]) -> list[Tensor]:
+def copy_to_cpu(tensors: Sequence[Tensor]) -> list[Tensor]:
     """The tensors on the CPU, without gradient; those of an accelerator come by one copy for all of them."""
     there = [tensor.detach() for tensor in tensors if tensor.device.type != "cpu"]
     if not there:
@@ -17,3 +17,7 @@ def fetched(tensors: Sequence[Tensor]) -> list[Tensor]:
         tensor.detach() if tensor.device.type == "cpu" else next(parts).view(tensor.shape).to(tensor.dtype)
         for tensor in tensors
     ]
+
+
+# Names of release 0.1.0.
+fetched = copy_to_cpu

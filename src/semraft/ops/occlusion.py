@@ -38,16 +38,21 @@ def out_of_frame(flow: Float[Tensor, "B 2 H W"]) -> Bool[Tensor, "B H W"]:
 
 
 @torch.no_grad()
-def predicted(logits: Float[Tensor, "B H W"]) -> Bool[Tensor, "B H W"]:
+def occlusion_mask(logits: Float[Tensor, "B H W"]) -> Bool[Tensor, "B H W"]:
     """Pixels that an occlusion head classifies as occluded."""
     return logits > PREDICTED_LOGIT
 
 
 @torch.no_grad()
-def same_label(labels1: Int64[Tensor, "B H W"], labels2: Int64[Tensor, "B H W"]) -> Bool[Tensor, "B H W"]:
+def label_mismatch(labels1: Int64[Tensor, "B H W"], labels2: Int64[Tensor, "B H W"]) -> Bool[Tensor, "B H W"]:
     """Pixels with different labels in the two frames at the same coordinates, or ignored in frame 1.
 
     The original study used this mask as occlusion, which it is not: 82 % of the occluded pixels have one
     label in both frames.
     """
     return (labels1 != labels2) | (labels1 == IGNORE_LABEL)
+
+
+# Names of release 0.1.0.
+predicted = occlusion_mask
+same_label = label_mismatch

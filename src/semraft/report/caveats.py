@@ -11,7 +11,7 @@ from semraft.analysis.conclusion import counted
 from semraft.analysis.runs import Run, broken_losses, health_of
 from semraft.analysis.variants import variants
 
-MOST_NAMED = 10
+MAX_NAMED = 10
 """Missing runs that a caveat names: of a study of which a part is run there may be a hundred."""
 
 
@@ -53,8 +53,8 @@ def replicate_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
         reference = numbers["against"][run["variant"]]
         yield Caveat("warning", f"{text} {reference}, though their settings agree: the two are not compared.")
     if missing := numbers.get("missing"):
-        more = f" and {len(missing) - MOST_NAMED} more" if len(missing) > MOST_NAMED else ""
-        yield Caveat("warning", f"Not finished, and in no number: {', '.join(missing[:MOST_NAMED])}{more}.")
+        more = f" and {len(missing) - MAX_NAMED} more" if len(missing) > MAX_NAMED else ""
+        yield Caveat("warning", f"Not finished, and in no number: {', '.join(missing[:MAX_NAMED])}{more}.")
     if unproven := numbers["without_fingerprints"]:
         every = len(unproven) == sum(map(len, numbers["variants"].values()))
         who = "No run" if every else f"Not every run ({', '.join(unproven)})"
@@ -126,3 +126,7 @@ def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
     if len(seeds) > 1 and single:
         why = "Runs that differ in nothing but the seed differ too, often by as much as variants do."
         yield Caveat("warning", f"One seed each for {', '.join(single)}: a single seed proves nothing. {why}")
+
+
+# Names of release 0.1.0.
+MOST_NAMED = MAX_NAMED

@@ -20,7 +20,7 @@ OWN, THIRD = 0, 2
 LENGTHS, ERRORS = ("length_px", "true_length_px"), ("epe_px", "first_epe_px")
 """Quantities of a pulse that are shown as quotients."""
 NOTHING = Series(steps=np.empty(0, np.int64), values={})
-MOST_DIFFERENCES = 8
+MAX_DIFFERENCES = 8
 """Of quantities that differed before errors parted, so many are listed."""
 
 
@@ -70,9 +70,9 @@ def beside(against: Comparison) -> Iterator[str]:
         )
     else:
         yield "its errors do not credibly rise above the other's"
-    for found in against.earlier[:MOST_DIFFERENCES]:
+    for found in against.earlier[:MAX_DIFFERENCES]:
         yield f"{found.quantity} differs from step {found.step}: {found.own:.3g}, there {found.other:.3g}"
-    if (more := len(against.earlier) - MOST_DIFFERENCES) > 0:
+    if (more := len(against.earlier) - MAX_DIFFERENCES) > 0:
         yield f"and {more} more"
 
 
@@ -177,3 +177,7 @@ def _of_health(health: Series, prefix: str) -> list[Curve]:
         for color, name in enumerate(names, THIRD)
         for steps, values in [health.known(name)]
     ]
+
+
+# Names of release 0.1.0.
+MOST_DIFFERENCES = MAX_DIFFERENCES

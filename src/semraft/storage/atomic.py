@@ -12,7 +12,7 @@ from typing import Any, BinaryIO
 
 
 @contextmanager
-def whole_file(path: Path | str) -> Iterator[BinaryIO]:
+def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
     """A file to write that gets its name when it is complete and on the disk; until then the old one stays.
 
     After any error nothing of it is left. Two that write one file wait for each other. An OSError names the
@@ -20,11 +20,11 @@ def whole_file(path: Path | str) -> Iterator[BinaryIO]:
     """
     path = Path(path)
     if path.exists() and not path.is_file():  # A pipe or a device: it has its name and keeps it.
-        with naming(path), open(path, "wb") as file:
+        with errors_with_path(path), open(path, "wb") as file:
             yield file
         return
     partial = path.with_name(f".{path.name}.partial")
-    with naming(path), _open_alone(partial) as file:
+    with errors_with_path(path), _open_alone(partial) as file:
         try:
             yield file
             file.flush()
@@ -45,7 +45,7 @@ def whole_file(path: Path | str) -> Iterator[BinaryIO]:
 
 def write_bytes(path: Path | str, content: bytes) -> None:
     """Writes a file whole or not at all."""
-    with whole_file(path) as file:
+    with atomic_write(path) as file:
         file.write(content)
 
 
@@ -57,7 +57,7 @@ def write_text(path: Path | str, text: str) -> None:
 def append_line(path: Path, record: Mapping[str, Any]) -> None:
     """Appends one object to a .jsonl file, whole or not at all; numbers that JSON lacks become null."""
     line = f"{json.dumps(json_ready(record))}\n".encode()
-    with naming(path), open(path, "ab", buffering=0) as file:
+    with errors_with_path(path), open(path, "ab", buffering=0) as file:
         end = file.seek(0, os.SEEK_END)
         try:
             if (written := file.write(line) or 0) < len(line):
@@ -77,7 +77,7 @@ def json_ready(value: Any) -> Any:
 
 
 @contextmanager
-def naming(path: Path) -> Iterator[None]:
+def errors_with_path(path: Path) -> Iterator[None]:
     """Inside, an error of the system gets the name of the file that is written and the state of its disk."""
     try:
         yield
@@ -104,3 +104,8 @@ def _open_alone(path: Path) -> BinaryIO:
                 file.truncate(0)
                 return file
         file.close()  # The other one is done: it has renamed this file, or removed it.
+
+
+# Names of release 0.1.0.
+whole_file = atomic_write
+naming = errors_with_path

@@ -19,22 +19,22 @@ import numpy as np
 
 from semraft.storage.records import DamagedFile, read_bytes
 
-MOST_PIXELS = 2**26
+MAX_PIXELS = 2**26
 """Largest frame that is read from any file: 67 million pixels, twice those of 8K. Larger ones are refused by
 their header, before memory is taken for them."""
-MOST_TEXT_BYTES = 4096
+MAX_TEXT_BYTES = 4096
 """Longest text that is read from an array."""
-MOST_INFLATED = 1032
+MAX_INFLATED = 1032
 """Bytes that one byte of a deflated stream can stand for (zlib's own limit)."""
 
 Layout = tuple[str, str]
 """Type, as `numpy.dtype.name` begins, and dimensions: ("float16", "H W 2"). A letter is one number in all."""
 
 
-def require_size(path: Path, height: int, width: int, most: int = MOST_PIXELS) -> None:
-    """Refuses a frame without pixels, or with more than MOST_PIXELS or than its file can hold."""
-    if min(height, width) < 1 or height * width > MOST_PIXELS:
-        limits = f"pictures of 1 to {MOST_PIXELS:,} pixels are read"
+def require_size(path: Path, height: int, width: int, most: int = MAX_PIXELS) -> None:
+    """Refuses a frame without pixels, or with more than MAX_PIXELS or than its file can hold."""
+    if min(height, width) < 1 or height * width > MAX_PIXELS:
+        limits = f"pictures of 1 to {MAX_PIXELS:,} pixels are read"
         raise DamagedFile(path, f"says {width}x{height} (width x height): {limits}")
     if height * width > most:
         raise DamagedFile(path, f"says {width}x{height} (width x height), which it is too short for")
@@ -108,11 +108,17 @@ def _array(
         known = " ".join(str(sizes.get(word, word)) for word in expected)
         raise DamagedFile(path, f"{name} is {found}, expected {kind} of shape ({known})")
     count = math.prod(shape)
-    if count > 3 * MOST_PIXELS:
-        raise DamagedFile(path, f"{name} says {shape}: up to {3 * MOST_PIXELS:,} values are read")
-    if dtype.itemsize > (MOST_TEXT_BYTES if dtype.kind == "U" else 8):
+    if count > 3 * MAX_PIXELS:
+        raise DamagedFile(path, f"{name} says {shape}: up to {3 * MAX_PIXELS:,} values are read")
+    if dtype.itemsize > (MAX_TEXT_BYTES if dtype.kind == "U" else 8):
         raise DamagedFile(path, f"{name} has values of {dtype.itemsize} bytes each")
     if size != member.tell() + count * dtype.itemsize:
         raise DamagedFile(path, f"{name} is longer or shorter than its header says")
     values = np.frombuffer(member.read(count * dtype.itemsize), dtype, count)
     return values.reshape(shape, order="F" if is_fortran else "C")
+
+
+# Names of release 0.1.0.
+MOST_PIXELS = MAX_PIXELS
+MOST_TEXT_BYTES = MAX_TEXT_BYTES
+MOST_INFLATED = MAX_INFLATED

@@ -61,7 +61,7 @@ def read_text(path: Path) -> str:
 
 def read_json(path: Path, shape: type[T]) -> T:
     """The content of a JSON file, of this shape."""
-    return shaped(path, parsed(path, path.read_bytes()), shape)
+    return validate_schema(path, parse_json(path, path.read_bytes()), shape)
 
 
 def read_lines(path: Path, shape: type) -> Lines:
@@ -77,11 +77,11 @@ def lines_of(path: Path, content: bytes, shape: type) -> Lines:
         if not line.strip():
             continue
         try:
-            value = parsed(path, line)
+            value = parse_json(path, line)
         except DamagedFile:
             torn.append(number)
         else:
-            records.append(shaped(path, value, shape, f"line {number}: "))
+            records.append(validate_schema(path, value, shape, f"line {number}: "))
     return Lines(records, tuple(torn))
 
 
@@ -100,7 +100,7 @@ def read_table(path: Path) -> list[dict[str, str]]:
     return [dict(zip(names, row, strict=True)) for row in values]
 
 
-def parsed(path: Path, content: bytes) -> Any:
+def parse_json(path: Path, content: bytes) -> Any:
     """The value of a JSON text without numbers of more than 64 bits and halves of characters."""
     try:
         value = json.loads(content, parse_int=_whole_number)
@@ -111,7 +111,7 @@ def parsed(path: Path, content: bytes) -> Any:
     return value
 
 
-def shaped(path: Path, value: Any, shape: type[T], where: str = "") -> T:
+def validate_schema(path: Path, value: Any, shape: type[T], where: str = "") -> T:
     """A value as this type; of a TypedDict the value itself, which may have more keys than the type names."""
     try:
         made = msgspec.convert(value, shape)
@@ -141,3 +141,8 @@ def _unknown(given: Any, known: Any, path: str = "") -> Iterator[str]:
     elif isinstance(given, list) and isinstance(known, list | tuple):
         for part, other in zip(given, known, strict=False):
             yield from _unknown(part, other, path)
+
+
+# Names of release 0.1.0.
+parsed = parse_json
+shaped = validate_schema

@@ -64,7 +64,7 @@ def train(
                     separates = separates_terms(session.config, state.step + 1)
                     result = step(state, batch, session.config, separates, session.own_ending)
                     session.monitor.observe(result, batch)
-                    if session.went_back(result, batch):
+                    if session.roll_back_if_needed(result, batch):
                         break
                     session.log(result, batch)
                     session.validate_and_save()

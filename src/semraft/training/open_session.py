@@ -53,7 +53,7 @@ def open_session(
             session.validate_start()
             yield session
         except BaseException as error:
-            session.save_on_the_way_out(error)
+            session.save_on_exit(error)
             if isinstance(error, NoShare):
                 session.monitor.judge(stopped=True)
             if isinstance(error, KeyboardInterrupt):
@@ -76,12 +76,12 @@ def _begin(
 
     Whatever is to be closed at the end of the session is put among what is `held`.
     """
-    if resume and processes.leads:
+    if resume and processes.is_main:
         held.enter_context(lock_run(run))
     config = resolve_config(apply_rollbacks(asked, read_rollbacks(run)), device)
     training, weights = run_data.checked_training_data(config)
     validation, left_out = run_data.checked_validation_data(config)
-    if resume and processes.leads and (run / directory.ENVIRONMENT).exists():
+    if resume and processes.is_main and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
         run_data.require_same_data(recorded, training, validation, config.data.damaged)
     seed = config.seed if draw_seed is None else draw_seed
@@ -91,11 +91,11 @@ def _begin(
     own_weights = replace(config.model, weights="") if resume else config.model
     state = initial_state(replace(config, model=own_weights, loss=asked.loss), device)
     if resume:
-        state.restore(run, device, processes.leads)
+        state.restore(run, device, processes.is_main)
         state.forget_terms(chosen.name for chosen in asked.loss.terms if chosen not in config.loss.terms)
-        if processes.leads:
+        if processes.is_main:
             _record_extension(run, asked, state.step, device, processes)
-    elif processes.leads:
+    elif processes.is_main:
         record = runtime.environment_record(device, config.precision, processes)
         record["loader_workers"] = data.workers
         # Without heads: variants of one seed with and without them share the rest.
@@ -117,7 +117,7 @@ def _begin(
     if isinstance(first, Exception):
         raise first
     tracker = None
-    if processes.leads:
+    if processes.is_main:
         sessions = [ClearMLSession(run, state.step + 1)] if config.tracker == "clearml" else []
         tracker = held.enter_context(directory.Tracker(run, state.step + 1, sessions))
     monitor = Monitor(
@@ -131,7 +131,7 @@ def _begin(
         tracker=tracker,
     )
     held.enter_context(closing(monitor))
-    steps, is_silent = config.optim.steps, not processes.leads
+    steps, is_silent = config.optim.steps, not processes.is_main
     progress = tqdm(total=steps, initial=state.step, unit="step", disable=is_silent)
     return Session(
         run=run,

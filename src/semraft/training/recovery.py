@@ -16,7 +16,7 @@ from semraft.diagnosis.rollback import (
     sound_checkpoints,
 )
 from semraft.diagnosis.symptoms import Finding
-from semraft.distributed import WentWrong, largest_over_processes
+from semraft.distributed import TrainingFailed, largest_over_processes
 from semraft.runs import directory
 from semraft.runs.schema import MetricsLine
 from semraft.storage.records import read_lines
@@ -36,7 +36,7 @@ def goes_back(monitor: Monitor, state: TrainingState) -> bool:
         Whether last.pt is now the last sound checkpoint, from which the run is to be resumed.
 
     Raises:
-        WentWrong: The run is to stop, or can't go back.
+        TrainingFailed: The run is to stop, or can't go back.
     """
     device = next(state.model.parameters()).device
     # The first process alone has verdicts. It decides and moves files; the others wait for the outcome.
@@ -45,7 +45,7 @@ def goes_back(monitor: Monitor, state: TrainingState) -> bool:
         return False
     reason = _stop_or_go_back(monitor, cause, state.step) if cause else ""
     if largest_over_processes(torch.tensor(float(bool(reason)), device=device)):
-        raise WentWrong(reason or "the run went wrong: its first process says how")
+        raise TrainingFailed(reason or "the run went wrong: its first process says how")
     return True
 
 

@@ -15,7 +15,7 @@ from tqdm import tqdm
 from semraft import distributed
 from semraft.config import RunConfig
 from semraft.data.loader import TrainingBatch
-from semraft.distributed import Ending, OutOfTime, TrainingStopped, WentWrong, by_all
+from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.runs import directory
 from semraft.sample import DamagedFile, FlowBatch
@@ -25,7 +25,7 @@ from semraft.training.state import TrainingState, link_checkpoint, numbered
 from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import add_step, window_metrics
 
-MOST_IDLE_STEPS = 100
+MAX_IDLE_STEPS = 100
 """Steps without any gradient, one after another, that end a training: of sparse truth a few are normal."""
 OpenBatches = Callable[..., Generator[TrainingBatch, None, None]]
 """`data.loader.training_batches`, or a function with its arguments."""
@@ -65,13 +65,13 @@ class Session:
             self.upcoming = next_batch(self.source)
             yield batch
 
-    def own_ending(self) -> Ending:
+    def own_ending(self) -> StopReason:
         """The reason of this process, if any, to end the training with the current step."""
         if isinstance(self.upcoming, Exception):
-            return Ending.UNREADABLE
+            return StopReason.UNREADABLE
         if self.upcoming is None:  # The last step ends by itself.
-            return Ending.NONE
-        return Ending.LATE if self.is_late() else Ending.ASKED if self.is_asked() else Ending.NONE
+            return StopReason.NONE
+        return StopReason.LATE if self.is_late() else StopReason.ASKED if self.is_asked() else StopReason.NONE
 
     def validate_start(self) -> None:
         """Validates the weights that the session starts from, where that is due and was not done yet.
@@ -87,25 +87,25 @@ class Session:
         validated = last.with_name(numbered(step))
         if not is_due or (validated.exists() and directory.is_same_file(validated, last)):
             return
-        for name in (directory.METRICS, directory.SKIPPED) if self.processes.leads else ():
+        for name in (directory.METRICS, directory.SKIPPED) if self.processes.is_main else ():
             directory.forget_validation(self.run / name, step)
         self._validate()
 
     def _is_validated(self, step: int) -> bool:
         return self.config.optim.ends_cycle(step) or step % self.config.validate_every == 0
 
-    def went_back(self, result: StepResult, batch: FlowBatch) -> bool:
+    def roll_back_if_needed(self, result: StepResult, batch: FlowBatch) -> bool:
         """Whether the run is to be resumed from an earlier checkpoint, as its verdict asks for.
 
         Raises:
-            WentWrong: The verdict ends the run, or loss or gradient is not finite.
+            TrainingFailed: The verdict ends the run, or loss or gradient is not finite.
         """
-        is_done = result.ending is not Ending.NOT_FINITE
+        is_done = result.ending is not StopReason.NOT_FINITE
         may_go_back = not is_done or is_judged(result.step, self.config)
         if self.config.when_worse != "go-on" and may_go_back and goes_back(self.monitor, self.state):
             return True
         if not is_done:
-            raise WentWrong(_not_finite(result, batch))
+            raise TrainingFailed(_not_finite(result, batch))
         return False
 
     def log(self, result: StepResult, batch: FlowBatch) -> None:
@@ -113,7 +113,7 @@ class Session:
         step, config = result.step, self.config
         for problem in self.skipped:  # Every process writes its own.
             directory.append_line(self.run / directory.SKIPPED, {"step": step, **problem})
-        for name, weight in result.measured.items() if self.processes.leads else ():
+        for name, weight in result.measured.items() if self.processes.is_main else ():
             directory.append_line(
                 self.run / directory.WEIGHTS, {"step": step, "term": name, "weight": weight}
             )
@@ -131,13 +131,13 @@ class Session:
         """Counts the steps of the logging window without any gradient.
 
         Raises:
-            WentWrong: There were too many, one after another: nothing is learnt.
+            TrainingFailed: There were too many, one after another: nothing is learnt.
         """
         self.idle_steps += int(self.state.window["steps"])
         if float(self.state.window["gradient_norm"]) != 0:
             self.idle_steps = 0
-        if self.idle_steps >= min(MOST_IDLE_STEPS, self.config.optim.steps):
-            raise WentWrong(
+        if self.idle_steps >= min(MAX_IDLE_STEPS, self.config.optim.steps):
+            raise TrainingFailed(
                 f"there is nothing to learn from: the gradient of {self.idle_steps} steps up to step "
                 f"{self.state.step} is 0; no pixel of their pairs has flow truth shorter than "
                 f"--loss.max-flow-px {self.config.loss.max_flow_px:g}, and no loss term acts (`semraft data "
@@ -180,13 +180,13 @@ class Session:
         self.state.save(self.run / directory.CHECKPOINTS / "last.pt", self.config)
         self.saved_step = self.state.step
 
-    def save_on_the_way_out(self, reason: BaseException) -> None:
+    def save_on_exit(self, reason: BaseException) -> None:
         """Writes the last whole step into last.pt, unless it is there; whatever ends the training comes here.
 
         But for a run that went wrong, whose last checkpoint is the sounder one, and a disk that has just
         refused a file.
         """
-        if self.tracker is None or isinstance(reason, WentWrong | OSError) or not self.state.go_back():
+        if self.tracker is None or isinstance(reason, TrainingFailed | OSError) or not self.state.go_back():
             return
         if self.state.step > self.saved_step:
             try:
@@ -203,7 +203,7 @@ class Session:
         if self.is_asked():
             raise TrainingStopped(self.stopped(", before its validation was done"))
 
-    def end_if_agreed(self, ending: Ending) -> None:
+    def end_if_agreed(self, ending: StopReason) -> None:
         """Ends a training that all processes agreed to end.
 
         Raises:
@@ -211,16 +211,16 @@ class Session:
             TrainingStopped: A process was asked to stop, or can't read its next batch.
             RuntimeError: A fault of ours in reading the next batch.
         """
-        if ending is Ending.NONE:
+        if ending is StopReason.NONE:
             return
         distributed.leave_processes(self.processes)
         if isinstance(self.upcoming, RuntimeError):
             raise self.upcoming
         if isinstance(self.upcoming, Exception):
             raise TrainingStopped(f"{self.upcoming}: {self.stopped()}")
-        if ending is Ending.LATE:
+        if ending is StopReason.LATE:
             raise OutOfTime(self.stopped(", as --max-minutes says"))
-        is_elsewhere = ending is Ending.UNREADABLE
+        is_elsewhere = ending is StopReason.UNREADABLE
         why = ", as another process can't read its next batch and says why" if is_elsewhere else ""
         raise TrainingStopped(self.stopped(why))
 
@@ -235,6 +235,10 @@ def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | 
         return next(batches, None)
     except (DamagedFile, OSError, RuntimeError) as error:
         return error
+
+    # Names of release 0.1.0.
+    went_back = roll_back_if_needed
+    save_on_the_way_out = save_on_exit
 
 
 def _not_finite(result: StepResult, batch: FlowBatch) -> str:
@@ -271,3 +275,7 @@ def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], boo
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
+
+
+# Names of release 0.1.0.
+MOST_IDLE_STEPS = MAX_IDLE_STEPS

@@ -10,7 +10,7 @@ from torch.profiler import record_function
 
 from semraft import runtime
 from semraft.config import LossConfig, RunConfig
-from semraft.distributed import Ending, WentWrong, largest_over_processes
+from semraft.distributed import StopReason, TrainingFailed, largest_over_processes
 from semraft.kernels.conv2d import autocast, one_size
 from semraft.losses.gradient_surgery import (
     Gradients,
@@ -33,7 +33,7 @@ from semraft.training.step_result import StepResult
 LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
 
 
-class NoShare(WentWrong):
+class NoShare(TrainingFailed):
     """A training stopped because the share of a term can't be measured."""
 
 
@@ -43,7 +43,7 @@ def training_step(
     batch: FlowBatch,
     config: RunConfig,
     separate_terms: bool = False,
-    own_ending: Callable[[], Ending] = lambda: Ending.NONE,
+    own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
     loss_function: LossFunction | None = None,
 ) -> StepResult:
     """Trains on one batch; where loss or gradient of any process is not finite, no weight moves.
@@ -69,7 +69,7 @@ def training_step(
         gradients=gradients,
         ending=ending,
     )
-    if ending is not Ending.NOT_FINITE:
+    if ending is not StopReason.NOT_FINITE:
         move_weights(state, result, config)
     return result
 
@@ -188,13 +188,13 @@ def is_finite(losses: Objective, gradients: StepGradients, state: TrainingState)
     return total.isfinite()
 
 
-def agreed_ending(own: Ending, finite: Bool[Tensor, ""]) -> Ending:
+def agreed_ending(own: StopReason, finite: Bool[Tensor, ""]) -> StopReason:
     """The gravest ending of all processes: of each its `own`, or NOT_FINITE.
 
     One number is exchanged and read; this read waits for the device.
     """
-    gravest = torch.where(finite, float(own), float(Ending.NOT_FINITE))
-    return Ending(int(largest_over_processes(gravest)))
+    gravest = torch.where(finite, float(own), float(StopReason.NOT_FINITE))
+    return StopReason(int(largest_over_processes(gravest)))
 
 
 def _now(device: torch.device) -> float:

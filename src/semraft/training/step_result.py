@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from semraft.distributed import Ending
+from semraft.distributed import StopReason
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
 from semraft.sample import Prediction
@@ -23,5 +23,5 @@ class StepResult:
     measured: dict[str, float]
     """Loss term -> its weight, of the terms whose share was measured up to this step."""
     gradients: StepGradients
-    ending: Ending
+    ending: StopReason
     """The reason to end the training here, agreed on by all. NOT_FINITE: the weights did not move."""

@@ -17,7 +17,7 @@ from semraft.losses.terms import TERMS
 from semraft.metrics import measure, metric_name, pool
 from semraft.ops.classes import CLASSES
 from semraft.ops.endpoint import endpoint_error_sums
-from semraft.ops.fetch import fetched
+from semraft.ops.fetch import copy_to_cpu
 from semraft.sample import FlowBatch, Prediction
 from semraft.training.state import TrainingState
 from semraft.training.step_result import StepResult
@@ -49,7 +49,7 @@ def window_means(window: dict[str, Tensor], gamma: float) -> dict[str, float]:
     """Means over a window, per refinement where a loss has them; empties the window."""
     steps = float(window.pop("steps"))
     means: dict[str, float] = {}
-    sums = fetched(list(window.values()))
+    sums = copy_to_cpu(list(window.values()))
     for name, summed in zip(window, sums, strict=True):
         value = summed / steps
         if value.ndim == 0:

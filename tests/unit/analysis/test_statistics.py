@@ -7,7 +7,7 @@ import pytest
 from scipy import stats
 
 from semraft.analysis.statistics import (
-    FEWEST_SCENES,
+    MIN_SCENES,
     Estimate,
     Interval,
     Sums,
@@ -211,7 +211,7 @@ def test_few_scenes_have_no_interval() -> None:
         return difference_over_scenes(variant, base, np.eye(2), scene_draws(scenes))
 
     assert np.isfinite(interval(10)).all()
-    weights[:, FEWEST_SCENES - 1 :, 1] = 0
+    weights[:, MIN_SCENES - 1 :, 1] = 0
     low, high = interval(10)
     assert np.isfinite([low[0], high[0]]).all()
     assert np.isnan([low[1], high[1]]).all()
@@ -249,7 +249,7 @@ def test_without_the_best_scene_by_hand() -> None:
 
 def test_without_the_best_of_eight_scenes_there_is_an_interval() -> None:
     """Eight have one, so seven must. Red when: a gain in every scene is said to be gone without one."""
-    gains = -1 + 0.01 * np.random.default_rng(0).standard_normal((5, FEWEST_SCENES, 1))
+    gains = -1 + 0.01 * np.random.default_rng(0).standard_normal((5, MIN_SCENES, 1))
     weights = np.ones_like(gains)
     _, rest = without_best_scene(Sums(gains, weights), Sums(np.zeros_like(gains), weights), np.eye(1))
     assert -1.1 < rest.low < rest.high < -0.9
@@ -296,7 +296,7 @@ def test_what_no_number_of_seeds_would_see() -> None:
     assert seeds_needed(0.0, 1.0) is None
     assert seeds_needed(1e-4, 1.0) is None
     assert seeds_needed(0.0285, 1.0) is not None
-    assert seeds_needed(0.025, 1.0) is None  # Some 12 500: more than MOST_SEEDS.
+    assert seeds_needed(0.025, 1.0) is None  # Some 12 500: more than MAX_SEEDS.
     assert seeds_needed(0.3, np.nan) is None
     assert smallest_visible(1.0, 0) is None
     assert smallest_visible(np.nan, np.nan) is None

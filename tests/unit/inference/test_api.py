@@ -14,7 +14,7 @@ import semraft
 from semraft import inference
 from semraft.config import ModelConfig
 from semraft.export.conversion import convert_weights
-from semraft.inference.classical import fused
+from semraft.inference.classical import fuse_with_classical
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.sample import DamagedFile
@@ -52,7 +52,9 @@ def test_padding_is_undone_where_it_was_added(
         cv2.copyMakeBorder(image, top, 2 - top, 1, 2, cv2.BORDER_REPLICATE) for image in (image1, image2)
     ]
     whole = inference.estimate(model, padded[0], padded[1], 2).flows[-1]
-    flow = inference.decided(inference.on_device(model, image1, image2, 2, top_padding=top_padding)).flows[-1]
+    flow = inference.to_estimate(
+        inference.run_model(model, image1, image2, 2, top_padding=top_padding)
+    ).flows[-1]
     np.testing.assert_allclose(flow, whole[top : top + 70, 1:94], atol=1e-5)
 
 
@@ -190,9 +192,11 @@ def test_the_last_flow_is_fused_where_that_is_asked_for(
         inference.estimate(model, *images, 8, backward=True, finish=finish) for finish in ("none", "fused")
     )
     np.testing.assert_array_equal(found.flows[6], alone.flows[6])
-    np.testing.assert_array_equal(found.flows[7], fused(*images, alone.flows[7], alone.flows[5]))
+    np.testing.assert_array_equal(
+        found.flows[7], fuse_with_classical(*images, alone.flows[7], alone.flows[5])
+    )
     back = alone.backward_flow
-    np.testing.assert_array_equal(found.backward_flow, fused(*images[::-1], back, back))
+    np.testing.assert_array_equal(found.backward_flow, fuse_with_classical(*images[::-1], back, back))
     assert (found.flows[7] != alone.flows[7]).any()
     (last,) = inference.estimate(model, *images, 8, finish="fused", keep="last").flows
     np.testing.assert_array_equal(last, found.flows[7])

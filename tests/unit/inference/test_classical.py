@@ -18,12 +18,12 @@ def test_a_wrong_part_is_replaced_and_the_rest_is_kept(index: int) -> None:
     flow = sample.flow.copy()
     flow[100:170, 60:300] += 8
     before = evaluate_flow(flow, sample.flow, sample.valid & ~sample.occluded1)
-    found = classical.fused(sample.image1, sample.image2, flow, flow)
+    found = classical.fuse_with_classical(sample.image1, sample.image2, flow, flow)
     after = evaluate_flow(found, sample.flow, sample.valid & ~sample.occluded1)
     assert before["fl"] > 15
     assert after["fl"] < before["fl"] / 3
     alone = classical.opencv_flow(sample.image1, sample.image2)
-    right = classical.fused(sample.image1, sample.image2, sample.flow, sample.flow)
+    right = classical.fuse_with_classical(sample.image1, sample.image2, sample.flow, sample.flow)
     kept, classic = (evaluate_flow(flow, sample.flow, sample.valid)["epe"] for flow in (right, alone))
     assert kept < 0.5 * classic
 
@@ -38,9 +38,9 @@ def test_a_plane_is_continued_where_it_leaves_the_frame(monkeypatch: pytest.Monk
     flow = truth.copy()
     flow[40:120, 205:] = 5  # Of these the match is right of the second frame.
     wrong = flow[..., 0] != 30
-    mended = evaluate_flow(classical.fused(image1, image2, flow, flow), truth, wrong)["epe"]
+    mended = evaluate_flow(classical.fuse_with_classical(image1, image2, flow, flow), truth, wrong)["epe"]
     monkeypatch.setattr(classical, "PLANES", 0)
-    left = evaluate_flow(classical.fused(image1, image2, flow, flow), truth, wrong)["epe"]
+    left = evaluate_flow(classical.fuse_with_classical(image1, image2, flow, flow), truth, wrong)["epe"]
     assert mended < 0.5 * left
 
 
@@ -78,6 +78,6 @@ def test_frames_that_show_nothing_leave_the_flow_alone(size: tuple[int, int]) ->
     """But for the border, where it leads out of the frame."""
     black = np.zeros((*size, 3), np.uint8)
     flow = np.full((*size, 2), 2.5, np.float32)
-    found = classical.fused(black, black, flow, flow)
+    found = classical.fuse_with_classical(black, black, flow, flow)
     assert np.isfinite(found).all()
     np.testing.assert_allclose(found[:40, :40], flow[:40, :40], atol=1e-3)

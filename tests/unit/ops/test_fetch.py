@@ -2,12 +2,12 @@
 
 import torch
 
-from semraft.ops.fetch import fetched
+from semraft.ops.fetch import copy_to_cpu
 
 
 def test_what_is_on_the_cpu_stays_as_it_is() -> None:
     value = torch.ones(2, requires_grad=True)
-    (found,) = fetched([value])
+    (found,) = copy_to_cpu([value])
     assert found.data_ptr() == value.data_ptr()
     assert not found.requires_grad
-    assert fetched([]) == []
+    assert copy_to_cpu([]) == []

@@ -1,6 +1,6 @@
 import torch
 
-from semraft.ops.occlusion import forward_backward, out_of_frame, predicted, same_label
+from semraft.ops.occlusion import forward_backward, label_mismatch, occlusion_mask, out_of_frame
 
 
 def constant(u: float, v: float) -> torch.Tensor:
@@ -46,11 +46,11 @@ def test_tolerance_is_of_squared_norms() -> None:
 def test_a_head_calls_occluded_what_is_more_likely_than_not() -> None:
     """Red when: the sign is turned, or probabilities are expected."""
     logits = torch.tensor([[[-2.0, -0.1, 0.1], [0.4, 0.6, 3.0]]] * 2)
-    assert predicted(logits).tolist() == [[[False, False, True], [True, True, True]]] * 2
+    assert occlusion_mask(logits).tolist() == [[[False, False, True], [True, True, True]]] * 2
 
 
 def test_same_label_calls_occluded_what_changed_or_is_ignored() -> None:
     """Red when: two ignored pixels are taken for one class."""
     labels1 = torch.tensor([[[3, 3, 255], [255, 7, 7]]] * 2)
     labels2 = torch.tensor([[[3, 7, 255], [3, 7, 255]]] * 2)
-    assert same_label(labels1, labels2).tolist() == [[[False, True, True], [True, False, True]]] * 2
+    assert label_mismatch(labels1, labels2).tolist() == [[[False, True, True], [True, False, True]]] * 2

@@ -20,7 +20,7 @@ from semraft.data.taxonomy import VIPER_CLASSES
 from semraft.export.submission import write_archive
 from semraft.inference.overlay import Overlay
 from semraft.storage import atomic
-from semraft.storage.atomic import append_line, whole_file, write_bytes, write_text
+from semraft.storage.atomic import append_line, atomic_write, write_bytes, write_text
 
 
 @pytest.fixture
@@ -110,7 +110,7 @@ def test_a_link_in_the_place_of_the_partial_file_is_not_written_through(tmp_path
 def test_two_that_write_one_file_wait_for_each_other(tmp_path: Path) -> None:
     """Red when: the partial file is not locked: one renames what the other has only begun."""
     other = threading.Thread(target=write_bytes, args=(tmp_path / "a", b"other"))
-    with whole_file(tmp_path / "a") as file:
+    with atomic_write(tmp_path / "a") as file:
         file.write(b"own")
         other.start()
         other.join(0.2)

@@ -19,7 +19,7 @@ import torch
 from semraft.cli import main
 from semraft.config import ModelConfig, RunConfig, to_json
 from semraft.data.loader import TrainingBatch, training_batches
-from semraft.distributed import Processes, TrainingStopped, WentWrong, lost_processes_named
+from semraft.distributed import Processes, TrainingFailed, TrainingStopped, lost_processes_named
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
 from semraft.sample import DamagedFile
@@ -178,8 +178,8 @@ def test_a_validation_that_left_lines_but_no_checkpoint_is_repeated(
         with pytest.raises(TrainingStopped):
             loop.train(CONFIG, run)
     with monkeypatch.context() as patch:
-        patch.setattr(session, "link_checkpoint", raising(WentWrong("killed")))
-        with pytest.raises(WentWrong):
+        patch.setattr(session, "link_checkpoint", raising(TrainingFailed("killed")))
+        with pytest.raises(TrainingFailed):
             loop.train(CONFIG, run, resume=True)
     assert last(run)["step"] == 2
     assert '"step": 2, "split": "world-val"' in (run / "metrics.jsonl").read_text()
@@ -243,8 +243,8 @@ def test_loader_processes_end_where_a_training_fails_before_its_first_step(
 
 def killed_before_a_checkpoint(run: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch:
-        in_step(2, raising(WentWrong("killed")), "predict")(patch)
-        with pytest.raises(WentWrong):
+        in_step(2, raising(TrainingFailed("killed")), "predict")(patch)
+        with pytest.raises(TrainingFailed):
             loop.train(CONFIG, run)
     assert (run / "config.json").exists()
     assert not list((run / "checkpoints").iterdir())
@@ -316,7 +316,9 @@ def test_a_training_with_nothing_to_learn_from_ends_with_a_line(tmp_path: Path) 
     """No valid pixel is shorter than the limit. Red when: it ends as if all were well."""
     config = replace(CONFIG, log_every=1, loss=replace(CONFIG.loss, max_flow_px=1e-6))
     seen: list[StepResult] = []
-    with pytest.raises(WentWrong, match="nothing to learn from: the gradient of 4 steps up to step 4 is 0"):
+    with pytest.raises(
+        TrainingFailed, match="nothing to learn from: the gradient of 4 steps up to step 4 is 0"
+    ):
         loop.train(
             config, tmp_path / "run", step=lambda *given: seen.append(step.training_step(*given)) or seen[-1]
         )

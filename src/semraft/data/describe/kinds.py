@@ -23,7 +23,7 @@ PICTURES_OF = re.compile(r"flow|viz|vis$|depth|disp|overlay|sheet|error|(?<=[a-z
 """Words in the path of a picture that shows a measurement and is no frame; those in a folder `color` are."""
 MIN_FLAT_FRAC = 0.8
 """Label files are flat: at least this share of their pixels equals the pixel to the right."""
-MOST_CLASSES, MOST_INSTANCES = 64, 1024
+MAX_CLASSES, MAX_INSTANCES = 64, 1024
 """More values than these are no classes, no instances."""
 
 
@@ -65,7 +65,7 @@ def _kind_of_png(paths: Sequence[Path]) -> Kind:
     arrays = [read_ids(path) if is_grey else packed_colors(path) for path in paths]
     values = {*np.unique(np.concatenate([np.unique(array) for array in arrays])).tolist()}
     is_flat = np.mean([np.mean(array[:, 1:] == array[:, :-1]) for array in arrays]) >= MIN_FLAT_FRAC
-    is_instances, is_few = _named(paths, "inst"), len(values) <= MOST_CLASSES
+    is_instances, is_few = _named(paths, "inst"), len(values) <= MAX_CLASSES
     if not is_grey:
         if not (is_flat and is_few):
             return _frames(paths, "many colours")
@@ -77,7 +77,7 @@ def _kind_of_png(paths: Sequence[Path]) -> Kind:
         return _frames(paths, "grey values that change from pixel to pixel")
     why = f"{len(values)} flat values of {header.depth} bits"
     if header.depth == 16 or is_instances:
-        return Kind("instances" if len(values) <= MOST_INSTANCES else "other", why)
+        return Kind("instances" if len(values) <= MAX_INSTANCES else "other", why)
     if values <= {0, 255} or values <= {0, 1}:
         return Kind("mask", why)
     return Kind("labels" if is_few else "other", why)
@@ -93,3 +93,8 @@ def _frames(paths: Sequence[Path], why: str) -> Kind:
 def _named(paths: Sequence[Path], pattern: str | re.Pattern[str]) -> bool:
     """True where the name of the file or of its folder has the pattern."""
     return re.search(pattern, f"{paths[0].parent.name}/{paths[0].stem}") is not None
+
+
+# Names of release 0.1.0.
+MOST_CLASSES = MAX_CLASSES
+MOST_INSTANCES = MAX_INSTANCES

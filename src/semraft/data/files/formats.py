@@ -17,7 +17,7 @@ from jaxtyping import Bool, Float, Float32
 from semraft.data.files import png
 from semraft.data.files.pictures import chosen, encode, stored_pixels
 from semraft.sample import Choose, DamagedFile, FramePart
-from semraft.storage.atomic import whole_file, write_bytes
+from semraft.storage.atomic import atomic_write, write_bytes
 from semraft.storage.npz import npz_keys, read_npy, read_npz, require_size
 from semraft.storage.records import read_bytes
 
@@ -136,7 +136,7 @@ def write_flow(
             half = np.where(valid[..., None], flow, np.float32(np.nan)).astype(np.float16)
             valid &= _largest_component(half) < VIPER_LIMIT_PX  # 511.9 rounds to 512.
             half[~valid] = np.nan
-            with whole_file(path) as file:
+            with atomic_write(path) as file:
                 np.savez_compressed(file, u=half[..., 0], v=half[..., 1])
         case _:
             raise ValueError(

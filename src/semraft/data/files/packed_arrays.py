@@ -21,7 +21,7 @@ from semraft.data.files.pictures import decode_image
 from semraft.data.files.png import InflateError
 from semraft.sample import Window
 from semraft.storage.npz import require_size
-from semraft.storage.records import Count, DamagedFile, parsed, shaped
+from semraft.storage.records import Count, DamagedFile, parse_json, validate_schema
 
 LARGEST_FILE = 2**30
 """Bytes of the largest image file that is read from a pack."""
@@ -101,7 +101,7 @@ class PackedFile:
             text = file.read(int.from_bytes(start[-8:-4]))
         if not start.startswith(_MAGIC) or zlib.crc32(text) != int.from_bytes(start[-4:]):
             raise DamagedFile(path, "is no file of a pack, or its header is damaged")
-        header = shaped(path, parsed(path, text), Header)
+        header = validate_schema(path, parse_json(path, text), Header)
         self._first_body = len(start) + len(text)
         self.frame: tuple[int, int] = (header["frame"][0], header["frame"][1])
         require_size(path, *self.frame)

@@ -18,7 +18,7 @@ from jaxtyping import Bool, Int32, Integer, Shaped, UInt8, UInt16
 from semraft.data.files import png
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
-from semraft.storage.npz import MOST_PIXELS, require_size
+from semraft.storage.npz import MAX_PIXELS, require_size
 from semraft.storage.records import read_bytes
 
 _PNM = re.compile(rb"P([1-6])(?:\s+#[^\n]*)*\s+(\d{1,9})(?:\s+#[^\n]*)*\s+(\d{1,9})\s")
@@ -26,7 +26,7 @@ _NO_FRAME = {0xC4, 0xC8, 0xCC}
 """Markers among those of frames, 0xC0 to 0xCF, that have other segments."""
 _ALONE = {0x01, *range(0xD0, 0xD9)}
 """Markers without a segment."""
-MOST_JPEG_PIXELS = 512
+MAX_JPEG_PIXELS = 512
 """Pixels that a byte of a jpg can stand for: each 8x8 block of the first component takes a bit at least."""
 
 
@@ -37,7 +37,7 @@ def read_image(path: Path | str, part: FramePart | None = None) -> UInt8[np.ndar
 
     Raises:
         WrongSize: Not of the frame's size.
-        DamagedFile: Undecodable, cut off, not 8 bits a channel, of another kind, or larger than MOST_PIXELS.
+        DamagedFile: Undecodable, cut off, not 8 bits a channel, of another kind, or larger than MAX_PIXELS.
     """
     path = Path(path)
     return decode_image(path, read_bytes(path), chosen(path, part))
@@ -76,13 +76,13 @@ def _require_possible_size(path: Path, data: bytes) -> None:
     """Refuses a picture, not a png, that is too large for semraft or for its bytes."""
     most = 8 * len(data)
     if data.startswith(b"\xff\xd8"):
-        size, most = _jpeg_size(data), MOST_JPEG_PIXELS * len(data)
+        size, most = _jpeg_size(data), MAX_JPEG_PIXELS * len(data)
     elif found := _PNM.match(data):
         size = int(found[3]), int(found[2])
     elif data.startswith(b"BM") and len(data) >= 26:
         is_old = data[14:18] == b"\x0c\0\0\0"
         width, height = struct.unpack_from("<hh" if is_old else "<ii", data, 18)
-        size, most = (abs(height), width), MOST_PIXELS  # Run lengths may stand for anything.
+        size, most = (abs(height), width), MAX_PIXELS  # Run lengths may stand for anything.
     else:
         raise DamagedFile(path, f"starts with {data[:8]!r}, which is no png, jpg, ppm, pgm or bmp")
     if size is None:
@@ -261,3 +261,7 @@ def _require_png(path: Path | str) -> None:
 
 def _swap_red_blue(image: Shaped[np.ndarray, "H W 3"]) -> Shaped[np.ndarray, "H W 3"]:
     return cv2.cvtColor(image, cv2.COLOR_BGR2RGB)
+
+
+# Names of release 0.1.0.
+MOST_JPEG_PIXELS = MAX_JPEG_PIXELS

@@ -17,7 +17,7 @@ from jaxtyping import UInt8, UInt16
 
 from semraft.kernels.compiled import njit
 from semraft.sample import DamagedFile, Window
-from semraft.storage.npz import MOST_INFLATED, require_size
+from semraft.storage.npz import MAX_INFLATED, require_size
 
 SIGNATURE = b"\x89PNG\r\n\x1a\n"
 GREY, RGB, PALETTE, RGBA = 0, 2, 3, 6
@@ -84,7 +84,7 @@ def split_png(path: Path, data: bytes) -> Chunks:
     if chunks[0][0] != b"IHDR" or len(chunks[0][1]) != _HEADER.size:
         raise DamagedFile(path, "the png does not begin with its header")
     header = header_of(chunks)
-    inflated_bits = 8 * MOST_INFLATED * (64 + sum(len(body) for kind, body in chunks if kind == b"IDAT"))
+    inflated_bits = 8 * MAX_INFLATED * (64 + sum(len(body) for kind, body in chunks if kind == b"IDAT"))
     bits_per_pixel = header.depth * _CHANNELS.get(header.color_type, 1)
     require_size(path, *header.size, inflated_bits // max(1, bits_per_pixel))
     return chunks

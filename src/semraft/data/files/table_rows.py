@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.storage.records import parsed
+from semraft.storage.records import parse_json
 
 
 class Row(NamedTuple):
@@ -67,7 +67,7 @@ def _json_rows(path: Path, text: str) -> Iterator[Row]:
         if not line.strip():
             continue
         place = f"{path} line {number}"
-        found = parsed(Path(place), line.encode())
+        found = parse_json(Path(place), line.encode())
         if not isinstance(found, dict):
             raise ValueError(f'{place}: expected an object such as {{"image1": "a.png"}}')
         found |= {name: "yes" if value else "no" for name, value in found.items() if isinstance(value, bool)}

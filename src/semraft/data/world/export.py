@@ -29,7 +29,7 @@ from semraft.data.world.bodies import CAR, LARGE_VEHICLE
 from semraft.data.world.driving_scene import scene, stage
 from semraft.data.world.textures import Split
 from semraft.sample import FlowSample, Image, Labels, Mask, required
-from semraft.storage.atomic import whole_file, write_text
+from semraft.storage.atomic import atomic_write, write_text
 
 Layout = Literal["viper", "virtual-kitti", "kitti"]
 
@@ -190,7 +190,7 @@ def _write_viper(
     half = np.where(valid[..., None], sample.flow, np.nan).astype(np.float16)
     half.reshape(-1, 2)[np.flatnonzero(~valid)[:3]] = (np.inf, -np.inf)  # Real files have some among the NaN.
     path = _folder(root, split, "flow", sequence) / f"{sequence}_{number:05d}.npz"
-    with whole_file(path) as file:
+    with atomic_write(path) as file:
         np.savez_compressed(file, u=half[..., 0], v=half[..., 1])
     return valid, labels[0]
 

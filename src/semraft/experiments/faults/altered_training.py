@@ -10,7 +10,7 @@ import torch
 from torch import nn
 
 from semraft.config import RunConfig, TermConfig
-from semraft.distributed import Ending
+from semraft.distributed import StopReason
 from semraft.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
 from semraft.experiments.faults.fault_config import FaultConfig, fault_of
 from semraft.experiments.faults.faulty_batches import faulty_batches
@@ -56,7 +56,7 @@ def altered_step(
     batch: FlowBatch,
     config: RunConfig,
     separate_terms: bool = False,
-    own_ending: Callable[[], Ending] = lambda: Ending.NONE,
+    own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
 ) -> StepResult:
     """`training_step` with the alterations of a run."""
     losses = partial(objective_as_it_was, altered) if altered else None

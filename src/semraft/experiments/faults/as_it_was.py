@@ -14,7 +14,7 @@ from semraft.config import LossConfig
 from semraft.data.augment import GREY, resize
 from semraft.data.taxonomy import CLASSES
 from semraft.losses.objective import Objective, objective, supervised_pixels, term_inputs
-from semraft.losses.reduction import distance_from, in_turn, quickest, refinement_sum
+from semraft.losses.reduction import distance_from, iterate_flows, refinement_sum, stack_unless_cpu
 from semraft.losses.terms import TERMS
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowSample, Prediction
 
@@ -65,7 +65,9 @@ def broadcast_flow_values(
     """
     supervised = supervised_pixels(batch, config)
     distance = distance_from(batch.flow, supervised)
-    of_all = torch.cat([distance(flows).sum(dim=1) for flows in in_turn(quickest(prediction.flows))])
+    of_all = torch.cat(
+        [distance(flows).sum(dim=1) for flows in iterate_flows(stack_unless_cpu(prediction.flows))]
+    )
     masks = supervised.sum(dim=0)
     return (of_all * masks).sum(dim=(1, 2)) / masks.sum().clamp(min=1)
 
@@ -83,7 +85,7 @@ def v1_values(
     counted = counted[..., 1:, 1:]
     together = labels[:, 1:, 1:] == labels[:, :-1, 1:], labels[:, 1:, 1:] == labels[:, 1:, :-1]
     values = []
-    for flows in in_turn(inputs.flows):
+    for flows in iterate_flows(inputs.flows):
         here = flows[..., 1:, 1:]
         steps = here - flows[..., :-1, 1:], here - flows[..., 1:, :-1]
         sizes = [

@@ -27,7 +27,7 @@ from semraft.losses.terms import TERMS
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS, measure, metric_name, pool
 from semraft.models.raft import RAFT
 from semraft.ops.classes import CLASSES
-from semraft.ops.fetch import fetched
+from semraft.ops.fetch import copy_to_cpu
 from semraft.sample import FlowBatch, Prediction
 
 STEPS_PER_TERM = 60
@@ -188,7 +188,7 @@ def floors(
     if by_class and config.terms and batch.labels1 is not None:
         places = [batch.labels1 == entry.id for entry in CLASSES]
         seen = torch.stack([(place & trusted).any() for place in places]).float()
-        (seen,) = fetched([mean_over_processes(seen)])  # In any process: all exchange every value.
+        (seen,) = copy_to_cpu([mean_over_processes(seen)])  # In any process: all exchange every value.
         present = [
             (entry.name, place) for entry, place, some in zip(CLASSES, places, seen, strict=True) if some
         ]
@@ -242,7 +242,7 @@ def read_statistics(
         "moving": batch.moving1,
     }
     maps = {name: value for name, value in known.items() if value is not None}
-    stacked, *arrays = fetched([torch.stack([n.float() for n in numbers.values()]), *maps.values()])
+    stacked, *arrays = copy_to_cpu([torch.stack([n.float() for n in numbers.values()]), *maps.values()])
     read = zip(numbers, stacked.tolist(), strict=True)
     values = {name: value for name, value in read if not math.isnan(value)}
     names = tuple(entry.name for entry in CLASSES)

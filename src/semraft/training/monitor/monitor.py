@@ -12,7 +12,7 @@ from semraft.config import RunConfig
 from semraft.diagnosis.record import RecordReader
 from semraft.diagnosis.rollback import VALIDATED_STEPS, is_acted_on, read_rollbacks
 from semraft.diagnosis.verdict import Verdict, judge, write_verdict
-from semraft.distributed import Ending
+from semraft.distributed import StopReason
 from semraft.models.raft import RAFT
 from semraft.runs import directory
 from semraft.sample import FlowBatch
@@ -75,7 +75,7 @@ class Monitor:
     def observe(self, result: StepResult, batch: FlowBatch) -> None:
         """Records the statistics of a step on a batch, just done; every so often, the verdict so far."""
         started = time.perf_counter()
-        is_done, ranges = result.ending is not Ending.NOT_FINITE, self.ranges.take()
+        is_done, ranges = result.ending is not StopReason.NOT_FINITE, self.ranges.take()
         values = ranges | batch_statistics(batch, self.config) | flow_statistics(result, batch, self.config)
         if is_done:
             norm = result.gradients.norm

@@ -15,7 +15,7 @@ from semraft.config import RunConfig
 from semraft.losses.objective import supervised_pixels
 from semraft.losses.reduction import masked_mean
 from semraft.losses.terms import TERMS
-from semraft.ops.fetch import fetched
+from semraft.ops.fetch import copy_to_cpu
 from semraft.sample import FlowBatch
 from semraft.training.monitor.data_checks import between_frac, read
 from semraft.training.step_result import StepResult
@@ -123,7 +123,7 @@ def line_of(steps: Sequence[StepStatistics]) -> dict[str, float]:
     """The line of several steps; a number that some steps lack is the mean over those that have it."""
     given = [pair for numbers in steps for pair in numbers.items()]
     together: dict[str, list[float]] = {}
-    for (name, _), value in zip(given, fetched([value for _, value in given]), strict=True):
+    for (name, _), value in zip(given, copy_to_cpu([value for _, value in given]), strict=True):
         together.setdefault(name, []).append(float(value))
     line = {}
     for name, values in together.items():

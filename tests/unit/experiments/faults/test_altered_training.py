@@ -11,7 +11,7 @@ import torch
 
 from semraft.config import RunConfig, parse_term, to_json
 from semraft.data import open_dataset
-from semraft.distributed import Ending
+from semraft.distributed import StopReason
 from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.experiments.faults.altered_training import altered_step, inject, train
 from semraft.experiments.faults.fault_config import Fault, FaultConfig, fault_of
@@ -42,7 +42,7 @@ def batch() -> FlowBatch:
 
 def observed(
     config: RunConfig, batch: FlowBatch, steps: int, run: Path
-) -> tuple[Ending, list[dict[str, float]]]:
+) -> tuple[StopReason, list[dict[str, float]]]:
     """How the last step ended, and the lines of pulse.jsonl of a training on one batch."""
     state = initial_state(config, torch.device("cpu"))
     state.model.train()
@@ -135,7 +135,7 @@ def test_batch_norm_learns_again(batch: FlowBatch, tmp_path: Path) -> None:
 def test_an_overflow_moves_no_weight_and_leaves_its_line(batch: FlowBatch, tmp_path: Path) -> None:
     """Red when: the step that was not done leaves no statistics, or they are of the sound correlations."""
     ending, lines = observed(config_of("half-overflow"), batch, 2, tmp_path)
-    assert ending is Ending.NOT_FINITE
+    assert ending is StopReason.NOT_FINITE
     assert [line["step"] for line in lines] == [1, 2]
     assert lines[0]["correlation_abs_max"] is not None
     assert lines[1]["correlation_abs_max"] is None  # JSON has no infinity.

@@ -10,7 +10,7 @@ import pytest
 import torch
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, parse_term, to_json
-from semraft.distributed import Ending
+from semraft.distributed import StopReason
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.runs import directory
 from semraft.sample import FlowBatch, Prediction
@@ -139,7 +139,7 @@ def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.C
 def test_a_step_that_moved_no_weight_leaves_its_line(run: Path, state: TrainingState) -> None:
     """Red when: it is lost, or has no verdict."""
     monitor = monitor_of(run, state)
-    observe(monitor, 7, 3.0, ending=Ending.NOT_FINITE)
+    observe(monitor, 7, 3.0, ending=StopReason.NOT_FINITE)
     (line,) = lines_of(run)
     assert (line["step"], line["epe_px"], state_of(run)) == (7, 3, "stopped")
     assert "gradient_norm" not in line
