@@ -14,7 +14,7 @@ from pathlib import Path
 
 import atheris
 
-READING = ("analysis", "config", "data.files", "diagnosis", "npz", "records", "run_records")
+READING = ("analysis", "config", "data.files", "diagnosis", "runs.schema", "storage")
 COMPILED = ["semraft.data.files.png"]
 """Its loops are compiled and can't be observed."""
 with atheris.instrument_imports(include=[f"semraft.{room}" for room in READING], exclude=COMPILED):

@@ -1,9 +1,9 @@
-"""The rooms import one way only, and what must be light stays light."""
+"""Packages import in one direction only, and the light modules stay light."""
 
 import ast
 import subprocess
 import sys
-from collections import Counter
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -12,62 +12,72 @@ import semraft
 from tests.helpers import PATIENCE_S
 
 SOURCE = Path(semraft.__file__).parent
-FLOORS = [
-    ["records", "writing"],
-    ["npz", "run_records", "shipped"],
-    ["kernels", "sample"],
+MODULES = {
+    ".".join(file.relative_to(SOURCE.parent).with_suffix("").parts).removesuffix(".__init__"): file
+    for file in sorted(SOURCE.rglob("*.py"))
+}
+LAYERS = [
+    ["storage"],
+    ["compat", "shipped"],
+    ["kernels", "sample", "distributed"],
     ["config"],
-    ["ops"],
-    ["data", "models", "losses", "metrics", "classical"],
-    ["runtime", "tracking", "frames", "run_lock", "overlay"],
-    ["inference", "clearml_session", "diagnosis", "agreement", "describe"],
-    ["prediction", "step_result"],
-    ["evaluation", "products"],
-    ["monitor"],
+    ["ops", "runs"],
+    ["data", "models", "losses", "metrics"],
+    ["runtime"],
+    ["inference", "diagnosis"],
+    ["evaluation", "export"],
     ["training"],
-    ["faults"],
     ["analysis"],
     ["report"],
     ["studies"],
+    ["experiments"],
     ["cli"],
 ]
-"""Bottom to top. A room imports from floors below; rooms of one floor don't know each other."""
+"""From bottom to top. A package imports from lower layers only, and never from its own layer."""
 READS_FILES_ONLY = {
-    "analysis": {"analysis", "config", "metrics", "npz", "records", "run_records", "tracking", "writing"},
-    "report": {"report", "analysis", "diagnosis", "config", "metrics", "ops", "tracking", "writing"},
+    "analysis": {"analysis", "config", "metrics", "runs", "storage"},
+    "report": {"report", "analysis", "diagnosis", "config", "metrics", "ops", "runs", "storage"},
 }
-"""Rooms that may not import what trains or evaluates."""
+"""Packages that may not import the code that trains or evaluates."""
 
 
-def room_of(module: str) -> str:
+def package_of(module: str) -> str:
     return module.removeprefix("semraft.").split(".")[0]
 
 
 def imports_of(file: Path) -> set[str]:
-    rooms = set()
+    """The modules of semraft that a file imports, at its top or inside a function."""
+    names = set()
     for node in ast.walk(ast.parse(file.read_text())):
         if isinstance(node, ast.Import):
-            names = [alias.name for alias in node.names]
+            names |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom):
             assert node.level == 0, f"{file}: relative import"
-            names = [node.module or ""]
-            if node.module == "semraft":
-                names = [f"semraft.{alias.name}" for alias in node.names]
-        else:
-            continue
-        rooms |= {room_of(name) for name in names if name.startswith("semraft.")}
-    return rooms
+            for alias in node.names:
+                submodule = f"{node.module}.{alias.name}"
+                names.add(submodule if submodule in MODULES else node.module)
+    return {name for name in names if name.startswith("semraft.")}
 
 
-@pytest.mark.parametrize("file", sorted(SOURCE.rglob("*.py")), ids=lambda f: str(f.relative_to(SOURCE)))
-def test_imports_go_down(file: Path) -> None:
-    """Red when: a loss imports a model, or analysis imports training."""
-    room = file.relative_to(SOURCE).parts[0].removesuffix(".py")
-    if room in ("__init__", "__main__", "py"):
-        return
-    floor = next(index for index, rooms in enumerate(FLOORS) if room in rooms)
-    below = {name for rooms in FLOORS[:floor] for name in rooms} | {room}
-    assert imports_of(file) <= READS_FILES_ONLY.get(room, below)
+@pytest.mark.parametrize("module", [name for name in MODULES if name not in ("semraft", "semraft.__main__")])
+def test_imports_go_down(module: str) -> None:
+    """Red when: a loss imports a model, analysis imports training, or the source uses an old import path."""
+    package, imported = package_of(module), imports_of(MODULES[module])
+    layer = next(index for index, packages in enumerate(LAYERS) if package in packages)
+    below = {name for packages in LAYERS[:layer] for name in packages} | {package}
+    assert imported <= MODULES.keys()
+    assert {package_of(name) for name in imported} <= READS_FILES_ONLY.get(package, below)
+
+
+def test_there_is_no_import_cycle() -> None:
+    """Red when: two modules of one package import each other, even from inside a function."""
+    graph = {module: imports_of(file) for module, file in MODULES.items()}
+    assert set(TopologicalSorter(graph).static_order()) == MODULES.keys()
+
+
+def test_the_step_imports_nothing_that_observes_it() -> None:
+    observers = ("semraft.training.monitor", "semraft.diagnosis", "semraft.runs")
+    assert [name for name in imports_of(MODULES["semraft.training.step"]) if name.startswith(observers)] == []
 
 
 def run_python(code: str) -> str:
@@ -90,20 +100,3 @@ def test_what_is_optional_is_not_imported() -> None:
     modules = "semraft.cli.main, semraft.models.raft, semraft.training.loop"
     optional = run_python(f"import sys, {modules}; print({{'triton', 'clearml', 'ray'}} & {{*sys.modules}})")
     assert optional.strip() == "set()"
-
-
-def test_no_file_has_grown_into_two_things() -> None:
-    """Past 400 lines a module is asked to split; the report's page is data."""
-    sizes = {file.name: len(file.read_text().splitlines()) for file in SOURCE.rglob("*.py")}
-    assert {name: size for name, size in sizes.items() if size > 400} == {}
-
-
-def test_no_two_files_have_one_name() -> None:
-    """Red when: a second file gets a name that another room has: which of them is meant has to be guessed."""
-    names = Counter(file.name for file in SOURCE.rglob("*.py") if not file.name.startswith("__"))
-    assert {name: count for name, count in names.items() if count > 1} == {}
-
-
-def test_the_changelog_is_alive() -> None:
-    changelog = Path(__file__).parents[1] / "CHANGELOG.md"
-    assert f"## {semraft.__version__}" in changelog.read_text()

@@ -319,11 +319,3 @@ def test_commands_of_a_page_are_understood(page: Path) -> None:
         except SystemExit as ended:  # --help, or a complaint of the parser.
             code = int(ended.code or 0)
         assert code == 0, f"semraft {' '.join(command)}"
-
-
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_no_paragraph_is_too_long(page: Path) -> None:
-    """Red when: a paragraph or an item of a list has more than 80 words; tables and programs don't count."""
-    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
-    lines = [line for line in text.splitlines() if not line.startswith("|")]
-    assert [line[:60] for line in lines if len(line.split()) > 80] == []

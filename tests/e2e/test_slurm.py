@@ -82,7 +82,7 @@ def test_two_tasks_of_a_step_train_together(script: Path) -> None:
     """With torchrun itself, both tasks on this machine. Red when: the script's options no longer make a group
     of two processes, or what torchrun and srun say together is refused."""
     joined = (
-        "import torch, torch.distributed as d; from semraft import distributed, runtime; "
+        "import torch, torch.distributed as d; from semraft import distributed; "
         "p = distributed.join_processes(torch.device('cpu')); x = torch.tensor([p.rank + 1.0]); "
         "d.all_reduce(x); "
         "print(p.count, float(x)); distributed.leave_processes(p)"

@@ -171,7 +171,7 @@ def estimate(
 ) -> Estimate:
     """The flow after each refinement or after the last alone, with the heads' outputs; see `run_model`.
 
-    The last flow, and that backward, are `apply_fusion`.
+    The last flow and the backward flow go through `apply_fusion`.
     """
     finish = model.validation_finish if finish == "as-validated" else finish
     prediction = run_model(

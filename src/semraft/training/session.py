@@ -228,6 +228,10 @@ class Session:
         """The step that a training ends after, the reason and the way on, in words."""
         return f"stopped after step {self.state.step}{why}: go on with `semraft train --resume {self.run}`"
 
+    # Names of release 0.1.0.
+    went_back = roll_back_if_needed
+    save_on_the_way_out = save_on_exit
+
 
 def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | None:
     """The next batch, None after the last, or the error if it can't be read."""
@@ -235,10 +239,6 @@ def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | 
         return next(batches, None)
     except (DamagedFile, OSError, RuntimeError) as error:
         return error
-
-    # Names of release 0.1.0.
-    went_back = roll_back_if_needed
-    save_on_the_way_out = save_on_exit
 
 
 def _not_finite(result: StepResult, batch: FlowBatch) -> str:

@@ -11,9 +11,9 @@ import safetensors.torch
 import torch
 
 import semraft
-from semraft import inference
 from semraft.config import ModelConfig
 from semraft.export.conversion import convert_weights
+from semraft.inference import api
 from semraft.inference.classical import fuse_with_classical
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
@@ -35,7 +35,7 @@ def frame(rng: np.random.Generator, height: int = 70, width: int = 93) -> np.nda
 def test_predict_is_the_last_refinement(model: torch.nn.Module, rng: np.random.Generator) -> None:
     image1, image2 = frame(rng), frame(rng)
     flow = semraft.predict(model, image1, image2, num_updates=3)
-    flows = inference.estimate(model, image1, image2, 3).flows
+    flows = api.estimate(model, image1, image2, 3).flows
     assert flow.shape == (70, 93, 2)
     assert flow.dtype == np.float32
     assert len(flows) == 3
@@ -51,10 +51,8 @@ def test_padding_is_undone_where_it_was_added(
     padded = [
         cv2.copyMakeBorder(image, top, 2 - top, 1, 2, cv2.BORDER_REPLICATE) for image in (image1, image2)
     ]
-    whole = inference.estimate(model, padded[0], padded[1], 2).flows[-1]
-    flow = inference.to_estimate(
-        inference.run_model(model, image1, image2, 2, top_padding=top_padding)
-    ).flows[-1]
+    whole = api.estimate(model, padded[0], padded[1], 2).flows[-1]
+    flow = api.to_estimate(api.run_model(model, image1, image2, 2, top_padding=top_padding)).flows[-1]
     np.testing.assert_allclose(flow, whole[top : top + 70, 1:94], atol=1e-5)
 
 
@@ -169,17 +167,15 @@ def test_a_coarse_start_is_the_flow_of_the_frames_at_half_of_their_size(
     elsewhere."""
     images = frame(rng, 150, 133), frame(rng, 150, 133)
     halves = [cv2.resize(image, (67, 75), interpolation=cv2.INTER_AREA) for image in images]
-    found = inference.estimate(model, *images, 7, start="coarse", backward=True)
-    before = inference.estimate(model, *halves, 6, start="coarse", backward=True)
-    np.testing.assert_array_equal(before.flows[-1], inference.estimate(model, *halves, 6).flows[-1])
+    found = api.estimate(model, *images, 7, start="coarse", backward=True)
+    before = api.estimate(model, *halves, 6, start="coarse", backward=True)
+    np.testing.assert_array_equal(before.flows[-1], api.estimate(model, *halves, 6).flows[-1])
     for flow, small, pair in (
         (found.flows[-1], before.flows[-1], images),
         (found.backward_flow, before.backward_flow, images[::-1]),
     ):
         start = small * np.float32([133 / 67, 2])
-        np.testing.assert_allclose(
-            flow, inference.estimate(model, *pair, 7, start=start).flows[-1], atol=1e-3
-        )
+        np.testing.assert_allclose(flow, api.estimate(model, *pair, 7, start=start).flows[-1], atol=1e-3)
 
 
 def test_the_last_flow_is_fused_where_that_is_asked_for(
@@ -189,7 +185,7 @@ def test_the_last_flow_is_fused_where_that_is_asked_for(
     classical flow starts from a later refinement than the sixth."""
     images = frame(rng), frame(rng)
     alone, found = (
-        inference.estimate(model, *images, 8, backward=True, finish=finish) for finish in ("none", "fused")
+        api.estimate(model, *images, 8, backward=True, finish=finish) for finish in ("none", "fused")
     )
     np.testing.assert_array_equal(found.flows[6], alone.flows[6])
     np.testing.assert_array_equal(
@@ -198,7 +194,7 @@ def test_the_last_flow_is_fused_where_that_is_asked_for(
     back = alone.backward_flow
     np.testing.assert_array_equal(found.backward_flow, fuse_with_classical(*images[::-1], back, back))
     assert (found.flows[7] != alone.flows[7]).any()
-    (last,) = inference.estimate(model, *images, 8, finish="fused", keep="last").flows
+    (last,) = api.estimate(model, *images, 8, finish="fused", keep="last").flows
     np.testing.assert_array_equal(last, found.flows[7])
 
 
@@ -207,13 +203,13 @@ def test_flow_is_carried_forward_to_where_it_leads() -> None:
     it left has that of the nearest. Red when: x and y are exchanged, or flow stays at its place."""
     flow = np.zeros((96, 128, 2), np.float32)
     flow[32:64, 32:64] = 16, 0
-    carried = inference.carried_forward(flow)
+    carried = api.carried_forward(flow)
     assert carried.shape == (12, 16, 2)
     np.testing.assert_array_equal(carried[4:8, 6:10], np.broadcast_to(np.float32([16, 0]), (4, 4, 2)))
     assert (carried[:4] == 0).all()
     assert (carried[4:8, :4] == 0).all()
     gone = np.full_like(flow, 500)
-    assert (inference.carried_forward(gone) == 0).all()
+    assert (api.carried_forward(gone) == 0).all()
 
 
 def test_shipped_weights_predict_as_they_were_validated(tmp_path: Path, rng: np.random.Generator) -> None:

@@ -1,6 +1,7 @@
 """Altered trainings: what a fault does to a step, and that nothing changes before."""
 
 import json
+import math
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal
@@ -126,7 +127,7 @@ def test_the_gradient_after_clipping_is_looked_at(batch: FlowBatch, tmp_path: Pa
 def test_batch_norm_learns_again(batch: FlowBatch, tmp_path: Path) -> None:
     """Red when: frozen statistics are not distinguished from moving ones."""
     sums = [line["batch_norm_sum"] for line in lines_of("batch-norm", batch, 3, tmp_path / "large")]
-    assert sums[0] == sums[0]
+    assert math.isfinite(sums[0])
     assert len(set(sums)) == 3
     (line,) = lines_of("label-resize", batch, 1, tmp_path / "tiny")
     assert "batch_norm_sum" not in line
