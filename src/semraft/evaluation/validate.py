@@ -17,6 +17,7 @@ from semraft.models.raft import RAFT
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
 from semraft.sample import Estimate, FlowDataset, FlowSample
+from semraft.storage.atomic import atomic_write
 
 PADDED_BELOW = ("kitti", "kitti-2012")
 """Data sets whose published figures were made with all padding below the image."""
@@ -157,7 +158,7 @@ def keep_pair(folder: Path, sample: FlowSample, found: Estimate) -> None:
         for name in ("labels1", "occluded1")
         if (array := getattr(of, name)) is not None
     }
-    with directory.whole_file(folder / f"{sample.id.replace('/', '_')}.npz") as file:
+    with atomic_write(folder / f"{sample.id.replace('/', '_')}.npz") as file:
         np.savez_compressed(
             file,
             id=np.array(sample.id),

@@ -28,6 +28,7 @@ from semraft.models.weights import (
     settle_batch_norm,
 )
 from semraft.runs import directory
+from semraft.storage.atomic import atomic_write
 from semraft.storage.records import Count, DamagedFile
 from semraft.training.optim import make_optimizer
 
@@ -143,7 +144,7 @@ class TrainingState:
         # In memory first: torch would turn the error of a full disk into one that does not name it.
         packed = io.BytesIO()
         torch.save(saved, packed)
-        with directory.whole_file(path) as file:
+        with atomic_write(path) as file:
             file.write(packed.getbuffer())
 
     def restore(self, run: Path, device: torch.device, leads: bool) -> None:
@@ -267,7 +268,7 @@ def link_checkpoint(path: Path, name: str) -> None:
     try:
         os.link(path, partial)
     except OSError:  # gcsfuse, SMB, exFAT and others refuse with codes of their own.
-        with open(path, "rb") as source, directory.whole_file(path.with_name(name)) as copied:
+        with open(path, "rb") as source, atomic_write(path.with_name(name)) as copied:
             shutil.copyfileobj(source, copied)
         return
     os.replace(partial, path.with_name(name))
