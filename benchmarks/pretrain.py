@@ -37,6 +37,7 @@ from semraft.config.pretraining import CHAINS
 from semraft.models.weights import Layout, revert, shorten
 from semraft.runs import directory
 from semraft.runs.schema import MetricsLine
+from semraft.storage.atomic import atomic_write
 from semraft.storage.records import read_lines
 
 CARD, MILESTONE = "milestone.json", "milestone.safetensors"
@@ -102,7 +103,7 @@ def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> 
     assert stage is not None
     run = out / stage
     saved = torch.load(last_checkpoint(run), weights_only=True, map_location="cpu")
-    with directory.whole_file(out / MILESTONE) as file:
+    with atomic_write(out / MILESTONE) as file:
         file.write(half_precision(saved["model"], "princeton", saved["arch"]))
     config, environment = (
         load_config(run / directory.CONFIG),
@@ -163,7 +164,7 @@ def pack(out: Path, stages: list[str], carried: Path) -> None:
         moments |= {name: moments[name].bfloat16() for name in MOMENTS}
     texts = {name: (run / name).read_text() for name in CARRIED_FILES if (run / name).exists()}
     content = {"stage": stage, "checkpoint": saved, "texts": texts, "card": json.dumps(read_card(out))}
-    with directory.whole_file(carried) as file:
+    with atomic_write(carried) as file:
         torch.save(content, file)
 
 
@@ -176,7 +177,7 @@ def unpack(carried: Path, out: Path) -> None:
         directory.write_text(run / name, text)
     for moments in content["checkpoint"]["optimizer"]["state"].values():
         moments |= {name: moments[name].float() for name in MOMENTS}
-    with directory.whole_file(last_checkpoint(run)) as file:
+    with atomic_write(last_checkpoint(run)) as file:
         torch.save(content["checkpoint"], file)
     directory.write_text(out / CARD, content["card"])
 
