@@ -77,6 +77,8 @@ class Evaluation:
     """Difference from the way that the checkpoint's own run validates: a line, or empty."""
     derived: tuple[str, ...]
     """Strata that no data set gave: found by the forward-backward check of its two ground-truth flows."""
+    zero_flow_epe: float = math.nan
+    """EPE of a flow that is zero everywhere, on the same pixels, in px; NaN without ground truth."""
 
     def to_json(self) -> dict[str, Any]:
         """All but the rows, as values that `json` can write. NaN and Inf are null; see `non_finite`."""
@@ -190,6 +192,7 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
     if not scores:
         reason = f"; the first: {skipped[0].path}: {skipped[0].detail}" if skipped else ""
         raise ValueError(f"{_label(dataset)}: none of {len(skipped)} pairs could be scored{reason}")
+    valid_pixels = sum(score.record[ALL].valid for score in scores) or math.nan
     return Evaluation(
         dataset=dataset.name,
         split=dataset.split,
@@ -197,6 +200,7 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         per_sample=[score.row for score in scores],
         skipped=skipped,
         derived=("occluded", "visible") if any(score.occlusion_derived for score in scores) else (),
+        zero_flow_epe=math.fsum(score.zero_flow_error_px for score in scores) / valid_pixels,
     )
 
 
@@ -250,6 +254,7 @@ class _Score(NamedTuple):
     means: dict[str, Ratio]
     """Name -> number of pixels and sum over them, of what has no strata."""
     occlusion_derived: bool
+    zero_flow_error_px: float
 
 
 def head_scores(
@@ -296,7 +301,8 @@ def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
     row = {"id": sample.id, "scene": sample.scene, **pair_metrics(record)}
     row |= unpooled | mean_over_classes(unpooled)
     row |= {pixels_name(name): count for name, (count, _) in of_heads.items() if count}
-    return _Score(row, record, means, "occluded" in masks and sample.occluded1 is None)
+    zero_flow_error_px = float(endpoint_error(np.zeros_like(sample.flow), sample.flow, sample.valid).sum())
+    return _Score(row, record, means, "occluded" in masks and sample.occluded1 is None, zero_flow_error_px)
 
 
 def _pool(scores: Sequence[_Score]) -> dict[str, float]:

@@ -120,7 +120,7 @@ def write_validation(
     """
     for split, evaluation in evaluations.items():
         counts = {"pairs": float(len(evaluation.per_sample)), "skipped": float(len(evaluation.skipped))}
-        tracker.log(step, split, evaluation.metrics | counts)
+        tracker.log(step, split, evaluation.metrics | counts | {"zero_flow_epe": evaluation.zero_flow_epe})
         for problem in evaluation.skipped:
             directory.append_line(
                 run / directory.SKIPPED,
