@@ -268,6 +268,39 @@ def _files_recipes() -> dict[str, Recipe]:
             f"{what}; things stay as deep inside their class along the flow, and look the same",
             with_terms(base, *terms),
         ),
+        **_unsupervised_recipes(base),
+    }
+
+
+def _unsupervised_recipes(base: RunConfig) -> dict[str, Recipe]:
+    """Return the recipes that fine-tune the included weights on frames without ground-truth flow.
+
+    The terms have fixed weights, because a gradient-norm ratio needs a supervised loss to compare with. The
+    learning rate is low and the weights are averaged, so that the network keeps what it has already learned.
+    """
+    # Erased boxes would be wrong targets for the census loss, and real drives are never upside down.
+    augment = {"eraser_probability": 0.0, "asymmetric_probability": 0.0, "vertical_flip_probability": 0.0}
+    unsupervised = changed(
+        base,
+        data={"truth_frac": 0.0, "augment": augment},
+        model={"arch": "small", "weights": "small"},
+        optim={"steps": 1000, "batch": 2, "learning_rate": 2e-5, "ema": 0.99},
+        num_updates=8,
+        validation_updates=12,
+        validate_every=250,
+    )
+    visible = "where=unsupervised,mask=forward-backward"
+    census, signed_distance = f"census:1,{visible}", f"signed-distance:0.5,{visible}"
+    return {
+        "files-frames": Recipe(
+            "fine-tune the included weights on your frames, without ground-truth flow (census loss)",
+            with_terms(unsupervised, census),
+        ),
+        "files-unsupervised": Recipe(
+            "fine-tune the included weights on your frames and labels, without ground-truth flow (census and "
+            "signed-distance losses)",
+            with_terms(unsupervised, census, signed_distance),
+        ),
     }
 
 

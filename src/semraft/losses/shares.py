@@ -68,7 +68,14 @@ def never_acting(config: LossConfig, steps: int) -> list[str]:
 def _completed(chosen: TermConfig, step: int, known: Float[Tensor, "4"]) -> Float[Tensor, "4"]:
     """The state after a whole window: an empty window, and the weight."""
     flow_norm, term_norm, batches, _ = known.tolist()
-    if not batches or not flow_norm or not term_norm:
+    if batches and not flow_norm:
+        raise NoGradient(
+            f"loss term {chosen.name!r} has no share of the gradient: a share is relative to the flow loss, "
+            f"and the {int(batches)} batches up to step {step} had no ground-truth flow. Give the term a "
+            "fixed weight, or use the recipe files-unsupervised (frames and labels) or files-frames (frames "
+            "only)"
+        )
+    if not batches or not term_norm:
         raise NoGradient(
             f"loss term {chosen.name!r} has no share of the gradient: that of the flow loss and its own are "
             f"{flow_norm:g} and {term_norm:g} over {int(batches)} batches up to step {step}; give it a "
