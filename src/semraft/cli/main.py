@@ -16,6 +16,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
+from semraft.cli.listings import print_recipes
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.train_command import TRAIN_HELP as TRAIN_HELP
 from semraft.cli.train_command import train
@@ -75,11 +76,11 @@ def diagnose(
 
 
 def recipes(json: Json = False) -> None:
-    """List the recipes of `semraft train`."""
+    """List the recipes of `semraft train`, grouped by purpose."""
     from semraft.config.recipes import RECIPES
     from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 
-    print_table({name: recipe.about for name, recipe in (RECIPES | ALTERED_RECIPES).items()}, json)
+    print_recipes(RECIPES | ALTERED_RECIPES, json)
 
 
 def losses(json: Json = False) -> None:

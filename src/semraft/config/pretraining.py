@@ -87,8 +87,8 @@ CHAINS: dict[str, dict[str, RunConfig]] = {
 def about(config: RunConfig) -> str:
     """A line about a stage."""
     data, (height, width) = config.data, config.data.crop
-    mixed = " and the world" if "world" in data.train else ""
+    mixed = " and driving scenes" if "world" in data.train else ""
     return (
-        f"a stage of pre-training RAFT small: shapes{mixed}, {height}x{width}, motion of about "
-        f"{data.shapes.motion_px:g} px, {config.num_updates} refinements (`make weights` runs them all)"
+        f"RAFT small on shapes{mixed} at {height}x{width}, about {data.shapes.motion_px:g} px of motion, "
+        f"{config.num_updates} iterations"
     )

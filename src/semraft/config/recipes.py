@@ -24,10 +24,12 @@ from semraft.config import (
 
 @dataclass(frozen=True, slots=True)
 class Recipe:
-    """A named run: its purpose and its configuration."""
+    """A complete configuration with a one-line description."""
 
     about: str
     config: RunConfig
+    experiment: bool = False
+    """Whether `semraft recipes` lists it under "Experiments". Other recipes are grouped by their data."""
 
 
 V1 = TermConfig(name="semantic-v1", weight=0.5)
@@ -104,51 +106,47 @@ def _idea_recipes() -> dict[str, Recipe]:
     still = f"zero-forcing:share=0.1,{_RAMPED}"
     return {
         "world-v1-instance": Recipe(
-            "V1's smoothness inside instances instead of classes",
+            "V1 smoothness within instances instead of classes",
             _on_the_world("smoothness:0.5,order=1,boundary=instance,mask=same-label"),
         ),
         "world-smoothness2": Recipe(
-            "second-order smoothness inside classes: planes may slant",
+            "second-order smoothness within classes, which allows slanted planes",
             _on_the_world(f"smoothness:share=0.1,order=2,{_RAMPED}"),
         ),
         "world-label-warp": Recipe(
-            "labels of things must match along the flow, but where forward and backward flow disagree",
+            "label-warp loss on objects, masked by the forward-backward check",
             _on_the_world(f"{warp},{there}"),
         ),
-        "world-signed-distance": Recipe(
-            "things stay as deep inside their class along the flow, and look the same",
-            _on_the_world(*along_the_flow(0.4, 0.2, f"where=things,{_RAMPED}")),
-        ),
         "world-occlusion": Recipe(
-            "label warp where an occlusion head, learning from the exact occlusion, sees frame 2",
+            "label-warp loss, masked by an occlusion head that is trained on ground-truth occlusion",
             _on_the_world("occlusion:0.5", f"{warp},mask=predicted", heads=("occlusion",)),
         ),
         "world-decoder": Recipe(
-            "classes of both frames are decoded from the features that are matched",
+            "world-base with a segmentation decoder on the matching features",
             _on_the_world(decoder, heads=("decoder",)),
         ),
         "world-decoder-temporal": Recipe(
-            "world-decoder whose classes must agree along the flow",
+            "world-decoder with a temporal consistency loss on the predicted classes",
             _on_the_world(decoder, consistency, heads=("decoder",)),
         ),
         "world-decoder-down": Recipe(
-            "world-decoder two stages further down and back up",
+            "world-decoder with two more downsampling and upsampling stages",
             _on_the_world(decoder, heads=("decoder-down",)),
         ),
         "world-decoder-context": Recipe(
-            "world-decoder whose classes of both frames enter the context",
+            "world-decoder with the predicted classes of both frames as input to the context",
             _on_the_world(decoder, heads=("decoder",), conditioning="decoder"),
         ),
         "world-conditioning": Recipe(
-            "the true classes of both frames enter the context of world-base; it needs them to be scored too",
+            "world-base with ground-truth classes as input to the context; evaluation needs labels too",
             _on_the_world(conditioning="truth"),
         ),
         "world-occlusion-consistency": Recipe(
-            "occlusion by the network's own forward and backward flow, and none in still pictures",
+            "an occlusion head trained on the forward-backward check, and zero flow for identical frames",
             _on_the_world("occlusion:0.5,mask=forward-backward,ramp=150", still, heads=("occlusion",)),
         ),
         "world-consistency": Recipe(
-            "still pictures do not move, and a mirrored, scaled part of a pair moves as the pair",
+            "self-supervision: zero flow for identical frames, and consistency under flips and scaling",
             _on_the_world(still, f"transform-consistency:share=0.2,{_RAMPED}"),
         ),
     }
@@ -157,12 +155,12 @@ def _idea_recipes() -> dict[str, Recipe]:
 def _few_truths_recipes() -> dict[str, Recipe]:
     """A part of the pairs with flow truth, the others with labels and nothing else that is exact."""
     few = {"truth_frac": 0.25}
-    what = "a quarter of the pairs with flow truth"
+    what = "ground truth for a quarter of the pairs"
     by_itself = "where=unsupervised,mask=forward-backward,measure-after=150,ramp=100"
     return {
         "world-few-truths-base": Recipe(f"world-base with {what}", changed(WORLD, data=few)),
         "world-few-truths": Recipe(
-            f"{what}; the others teach by signed distance and census, where forward and backward flow agree",
+            f"{what}; signed-distance and census losses supervise the other pairs",
             changed(with_terms(WORLD, *along_the_flow(0.4, 0.4, by_itself)), data=few),
         ),
     }
@@ -187,7 +185,7 @@ def _movers_recipes() -> dict[str, Recipe]:
     def go_on(config: RunConfig) -> RunConfig:
         return _go_on(changed(config, data={"truth": "static", "world": {"seed": 3}}))
 
-    what = "no flow truth on what moves"
+    what = "no ground truth on moving objects"
     itself = "where=things,mask=forward-backward,labels=decoder,measure-after=80,ramp=40"
     decoded = ("segmentation:0.5", *along_the_flow(0.6, 0.6, itself))
     return {
@@ -195,14 +193,15 @@ def _movers_recipes() -> dict[str, Recipe]:
             f"world-base with {what}, as in KITTI 2012",
             changed(WORLD, data={"truth": "static", "world": {"seed": 2}}),
         ),
-        "world-movers-base": Recipe(f"250 steps more, {what}; give --model.weights", go_on(WORLD)),
+        "world-movers-base": Recipe(
+            f"fine-tune for 250 steps with {what}; needs --model.weights", go_on(WORLD)
+        ),
         "world-movers-signed-distance": Recipe(
-            f"250 steps more, {what}: things are led by signed distance and census; give --model.weights",
+            "world-movers-base with signed-distance and census losses on objects",
             go_on(_on_the_world(*along_the_flow(0.6, 0.6, "where=things,ramp=50"))),
         ),
         "world-movers-decoder": Recipe(
-            f"250 steps more, {what}: the same by the network's own decoder and forward-backward occlusion, "
-            f"without an exact label; give --model.weights",
+            "world-movers-signed-distance with predicted labels and forward-backward occlusion masks",
             go_on(_on_the_world(*decoded, heads=("decoder",))),
         ),
     }
@@ -216,10 +215,10 @@ def _divergence_recipes() -> dict[str, Recipe]:
     """
     clean = _go_on(changed(WORLD, data={"world": {"seed": 5}}, loss={"terms": ()}))
     return {
-        "world-divergence-base": Recipe("250 steps more, the flow loss alone; give --model.weights", clean),
-        "world-divergence-v1": Recipe(
-            "250 steps more, with semantic smoothness V1; give --model.weights", _with_v1(clean)
+        "world-divergence-base": Recipe(
+            "fine-tune for 250 steps with only the flow loss; needs --model.weights", clean
         ),
+        "world-divergence-v1": Recipe("world-divergence-base with semantic smoothness V1", _with_v1(clean)),
     }
 
 
@@ -233,14 +232,14 @@ def _study_recipes() -> dict[str, Recipe]:
     for name, (train, validation) in mixtures.items():
         base = changed(STUDY, data={"train": train, "validation": validation})
         overfit = changed(base, data={"train_pairs": 100}, optim={"steps": 5000}, validate_every=1000)
-        what = f"fine-tune RAFT on {name.replace('+', ' and ')}, the study's protocol; give --model.weights"
-        few = f"overfit 100 pairs of {name.replace('+', ' and ')}: does the loss fall at all?"
+        what = f"fine-tune RAFT on {name.replace('+', ' and ')} for 100,000 steps; needs --model.weights"
+        few = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
         recipes |= {
             f"{name}-baseline": Recipe(what, base),
-            f"{name}-semantic-v1": Recipe(f"{what}; with semantic smoothness V1", _with_v1(base)),
+            f"{name}-semantic-v1": Recipe(f"{name}-baseline with semantic smoothness V1", _with_v1(base)),
             f"{name}-overfit-100": Recipe(few, overfit),
             f"{name}-overfit-100-semantic-v1": Recipe(
-                f"{few} With semantic smoothness V1", _with_v1(overfit)
+                f"{name}-overfit-100 with semantic smoothness V1", _with_v1(overfit)
             ),
         }
     return recipes
@@ -261,11 +260,11 @@ def _files_recipes() -> dict[str, Recipe]:
         checkpoint_every=250,
     )
     terms = along_the_flow(0.4, 0.2, "where=things,mask=forward-backward,ramp=200")
-    what = "fine-tune RAFT on files of your own; give --data.root and --model.weights"
+    what = "fine-tune RAFT on your own files; needs --data.root and --model.weights"
     return {
         "files-base": Recipe(what, base),
         "files-semantic": Recipe(
-            f"{what}; things stay as deep inside their class along the flow, and look the same",
+            "files-base with signed-distance and census losses on objects",
             with_terms(base, *terms),
         ),
         **_unsupervised_recipes(base),
@@ -313,10 +312,14 @@ def named(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
 
 RECIPES = named(
     {
-        "world-base": Recipe("tiny RAFT on the procedural world, minutes on two cores", WORLD),
+        "world-base": Recipe("train a tiny RAFT from scratch; takes a few minutes on two cores", WORLD),
         "world-semantic-v1": Recipe("world-base with semantic smoothness V1", _with_v1(WORLD)),
+        "world-signed-distance": Recipe(
+            "world-base with signed-distance and census losses on objects",
+            _on_the_world(*along_the_flow(0.4, 0.2, f"where=things,{_RAMPED}")),
+        ),
         "world-long": Recipe(
-            "tiny RAFT on the procedural world, 40 minutes on one core: a lower EPE than OpenCV DIS (medium)",
+            "world-base for 4000 steps (40 minutes on one core), which beats OpenCV's DIS in EPE",
             changed(
                 WORLD,
                 data={"world": {"scenes": 2000}},
@@ -328,7 +331,7 @@ RECIPES = named(
         ),
         "chairs": Recipe("RAFT's first stage: FlyingChairs from scratch", CHAIRS),
         "things": Recipe(
-            "RAFT's second stage: FlyingThings3D; give the first stage's --model.weights",
+            "RAFT's second stage: FlyingThings3D; needs the first stage's checkpoint as --model.weights",
             changed(
                 CHAIRS,
                 data={
@@ -339,10 +342,11 @@ RECIPES = named(
                 optim={"batch": 6, "learning_rate": 1.25e-4},
             ),
         ),
-        **_idea_recipes(),
-        **_movers_recipes(),
-        **_few_truths_recipes(),
-        **_divergence_recipes(),
+        **{
+            name: replace(recipe, experiment=True)
+            for recipes in (_idea_recipes(), _movers_recipes(), _few_truths_recipes(), _divergence_recipes())
+            for name, recipe in recipes.items()
+        },
         **_study_recipes(),
         **_files_recipes(),
         **{

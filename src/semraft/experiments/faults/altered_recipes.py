@@ -35,7 +35,7 @@ def _fault_recipes() -> dict[str, Recipe]:
             optim = replace(sound.optim, steps=60, batch=2, learning_rate=2e-4)
             config = replace(sound, model=model, optim=optim)
         planted = FaultConfig(kind=fault, step=config.optim.steps // 2 + 1).text
-        about = f"from half-way on {about}: is it found?"
+        about = f"from the middle of the run, {about}"
         recipes[f"fault-{fault}"] = Recipe(about, replace(config, altered=(planted,)))
     return recipes
 
@@ -46,7 +46,7 @@ def _as_it_was_recipes() -> dict[str, Recipe]:
     base = replace(base, altered=("fixed-draws", "as-zero"), loss=LossConfig(gamma=0.85, normalize="all"))
     v1 = replace(base.loss, terms=(parse_term("semantic-v1:1"),))
     v1_too = replace(base, loss=v1, altered=(*base.altered, "v1-mean-all", "v1-broadcast-mask"))
-    what = "as the original study's code was, at the world's scale: one run whatever --seed is"
+    what = "with the bugs of the original study's code; --seed has no effect"
     return {
         "world-as-it-was-base": Recipe(f"world-divergence-base {what}", base),
         "world-as-it-was": Recipe(f"world-divergence-v1 {what}", v1_too),

@@ -10,18 +10,18 @@ from dataclasses import dataclass
 Fault = str
 """One of FAULTS, or `none`."""
 FAULTS: dict[Fault, str] = {
-    "learning-rate": "the learning rate is 30 times the schedule's",
-    "v1-weight": "semantic smoothness V1 weighs 20",
-    "v1-constant": "semantic smoothness V1 weighs 5 and stays there while the learning rate falls",
-    "label-resize": "labels are resized bilinearly, like pictures",
-    "flow-scale": "resizing a pair leaves its flow in pixels of the old size",
+    "learning-rate": "the learning rate is 30 times too high",
+    "v1-weight": "the weight of semantic smoothness V1 is 20",
+    "v1-constant": "the weight of semantic smoothness V1 stays at 5 while the learning rate falls",
+    "label-resize": "labels are resized bilinearly, like images",
+    "flow-scale": "flow vectors are not rescaled when a pair is resized",
     "swapped-flow": "u and v are swapped in 1 of 100 samples",
-    "invalid-zeros": "pixels without flow truth count as valid ones that stand still",
-    "batch-norm": "batch norm that should stay frozen, as in fine-tuning, learns again",
-    "normalization": "the flow loss is divided by all pixels, its terms by the valid ones",
-    "half-overflow": "correlations pass through float16 and leave its range",
-    "no-clipping": "the gradient is not clipped any more",
-    "optimizer-restart": "AdamW forgets its moments, as in a restart without the optimiser's state",
+    "invalid-zeros": "pixels without ground truth count as valid, with zero flow",
+    "batch-norm": "batch norm statistics that should stay frozen are updated",
+    "normalization": "the flow loss is averaged over all pixels, but the auxiliary terms over valid pixels",
+    "half-overflow": "correlations overflow in float16",
+    "no-clipping": "gradients are not clipped",
+    "optimizer-restart": "AdamW's moments are reset, as in a restart without the optimizer state",
 }
 """Fault -> the change of a training that it makes."""
 
