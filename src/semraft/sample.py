@@ -304,10 +304,13 @@ class Pair:
     id: str
     scene: str
     files: dict[str, Path]
+    indexed_sizes: dict[Path, int] = dataclasses.field(default_factory=dict, compare=False, repr=False)
+    """File sizes in bytes that the dataset's index found. They save a second `stat` call per file."""
 
     def sizes(self) -> dict[str, int]:
-        """Role -> bytes of its file."""
-        return {role: path.stat().st_size for role, path in self.files.items()}
+        """Return the size in bytes of the file of each role."""
+        known = self.indexed_sizes
+        return {role: known.get(path) or path.stat().st_size for role, path in self.files.items()}
 
 
 @contextmanager

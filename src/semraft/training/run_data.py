@@ -1,7 +1,10 @@
 """Data sets of a run from its configuration, and their record."""
 
+import functools
 import hashlib
+import os
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Literal
 
@@ -137,9 +140,10 @@ def data_record(
 
     `trained_on` is the number of validation pairs that are training pairs too.
     """
-    trained = {_identity(dataset, pair) for dataset in training for pair in dataset.pairs}
+    identity = functools.partial(_identity, functools.cache(_resolve_folder))
+    trained = {identity(dataset, pair) for dataset in training for pair in dataset.pairs}
     trained_on = {
-        split: sum(_identity(dataset, dataset.pairs[index]) in trained for index in indices)
+        split: sum(identity(dataset, dataset.pairs[index]) in trained for index in indices)
         for split, (dataset, indices) in validation.items()
     }
     every = (*training, *(dataset for dataset, _ in validation.values()))
@@ -215,9 +219,29 @@ def require_same_data(
         print(f"! {name} has {change}", file=sys.stderr)
 
 
-def _identity(dataset: FlowDataset, pair: Pair) -> str:
-    """Identity of a pair: the file of frame 1, or for made scenes the set and the id."""
-    return str(pair.files["image1"].resolve()) if pair.files else f"{dataset.name} {pair.id}"
+def _identity(
+    resolve_folder: Callable[[Path], tuple[Path, set[str]]], dataset: FlowDataset, pair: Pair
+) -> str:
+    """Identify a pair by the real path of frame 1, or a synthetic scene by its dataset and id."""
+    if not pair.files:
+        return f"{dataset.name} {pair.id}"
+    path = pair.files["image1"]
+    # Resolving every path would cost one `stat` call for each of its components.
+    folder, links = resolve_folder(path.parent)
+    if path.name in links:
+        path = folder / path.readlink()
+        folder, links = resolve_folder(path.parent)
+    return str(path.resolve() if path.name in links else folder / path.name)
+
+
+def _resolve_folder(folder: Path) -> tuple[Path, set[str]]:
+    """Return the real path of a folder and the names of the symbolic links in it."""
+    try:
+        with os.scandir(folder) as entries:
+            links = {entry.name for entry in entries if entry.is_symlink()}
+    except OSError:  # A folder may allow opening its files without allowing to list them.
+        links = set()
+    return folder.resolve(), links
 
 
 def fingerprint(dataset: FlowDataset) -> str:

@@ -4,10 +4,12 @@ Common to all data sets; the names of folders and files are in the module of eac
 13 000 pairs take seconds.
 """
 
+import dataclasses
 import functools
 import os
 import re
-from collections.abc import Callable, Iterable, Mapping
+import stat
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -22,7 +24,7 @@ from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, Fra
 from semraft.sample import WrongSize as WrongSize
 from semraft.storage.records import read_bytes
 
-Listing = Callable[[Path], dict[str, int]]
+Listing = Callable[[Path], Mapping[str, int]]
 """Folder -> name and size in bytes of each of its files; empty where there is no folder."""
 Readers = Mapping[str, Callable[..., np.ndarray]]
 """Role of a file -> its reader, a function of path and `part`."""
@@ -34,14 +36,39 @@ SamplePart = tuple[FlowSample, tuple[int, int]]
 
 def new_listing() -> Listing:
     """A Listing that reads each folder once: an index asks for the same few folders thousands of times."""
-    return functools.cache(_file_sizes)
+    return functools.cache(_FileSizes)
 
 
-def _file_sizes(folder: Path) -> dict[str, int]:
-    if not folder.is_dir():
-        return {}
-    with os.scandir(folder) as entries:
-        return {entry.name: entry.stat().st_size for entry in entries if entry.is_file()}
+class _FileSizes(Mapping[str, int]):
+    """The sizes of a folder's files by name. A size costs one `stat` call, when it is first looked up.
+
+    On a network file system each call takes about a millisecond, and no pair uses most of VIPER's files.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._entries: dict[str, os.DirEntry[str]] = {}
+        if folder.is_dir():
+            with os.scandir(folder) as entries:
+                self._entries = {e.name: e for e in entries if not e.is_dir(follow_symlinks=False)}
+
+    def __getitem__(self, name: str) -> int:
+        entry = self._entries[name]
+        try:
+            found = entry.stat()
+        except FileNotFoundError:  # A broken link.
+            raise KeyError(name) from None
+        if not stat.S_ISREG(found.st_mode):
+            raise KeyError(name)
+        return found.st_size
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._entries
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._entries)
+
+    def __len__(self) -> int:
+        return len(self._entries)
 
 
 def subfolders(folder: Path, pattern: str = ".*") -> list[Path]:
@@ -132,7 +159,8 @@ def make_dataset(
             elif size == 0:
                 problems.append(Problem(pair.id, pair.files[role], "empty", f"0 bytes ({role})"))
         if all(sizes.values()):
-            pairs.append(pair)
+            indexed = {pair.files[role]: size for role, size in sizes.items() if size}
+            pairs.append(dataclasses.replace(pair, indexed_sizes=indexed))
     provides = set(OPTIONAL_FIELDS).intersection(*(pair.files for pair in pairs)) if pairs else set()
     if "backward_flow" in provides:
         provides.add("backward_valid")
