@@ -19,6 +19,12 @@ from semraft.sample import OPTIONAL_FIELDS, FlowBatch, FlowSample
 
 ALIGNED_BYTES = 64
 """Fields begin at multiples of it: a device reads no number across its own unit of memory."""
+BYTES_PER_PIXEL = {
+    **{"image1": 3, "image2": 3, "flow": 8, "valid": 1, "valid_noc": 1, "backward_flow": 8},
+    **{"backward_valid": 1, "labels1": 1, "labels2": 1, "instances1": 4, "instances2": 4},
+    **{"occluded1": 1, "occluded2": 1, "moving1": 1},
+}
+"""The size of each field of a sample."""
 
 
 class Place(NamedTuple):
@@ -63,6 +69,12 @@ class Block:
 def is_pinned_for(device: torch.device) -> bool:
     """True where batches wait in page-locked memory, which CUDA copies from while it computes."""
     return device.type == "cuda"
+
+
+def block_bytes(samples: int, size: tuple[int, int], optional: Collection[str]) -> int:
+    """Compute an upper bound on the size of a block of `samples` samples with the given optional fields."""
+    fields = ("image1", "image2", "flow", "valid", *optional)
+    return sum(samples * prod(size) * BYTES_PER_PIXEL[name] + ALIGNED_BYTES for name in fields)
 
 
 def block_of(samples: Sequence[FlowSample], optional: Collection[str] = OPTIONAL_FIELDS) -> Block:

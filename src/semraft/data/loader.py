@@ -17,11 +17,12 @@ from typing import Any, NamedTuple, TypedDict
 import cv2
 import numpy as np
 import torch
-from torch.utils.data import DataLoader, Dataset
+from torch.utils.data import DataLoader, Dataset, get_worker_info
 
 from semraft.config import DataConfig, OptimConfig
+from semraft.data import shared_memory
 from semraft.data.augment import Resize, augment, draw_window, resize
-from semraft.data.block import Block, block_of, is_pinned_for
+from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
 from semraft.sample import (
     OPTIONAL_FIELDS,
@@ -161,18 +162,29 @@ def training_batches(
         training_sample, seed=seed, datasets=datasets, weights=weights, config=config, resized=resized
     )
     share = optim.batch // processes
-    # Of all data sets, not of a batch's samples: a loss must not depend on who is in a batch.
-    in_all = tuple(name for name in OPTIONAL_FIELDS if all(name in dataset.provides for dataset in datasets))
+    in_all = _common_fields(datasets)
     loader = DataLoader(
         _Steps(sample, optim.batch, range(rank * share, (rank + 1) * share), in_all),
         batch_size=None,
         sampler=range(first_step, optim.steps),
-        num_workers=config.workers,
+        num_workers=usable_workers(datasets, config, share),
         worker_init_fn=_start_worker,
         pin_memory=is_pinned_for(device),
         generator=torch.Generator(),  # DataLoader draws a seed for its workers: not from the global one.
     )
     return _on_their_way(loader, device)
+
+
+def usable_workers(datasets: Sequence[FlowDataset], config: DataConfig, samples: int) -> int:
+    """Return `config.workers`, or fewer if their batches of `samples` samples do not fit into /dev/shm."""
+    assert config.workers != "auto"
+    batch_bytes = block_bytes(samples, config.crop, _common_fields(datasets))
+    return shared_memory.workers_that_fit(config.workers, batch_bytes)
+
+
+def _common_fields(datasets: Sequence[FlowDataset]) -> tuple[str, ...]:
+    """Return the optional fields that all datasets have: a loss must not depend on a batch's samples."""
+    return tuple(name for name in OPTIONAL_FIELDS if all(name in dataset.provides for dataset in datasets))
 
 
 class _Loaded(NamedTuple):
@@ -202,7 +214,18 @@ class _Steps(Dataset[_Result]):
         except (DamagedFile, OSError) as error:
             return error
         skipped = [entry for _, skipped in loaded for entry in skipped]
-        return _Loaded(block_of([sample for sample, _ in loaded], self.optional), skipped)
+        block = block_of([sample for sample, _ in loaded], self.optional)
+        if get_worker_info() is not None:
+            try:
+                # The queue's own thread would do this otherwise, and drop the batch if it fails.
+                block.content.share_memory_()  # type: ignore[no-untyped-call]
+            except RuntimeError as error:
+                reason = str(error).partition("\n")[0]
+                return OSError(
+                    f"a loader worker cannot put its batch into {shared_memory.SHARED_MEMORY} ({reason}): "
+                    f"free some of it, {shared_memory.REMEDY}, or use --data.workers 0"
+                )
+        return _Loaded(block, skipped)
 
 
 def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[TrainingBatch, None, None]:
@@ -232,7 +255,10 @@ def _next_loaded(batches: Iterator[_Result]) -> _Result | None:
         workers = getattr(batches, "_workers", ())
         if isinstance(error, RuntimeError) and all(worker.is_alive() for worker in workers):
             raise
-        return ChildProcessError(f"a loader process was killed, for lack of memory perhaps ({error})")
+        return ChildProcessError(
+            f"a loader process was killed ({error}), perhaps for lack of memory or of shared memory "
+            f"({shared_memory.REMEDY})"
+        )
 
 
 def _start_worker(worker: int) -> None:

@@ -1,0 +1,52 @@
+"""The shared memory through which loader workers send their batches.
+
+Docker limits /dev/shm to 64 MB by default, and one batch of the VIPER recipes takes 41.5 MB. When /dev/shm is
+full, torch's DataLoader drops the batch and then waits for it forever.
+"""
+
+import math
+import os
+import shutil
+import sys
+from pathlib import Path
+
+SHARED_MEMORY = Path("/dev/shm")
+BATCHES_PER_WORKER = 2
+"""Batches that DataLoader prefetches per worker."""
+BATCHES_IN_USE = 3
+"""Batches that the training process holds: the previous one, the current one and the next one."""
+REMEDY = "in Docker pass --shm-size or --ipc=host"
+
+
+def free_bytes() -> float:
+    """Return the free space of /dev/shm, or infinity if shared memory has no such limit."""
+    if sys.platform != "linux":
+        return math.inf
+    try:
+        usage = shutil.disk_usage(SHARED_MEMORY)
+    except OSError:
+        return 0.0
+    return float(usage.free) if usage.total else math.inf  # An unlimited tmpfs reports a size of 0.
+
+
+def workers_that_fit(workers: int, batch_bytes: int) -> int:
+    """Reduce the number of loader workers until their batches fit into /dev/shm, and report the change.
+
+    The number of workers affects only the speed of a training run, not its batches.
+
+    Args:
+        workers: The requested number of workers of this process.
+        batch_bytes: The size of this process's part of one batch.
+    """
+    on_this_machine = batch_bytes * int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
+    needed, free = (BATCHES_PER_WORKER * workers + BATCHES_IN_USE) * on_this_machine, free_bytes()
+    if workers == 0 or needed <= free:
+        return workers
+    fitting = max(0, (int(free) // on_this_machine - BATCHES_IN_USE) // BATCHES_PER_WORKER)
+    print(
+        f"! {SHARED_MEMORY} has {free / 1e6:.0f} MB free, but {workers} loader workers need "
+        f"{math.ceil(needed / 1e6)} MB: using {fitting}, which may be slower; in Docker pass "
+        f"--shm-size={math.ceil(needed / 2**30)}g",
+        file=sys.stderr,
+    )
+    return fitting
