@@ -1,5 +1,7 @@
 """Fixtures every test may use, and what a run of all tests says of itself."""
 
+from collections.abc import Iterator
+
 import numpy as np
 import pytest
 import torch
@@ -32,6 +34,15 @@ def pytest_deselected(items: list[pytest.Item]) -> None:
 @pytest.fixture(autouse=True)
 def types_are_checked() -> None:
     first_calls.check_again()
+
+
+@pytest.fixture(autouse=True, scope="session")
+def no_downloads(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Keep every test away from the host of the public weights, and from the user's cache of them."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SEMRAFT_WEIGHTS_URL", tmp_path_factory.mktemp("empty-mirror").as_uri())
+        patch.setenv("TORCH_HOME", str(tmp_path_factory.mktemp("torch-home")))
+        yield
 
 
 @pytest.fixture

@@ -220,15 +220,14 @@ def predict(
 
 
 def weights(json: Json = False) -> None:
-    """List the weights that come with semraft and the public files it reads."""
+    """List the included weights and the public weights that are downloaded by name."""
     from semraft.shipped import weights_table
 
     rows = weights_table()
-    short = {
-        name: f"RAFT {row['arch']}, {row['about']}; {'shipped' if row['shipped'] else row['source']}; "
-        f"sha256 {row['sha256'][:8]}"
-        for name, row in rows.items()
-    }
+    short = {}
+    for name, row in rows.items():
+        source = "included" if row["shipped"] else "downloaded on first use" if row["url"] else row["source"]
+        short[name] = f"RAFT {row['arch']}, {row['about']}; {source}; sha256 {row['sha256'][:8]}"
     print_table(rows if json else short, json)
 
 

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 from json import dumps
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -19,7 +20,7 @@ LabelTable = Annotated[
     IdTable | None, arg(help="The table of the ids in label files, if not the data set's own.")
 ]
 Weights = Annotated[
-    str, arg(help="A name that `semraft weights` lists, or a file: of semraft, public RAFT or torchvision.")
+    str, arg(help="A name that `semraft weights` lists, or a file of semraft, RAFT or torchvision.")
 ]
 NumUpdates = Annotated[
     int | None, arg(help="Refinements; those the weights were validated with, or 24, without it.")
@@ -93,4 +94,11 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
     )
     registry = tyro.constructors.ConstructorRegistry()
     registry.primitive_rule(lambda info: term if info.type is TermConfig else None)
-    return tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
+    config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
+    names_arch = any(word.partition("=")[0] == "--model.arch" for word in options)
+    if config.model.weights in ("", default.model.weights) or (names_arch and config.model.arch != "auto"):
+        return config
+    from semraft.models.weights import resolve_arch
+
+    # The recipe's architecture applies to random weights. Given weights bring their own.
+    return replace(config, model=resolve_arch(replace(config.model, arch="auto")))

@@ -41,10 +41,13 @@ Conditioning = Literal["none", "truth", "decoder"]
 class ModelConfig:
     """The network and where its weights come from."""
 
-    arch: Literal["large", "small", "tiny"] = "large"
-    """RAFT as published (large, small), or a small one for studies on a CPU (tiny)."""
+    arch: Literal["auto", "large", "small", "tiny"] = "auto"
+    """The architecture: RAFT as published (large, small), or a smaller one for studies on a CPU (tiny). With
+    --model.weights it is read from the weights, and this option only checks it. Without weights, `auto` is
+    large."""
     weights: str = ""
-    """A checkpoint to start from: semraft's own, a public RAFT .pth or torchvision's. Empty: from scratch."""
+    """Weights to start from: a name that `semraft weights` lists, such as raft-things, or a file of semraft,
+    RAFT or torchvision. Default: random weights."""
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
     """Batch norm statistics: `auto` learns them from scratch and freezes them with `weights`."""
     correlation: CorrelationKind = "auto"
@@ -61,6 +64,8 @@ class ModelConfig:
     is used), or those that its own decoder sees. At the first step they change nothing."""
 
     def __post_init__(self) -> None:
+        if self.arch == "auto" and not self.weights:
+            object.__setattr__(self, "arch", "large")
         both = {"decoder", "decoder-down"} <= set(self.heads) or len(set(self.heads)) < len(self.heads)
         require(not both, "model.heads", " ".join(self.heads), "each head once, and one decoder at most")
         decodes = self.conditioning != "decoder" or bool({"decoder", "decoder-down"} & set(self.heads))

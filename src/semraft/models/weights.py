@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any, Literal, NamedTuple, Required, TypedDict, TypeVar
+from typing import Annotated, Any, Literal, NamedTuple, Required, TypedDict, TypeVar, cast
 
 import msgspec
 import torch
@@ -107,6 +107,17 @@ def settle_batch_norm(config: ModelConfig) -> ModelConfig:
     return replace(config, batch_norm=resolved) if config.batch_norm == "auto" else config
 
 
+def resolve_arch(config: ModelConfig) -> ModelConfig:
+    """Replace `arch="auto"` with the architecture of the configuration's weights.
+
+    Raises:
+        DamagedFile, ValueError, OSError: See `load_model`.
+    """
+    if config.arch != "auto":
+        return config
+    return replace(config, arch=cast(Any, load_model(config.weights).arch))
+
+
 def build_model(config: ModelConfig, seed: int) -> RAFT:
     """The network a run starts from: given weights, or random ones that `seed` determines.
 
@@ -115,7 +126,7 @@ def build_model(config: ModelConfig, seed: int) -> RAFT:
             conditioning that the configuration does not name.
     """
     if config.weights:
-        model = load_model(config.weights, arch=config.arch)
+        model = load_model(config.weights, arch=None if config.arch == "auto" else config.arch)
         # A run is validated as RAFT's own were, whatever it starts from.
         model.validation_start, model.validation_finish = "zero", "none"
         if unnamed := [head for head in model.heads if head not in config.heads]:
@@ -142,12 +153,13 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
     """The network of the given weights, in training mode.
 
     Args:
-        source: A shipped name ("" is the default), a file, or what is in one.
+        source: A name that `semraft weights` lists ("" is the default), a file, or a file's content.
         arch: The architecture that the weights must have, if given.
 
     Raises:
         DamagedFile: See `load_state`.
         ValueError: See `load_state`; or the weights are of another architecture than `arch`, or not finite.
+        OSError: Public weights cannot be downloaded.
     """
     file = weights_file(str(source)) if isinstance(source, str | Path) else None
     tensors = source if file is None else read_tensors(file)
@@ -159,7 +171,10 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
         raise DamagedFile(file, str(error)) from error
     if arch not in (None, model.arch):
         whose = "the weights" if file is None else file.name
-        raise ValueError(f"{whose} are of RAFT {model.arch}, asked for was {arch} (--model.arch)")
+        raise ValueError(
+            f"{whose}: the architecture is {model.arch}, but {arch} was requested; omit --model.arch (in "
+            "Python: `arch`) to read it from the weights"
+        )
     if file is not None and is_shipped(file):  # Their layout, the public one, has no place for these.
         validated = card(file.stem)
         model.validation_updates, model.validation_start = validated["refinements"], validated["start"]

@@ -46,6 +46,20 @@ def create_run(run: Path, config: str) -> None:
     Raises:
         ValueError: There is a run with a checkpoint in it, or of another configuration.
     """
+    require_new_run(run, config)
+    (run / CHECKPOINTS).mkdir(parents=True, exist_ok=True)
+    records = (run / name for name in (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS))
+    for old in (*records, *run.glob("events.out.tfevents.*"), *(run / CHECKPOINTS).iterdir()):
+        old.unlink(missing_ok=True)
+    write_text(run / CONFIG, config)
+
+
+def require_new_run(run: Path, config: str) -> None:
+    """Check that `create_run` may use a folder, without writing anything.
+
+    Raises:
+        ValueError: The folder holds a run with a checkpoint, or a run with another configuration.
+    """
     if (run / CHECKPOINTS / "last.pt").exists():
         raise ValueError(
             f"{run} holds a run already: go on with `semraft train --resume {run}` or choose another --output"
@@ -55,11 +69,6 @@ def create_run(run: Path, config: str) -> None:
             f"{run} holds a run of another configuration, without a checkpoint: begin that one again with "
             f"`semraft train --resume {run}`, delete it or choose another --output"
         )
-    (run / CHECKPOINTS).mkdir(parents=True, exist_ok=True)
-    records = (run / name for name in (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS))
-    for old in (*records, *run.glob("events.out.tfevents.*"), *(run / CHECKPOINTS).iterdir()):
-        old.unlink(missing_ok=True)
-    write_text(run / CONFIG, config)
 
 
 def forget_after(path: Path, step: int) -> None:

@@ -119,7 +119,10 @@ def settings_of(config: RunConfig) -> dict[str, Any]:
 
 def differing_fields(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[str]:
     """Fields in which the settings of two configurations differ as experiments, names and places aside."""
-    return [name for name in one if name not in (*NAMES, *PLACES) and one[name] != two[name]]
+    ignored: tuple[str, ...] = (*NAMES, *PLACES)
+    if "auto" in (one.get("model.arch"), two.get("model.arch")):  # The weights determine it.
+        ignored = (*ignored, "model.arch")
+    return [name for name in one if name not in ignored and one[name] != two[name]]
 
 
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:

@@ -2,9 +2,10 @@
 
 import json
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -13,13 +14,18 @@ from tqdm import tqdm
 
 from semraft import distributed, runtime
 from semraft.config import RunConfig, load_config, to_json
+from semraft.config.recipes import RECIPES
+from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.distributed import TrainingStopped, by_all
+from semraft.evaluation.training_overlap import training_overlap
+from semraft.evaluation.validate import Validation
 from semraft.losses.shares import never_acting
 from semraft.models.heads import is_of_head
 from semraft.runs import directory
-from semraft.runs.lock import lock_run
+from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import Environment
+from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession
@@ -27,7 +33,7 @@ from semraft.training.monitor.monitor import Monitor
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
-from semraft.training.state import initial_state, resolve_config
+from semraft.training.state import TrainingState, initial_state, resolve_config
 from semraft.training.step import NoShare
 
 
@@ -45,7 +51,10 @@ def open_session(
     """Opens a run for training, new or resumed; `train` explains the arguments."""
     with ExitStack() as held:
         with by_all(processes):
-            session = _begin(asked, run, resume, device, processes, is_late, open_batches, draw_seed, held)
+            prepared = _prepare(asked, run, resume, device, processes, open_batches, draw_seed, held)
+        with by_all(processes):  # Nothing is written until every process has passed its checks.
+            session = _begin(prepared, asked, run, device, processes, is_late, held)
+        del prepared  # It holds the first batch, which occupies shared memory.
         session.state.share(device)
         session.state.model.train()
         try:
@@ -61,24 +70,43 @@ def open_session(
             raise
 
 
-def _begin(
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _Prepared:
+    """A run that has passed every check. Nothing of it has been written yet."""
+
+    config: RunConfig
+    state: TrainingState
+    validation: Validation
+    source: Generator[TrainingBatch, None, None]
+    first: TrainingBatch | None
+    is_asked: Callable[[], bool]
+    is_locked: bool
+    record: dict[str, Any] | None
+    """The content of environment.json for a new run. None for a resumed run and in all other processes."""
+
+
+def _prepare(
     asked: RunConfig,
     run: Path,
     resume: bool,
     device: torch.device,
     processes: distributed.Processes,
-    is_late: Callable[[], bool],
     open_batches: OpenBatches,
     draw_seed: int | None,
     held: ExitStack,
-) -> Session:
-    """Reads the data and a resumed run's checkpoint, and writes the records of a new run or of an extension.
+) -> _Prepared:
+    """Read the data, the weights and the first batch, and run every check that can reject the run.
 
-    Whatever is to be closed at the end of the session is put among what is `held`.
+    Everything that must be closed at the end of the session is added to `held`.
     """
-    if resume and processes.is_main:
+    is_locked = processes.is_main and (resume or (run / LOCK).exists())
+    if is_locked:
         held.enter_context(lock_run(run))
     config = resolve_config(apply_rollbacks(asked, read_rollbacks(run)), device)
+    if not resume:
+        directory.require_new_run(run, to_json(config))
+    if config.tracker == "clearml" and find_spec("clearml") is None:
+        raise ValueError("--tracker clearml needs ClearML: pip install 'semraft[clearml]'")
     training, weights = run_data.checked_training_data(config)
     validation, left_out = run_data.checked_validation_data(config)
     if resume and processes.is_main and (run / directory.ENVIRONMENT).exists():
@@ -86,29 +114,29 @@ def _begin(
         run_data.require_same_data(recorded, training, validation, config.data.damaged)
     seed = config.seed if draw_seed is None else draw_seed
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
-    # A resumed run has weights of its own: those it started from may be gone. Its optimiser has
-    # parameters of all terms, also of those that a rollback has dropped since.
+    data = replace(data, workers=usable_workers(training, data, config.optim.batch // processes.count))
+    # A resumed run loads its checkpoint, and the weights that it started from may be gone. Its optimizer has
+    # the parameters of all terms, including terms that a rollback has dropped.
     own_weights = replace(config.model, weights="") if resume else config.model
     state = initial_state(replace(config, model=own_weights, loss=asked.loss), device)
+    record = None
     if resume:
-        state.restore(run, device, processes.is_main)
+        state.restore(run, device, leads=False)
         state.forget_terms(chosen.name for chosen in asked.loss.terms if chosen not in config.loss.terms)
-        if processes.is_main:
-            _record_extension(run, asked, state.step, device, processes)
+        _require_finished_extension(run, asked, state.step)
     elif processes.is_main:
         record = runtime.environment_record(device, config.precision, processes)
         record["loader_workers"] = data.workers
-        # Without heads: variants of one seed with and without them share the rest.
+        # Heads are left out, because variants of one seed share all other weights.
         tensors = state.model.state_dict().items()
         shared = {name: value for name, value in tensors if not is_of_head(name)}
         record["fingerprints"] = fingerprints(config, shared, training, weights, seed)
         if idle := never_acting(config.loss, config.optim.steps):
             measured = f"its share is measured first, and the run has {config.optim.steps} steps"
             print(f"! {' and '.join(idle)} never acts: {measured}", file=sys.stderr)
-        held.enter_context(lock_run(run))
-        _write_run(run, config, record | run_data.data_record(training, validation, left_out))
-        keep_start(state, run, config)
-    # From here on a signal ends the session in order: there are loader processes to end.
+        record |= run_data.data_record(training, validation, left_out)
+        record["warnings"] += _weights_warnings(config, validation)
+    # From here on a signal must stop the session in order, because there are loader workers to shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
     place = processes.rank, processes.count, device
     source = open_batches(training, weights, data, seed, config.optim, state.step, *place)
@@ -116,6 +144,37 @@ def _begin(
     first = next_batch(source)
     if isinstance(first, Exception):
         raise first
+    return _Prepared(
+        config=config,
+        state=state,
+        validation=validation,
+        source=source,
+        first=first,
+        is_asked=is_asked,
+        is_locked=is_locked,
+        record=record,
+    )
+
+
+def _begin(
+    prepared: _Prepared,
+    asked: RunConfig,
+    run: Path,
+    device: torch.device,
+    processes: distributed.Processes,
+    is_late: Callable[[], bool],
+    held: ExitStack,
+) -> Session:
+    """Write the records of a new or an extended run, and open its trackers and its monitor."""
+    config, state = prepared.config, prepared.state
+    if processes.is_main and not prepared.is_locked:
+        held.enter_context(lock_run(run))
+    if prepared.record is not None:
+        _write_run(run, config, prepared.record)
+        keep_start(state, run, config)
+    elif processes.is_main:
+        state.truncate_records(run)
+        _record_extension(run, asked, device, processes)
     tracker = None
     if processes.is_main:
         sessions = [ClearMLSession(run, state.step + 1)] if config.tracker == "clearml" else []
@@ -138,22 +197,36 @@ def _begin(
         config=config,
         processes=processes,
         state=state,
-        source=source,
-        upcoming=first,
-        validation=validation,
+        source=prepared.source,
+        upcoming=prepared.first,
+        validation=prepared.validation,
         tracker=tracker,
         monitor=monitor,
         progress=held.enter_context(progress),
         is_late=is_late,
-        is_asked=is_asked,
+        is_asked=prepared.is_asked,
         saved_step=state.step,
     )
 
 
+def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
+    """Warn if a fine-tuning recipe has random weights, or if the weights were trained on validation data."""
+    if weights := config.model.weights:
+        overlaps = {split: training_overlap(weights, dataset) for split, (dataset, _) in validation.items()}
+        return [f"{split}: {weights} was {overlap}" for split, overlap in overlaps.items() if overlap]
+    # The descriptions of fine-tuning recipes ask for --model.weights.
+    if config.recipe in RECIPES and "--model.weights" in RECIPES[config.recipe].about:
+        return [
+            f"{config.recipe} is a fine-tuning recipe, but it starts from random weights: give "
+            "--model.weights with a file or a name such as raft-things"
+        ]
+    if config.model.arch != "tiny":
+        return ["starts from random weights; to fine-tune, give --model.weights with a file or a name"]
+    return []
+
+
 def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
     """Writes the records of a new run, and prints its warnings."""
-    if config.model.arch != "tiny" and not config.model.weights:
-        record["warnings"].append("starts from random weights; --model.weights FILE fine-tunes a checkpoint")
     directory.create_run(run, to_json(config))
     directory.write_text(run / directory.ENVIRONMENT, json.dumps(record, indent=2))
     left_out = [f"not validated on {name}" for name in record["data"]["left_out"]]
@@ -161,28 +234,33 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
         print(f"! {warning}", file=sys.stderr)
 
 
+def _require_finished_extension(run: Path, config: RunConfig, step: int) -> None:
+    """Reject an extension while the last one is unfinished: a requeued command would extend the run twice."""
+    known = load_config(run / directory.CONFIG)
+    if config.optim.restarts == known.optim.restarts:
+        return
+    planned, recorded = known.optim.steps, read_json(run / directory.ENVIRONMENT, Environment)
+    if step < planned and any(entry["steps"] <= planned for entry in recorded.get("extensions", [])):
+        raise ValueError(
+            f"{run} is at step {step} of an extension to {planned}: finish that first, with "
+            f"`{shell_command('semraft', 'train', '--resume', run)}`"
+        )
+
+
 def _record_extension(
-    run: Path, config: RunConfig, step: int, device: torch.device, processes: distributed.Processes
+    run: Path, config: RunConfig, device: torch.device, processes: distributed.Processes
 ) -> None:
     """Writes the plan of an extended run; nothing, where `config` has the cycles of the run's config.json.
 
     The earlier plan stays readable in `optim.restarts`. environment.json gets an entry under `extensions`:
     when, from which step to which, with which versions and hardware. config.json comes last: until it is
     written the run is not extended, and the command can be repeated.
-
-    Raises:
-        ValueError: Its last extension is not over: a command that a queue repeats would extend it again.
     """
     known, environment = load_config(run / directory.CONFIG), run / directory.ENVIRONMENT
     if config.optim.restarts == known.optim.restarts:
         return
     planned, recorded = known.optim.steps, read_json(environment, Environment)
     before = [entry for entry in recorded.get("extensions", []) if entry["steps"] <= planned]
-    if before and step < planned:
-        raise ValueError(
-            f"{run} is at step {step} of an extension to {planned}: end that first, with `semraft train "
-            f"--resume {run}`"
-        )
     entry = {"after_step": planned, "steps": config.optim.steps}
     entry |= runtime.environment_record(device, config.precision, processes)
     directory.write_text(environment, json.dumps({**recorded, "extensions": [*before, entry]}, indent=2))

@@ -25,6 +25,7 @@ from semraft.models.weights import (
     build_model,
     checked_checkpoint,
     read_tensors,
+    resolve_arch,
     settle_batch_norm,
 )
 from semraft.runs import directory
@@ -125,7 +126,7 @@ class TrainingState:
         """
         saved = {
             "semraft": CHECKPOINT_VERSION,
-            "arch": config.model.arch,
+            "arch": self.model.arch,
             "validation_updates": config.validation_updates,
             "precision": config.precision,
             "step": self.step,
@@ -155,7 +156,12 @@ class TrainingState:
         except (RuntimeError, LookupError, TypeError, AttributeError, ValueError) as error:
             reason = next(iter(str(error).splitlines()), type(error).__name__)
             raise DamagedFile(path, f"is not of the run in {run / directory.CONFIG}: {reason}") from error
-        for name in RECORDS if leads else ():
+        if leads:
+            self.truncate_records(run)
+
+    def truncate_records(self, run: Path) -> None:
+        """Remove the lines of later steps from the run's records, because those steps are repeated."""
+        for name in RECORDS:
             directory.forget_after(run / name, self.step)
 
     def forget_terms(self, names: Iterable[str]) -> None:
@@ -195,7 +201,7 @@ def resolve_config(config: RunConfig, device: torch.device) -> RunConfig:
         ValueError: A precision that the device does not have.
     """
     precision = runtime.choose_precision(config.precision, device)
-    return replace(config, precision=precision, model=settle_batch_norm(config.model))
+    return replace(config, precision=precision, model=resolve_arch(settle_batch_norm(config.model)))
 
 
 def initial_state(config: RunConfig, device: torch.device) -> TrainingState:

@@ -203,7 +203,7 @@ def test_unknown_weights_are_one_line(tmp_path: Path, capsys: pytest.CaptureFixt
     frames = tmp_path / "f1.png", tmp_path / "f2.png"
     assert run("predict", *frames, "--weights", "nobody", "--out", tmp_path / "out") == 2
     assert re.fullmatch(
-        r"semraft predict: no weights are called 'nobody'.*`semraft weights`.*\n", capsys.readouterr().err
+        r"semraft predict: unknown weights 'nobody'.*`semraft weights`.*\n", capsys.readouterr().err
     )
 
 

@@ -144,7 +144,7 @@ def test_files(tmp_path: Path) -> None:
     arch, ours = load_state(str(tmp_path / "last.pt"))
     assert arch == "tiny"
     assert all(torch.equal(ours[name], tiny[name]) for name in tiny)
-    with pytest.raises(ValueError, match="are of RAFT tiny, asked for was large"):
+    with pytest.raises(ValueError, match=r"last\.pt: .*tiny.*large.*--model\.arch"):
         load_model(tmp_path / "last.pt", arch="large")
 
     whole = (tmp_path / "last.pt").read_bytes()
