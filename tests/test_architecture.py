@@ -23,7 +23,7 @@ LAYERS = [
     ["config"],
     ["ops", "runs"],
     ["data", "models", "losses", "metrics"],
-    ["runtime"],
+    ["runtime", "plugins"],
     ["inference", "diagnosis"],
     ["evaluation", "export"],
     ["training"],

@@ -1,7 +1,7 @@
 """`semraft evaluate`: checkpoints and classical baselines, scored on a data set and written down."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal
@@ -17,9 +17,9 @@ from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files
 from semraft.evaluation.validate import network_predictor
-from semraft.inference.api import Finish, precision_of
+from semraft.inference.api import Finish, NamedStart, precision_of
 from semraft.metrics import METRICS, OF_HEADS
-from semraft.models.raft import RAFT
+from semraft.models.network import FlowNetwork
 from semraft.models.weights import load_model
 from semraft.runs.directory import CONFIG
 from semraft.storage.atomic import write_text
@@ -86,20 +86,32 @@ def score(
             continue
         model = load_model(checkpoint).to(where)
         require_labels(model.conditioning, [dataset])
-        chosen = precision_of(model, precision)
-        updates = model.validation_updates if num_updates is None else num_updates
-        first = model.validation_start if start == "as-validated" else start
-        last = model.validation_finish if finish == "as-validated" else finish
-        evaluations[checkpoint] = replace(
-            scored(network_predictor(model, updates, chosen, first, last)),
-            precision=chosen,
-            num_updates=updates,
-            finish=last,
-            unlike_validation=unlike_validation(model, updates, chosen, first, last),
-        )
+        evaluations[checkpoint] = score_network(model, scored, num_updates, precision, start, finish)
     if of_files is not None:  # Its folder may have the name of a baseline.
         evaluations[f"{flow}/" if str(flow) in evaluations else str(flow)] = scored(of_files)
     return evaluations
+
+
+def score_network(
+    model: FlowNetwork,
+    score_predictor: Callable[[Predict], Evaluation],
+    num_updates: int | None,
+    precision: str,
+    start: NamedStart,
+    finish: Finish,
+) -> Evaluation:
+    """Score a network with `score_predictor`, and record the settings that "as-validated" resolved to."""
+    chosen = precision_of(model, precision)
+    updates = model.validation_updates if num_updates is None else num_updates
+    first = model.validation_start if start == "as-validated" else start
+    last = model.validation_finish if finish == "as-validated" else finish
+    return replace(
+        score_predictor(network_predictor(model, updates, chosen, first, last)),
+        precision=chosen,
+        num_updates=updates,
+        finish=last,
+        unlike_validation=unlike_validation(model, updates, chosen, first, last),
+    )
 
 
 def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
@@ -111,7 +123,7 @@ def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
     return sorted(drawn) or [default]
 
 
-def unlike_validation(model: RAFT, num_updates: int, precision: str, start: str, finish: str) -> str:
+def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, start: str, finish: str) -> str:
     """A line where a network is scored in another way than its training validates it; else empty."""
     own = model.validation_updates, model.validation_precision
     if (num_updates, precision, start, finish) == (*own, model.validation_start, model.validation_finish):

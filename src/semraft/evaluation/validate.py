@@ -13,7 +13,7 @@ from semraft.config import Precision, RunConfig
 from semraft.distributed import Processes, by_all, gathered, process_count
 from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs, write_per_sample
 from semraft.inference.api import EARLY_UPDATES, Finish, Start, apply_fusion, run_model, to_estimate
-from semraft.models.raft import RAFT
+from semraft.models.network import FlowNetwork
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
 from semraft.sample import Estimate, FlowDataset, FlowSample
@@ -24,7 +24,7 @@ PADDED_BELOW = ("kitti", "kitti-2012")
 
 
 def network_predictor(
-    model: RAFT,
+    model: FlowNetwork,
     num_updates: int,
     precision: Precision = "float32",
     start: Start = "as-validated",
@@ -63,7 +63,7 @@ Validation = Mapping[str, tuple[FlowDataset, tuple[int, ...]]]
 
 
 def validate(
-    model: RAFT,
+    model: FlowNetwork,
     validation: Validation,
     config: RunConfig,
     run: Path,

@@ -17,7 +17,7 @@ from tqdm import tqdm
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import read_image
 from semraft.inference.api import Start, carried_forward, predict
-from semraft.models.raft import RAFT
+from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import digest_of
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write, write_text
@@ -43,7 +43,7 @@ class Wanted(NamedTuple):
 
 def write_submission(
     benchmark: Benchmark,
-    model: RAFT,
+    model: FlowNetwork,
     root: Path,
     out: Path,
     num_updates: int | None = None,

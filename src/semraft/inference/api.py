@@ -1,5 +1,6 @@
 """Trained networks at work: load one, get flow for a pair of frames."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal, get_args
@@ -8,19 +9,31 @@ import cv2
 import numpy as np
 import torch
 from jaxtyping import Float, Float32, Shaped
+from torch import nn
 from torch.nn import functional as F
 
 from semraft import runtime
 from semraft.config import CorrelationKind, Precision
 from semraft.data.files.pictures import encode
 from semraft.inference.classical import fuse_with_classical
+from semraft.inference.conversions import (
+    AnyImage,
+    require_image_array,
+    to_image_pairs,
+    to_initial_flows,
+    to_tensor_like,
+)
 from semraft.kernels.conv2d import autocast
+from semraft.models.custom import as_network
 from semraft.models.encoder import STRIDE
+from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.models.raft import MIN_SIZE_PX, RAFT
 from semraft.models.weights import load_model
 from semraft.ops.color import flow_to_color
 from semraft.ops.occlusion import occlusion_mask
 from semraft.ops.warp import in_frame
+from semraft.plugins.loading import Plugins
+from semraft.plugins.registry import use_plugins
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 
 TopPadding = Literal["half", "none"]
@@ -57,43 +70,63 @@ def load(
     path_or_state_dict: str | Path | dict[str, Any] | None = None,
     arch: str | None = None,
     correlation: CorrelationKind = "auto",
-) -> RAFT:
-    """A network from the weights that come with semraft, a semraft checkpoint, or public RAFT weights.
+    *,
+    plugins: Plugins = (),
+) -> FlowNetwork:
+    """Load a network on the CPU, in evaluation mode.
 
-    Without a path the shipped default; a name that `semraft weights` lists; a semraft checkpoint, a public
-    RAFT .pth file or torchvision's RAFT weights; or the dictionary of tensors that is in such a file.
+    Loading is strict: every weight must be present and have the right shape. It never runs code that the
+    file names.
 
-    Strict: every weight has to be there and to fit. The architecture is read from the weights; `arch`
-    ("large", "small", "tiny") only checks it. On the CPU, ready to predict. `correlation`
-    stores the all-pairs volume, computes what is looked at on demand, or takes what is faster: the same flow
-    but for rounding.
+    Args:
+        path_or_state_dict: A name that `semraft weights` lists, a file (a semraft checkpoint, or weights of
+            the original RAFT or of torchvision), or the contents of such a file. Default: the included
+            weights.
+        arch: The architecture is read from the weights. This argument only checks it.
+        correlation: Whether RAFT stores the all-pairs volume, computes correlations on demand, or chooses
+            the faster of the two. The flow is the same up to rounding.
+        plugins: The plugin that defines the architecture, for a checkpoint of a custom network.
+
+    Returns:
+        A `RAFT`, or a `CustomNetwork` whose attribute `module` is the plugin's network.
 
     Raises:
-        ValueError: No such weights, no RAFT, or another architecture than `arch`.
+        ValueError: The weights do not exist, belong to an unknown network, or do not match `arch`.
+
+    Example:
+        >>> semraft.load().arch
+        'small'
     """
     _require_one_of("correlation", correlation, CorrelationKind)
     runtime.bound_kernel_caches()
-    model = load_model("" if path_or_state_dict is None else path_or_state_dict, arch=arch).eval()
-    model.correlation = correlation
+    with use_plugins(plugins):
+        model = load_model("" if path_or_state_dict is None else path_or_state_dict, arch=arch).eval()
+    if isinstance(model, RAFT):
+        model.correlation = correlation
     return model
 
 
 def predict(
-    model: RAFT,
-    image1: Image,
-    image2: Image,
+    model: nn.Module,
+    image1: AnyImage,
+    image2: AnyImage,
     num_updates: int | None = None,
     precision: Precision | None = None,
     top_padding: TopPadding = "half",
-    start: Start = "as-validated",
+    start: Start | torch.Tensor = "as-validated",
     finish: Finish = "as-validated",
-) -> Flow:
-    """The flow H W 2 from image1 to image2 in pixels. Images are H W 3, RGB, uint8, 0..255.
+) -> Any:
+    """Predict the flow from image1 to image2, in pixels.
 
-    Runs where the model is. By default the flow that the training validated and `semraft evaluate` scores.
+    The network runs on its own device. By default the result is the flow that `semraft evaluate` scores.
 
     Args:
-        num_updates: Refinements; without it those that the weights were validated with.
+        model: A network from `load`, or any module whose `forward(image1, image2, num_updates)` takes RGB
+            tensors in 0..255 and returns a list of flows (B, 2, H, W).
+        image1: A path, a Pillow image, a uint8 RGB array (H, W, 3), or a uint8 RGB tensor (3, H, W) or
+            (B, 3, H, W). The pairs of a batch are predicted one after another.
+        image2: The second image, of the same size.
+        num_updates: Number of flow update iterations. Default: the value stored with the weights.
         precision: Arithmetic of the network; without it that of the weights' validation, if the device
             computes in it at speed, else float32.
         top_padding: "none" for KITTI, whose published figures are of frames padded below alone.
@@ -102,37 +135,44 @@ def predict(
         finish: "fused" takes a classical flow where that explains the frames better, "none" the network's
             alone; without it as the weights were validated.
 
+    Returns:
+        A float32 array (H, W, 2). If image1 is a tensor, a tensor (2, H, W) or (B, 2, H, W) on its device.
+
     Raises:
-        ValueError: Images of another type, of different sizes, or smaller than 64 x 64 pixels; an option that
-            is none.
+        ValueError: The images have a wrong type, differ in size or are smaller than 64 x 64 pixels, or an
+            option has an unknown value.
+
+    Example:
+        >>> images = torch.zeros(2, 3, 64, 96, dtype=torch.uint8)
+        >>> semraft.predict(semraft.raft_tiny(), images, images, num_updates=2).shape
+        torch.Size([2, 2, 64, 96])
     """
     _require_one_of("top_padding", top_padding, TopPadding)
     _require_one_of("finish", finish, Finish)
     if precision is not None:
         _require_one_of("precision", precision, Precision)
-    if not isinstance(start, np.ndarray):
+    network, pairs = as_network(model), to_image_pairs(image1, image2)
+    starts: Sequence[Start]
+    if isinstance(start, np.ndarray | torch.Tensor):
+        starts = to_initial_flows(start, len(pairs))
+    else:
         _require_one_of("start", start, NamedStart)
-    elif start.shape[2:] != (2,) or not np.isfinite(start).all():
-        raise ValueError(f"start: expected a flow H W 2 without NaN or Inf, got shape {start.shape}")
-    for name, image in (("image1", image1), ("image2", image2)):
-        if not isinstance(image, np.ndarray) or image.dtype != np.uint8 or image.shape[2:] != (3,):
-            found = f"{image.dtype} of shape {image.shape}" if isinstance(image, np.ndarray) else type(image)
-            raise ValueError(f"{name}: expected a uint8 array H W 3 of RGB values 0..255, got {found}")
-    # PyTorch warns of arrays that can't be written to, as those of Pillow.
-    image1, image2 = (np.array(image, order="C") for image in (image1, image2))
-    updates = model.validation_updates if num_updates is None else num_updates
-    estimated = estimate(
-        model,
-        image1,
-        image2,
-        updates,
-        precision=precision or precision_of(model, "as-validated"),
-        keep="last",
-        top_padding=top_padding,
-        start=start,
-        finish=finish,
-    )
-    return estimated.flows[0].view(FlowArray)
+        starts = [start] * len(pairs)
+    flows = [
+        estimate(
+            network,
+            first,
+            second,
+            network.validation_updates if num_updates is None else num_updates,
+            precision=precision or precision_of(network, "as-validated"),
+            keep="last",
+            top_padding=top_padding,
+            start=initial,
+            finish=finish,
+        ).flows[0]
+        for (first, second), initial in zip(pairs, starts, strict=True)
+    ]
+    return to_tensor_like(flows, image1) if isinstance(image1, torch.Tensor) else flows[0].view(FlowArray)
 
 
 def _require_one_of(option: str, value: str, kind: Any) -> None:
@@ -141,12 +181,12 @@ def _require_one_of(option: str, value: str, kind: Any) -> None:
         raise ValueError(f"{option} is {value!r}: expected one of {', '.join(get_args(kind))}")
 
 
-def precision_of(model: RAFT, name: str) -> Precision:
+def precision_of(model: FlowNetwork, name: str) -> Precision:
     """The precision called `name` on a network's device, as in `choose_precision`.
 
     "as-validated": that of its weights' validation, or float32 where the device is slow in that.
     """
-    device = next(model.parameters()).device
+    device = reference_tensor(model).device
     if name == "as-validated":
         own = model.validation_precision
         is_fast = (
@@ -157,7 +197,7 @@ def precision_of(model: RAFT, name: str) -> Precision:
 
 
 def estimate(
-    model: RAFT,
+    model: nn.Module,
     image1: Image,
     image2: Image,
     num_updates: int,
@@ -173,6 +213,8 @@ def estimate(
 
     The last flow and the backward flow go through `apply_fusion`.
     """
+    model = as_network(model)
+    image1, image2 = require_image_array("image1", image1), require_image_array("image2", image2)
     finish = model.validation_finish if finish == "as-validated" else finish
     prediction = run_model(
         model,
@@ -186,13 +228,13 @@ def estimate(
         start=start,
     )
     found = to_estimate(prediction)
-    early = found.flows[0 if keep == "last" else min(num_updates, EARLY_UPDATES) - 1]
+    early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
     found = apply_fusion(model, image1, image2, found, early, finish)
     return found if keep == "all" else replace(found, flows=found.flows[-1:])
 
 
 def apply_fusion(
-    model: RAFT, image1: Image, image2: Image, found: Estimate, early: Flow, finish: Finish
+    model: FlowNetwork, image1: Image, image2: Image, found: Estimate, early: Flow, finish: Finish
 ) -> Estimate:
     """An estimate with its last flow, and that backward, fused with a classical one if that is asked for.
 
@@ -212,7 +254,7 @@ def apply_fusion(
 
 @torch.inference_mode()
 def run_model(
-    model: RAFT,
+    model: FlowNetwork,
     image1: Image,
     image2: Image,
     num_updates: int,
@@ -234,7 +276,7 @@ def run_model(
     Raises:
         ValueError: Such a network without labels.
     """
-    parameter = next(model.parameters())
+    parameter = reference_tensor(model)
     height, width = image1.shape[:2]
     padding_height, padding_width = -height % STRIDE, -width % STRIDE
     left, top = padding_width // 2, padding_height // 2 if top_padding == "half" else 0
@@ -281,17 +323,14 @@ def run_model(
         padded(torch.tensor(labels)[None]).long() if is_told and labels is not None else None
         for labels in (labels1, labels2)
     ]
-    was_training = model.training
-    model.eval()
-    with autocast(parameter.device, precision):
+    with evaluation_mode(model), autocast(parameter.device, precision):
         prediction: Prediction = model(
             *images, num_updates, flow_init=first, labels1=classes[0], labels2=classes[1], keep=keep
         )
         if backward:
             prediction.backward_flow = model.backward_flow(
-                images[1], prediction, num_updates, classes[0], classes[1], first_back
+                images[1], prediction, num_updates, classes[0], classes[1], first_back, images[0]
             )
-    model.train(was_training)
     window = (..., slice(top, top + height), slice(left, left + width))
     others: dict[str, Any] = {
         name: None if (values := getattr(prediction, name)) is None else values[window]
@@ -308,6 +347,8 @@ def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
     """
     from scipy import ndimage  # Its import takes half a second, and only videos need it.
 
+    if not isinstance(flow, np.ndarray) or flow.shape[2:] != (2,):
+        raise ValueError(f"flow: expected an array (H, W, 2), got {type(flow).__name__} {tuple(flow.shape)}")
     cells = flow[STRIDE // 2 :: STRIDE, STRIDE // 2 :: STRIDE]
     y, x = np.indices(cells.shape[:2])
     there_x, there_y = (np.rint(at + cells[..., axis] / STRIDE) for axis, at in enumerate((x, y)))

@@ -7,6 +7,7 @@ from torch import Tensor
 from semraft.losses.auxiliary_term import Term, TermInputs
 from semraft.losses.reduction import at_least_float32, masked_mean
 from semraft.ops.warp import in_frame, target
+from semraft.sample import required
 
 
 def matching(
@@ -55,7 +56,8 @@ def matching(
 def _matching(inputs: TermInputs) -> Float[Tensor, " 1"]:
     prediction, batch = inputs.prediction, inputs.batch
     visible = inputs.trusted if batch.occluded1 is None else inputs.trusted & ~batch.occluded1
-    return matching(prediction.features1, prediction.features2, batch.flow, visible)[None]
+    features1, features2 = required(prediction.features1), required(prediction.features2)
+    return matching(features1, features2, batch.flow, visible)[None]
 
 
 MATCHING = Term(

@@ -7,6 +7,7 @@ from typing import Any, Literal
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
+from torch.nn.modules.batchnorm import _BatchNorm
 from torch.utils.checkpoint import checkpoint
 
 from semraft.config import Recompute
@@ -96,7 +97,7 @@ class FrozenRunningStats:
     """
 
     def __init__(self, model: nn.Module) -> None:
-        self.norms = [module for module in model.modules() if isinstance(module, nn.BatchNorm2d)]
+        self.norms = [module for module in model.modules() if isinstance(module, _BatchNorm)]
         self.kept: list[tuple[nn.Module, str, Tensor]] = []
 
     def __enter__(self) -> None:

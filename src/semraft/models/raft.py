@@ -16,6 +16,7 @@ from semraft.models.correlation import in_full_precision, make_lookup
 from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock, pad_to_multiple
 from semraft.models.heads import OcclusionHead, SegmentationDecoder, heads_of, make_head
 from semraft.models.memory import RecomputeMode, choose_recompute, maybe_checkpoint
+from semraft.models.network import FlowNetwork
 from semraft.models.update import (
     Kernels,
     MaskHead,
@@ -24,22 +25,19 @@ from semraft.models.update import (
     upsample_bilinear,
     upsample_convex,
 )
-from semraft.sample import Prediction
+from semraft.sample import Prediction, required
 
 MIN_SIZE_PX = 64
 """Smallest height and width: with a row or column of cells less, the coarsest of four levels is empty."""
 
 
-class RAFT(nn.Module):
+class RAFT(FlowNetwork):
     """RAFT of any size: two encoders, a correlation lookup, a recurrent update block, an upsampling.
 
     Flow, coordinates and correlation are float32 under autocast. `unit_features` scales every feature vector
     to the length sqrt(C): a correlation is then sqrt(C) times a cosine, bounded, and soft enough to train on.
     Without a `mask_head` flow is upsampled bilinearly. Heads (`add_heads`) and classes for the context
     (`condition_on`) are made after all other weights.
-    `validation_updates`, `validation_precision`, `validation_start` (first flow: `inference.Start`) and
-    `validation_finish` (`inference.Finish`) are those of the weights' validation: with more refinements a
-    network may drift.
     `correlation` (`make_lookup`) and `recompute` (`memory.choose_recompute`) may be changed at any time and
     change no number beyond rounding.
     """
@@ -58,8 +56,7 @@ class RAFT(nn.Module):
         correlation: CorrelationKind = "auto",
         recompute: Recompute = "nothing",
     ) -> None:
-        super().__init__()
-        self.arch = arch
+        super().__init__(arch)
         self.feature_encoder = feature_encoder
         self.context_encoder = context_encoder
         self.update_block = update_block
@@ -72,10 +69,6 @@ class RAFT(nn.Module):
         self.unit_features = unit_features
         self.correlation = correlation
         self.recompute = recompute
-        self.batch_norm_is_frozen = False
-        self.validation_updates, self.validation_precision = 24, "float32"  # RAFT's own.
-        self.validation_start: Literal["zero", "coarse"] = "zero"
-        self.validation_finish: Literal["none", "fused"] = "none"
 
     def forward(
         self,
@@ -169,14 +162,18 @@ class RAFT(nn.Module):
         labels1: Int64[Tensor, "B H W"] | None = None,
         labels2: Int64[Tensor, "B H W"] | None = None,
         flow_init: Float[Tensor, "B 2 h w"] | None = None,
+        image1: Float[Tensor, "B 3 H W"] | None = None,
     ) -> Float[Tensor, "B 2 H W"]:
         """The last flow from image2 to image1, without gradient, after `prediction` was made of both.
 
         Equal to that of the exchanged frames, but features are taken from the prediction: only frame 2's
-        context is encoded.
+        context is encoded, and `image1` is not read.
         """
         height, width = image2.shape[-2:]
-        features1, features2 = prediction.features1.detach(), prediction.features2.detach()
+        features1, features2 = (
+            required(prediction.features1).detach(),
+            required(prediction.features2).detach(),
+        )
         classes = self.classes(prediction, labels1, labels2)[::-1]
         (pixels,) = self.refinements(
             _prepared(image2), features2, features1, classes, num_updates, flow_init, "last", "nothing"
@@ -251,27 +248,14 @@ class RAFT(nn.Module):
             if head is not None:
                 head.requires_grad_(gives in fields)
 
-    def head_parameters(self) -> list[nn.Parameter]:
+    def optional_parameters(self) -> list[nn.Parameter]:
         """The parameters that train of its heads and of its conditioning on classes."""
         added = (self.occlusion_head, self.decoder, self.label_conditioning)
         parameters = (parameter for part in added if part is not None for parameter in part.parameters())
         return [parameter for parameter in parameters if parameter.requires_grad]
 
-    def freeze_batch_norm(self) -> "RAFT":
-        """Freezes batch norm's running statistics, now and under every later `train()`.
-
-        Its scale and shift still learn, as in RAFT's fine-tuning.
-        """
-        self.batch_norm_is_frozen = True
-        return self.train(self.training)
-
-    def train(self, mode: bool = True) -> "RAFT":
-        super().train(mode)
-        if self.batch_norm_is_frozen:
-            for module in self.modules():
-                if isinstance(module, nn.BatchNorm2d):
-                    module.eval()
-        return self
+    # Names of release 0.1.0.
+    head_parameters = optional_parameters
 
 
 def _prepared(image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:

@@ -92,7 +92,7 @@ def test_images_that_are_no_pictures_are_refused(
     model: torch.nn.Module, rng: np.random.Generator, image: object
 ) -> None:
     """Red when: a frame in 0..1 is taken for a black one in 0..255."""
-    with pytest.raises(ValueError, match=r"image2: expected a uint8 array H W 3 .* got"):
+    with pytest.raises(ValueError, match=r"image2: expected a uint8 .* got"):
         inspect.unwrap(semraft.predict)(model, frame(rng), image)
 
 

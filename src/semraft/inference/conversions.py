@@ -1,0 +1,94 @@
+"""Conversion of the images that `predict` accepts to NumPy arrays, and of its flows back to tensors."""
+
+import os
+from collections.abc import Sequence
+from typing import Any, Protocol, runtime_checkable
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from semraft.data.files.pictures import read_image
+from semraft.sample import Flow, Image
+
+
+@runtime_checkable
+class PillowImage(Protocol):
+    """The part of `PIL.Image.Image` that semraft uses. Pillow is not a dependency."""
+
+    @property
+    def mode(self) -> str: ...
+
+    def convert(self, mode: str) -> Any: ...
+
+
+AnyImage = np.ndarray | Tensor | str | os.PathLike[str] | PillowImage
+"""A uint8 RGB array (H, W, 3), a uint8 RGB tensor (3, H, W) or (B, 3, H, W), a path, or a Pillow image."""
+
+
+def to_image_pairs(image1: object, image2: object) -> list[tuple[Image, Image]]:
+    """Convert two images, or two batches of images, to pairs of contiguous uint8 arrays (H, W, 3).
+
+    Raises:
+        ValueError: An image has a wrong type or shape, or the batches differ in length.
+        DamagedFile: An image file cannot be decoded.
+    """
+    first, second = _to_images("image1", image1), _to_images("image2", image2)
+    if len(first) != len(second):
+        raise ValueError(f"image1 and image2 differ in batch size: {len(first)} and {len(second)}")
+    return list(zip(first, second, strict=True))
+
+
+def _to_images(name: str, image: object) -> list[Image]:
+    if isinstance(image, str | os.PathLike):
+        return [read_image(os.fspath(image))]
+    if isinstance(image, Tensor):
+        if image.dtype != torch.uint8 or image.ndim not in (3, 4) or image.shape[-3] != 3 or not len(image):
+            raise ValueError(
+                f"{name}: expected a uint8 tensor (3, H, W) or (B, 3, H, W) of RGB values 0..255, got "
+                f"{image.dtype} of shape {tuple(image.shape)}"
+            )
+        batch = image if image.ndim == 4 else image[None]
+        return list(batch.permute(0, 2, 3, 1).contiguous().cpu().numpy())
+    if isinstance(image, PillowImage):
+        if image.mode == "F" or image.mode.startswith("I"):  # Pillow would clip these values at 255.
+            raise ValueError(
+                f"{name}: expected a Pillow image with 8 bits per channel, got mode {image.mode}"
+            )
+        image = np.asarray(image.convert("RGB"))
+    # Copy, because PyTorch warns about read-only arrays and OpenCV rejects some strides.
+    return [np.array(require_image_array(name, image), order="C")]
+
+
+def require_image_array(name: str, image: object) -> Image:
+    """Return `image`, or raise a ValueError that names the argument if it is not a uint8 array (H, W, 3)."""
+    if not isinstance(image, np.ndarray) or image.dtype != np.uint8 or image.shape[2:] != (3,):
+        found = f"{image.dtype} of shape {image.shape}" if isinstance(image, np.ndarray) else type(image)
+        raise ValueError(f"{name}: expected a uint8 array H W 3 of RGB values 0..255, got {found}")
+    return image
+
+
+def to_initial_flows(start: np.ndarray | Tensor, count: int) -> list[np.ndarray]:
+    """Convert an initial flow to one array (h, w, 2) for each of `count` image pairs.
+
+    Args:
+        start: An array (h, w, 2), or a tensor (2, h, w) or (B, 2, h, w).
+
+    Raises:
+        ValueError: The flow has another shape or is not finite.
+    """
+    flows = start[None]
+    if isinstance(start, Tensor) and start.ndim in (3, 4):
+        flows = (start if start.ndim == 4 else start[None]).detach().permute(0, 2, 3, 1).float().cpu().numpy()
+    if flows.shape[3:] != (2,) or len(flows) not in (1, count) or not np.isfinite(flows).all():
+        raise ValueError(
+            "start: expected a flow without NaN or Inf, as an array (H, W, 2) or a tensor (2, H, W) or "
+            f"(B, 2, H, W), got shape {tuple(start.shape)}"
+        )
+    return list(flows) * (count // len(flows))
+
+
+def to_tensor_like(flows: Sequence[Flow], image: Tensor) -> Tensor:
+    """Stack flows as a tensor on the device of `image`, with a batch axis only if the image has one."""
+    batch = torch.from_numpy(np.stack(flows)).permute(0, 3, 1, 2).contiguous().to(image.device)
+    return batch if image.ndim == 4 else batch[0]

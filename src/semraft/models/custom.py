@@ -1,0 +1,159 @@
+"""An adapter that lets semraft train and evaluate any flow network."""
+
+import inspect
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any, Literal, cast
+
+import torch
+from jaxtyping import Float, Int64
+from torch import Tensor, nn
+
+from semraft.models.network import FlowNetwork
+from semraft.sample import Prediction
+from semraft.storage.user_code import CodeLocation, PluginError, locate, report_errors
+
+CUSTOM_ARCHITECTURES: dict[str, Callable[[], "CustomNetwork"]] = {}
+"""The architectures of the active plugins (`semraft.plugins.use_plugins`), by name."""
+
+
+class CustomNetwork(FlowNetwork):
+    """Wraps a module whose `forward(image1, image2, num_updates)` returns a list of flows or a `Prediction`.
+
+    The images are float tensors of shape (B, 3, H, W) with RGB values in 0..255. H and W are multiples of 8.
+    Each flow has shape (B, 2, H, W) and is in pixels. The number of flows need not equal `num_updates`.
+
+    The state dict has the keys of the wrapped module, so that the weights of a checkpoint load into the
+    module without semraft.
+
+    Args:
+        module: The network. It is available as the attribute `module`.
+        arch: Name of the architecture in checkpoints and messages. Default: the name of the module's class.
+        plugin_file: The file of the plugin that defines the architecture, for error messages.
+    """
+
+    def __init__(self, module: nn.Module, arch: str = "", plugin_file: str = "") -> None:
+        super().__init__(arch or type(module).__name__)
+        self.module = module
+        self.training = module.training
+        self.validation_updates = _default_updates(module) or self.validation_updates
+        self._plugin_file = plugin_file
+        self._where = locate(module.forward, CodeLocation(plugin_file or self.arch))
+        # torchvision's RAFT has the same signature, but gives wrong flow without an error for 0..255.
+        self._normalizes = type(module).forward.__module__ == "torchvision.models.optical_flow.raft"
+
+    def forward(
+        self,
+        image1: Float[Tensor, "B 3 H W"],
+        image2: Float[Tensor, "B 3 H W"],
+        num_updates: int = 12,
+        flow_init: Float[Tensor, "B 2 h w"] | None = None,
+        labels1: Int64[Tensor, "B H W"] | None = None,
+        labels2: Int64[Tensor, "B H W"] | None = None,
+        keep: Literal["all", "last"] | int = "all",
+    ) -> Prediction:
+        """Call the module and check its output. The arguments are as for `RAFT`, and labels are ignored.
+
+        Raises:
+            ValueError: The images differ in shape, `num_updates` is below 1, or an initial flow is given.
+            PluginError: The module raised an exception or returned something other than flows.
+        """
+        if image1.shape != image2.shape:
+            raise ValueError(
+                f"image1 and image2 differ in shape: {tuple(image1.shape)} and {tuple(image2.shape)}; "
+                "resize or crop them to one size"
+            )
+        if num_updates < 1:
+            raise ValueError(f"num_updates is {num_updates}: expected 1 or more")
+        if flow_init is not None:
+            raise ValueError(f"network {self.arch!r} does not accept an initial flow: use --start zero")
+        # The module gets copies, because losses read the images after a module may have changed them.
+        images = [image / 127.5 - 1 if self._normalizes else image.clone() for image in (image1, image2)]
+        with report_errors(self._where, f"network {self.arch!r}", plugin_file=self._plugin_file):
+            output = self.module(*images, num_updates)
+        prediction = self._to_prediction(output, image1)
+        if keep == "all":
+            return prediction
+        *earlier, last = prediction.flows
+        return replace(prediction, flows=[last] if keep == "last" else [*earlier[keep - 1 : keep], last])
+
+    def _to_prediction(self, output: object, image: Float[Tensor, "B 3 H W"]) -> Prediction:
+        """Check the module's output and convert it to a prediction with flows of at least float32."""
+        batch, _, height, width = image.shape
+        flows = output.flows if isinstance(output, Prediction) else output
+        if isinstance(flows, Tensor):
+            flows = list(flows) if flows.ndim == 5 else [flows]
+        expected = (batch, 2, height, width)
+        if not isinstance(flows, list | tuple) or not flows:
+            raise self._wrong_output(_describe(flows), f"a list of flows of shape {expected} or a Prediction")
+        for flow in flows:
+            if not isinstance(flow, Tensor) or flow.shape != expected or not flow.is_floating_point():
+                raise self._wrong_output(_describe(flow), f"float flows of shape (B, 2, H, W) = {expected}")
+        flows = [flow.to(torch.promote_types(flow.dtype, torch.float32)) for flow in flows]
+        if not isinstance(output, Prediction):
+            return Prediction(flows=flows)
+        for name, axes in (("occlusion", 3), ("segmentation1", 4), ("segmentation2", 4)):
+            logits = getattr(output, name)
+            if logits is not None and (logits.ndim, *logits.shape[-2:]) != (axes, height, width):
+                shape = "(B, H, W)" if axes == 3 else "(B, classes, H, W)"
+                raise self._wrong_output(
+                    _describe(logits), f"{name} of shape {shape} at the size of the images"
+                )
+        return replace(output, flows=flows)
+
+    def _wrong_output(self, found: str, expected: str) -> PluginError:
+        return PluginError(f"{self._where}: network {self.arch!r} returned {found}; expected {expected}")
+
+    @torch.no_grad()
+    def backward_flow(
+        self,
+        image2: Float[Tensor, "B 3 H W"],
+        prediction: Prediction,
+        num_updates: int,
+        labels1: Int64[Tensor, "B H W"] | None = None,
+        labels2: Int64[Tensor, "B H W"] | None = None,
+        flow_init: Float[Tensor, "B 2 h w"] | None = None,
+        image1: Float[Tensor, "B 3 H W"] | None = None,
+    ) -> Float[Tensor, "B 2 H W"]:
+        """Predict the flow from image2 to image1 by a second forward pass, which requires `image1`."""
+        assert image1 is not None
+        return self.forward(image2, image1, num_updates, flow_init).flow
+
+    def state_dict(self, *arguments: Any, **options: Any) -> Any:
+        return self.module.state_dict(*arguments, **options)
+
+    def load_state_dict(
+        self, state_dict: Mapping[str, Any], strict: bool = True, assign: bool = False
+    ) -> Any:
+        return self.module.load_state_dict(state_dict, strict, assign)
+
+
+def as_network(model: object) -> FlowNetwork:
+    """Return one of semraft's networks unchanged, and wrap any other module in a `CustomNetwork`.
+
+    Raises:
+        ValueError: `model` is not a torch.nn.Module.
+    """
+    if isinstance(getattr(model, "_orig_mod", model), FlowNetwork):  # torch.compile forwards attributes.
+        return cast(FlowNetwork, model)
+    if not isinstance(model, nn.Module):
+        raise ValueError(
+            f"model: expected a torch.nn.Module, got {type(model).__name__}; `semraft.load` reads weights"
+        )
+    return CustomNetwork(model)
+
+
+def _default_updates(module: nn.Module) -> int | None:
+    """Return the default of the third parameter of a module's `forward`, if it has one."""
+    try:
+        default = list(inspect.signature(module.forward).parameters.values())[2].default
+    except (IndexError, ValueError):  # A scripted module has no signature.
+        return None
+    return default if isinstance(default, int) else None
+
+
+def _describe(value: object) -> str:
+    if isinstance(value, Tensor):
+        return f"a {str(value.dtype).removeprefix('torch.')} tensor of shape {tuple(value.shape)}"
+    is_empty = isinstance(value, list | tuple) and not value
+    return f"{'an empty' if is_empty else 'a'} {type(value).__name__}"

@@ -1,0 +1,102 @@
+"""The interface that training, evaluation and monitoring require of a flow network."""
+
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from itertools import chain
+from typing import Literal
+
+import torch
+from jaxtyping import Float, Int64
+from torch import Tensor, nn
+from torch.nn.modules.batchnorm import _BatchNorm
+
+from semraft.config import Conditioning, Head
+from semraft.sample import Prediction
+
+
+class FlowNetwork(nn.Module):
+    """A flow network as semraft uses it: `RAFT`, or any other module inside a `CustomNetwork`.
+
+    A subclass implements `forward(image1, image2, num_updates, flow_init, labels1, labels2, keep)` as
+    documented for `RAFT`, and `backward_flow`. The other methods describe a network without heads.
+
+    Attributes:
+        arch: Name of the architecture, as given to `--model.arch`.
+        validation_updates: Number of iterations that the weights were validated with. With more iterations
+            the flow may drift.
+        validation_precision: Precision that the weights were validated in.
+        validation_start: Initial flow that the weights were validated with (`inference.Start`).
+        validation_finish: Post-processing that the weights were validated with (`inference.Finish`).
+    """
+
+    def __init__(self, arch: str) -> None:
+        super().__init__()
+        self.arch = arch
+        self.batch_norm_is_frozen = False
+        self.validation_updates, self.validation_precision = 24, "float32"  # As in the RAFT paper.
+        self.validation_start: Literal["zero", "coarse"] = "zero"
+        self.validation_finish: Literal["none", "fused"] = "none"
+
+    def backward_flow(
+        self,
+        image2: Float[Tensor, "B 3 H W"],
+        prediction: Prediction,
+        num_updates: int,
+        labels1: Int64[Tensor, "B H W"] | None = None,
+        labels2: Int64[Tensor, "B H W"] | None = None,
+        flow_init: Float[Tensor, "B 2 h w"] | None = None,
+        image1: Float[Tensor, "B 3 H W"] | None = None,
+    ) -> Float[Tensor, "B 2 H W"]:
+        """Predict the flow from image2 to image1 without gradients, given the forward `prediction`."""
+        raise NotImplementedError
+
+    @property
+    def heads(self) -> tuple[Head, ...]:
+        """The names of the network's built-in heads."""
+        return ()
+
+    @property
+    def conditioning(self) -> Conditioning:
+        """The source of the class labels that the network reads."""
+        return "none"
+
+    def train_heads(self, fields: Collection[str]) -> None:
+        """Enable gradients only for the heads that fill one of these fields of a prediction."""
+
+    def optional_parameters(self) -> list[nn.Parameter]:
+        """Return the trainable parameters that may receive no gradient in a step."""
+        return [parameter for parameter in self.parameters() if parameter.requires_grad]
+
+    def freeze_batch_norm(self) -> "FlowNetwork":
+        """Freeze the running statistics of batch norm, also in every later call of `train()`.
+
+        The scale and shift are still trained, as in RAFT's fine-tuning.
+        """
+        self.batch_norm_is_frozen = True
+        return self.train(self.training)
+
+    def train(self, mode: bool = True) -> "FlowNetwork":
+        super().train(mode)
+        if self.batch_norm_is_frozen:
+            for module in self.modules():
+                if isinstance(module, _BatchNorm):
+                    module.eval()
+        return self
+
+
+def reference_tensor(model: nn.Module) -> Tensor:
+    """Return a tensor with the device and floating-point type of a network, which may have no parameters."""
+    tensors = chain(model.parameters(), model.buffers())
+    return next((tensor for tensor in tensors if tensor.is_floating_point()), torch.zeros(()))
+
+
+@contextmanager
+def evaluation_mode(model: nn.Module) -> Iterator[None]:
+    """Put a network in evaluation mode, and afterwards restore the mode of each of its modules."""
+    modes = [(module, module.training) for module in model.modules()]
+    model.eval()
+    try:
+        yield
+    finally:
+        for module, was_training in modes:
+            module.training = was_training

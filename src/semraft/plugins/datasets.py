@@ -1,0 +1,119 @@
+"""Checks around the datasets of plugins, and their transfer to loader workers."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from semraft.data.sample_checks import find_sample_fault
+from semraft.plugins.loading import Plugin, import_plugin
+from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair
+from semraft.storage.user_code import PluginError, locate, report_errors
+
+_FUNCTIONS = ("read", "read_window", "hide", "origin")
+"""The fields of a FlowDataset that hold functions."""
+
+
+def checked_dataset(plugin: Plugin, name: str, index: object) -> Callable[[Path | None, str], FlowDataset]:
+    """Return a function that opens a plugin's dataset and checks every sample that is read from it.
+
+    Raises:
+        PluginError: The entry is not a function.
+    """
+    if not callable(index):
+        where = plugin.locate_entry("DATASETS", name)
+        raise PluginError(
+            f"{where}: dataset {name!r} must be a function of (root, split), got {type(index).__name__}"
+        )
+    return PluginIndex(plugin, name, index)
+
+
+class PluginIndex:
+    """The index function of a plugin's dataset. Unlike the built-in ones, it may be called without a root."""
+
+    def __init__(self, plugin: Plugin, name: str, index: Callable[..., object]) -> None:
+        self.plugin, self.name, self.index = plugin, name, index
+        self.__doc__ = (index.__doc__ or f"from the plugin {plugin.name}").strip()
+
+    def __call__(self, root: Path | None, split: str) -> FlowDataset:
+        what = f"dataset {self.name!r}"
+        where = locate(self.index, self.plugin.locate_entry("DATASETS", self.name))
+        subject = f"opening {what}" if root else f"opening {what} without a root (--root or --data.root)"
+        with report_errors(where, subject, (DamagedFile,), self.plugin.file):
+            dataset = self.index(root, split)
+        if not isinstance(dataset, FlowDataset):
+            raise PluginError(f"{where}: {what} returned {type(dataset).__name__}; expected a FlowDataset")
+        pairs = tuple(dataset.pairs)
+        if not all(isinstance(pair, Pair) for pair in pairs):
+            raise PluginError(f"{where}: the pairs of {what} must be instances of semraft.sample.Pair")
+        if len({pair.id for pair in pairs}) < len(pairs):
+            raise PluginError(f"{where}: the pairs of {what} must have unique ids")
+        if unknown := set(dataset.provides) - set(OPTIONAL_FIELDS):
+            known = ", ".join(OPTIONAL_FIELDS)
+            raise PluginError(f"{where}: {what} provides unknown field {min(unknown)!r}: choose from {known}")
+        functions: dict[str, Any] = {
+            field: _DatasetFunction(self, root, split, field, dataset)
+            for field in _FUNCTIONS
+            if getattr(dataset, field) is not None
+        }
+        pairs = tuple(
+            replace(pair, files={role: Path(path) for role, path in pair.files.items()}) for pair in pairs
+        )
+        # Runs refer to a dataset by its key in DATASETS, whatever name the function gave it.
+        return replace(
+            dataset,
+            name=self.name,
+            split=split,
+            pairs=pairs,
+            provides=frozenset(dataset.provides),
+            **functions,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _DatasetFunction:
+    """One function of a plugin's dataset, which reports errors with their line and can always be pickled."""
+
+    index: PluginIndex
+    root: Path | None
+    split: str
+    field: str
+    dataset: FlowDataset
+
+    def __call__(self, *arguments: Any) -> Any:
+        function, what = getattr(self.dataset, self.field), f"dataset {self.index.name!r}"
+        where = locate(function, locate(self.index.index))
+        if isinstance(arguments[0], Pair):
+            what = f"pair {arguments[0].id!r} of {what}"
+        with report_errors(where, f"reading {what}", (DamagedFile, OSError), self.index.plugin.file):
+            result = function(*arguments)
+        if self.field != "read":
+            return result
+        if fault := find_sample_fault(result, self.dataset.provides):
+            raise PluginError(f"{where}: {what}: {fault}")
+        return _normalize(result, arguments[0], self.index.name)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # A spawned loader worker has not imported the plugin, and closures cannot be pickled. The worker
+        # therefore opens the dataset again.
+        return _reopen, (self.index.plugin.name, self.index.name, self.root, self.split, self.field)
+
+
+def _reopen(source: str, name: str, root: Path | None, split: str, field: str) -> Any:
+    plugin = import_plugin(source)
+    return getattr(PluginIndex(plugin, name, plugin.parts["DATASETS"][name])(root, split), field)
+
+
+def _normalize(sample: FlowSample, pair: Pair, dataset: str) -> FlowSample:
+    """Apply the conventions of built-in readers: contiguous arrays, and zero flow at invalid pixels."""
+    arrays: dict[str, Any] = {
+        name: np.require(array, requirements="CW")
+        for name in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS)
+        if (array := getattr(sample, name)) is not None
+    }
+    for flow, valid in (("flow", "valid"), ("backward_flow", "backward_valid")):
+        if flow in arrays and valid in arrays:
+            arrays[flow] = np.where(arrays[valid][..., None], arrays[flow], np.float32(0))
+    return replace(sample, id=pair.id, scene=pair.scene, dataset=dataset, **arrays)

@@ -1,0 +1,168 @@
+"""Import of a plugin from a file or by module name."""
+
+import hashlib
+import importlib
+import importlib.util
+import os
+import re
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+from semraft.storage.user_code import CodeLocation, PluginError, report_errors
+
+PluginSource = str | os.PathLike[str] | ModuleType
+"""The path of a Python file, the name of a module, or an imported module."""
+Plugins = PluginSource | Sequence[PluginSource]
+"""One plugin or several."""
+
+KINDS = {"TERMS": "loss term", "DATASETS": "dataset", "ARCHITECTURES": "architecture"}
+"""The dicts that a plugin may define, and what their entries are called in messages."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Plugin:
+    """An imported plugin."""
+
+    name: str
+    """The value of `--plugin` that imports it from any directory: an absolute path or a module name."""
+    sha256: str
+    """Digest of its file, or of all Python files of a package."""
+    module: ModuleType
+    parts: dict[str, dict[Any, Any]]
+    """The entries of each dict of KINDS, not yet checked."""
+
+    @property
+    def file(self) -> str:
+        """The plugin's file, or its name if it has no file."""
+        return getattr(self.module, "__file__", None) or self.name
+
+    def locate_entry(self, kind: str, name: object) -> CodeLocation:
+        """Find the line that adds `name` to the dict `kind`, or else the line that defines the dict."""
+        return _find_line(self.file, rf"^{kind}\b", rf"""["']{re.escape(str(name))}["']\s*[:\]]""")
+
+
+_imported: dict[tuple[str, str], Plugin] = {}
+"""Plugins by name and digest. A file runs once per process unless it changes."""
+
+
+def as_sources(plugins: Plugins) -> list[PluginSource]:
+    """Convert one plugin or a sequence of plugins to a list."""
+    return [plugins] if isinstance(plugins, str | os.PathLike | ModuleType) else list(plugins)
+
+
+def is_file_name(source: str | os.PathLike[str]) -> bool:
+    """Return whether a plugin is named by a path rather than by a module name."""
+    is_dotted = isinstance(source, str) and all(part.isidentifier() for part in source.split("."))
+    return not is_dotted or os.fspath(source).endswith(".py")
+
+
+def import_plugin(source: PluginSource, what: str = "importing the plugin") -> Plugin:
+    """Import a plugin without activating it.
+
+    The directory of a file, or the working directory for a module name, is appended to `sys.path`, so that
+    the plugin can import its neighbors.
+
+    Args:
+        what: The subject of the error message if the import fails.
+
+    Raises:
+        PluginError: The plugin does not exist, or importing it raised an exception.
+    """
+    if isinstance(source, ModuleType):
+        file = getattr(source, "__file__", None)
+        name = file if file and source.__name__ == "__main__" else source.__name__
+        return _plugin_of(source, name, _digest(Path(file)) if file else "", {})
+    if is_file_name(source):
+        path = Path(source).expanduser().resolve()
+        if not path.is_file():
+            raise PluginError(f"--plugin {os.fspath(source)}: no such file")
+        main = sys.modules["__main__"]
+        if getattr(main, "__file__", None) and Path(str(main.__file__)).resolve() == path:
+            return import_plugin(main)  # A script that names itself must not run a second time.
+        name, folder = str(path), path.parent
+    else:
+        name, folder = str(source), Path.cwd()
+    if str(folder) not in sys.path:
+        sys.path.append(str(folder))
+    importlib.invalidate_caches()
+    if is_file_name(name):
+        key = name, _digest(path)
+    else:
+        path = _find_module(name, what)
+        key = name, ""  # Python imports a module only once.
+    if key not in _imported:
+        before = {kind: dict(registry) for kind, registry in registries().items()}
+        try:
+            with report_errors(CodeLocation(str(path)), what):
+                module = _run_file(path) if is_file_name(name) else importlib.import_module(name)
+        finally:
+            added = _undo_additions(before)
+        _imported[key] = _plugin_of(module, name, _digest(path), added)
+    return _imported[key]
+
+
+def registries() -> dict[str, dict[str, Any]]:
+    """Return semraft's dict of built-in parts for each of KINDS."""
+    from semraft.data import DATASETS
+    from semraft.losses.terms import TERMS
+    from semraft.models.raft import ARCHITECTURES
+
+    return {"TERMS": TERMS, "DATASETS": DATASETS, "ARCHITECTURES": ARCHITECTURES}
+
+
+def _undo_additions(before: dict[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
+    """Restore semraft's dicts, and return the entries that a plugin wrote into them directly."""
+    added = {}
+    for kind, registry in registries().items():
+        added[kind] = {name: part for name, part in registry.items() if before[kind].get(name) is not part}
+        registry.clear()
+        registry.update(before[kind])
+    return added
+
+
+def _plugin_of(module: ModuleType, name: str, sha256: str, added: dict[str, dict[str, Any]]) -> Plugin:
+    plugin = Plugin(name=name, sha256=sha256, module=module, parts={})
+    for kind, registry in registries().items():
+        own = getattr(module, kind, {})
+        if not isinstance(own, dict):
+            where = _find_line(plugin.file, rf"^{kind}\b")
+            raise PluginError(f"{where}: {kind} must be a dict from names to parts, got {type(own).__name__}")
+        plugin.parts[kind] = added.get(kind, {}) | ({} if own is registry else own)
+    return plugin
+
+
+def _find_module(name: str, what: str) -> Path:
+    with report_errors(CodeLocation(f"--plugin {name}"), what):
+        spec = importlib.util.find_spec(name)
+    if spec is None or not spec.has_location or spec.origin is None:
+        raise PluginError(f"--plugin {name}: no such module; the name of a file must end in .py")
+    return Path(spec.origin)
+
+
+def _run_file(path: Path) -> ModuleType:
+    """Run a file as a module whose name is the same in every process and clashes with no other module."""
+    module = ModuleType(f"semraft_plugin_{hashlib.sha256(bytes(path)).hexdigest()[:12]}")
+    module.__file__ = str(path)
+    sys.modules[module.__name__] = module  # Dataclasses and pickle look modules up by name.
+    # Compile the source itself: cached bytecode could be older than the recorded digest.
+    exec(compile(path.read_bytes(), path, "exec", dont_inherit=True), vars(module))
+    return module
+
+
+def _digest(path: Path) -> str:
+    files = sorted(path.parent.rglob("*.py")) if path.name == "__init__.py" else [path]
+    return hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()
+
+
+def _find_line(file: str, *patterns: str) -> CodeLocation:
+    """Search a file for each pattern in turn, starting at the previous match. Return the last match."""
+    lines = Path(file).read_text(errors="replace").splitlines() if os.path.isfile(file) else []
+    found = 0
+    for pattern in patterns:
+        numbers = range(max(found, 1), len(lines) + 1)
+        found = next((number for number in numbers if re.search(pattern, lines[number - 1])), found)
+    return CodeLocation(file, found)

@@ -1,0 +1,86 @@
+"""Checks around the loss terms and architectures of plugins, so that a mistake is reported with its line."""
+
+import functools
+from collections.abc import Callable
+from dataclasses import fields, replace
+from typing import Any
+
+from torch import Tensor, nn
+
+from semraft.losses.auxiliary_term import Term, TermInputs, own_options
+from semraft.losses.terms import TERMS
+from semraft.models.custom import CustomNetwork
+from semraft.plugins.loading import Plugin
+from semraft.sample import OPTIONAL_FIELDS, Prediction
+from semraft.storage.user_code import PluginError, locate, report_errors
+
+_OWN_SCALARS = ("flow_loss", "total_loss")
+
+
+def checked_term(plugin: Plugin, name: str, term: object) -> Term:
+    """Return a plugin's loss term with a function that checks its result.
+
+    Raises:
+        PluginError: The entry is not a valid `Term`.
+    """
+    entry, what = plugin.locate_entry("TERMS", name), f"loss term {name!r}"
+    if not isinstance(term, Term) or not callable(term.values):
+        raise PluginError(
+            f"{entry}: {what} must be a semraft.Term(values=FUNCTION, ...), got {type(term).__name__}"
+        )
+    scalar = term.scalar or f"{name.replace('-', '_')}_loss"
+    if scalar in (*_OWN_SCALARS, *(other.scalar for other in TERMS.values())) or not scalar.endswith("_loss"):
+        raise PluginError(f"{entry}: {what} needs a unique `scalar` that ends in _loss, got {scalar!r}")
+    outputs = tuple(field.name for field in fields(Prediction) if field.default is None)
+    for argument, given, known in (("needs", term.needs, OPTIONAL_FIELDS), ("heads", term.heads, outputs)):
+        if not set(given) <= set(known):
+            raise PluginError(f"{entry}: {what} has {argument}={given!r}: use a tuple of {', '.join(known)}")
+    function, where = term.values, locate(term.values, entry)
+    for option, parameter in own_options(term).items():
+        if parameter.default is parameter.empty:
+            raise PluginError(f"{where}: option {option} of {what} needs a default value")
+
+    def values(inputs: TermInputs, **options: Any) -> Tensor:
+        with report_errors(where, what, plugin_file=plugin.file):
+            result = function(inputs, **options)
+        count = len(inputs.flows)
+        if not isinstance(result, Tensor) or result.shape not in ((), (1,), (count,)):
+            found = f"shape {tuple(result.shape)}" if isinstance(result, Tensor) else type(result).__name__
+            raise PluginError(
+                f"{where}: {what} returned {found}; expected a tensor with one value for each of the {count} "
+                "iterations, or a scalar tensor"
+            )
+        return result.reshape(-1)
+
+    # The options of a term are read from the signature of its function.
+    functools.update_wrapper(values, function)
+    return replace(term, values=values, scalar=scalar, about=term.about or _summary(function, plugin))
+
+
+def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[], CustomNetwork]:
+    """Return a function that builds a plugin's network inside a `CustomNetwork`.
+
+    Raises:
+        PluginError: The entry is not a function.
+    """
+    entry, what = plugin.locate_entry("ARCHITECTURES", name), f"architecture {name!r}"
+    if isinstance(build, nn.Module) or not callable(build):
+        raise PluginError(
+            f"{entry}: {what} must be a class or a function that returns a torch.nn.Module, got an instance "
+            f"of {type(build).__name__}"
+        )
+
+    def build_network() -> CustomNetwork:
+        with report_errors(entry, f"building {what}"):
+            module = build()
+        if not isinstance(module, nn.Module):
+            raise PluginError(f"{entry}: {what} returned {type(module).__name__}; expected a torch.nn.Module")
+        return CustomNetwork(module, name, plugin.file)
+
+    build_network.__doc__ = _summary(build, plugin)
+    return build_network
+
+
+def _summary(function: object, plugin: Plugin) -> str:
+    """Return the first line of a docstring, for listings."""
+    return (function.__doc__ or f"from the plugin {plugin.name}").strip().split("\n")[0]

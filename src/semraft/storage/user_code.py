@@ -1,0 +1,64 @@
+"""One-line errors for code that a user wrote, such as plugins and study files."""
+
+import inspect
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from traceback import extract_tb
+from typing import NamedTuple
+
+
+class PluginError(ValueError):
+    """A user's code failed or returned a wrong value. The message starts with its file and line."""
+
+
+class CodeLocation(NamedTuple):
+    """A file and a line in it. The line is 0 if it is unknown."""
+
+    file: str
+    line: int = 0
+
+    def __str__(self) -> str:
+        return f"{self.file}:{self.line}" if self.line else self.file
+
+
+def locate(function: object, fallback: CodeLocation | None = None) -> CodeLocation:
+    """Return where a function is defined, or `fallback` for a callable without Python code."""
+    function = getattr(function, "func", function)  # Look inside a functools.partial.
+    code = getattr(inspect.unwrap(function) if callable(function) else None, "__code__", None)
+    if code is None:
+        return fallback or CodeLocation(getattr(function, "__qualname__", type(function).__qualname__))
+    return CodeLocation(code.co_filename, code.co_firstlineno)
+
+
+@contextmanager
+def report_errors(
+    where: CodeLocation, what: str, passes: tuple[type[Exception], ...] = (), plugin_file: str = ""
+) -> Iterator[None]:
+    """Convert an exception in a user's code to a PluginError with the file and line that raised it.
+
+    Args:
+        where: The definition of the code that is called. It is reported if the traceback has no better line.
+        what: The subject of the message, for example "loss term 'mine'".
+        passes: Exception types that the caller handles. They are not converted.
+        plugin_file: A second file of the user's whose lines may be reported.
+    """
+    try:
+        yield
+    except (PluginError, MemoryError, *passes):
+        raise
+    except Exception as error:
+        if type(error).__name__ == "OutOfMemoryError":  # Compared by name because importing torch is slow.
+            raise
+        message = error.msg if isinstance(error, SyntaxError) else " ".join(str(error).split())
+        cause = f"{type(error).__name__}: {message}" if message else type(error).__name__
+        line = _failing_line(error, {where.file, plugin_file}) or where
+        raise PluginError(f"{line}: {what} failed: {cause}") from error
+
+
+def _failing_line(error: Exception, files: set[str]) -> CodeLocation | None:
+    """Find the innermost line of a traceback that is in one of `files`."""
+    if isinstance(error, SyntaxError) and error.filename and os.path.exists(error.filename):
+        return CodeLocation(error.filename, error.lineno or 0)
+    frames = [frame for frame in extract_tb(error.__traceback__) if frame.filename in files]
+    return CodeLocation(frames[-1].filename, frames[-1].lineno or 0) if frames else None
