@@ -97,7 +97,7 @@ def load(
         >>> semraft.load().arch
         'small'
     """
-    _require_one_of("correlation", correlation, CorrelationKind)
+    require_one_of("correlation", correlation, CorrelationKind)
     runtime.bound_kernel_caches()
     with use_plugins(plugins):
         model = load_model("" if path_or_state_dict is None else path_or_state_dict, arch=arch).eval()
@@ -147,16 +147,16 @@ def predict(
         >>> semraft.predict(semraft.raft_tiny(), images, images, num_updates=2).shape
         torch.Size([2, 2, 64, 96])
     """
-    _require_one_of("top_padding", top_padding, TopPadding)
-    _require_one_of("finish", finish, Finish)
+    require_one_of("top_padding", top_padding, TopPadding)
+    require_one_of("finish", finish, Finish)
     if precision is not None:
-        _require_one_of("precision", precision, Precision)
+        require_one_of("precision", precision, Precision)
     network, pairs = as_network(model), to_image_pairs(image1, image2)
     starts: Sequence[Start]
     if isinstance(start, np.ndarray | torch.Tensor):
         starts = to_initial_flows(start, len(pairs))
     else:
-        _require_one_of("start", start, NamedStart)
+        require_one_of("start", start, NamedStart)
         starts = [start] * len(pairs)
     flows = [
         estimate(
@@ -175,7 +175,7 @@ def predict(
     return to_tensor_like(flows, image1) if isinstance(image1, torch.Tensor) else flows[0].view(FlowArray)
 
 
-def _require_one_of(option: str, value: str, kind: Any) -> None:
+def require_one_of(option: str, value: str, kind: Any) -> None:
     """Refuses a value that is none of a Literal's, which nothing else would notice."""
     if value not in get_args(kind):
         raise ValueError(f"{option} is {value!r}: expected one of {', '.join(get_args(kind))}")
