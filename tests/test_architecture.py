@@ -18,7 +18,7 @@ MODULES = {
 }
 LAYERS = [
     ["storage"],
-    ["compat", "shipped"],
+    ["shipped"],
     ["kernels", "sample", "distributed"],
     ["config"],
     ["ops", "runs"],
@@ -31,6 +31,7 @@ LAYERS = [
     ["report"],
     ["studies"],
     ["experiments"],
+    ["compat"],
     ["cli"],
 ]
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""

@@ -20,6 +20,7 @@ from semraft.cli.listings import print_recipes
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.train_command import TRAIN_HELP as TRAIN_HELP
 from semraft.cli.train_command import train
+from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
 
 OUT_OF_TIME = 75
@@ -221,6 +222,8 @@ def _help(prefix: str = "") -> str:
         f"{''.join(rows)}\n`semraft COMMAND --help` explains one."
     )
 
+
+make_callable(__name__)
 
 if __name__ == "__main__":
     main()

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Literal
 import tyro
 from tyro.conf import arg
 
+from semraft.compat.options import apply_retired_options, split_retired_options
 from semraft.config import RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
 
@@ -79,6 +80,7 @@ def print_table(rows: dict[str, Any], as_json: bool) -> None:
 
 def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunConfig:
     """A configuration with these options of a command in the place of its own values."""
+    options, retired = split_retired_options(options)
     named = ""
     for word in options:  # Of a wrong term tyro would only say that nothing fits.
         if word.startswith("--"):
@@ -95,6 +97,7 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
     registry = tyro.constructors.ConstructorRegistry()
     registry.primitive_rule(lambda info: term if info.type is TermConfig else None)
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
+    config = apply_retired_options(config, retired)
     names_arch = any(word.partition("=")[0] == "--model.arch" for word in options)
     if config.model.weights in ("", default.model.weights) or (names_arch and config.model.arch != "auto"):
         return config

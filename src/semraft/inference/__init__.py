@@ -17,6 +17,20 @@ from semraft.inference.api import (
     predict,
 )
 
+# isort: split
+# Names of release 0.1.0, in which this package was one module that imported them.
+from semraft.config import CorrelationKind as CorrelationKind
+from semraft.config import Precision as Precision
+from semraft.inference.classical import fused as fused
+from semraft.models.raft import RAFT as RAFT
+from semraft.models.weights import load_model as load_model
+from semraft.ops.color import flow_to_color as flow_to_color
+from semraft.sample import Estimate as Estimate
+from semraft.sample import Flow as Flow
+from semraft.sample import Image as Image
+from semraft.sample import Labels as Labels
+from semraft.sample import Prediction as Prediction
+
 __all__ = [
     "EARLY_UPDATES",
     "Finish",

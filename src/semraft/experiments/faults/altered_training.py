@@ -1,5 +1,6 @@
 """Altered trainings: the loop around batches and steps with a fault or with the original study's code."""
 
+import sys
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -34,6 +35,12 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
     learnt = config.model.conditioning == "truth" or "segmentation" in {t.name for t in config.loss.terms}
     if "grey-labels" in altered and learnt:
         raise ValueError("--altered grey-labels gives new classes: take a run that learns no classes")
+    if fault.step > config.optim.steps:
+        print(
+            f"! the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
+            f"{config.optim.steps}. Pass --altered {fault.kind}@STEP with an earlier step to inject it.",
+            file=sys.stderr,
+        )
     return loop.train(
         config,
         run,

@@ -1,0 +1,87 @@
+"""Training options of the first release that are written as `--altered` today. They are not in `--help`."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+
+from semraft.config import RunConfig, TermConfig, changed
+from semraft.config.earlier_versions import OF_V1, RETIRED
+from semraft.experiments.faults.fault_config import FAULTS, FaultConfig, fault_of
+
+_ALTERATIONS = {"--" + ".".join(path).replace("_", "-"): meanings for path, meanings in RETIRED.items()}
+"""Option -> value -> the alteration that has the same effect."""
+_DEFAULTS = {
+    "--data.draws": "by-seed",
+    "--data.augment.invalid-targets": "left-out",
+    "--data.augment.labels": "nearest",
+}
+_V1_DEFAULTS = {"mean": "mask", "masked_by": "own"}
+_NORMALIZE, _KIND, _STEP = "--loss.normalize", "--fault.kind", "--fault.step"
+
+
+def split_retired_options(options: Sequence[str]) -> tuple[list[str], dict[str, str]]:
+    """Separate the retired options from a command line.
+
+    Returns:
+        The words for the parser, and retired option -> value for `apply_retired_options`.
+    """
+    words, retired, remaining = [], {}, iter(options)
+    for word in remaining:
+        name, equals, value = word.partition("=")
+        name = name.replace("_", "-")
+        if name not in (*_ALTERATIONS, _KIND, _STEP):
+            words.append(word)
+            continue
+        retired[name] = value if equals else next(remaining, "")
+        if name == _NORMALIZE:  # The option still exists. Only one of its values is retired.
+            is_retired = retired[name] in _ALTERATIONS[name]
+            words += [name, "valid" if is_retired else retired[name]]
+            if not is_retired:
+                del retired[name]
+    return words, retired
+
+
+def apply_retired_options(config: RunConfig, retired: Mapping[str, str]) -> RunConfig:
+    """Return the configuration with retired options, including those of `semantic-v1`, as alterations.
+
+    Raises:
+        ValueError: A retired option has a value that it never accepted.
+    """
+    terms, v1_options = _split_v1_options(config.loss.terms)
+    if not retired and not v1_options:
+        return config
+    fault = _fault(fault_of(config.altered), retired)
+    # The order is the one that `earlier_versions.upgraded` gives, so that old studies see the same protocol.
+    altered = [] if fault.kind == "none" else [fault.text]
+    given, defaults = {**retired, **v1_options}, _DEFAULTS | _V1_DEFAULTS
+    for name, meanings in (_ALTERATIONS | OF_V1).items():
+        if name not in given:
+            altered += [alteration for alteration in meanings.values() if alteration in config.altered]
+        elif given[name] != defaults.get(name):
+            _require_choice(name, given[name], [*meanings, defaults.get(name, "valid")])
+            altered.append(meanings[given[name]])
+    return changed(config, loss={"terms": terms}, altered=tuple(altered))
+
+
+def _split_v1_options(terms: Iterable[TermConfig]) -> tuple[tuple[TermConfig, ...], dict[str, str]]:
+    """Return the terms without the retired options of `semantic-v1`, and those options."""
+    kept, retired = [], dict[str, str]()
+    for term in terms:
+        options = dict(term.options)
+        if term.name == "semantic-v1":
+            retired |= {name: str(options.pop(name)) for name in OF_V1 if name in options}
+        kept.append(replace(term, options=options))
+    return tuple(kept), retired
+
+
+def _fault(recipe_fault: FaultConfig, retired: Mapping[str, str]) -> FaultConfig:
+    """Return the recipe's fault with its kind and step replaced by those on the command line."""
+    kind, step = retired.get(_KIND, recipe_fault.kind), retired.get(_STEP, str(recipe_fault.step))
+    _require_choice(_KIND, kind, ["none", *FAULTS])
+    if not step.isdecimal() or int(step) < 1:
+        raise ValueError(f"{_STEP} is {step!r}: expected an integer of 1 or more")
+    return FaultConfig(kind=kind, step=int(step))
+
+
+def _require_choice(option: str, value: str, choices: Sequence[str]) -> None:
+    if value not in choices:
+        raise ValueError(f"{option} is {value!r}: choose from {', '.join(choices)}")

@@ -1,0 +1,9 @@
+"""The module `semraft.recipes` of the first release, whose `RECIPES` also held the altered recipes."""
+
+from semraft.config import recipes
+from semraft.config.recipes import Recipe
+from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+
+__all__ = ["RECIPES", "Recipe"]
+
+RECIPES = recipes.RECIPES | ALTERED_RECIPES
