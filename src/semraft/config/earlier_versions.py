@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.storage.records import DamagedFile, read_json
+from semraft.storage.versions import check_json_format
 
 RETIRED = {
     ("data", "draws"): {"fixed": "fixed-draws"},
@@ -38,6 +39,8 @@ def read_upgraded(path: Path) -> dict[str, Any]:
     Raises:
         DamagedFile: No object of JSON, or one that no version has written.
     """
+    if path.name == "config.json":  # Every reader of a run directory starts with this file.
+        check_json_format(path.with_name("environment.json"), "run")
     try:
         return upgraded(read_json(path, dict))
     except (AttributeError, KeyError, TypeError) as error:

@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 from semraft.storage.records import DamagedFile
+from semraft.storage.versions import check_format_version
 
 
 def read_tensors(path: Path | str) -> Any:
@@ -27,7 +28,7 @@ def read_tensors(path: Path | str) -> Any:
         inside = sorted(str(file) for file in Path(path).rglob("*.pt"))
         raise ValueError(f"{path} is a folder, give a file of weights: {', '.join(inside) or 'it has none'}")
     if Path(path).suffix == ".safetensors":
-        return _read_safetensors(Path(path))
+        return _check_version(path, _read_safetensors(Path(path)))
     try:
         if zipfile.is_zipfile(path):
             with zipfile.ZipFile(path) as archive:
@@ -36,7 +37,7 @@ def read_tensors(path: Path | str) -> Any:
                 raise DamagedFile(path, "not a file of tensors: torch does not deflate what it writes")
         # Options that torchvision's training adds.
         with torch.serialization.safe_globals([argparse.Namespace]):
-            return torch.load(path, map_location="cpu", weights_only=True)
+            return _check_version(path, torch.load(path, map_location="cpu", weights_only=True))
     except (
         *(pickle.UnpicklingError, EOFError, RuntimeError, ValueError, TypeError, AttributeError),
         *(LookupError, ArithmeticError, AssertionError, MemoryError, OSError, zipfile.BadZipFile),
@@ -47,6 +48,13 @@ def read_tensors(path: Path | str) -> Any:
         if isinstance(error, pickle.UnpicklingError):  # torch's own words advise to load it all the same.
             reason = "it is damaged, or holds objects, which could run code"
         raise DamagedFile(path, f"not a file of tensors: {reason}") from error
+
+
+def _check_version(path: Path | str, content: Any) -> Any:
+    """Return the content of a file, unless it is a semraft checkpoint of a later format."""
+    if isinstance(content, Mapping) and "semraft" in content:
+        check_format_version(path, "checkpoint", content["semraft"])
+    return content
 
 
 def _read_safetensors(path: Path) -> dict[str, Any]:

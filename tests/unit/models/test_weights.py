@@ -100,7 +100,7 @@ def test_the_two_names_of_a_shortcut_norm_must_agree() -> None:
         ({}, "not the weights of a RAFT"),
         ({"model": {0: torch.zeros(2)}}, "not the weights of a RAFT .* tensors are 0$"),
         ({"weights": {}, "epoch": 3}, "its keys are epoch, weights$"),
-        ({"semraft": 2, "arch": "tiny", "model": {}}, "is of version 2, this semraft reads 1"),
+        ({"semraft": 2, "arch": "tiny", "model": {}}, "format version 2"),
     ],
 )
 def test_other_dictionaries_are_refused(state: dict[str, object], message: str) -> None:

@@ -22,11 +22,11 @@ from semraft.data.datasets.pairs import SamplePart, new_listing, read_whole
 from semraft.data.files.packed_arrays import PackedFile, Stored, to_bytes
 from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, Origin, Pair, Problem, Window
 from semraft.storage.atomic import write_bytes, write_text
-from semraft.storage.records import Count, DamagedFile, read_json
+from semraft.storage.records import Count, DamagedFile, read_json, validate_schema
+from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 
 MANIFEST = "manifest.json"
 UNFINISHED = "packing.json"
-_FORMAT = 1
 _OF_A_FRAME = ("image", "labels", "instances")
 """Fields of one frame, in one file: `labels` of a frame is `labels1` of one pair and `labels2` of another."""
 
@@ -111,7 +111,7 @@ def pack(
         files = "".join(repr((pair.id, pair.sizes())) for pair in dataset.pairs)
         identity = f"{dataset.name}{files}{dataset.reading or dataset.label_table}"
         sources[split] = hashlib.sha256(identity.encode()).hexdigest()[:16]
-    begun = {"format": _FORMAT, "images": images, "sources": sources}
+    begun = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
     _begin(out, begun)
     packed: dict[str, Any] = {}
     for split, dataset in datasets.items():
@@ -148,11 +148,9 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
     """
     if not (root / MANIFEST).exists():
         raise ValueError(f"{root} is a pack that was interrupted: the same `semraft data pack` finishes it")
-    manifest = read_json(root / MANIFEST, Manifest)
-    if manifest["format"] != _FORMAT:
-        raise ValueError(
-            f"{root} has format {manifest['format']}, this semraft reads {_FORMAT}: pack it anew"
-        )
+    content = read_json(root / MANIFEST, dict)
+    check_format_version(root / MANIFEST, "pack", content.get("format"))
+    manifest = validate_schema(root / MANIFEST, content, Manifest)
     if split not in manifest["splits"]:
         raise ValueError(
             f"{root} holds {', '.join(manifest['splits'])} only: pack {split} too, into a new folder"
