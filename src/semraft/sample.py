@@ -28,7 +28,19 @@ Mask = Bool[np.ndarray, "H W"]
 Labels = UInt8[np.ndarray, "H W"]
 """The class of each pixel, H W: uint8."""
 
-LabelTable = Literal["label-ids", "train-ids", "viper-ids", "virtual-kitti-colours"]
+LabelTable = Literal[
+    "label-ids",
+    "train-ids",
+    "viper-ids",
+    "virtual-kitti-colours",
+    "carla-0.9.13",
+    "carla-0.9.14",
+    "synthia",
+    "synthia-seqs",
+    "bdd100k",
+    "bdd100k-panoptic",
+    "common-ids",
+]
 """Names of the tables by which label files are read (`data.taxonomy.LABEL_TABLES`)."""
 
 
@@ -49,6 +61,8 @@ class OwnTable(NamedTuple):
     by_color: bool
     stuff: tuple[int, ...] = ()
     """Ids of classes whose pixels belong to no instance."""
+    channel: str = ""
+    """The color channel that holds the ids in RGB label files: `red`, `green` or `blue`."""
 
 
 AnyTable = LabelTable | OwnTable

@@ -27,6 +27,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.cli.product_commands": "semraft.cli.export_commands",
     "semraft.frames": "semraft.data.frames",
     "semraft.describe": "semraft.data.describe",
+    "semraft.describe.label_classes": "semraft.data.label_images",
     "semraft.monitor": "semraft.training.monitor",
     "semraft.clearml_session": "semraft.training.clearml_tracker",
     "semraft.step_result": "semraft.training.step_result",

@@ -7,9 +7,20 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Literal, get_args
 
-IdTable = Literal["label-ids", "train-ids", "viper-ids"]
+IdTable = Literal[
+    "label-ids",
+    "train-ids",
+    "viper-ids",
+    "carla-0.9.13",
+    "carla-0.9.14",
+    "synthia",
+    "synthia-seqs",
+    "bdd100k",
+    "bdd100k-panoptic",
+    "common-ids",
+]
 ID_TABLES: tuple[IdTable, ...] = get_args(IdTable)
-"""Tables of the ids that label files can hold: Cityscapes labelIds and labelTrainIds, VIPER's ids."""
+"""Names of the public tables of label ids. `semraft.data.taxonomy` holds their classes."""
 
 CORES = "SEMRAFT_CORES"
 """Environment variable with the number of cores that a study gives to a run (`data.workers`)."""
@@ -136,9 +147,10 @@ class DataConfig:
     them, by whole scenes (`0.2`), or a file with an id or scene on each line; for all sets that are trained
     on, or by name (`kitti=0.2,viper=held-out.txt`)."""
     label_table: str = ""
-    """The table of the ids in label files: `label-ids` or `train-ids` (Cityscapes) or `viper-ids`; for all
-    sets whose labels are ids, or by name (`kitti=train-ids`). Without it the set's own, and a run stops at
-    files that clearly hold the ids of another."""
+    """Label table of the label files: `label-ids` or `train-ids` (Cityscapes), `viper-ids`, `carla-0.9.13`,
+    `carla-0.9.14`, `synthia`, `synthia-seqs`, `bdd100k`, `bdd100k-panoptic` or `common-ids`. Give one table
+    for all datasets, or one per dataset (`kitti=train-ids`). By default each dataset uses its standard table,
+    and a run stops if the files clearly hold the ids of another table."""
     train_pairs: int | None = None
     """Train on so many pairs of each set only, drawn once by `draw_seed` (overfitting studies)."""
     truth: Literal["all", "static"] = "all"

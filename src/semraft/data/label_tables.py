@@ -1,108 +1,166 @@
-"""Recognition of label tables: Cityscapes labelIds, labelTrainIds and VIPER ids, by what label files hold.
+"""Recognition of the label table that a set of label ids belongs to.
 
-The three tables use the same small numbers for different classes, and no file names its table.
+Public tables use the same small numbers for different classes, and a label file does not name its table. A
+table is recognized only if several of its classes lie where a street scene has them, none of its classes lies
+where it cannot be, and no other table passes the same test.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
-from jaxtyping import Int64
+from jaxtyping import Int64, Integer
 
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.taxonomy import LABEL_TABLES, TABLE_NAMES
-from semraft.sample import AnyTable, DamagedFile, FlowDataset, spread
+from semraft.data.taxonomy import CLASSES, LABEL_TABLES, TABLE_NAMES, SourceClass, common_ids
+from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, spread
 
-ROAD_AND_SKY: dict[IdTable, tuple[int, int]] = {
-    "label-ids": (7, 23),
-    "train-ids": (0, 10),
-    "viper-ids": (3, 2),
-}
-"""Table -> its ids of road and of sky."""
 LOOKED_AT = 12
-"""Label files that are read at the start of a run, spread evenly over a data set."""
+"""Number of label files, spread evenly over a dataset, that are read at the start of a run."""
+RECOGNIZABLE: tuple[IdTable, ...] = tuple(name for name in ID_TABLES if name not in ("bdd100k", "common-ids"))
+"""Tables that can be recognized from ids. `bdd100k` equals `train-ids`, and `common-ids` (0 to 11) looks too
+much like a custom table."""
 MAX_FOREIGN_FRAC = 0.001
-"""A table that lacks the ids of more pixels than this share is not that of the files."""
+"""Maximum fraction of the pixels whose ids a matching table may lack."""
 MAX_255_FRAC = 0.01
-"""In labelIds 255 is the licence plate, which is small; in labelTrainIds all that is ignored."""
+"""Maximum fraction of the pixels with id 255 in Cityscapes labelIds, where it is the license plate."""
 MIN_ROAD_FRAC = 0.1
-"""Less road in the lower third of the frames is no evidence for a table."""
-CLEAR_RATIO = 4.0
-"""A table is recognised if it explains road and sky so many times as well as each other."""
-_ROAD_FLOOR, _SKY_FLOOR = 0.005, 0.05  # Added to the shares: a street may lack sky, hardly ever road.
+"""Minimum fraction of the lower third of the images that the road must cover to count as evidence."""
+MIN_CLASS_FRAC = 0.002
+"""Minimum fraction of the pixels that any other class must cover to count as evidence."""
+MIN_LANDMARKS = 4
+"""Minimum number of classes that must lie where they are expected. The road and the car are required."""
+_LANDMARK_HEIGHTS = {
+    "car": (-1.0, 0.2),
+    "sky": (0.5, 1.0),
+    "building": (-0.3, 1.0),
+    "vegetation": (-0.5, 1.0),
+}
+"""Class -> range of its height, which is 1 if it lies in the upper third only and -1 in the lower third."""
+_MAX_COVERAGE = {
+    "road": ("upper", 0.02),
+    "sidewalk": ("upper", 0.02),
+    "terrain": ("upper", 0.3),
+    "building": ("lower", 0.4),
+    "barrier": ("upper", 0.15),
+    "street_object": ("whole", 0.1),
+    "vegetation": ("lower", 0.5),
+    "sky": ("lower", 0.02),
+    "person": ("whole", 0.08),
+    "two_wheeler": ("whole", 0.05),
+    "car": ("upper", 0.2),
+    "large_vehicle": ("whole", 0.2),
+    "ignored": ("upper", 0.2),
+}
+"""Common class -> a part of the image, and the largest fraction of it that the class covers in a street."""
 
 
 class IdCounts(NamedTuple):
-    """Numbers of pixels by stored id: in the whole frame, in its upper and in its lower third."""
+    """Number of pixels per stored id in the whole image, in its upper third and in its lower third."""
 
     whole: Int64[np.ndarray, " 256"]
     upper: Int64[np.ndarray, " 256"]
     lower: Int64[np.ndarray, " 256"]
 
 
-def recognised(counts: IdCounts) -> IdTable | None:
-    """The table that fits the ids clearly better than the others; None where none does.
-
-    A table fits if it has all ids that occur, and the better the more road there is in the lower third and
-    sky in the upper third of the frames.
-    """
-    fits = {table: _fit(counts, table) for table in ROAD_AND_SKY}
-    best = max(fits, key=fits.__getitem__)
-    road = counts.lower[ROAD_AND_SKY[best][0]] / max(1, counts.lower.sum())
-    others = max(fit for table, fit in fits.items() if table != best)
-    return best if road >= MIN_ROAD_FRAC and fits[best] > CLEAR_RATIO * others else None
+def recognize_table(counts: IdCounts) -> IdTable | None:
+    """Return the public table that the ids belong to, or None if the evidence is weak or ambiguous."""
+    matching = [table for table in RECOGNIZABLE if matches_table(counts, table)]
+    readings = {common_ids(LABEL_TABLES[table])[counts.whole > 0].tobytes() for table in matching}
+    return matching[0] if len(readings) == 1 else None
 
 
-def _fit(counts: IdCounts, table: IdTable) -> float:
-    total = max(1, counts.whole.sum())
-    known = [entry.id for entry in LABEL_TABLES[table]]
-    is_foreign = 1 - counts.whole[known].sum() / total > MAX_FOREIGN_FRAC
-    if is_foreign or (table == "label-ids" and counts.whole[255] / total > MAX_255_FRAC):
-        return 0.0
-    road, sky = ROAD_AND_SKY[table]
-    road_frac = counts.lower[road] / max(1, counts.lower.sum())
-    sky_frac = counts.upper[sky] / max(1, counts.upper.sum())
-    return float((road_frac + _ROAD_FLOOR) * (sky_frac + _SKY_FLOOR))
+def matches_table(counts: IdCounts, table: IdTable) -> bool:
+    """Return whether the ids, read with this table, give strong evidence of a street scene."""
+    found = landmarks(counts, table)
+    return allows_table(counts, table) and len(found) >= MIN_LANDMARKS and {"road", "car"} <= set(found)
+
+
+def allows_table(counts: IdCounts, table: IdTable) -> bool:
+    """Return whether the table has all the ids and puts no class where a street scene cannot have it."""
+    classes, total = LABEL_TABLES[table], max(1, counts.whole.sum())
+    if 1 - counts.whole[[entry.id for entry in classes]].sum() / total > MAX_FOREIGN_FRAC:
+        return False
+    if table == "label-ids" and counts.whole[255] / total > MAX_255_FRAC:
+        return False
+    return not misplaced_classes(counts, classes)
+
+
+def misplaced_classes(counts: IdCounts, classes: Sequence[SourceClass]) -> list[str]:
+    """Return the common classes that cover more of a part of the images than they do in a street scene."""
+    names = {entry.id: entry.name for entry in CLASSES} | {IGNORE_LABEL: "ignored"}
+    misplaced = []
+    for common, name in names.items():
+        part, limit = _MAX_COVERAGE[name]
+        pixels = getattr(counts, part)
+        if pixels[[entry.id for entry in classes if entry.common == common]].sum() > limit * pixels.sum():
+            misplaced.append(name)
+    return misplaced
+
+
+def landmarks(counts: IdCounts, table: IdTable) -> list[str]:
+    """Return those of road, car, sky, building and vegetation that lie where a street scene has them."""
+    # Only the main id of a class is evidence: a rare one, such as a rail track, would match by chance.
+    main_ids = {name: list[int]() for name in ("road", *_LANDMARK_HEIGHTS)}
+    for entry in LABEL_TABLES[table]:
+        main_ids.get("vegetation" if entry.name == "tree" else entry.name, []).append(entry.id)
+    found = ["road"] if counts.lower[main_ids["road"]].sum() > MIN_ROAD_FRAC * counts.lower.sum() else []
+    for name, (lowest, highest) in _LANDMARK_HEIGHTS.items():
+        whole, upper, lower = (part[main_ids[name]].sum() for part in counts)
+        if whole > MIN_CLASS_FRAC * counts.whole.sum() and lowest <= (upper - lower) / whole <= highest:
+            found.append(name)
+    return found
+
+
+def count_by_thirds(ids: Integer[np.ndarray, "H W"], size: int = 256) -> Int64[np.ndarray, "3 N"]:
+    """Count the pixels per id in the whole image, in its upper third and in its lower third."""
+    third = max(1, len(ids) // 3)
+    return np.stack([np.bincount(part.ravel(), minlength=size) for part in (ids, ids[:third], ids[-third:])])
 
 
 def count_ids(paths: Iterable[Path]) -> IdCounts:
-    """The ids of label files; files of colours and unreadable files are passed over."""
+    """Count the ids in label files. Files that are unreadable or hold colors or ids above 255 are skipped."""
     counts = np.zeros((3, 256), np.int64)
     for path in paths:
         with suppress(DamagedFile, OSError):
-            if holds_ids(path) and (ids := read_ids(path)).dtype == np.uint8:
-                third = max(1, len(ids) // 3)
-                parts = (ids, ids[:third], ids[-third:])
-                counts += [np.bincount(part.ravel(), minlength=256) for part in parts]
+            if holds_ids(path) and (ids := read_ids(path)).max() <= 255:
+                counts += count_by_thirds(ids)
     return IdCounts(*counts)
 
 
 def contradiction(counts: IdCounts, table: AnyTable | None) -> str:
-    """A line about files that hold the ids of another table than `table`.
+    """Return a message if the ids clearly belong to another public table than `table`.
 
-    Empty where none is recognised, and for a table of colours or of the user's own.
+    The result is empty if no table is recognized, and if `table` is a table of colors or a custom table.
     """
-    found = recognised(counts)
-    read_by = next((name for name in ID_TABLES if name == table), None)
-    if read_by is None or found is None or found == read_by:
+    found = recognize_table(counts)
+    read_with = next((name for name in ID_TABLES if name == table), None)
+    if read_with is None or found is None or matches_table(counts, read_with):
         return ""
-    example = int(counts.whole.argmax())
+    differs = common_ids(LABEL_TABLES[found]) != common_ids(LABEL_TABLES[read_with])
+    example = int((counts.whole * differs).argmax())
     right, wrong = (
         {entry.id: entry.name for entry in LABEL_TABLES[name]}.get(example, "no class")
-        for name in (found, read_by)
+        for name in (found, read_with)
     )
     return (
-        f"label files hold {TABLE_NAMES[found]}, but are read as {TABLE_NAMES[read_by]}: id {example} "
+        f"label files hold {TABLE_NAMES[found]}, but are read as {TABLE_NAMES[read_with]}: id {example} "
         f"({counts.whole[example] / counts.whole.sum():.0%} of the pixels) is {right}, not {wrong}; "
-        f"--label-table {found} (--data.label-table in training) reads them so"
+        f"pass --label-table {found} (--data.label-table in training)"
     )
 
 
 def label_files(dataset: FlowDataset, most: int = LOOKED_AT) -> list[Path]:
-    """Label files of frame 1, evenly spread; none of a pack, which holds common ids."""
+    """Return up to `most` label files of first frames, spread evenly. A packed dataset has none."""
     if dataset.label_table is None or dataset.origin is not None:
         return []
     return spread([pair.files["labels1"] for pair in dataset.pairs if "labels1" in pair.files], most)
+
+
+# Names of release 0.1.0.
+recognised = recognize_table
+ROAD_AND_SKY = {"label-ids": (7, 23), "train-ids": (0, 10), "viper-ids": (3, 2)}
+CLEAR_RATIO = 4.0

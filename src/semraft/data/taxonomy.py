@@ -4,17 +4,20 @@ There are twelve common classes and 255 (ignored). Ids are looked up in a table 
 24 bits, in one of 2^24.
 """
 
+from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 
 import numpy as np
 from jaxtyping import Int32, Integer, UInt8
 
+from semraft.data import public_classes
+from semraft.data.files.channels import read_channels
 from semraft.data.files.pictures import holds_ids, read_colors, read_ids
 from semraft.ops.classes import CLASSES as CLASSES
 from semraft.ops.classes import SKY as SKY
-from semraft.ops.classes import CommonClass
-from semraft.sample import AnyTable, DamagedFile, FramePart, OwnTable
+from semraft.ops.classes import THINGS, CommonClass
+from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FramePart, OwnTable
 from semraft.sample import LabelTable as LabelTable
 from semraft.sample import SourceClass as SourceClass
 
@@ -123,18 +126,38 @@ CITYSCAPES_TRAIN_CLASSES = (
 )
 """Cityscapes by labelTrainId: the 19 evaluated classes; all others are 255."""
 
+COMMON_CLASSES = (
+    *(SourceClass(entry.id, entry.name, entry.color, entry.id) for entry in CLASSES),
+    SourceClass(IGNORE_LABEL, "ignored", (0, 0, 0), IGNORE_LABEL),
+)
+"""The common classes as a label table. The label images that semraft writes use this table."""
+
 LABEL_TABLES: dict[LabelTable, tuple[SourceClass, ...]] = {
     "label-ids": CITYSCAPES_CLASSES,
     "train-ids": CITYSCAPES_TRAIN_CLASSES,
     "viper-ids": VIPER_CLASSES,
     "virtual-kitti-colours": VIRTUAL_KITTI_CLASSES,
+    "carla-0.9.13": public_classes.CARLA_0_9_13_CLASSES,
+    "carla-0.9.14": public_classes.CARLA_0_9_14_CLASSES,
+    "synthia": public_classes.SYNTHIA_CLASSES,
+    "synthia-seqs": public_classes.SYNTHIA_SEQS_CLASSES,
+    "bdd100k": CITYSCAPES_TRAIN_CLASSES,
+    "bdd100k-panoptic": public_classes.BDD100K_PANOPTIC_CLASSES,
+    "common-ids": COMMON_CLASSES,
 }
 """Name of a label table -> its classes."""
 TABLE_NAMES: dict[LabelTable, str] = {
     "label-ids": "Cityscapes labelIds",
     "train-ids": "Cityscapes labelTrainIds",
     "viper-ids": "VIPER ids",
-    "virtual-kitti-colours": "Virtual KITTI's colours",
+    "virtual-kitti-colours": "Virtual KITTI classes",
+    "carla-0.9.13": "CARLA tags up to 0.9.13",
+    "carla-0.9.14": "CARLA tags since 0.9.14",
+    "synthia": "SYNTHIA-RAND-CITYSCAPES ids",
+    "synthia-seqs": "SYNTHIA-SEQS ids",
+    "bdd100k": "BDD100K semantic ids",
+    "bdd100k-panoptic": "BDD100K panoptic ids",
+    "common-ids": "common classes",
 }
 """Table -> its name for people."""
 
@@ -163,6 +186,11 @@ def classes_of(table: AnyTable) -> tuple[SourceClass, ...]:
 def table_name(table: AnyTable) -> str:
     """The name of a label table for people."""
     return f"the classes of {table.path}" if isinstance(table, OwnTable) else TABLE_NAMES[table]
+
+
+def stuff_ids(classes: Iterable[SourceClass]) -> tuple[int, ...]:
+    """Return the ids of the classes whose common class has no instances."""
+    return tuple(entry.id for entry in classes if entry.common not in THINGS)
 
 
 @cache
@@ -197,15 +225,26 @@ def read_source_ids(
         by_color = table.by_color
     else:
         by_color = table == "virtual-kitti-colours" or (table == "viper-ids" and not holds_ids(path))
-    codes = packed_colors(path, part) if by_color else read_ids(path, part)
-    if not by_color and codes.dtype != np.uint8:
-        raise DamagedFile(path, "holds 16-bit numbers, labels have 8 bits")
+    codes = packed_colors(path, part) if by_color else _stored_ids(path, table, part)
     ids = _ids_by_code(table, by_color).take(codes)
     missing = ids == _UNKNOWN
     if missing.any():
-        unknown = f"unknown {'colours' if by_color else 'ids'}: {_name_codes(codes[missing], by_color)}"
+        unknown = f"unknown {'colors' if by_color else 'ids'}: {_name_codes(codes[missing], by_color)}"
         where = f", which {table.path} lacks: add them there" if isinstance(table, OwnTable) else ""
         raise DamagedFile(path, f"{unknown}{where}")
+    return ids
+
+
+def _stored_ids(path: Path, table: AnyTable, part: FramePart | None) -> Integer[np.ndarray, "H W"]:
+    if isinstance(table, OwnTable) and not holds_ids(path):
+        if not table.channel:
+            remedy = "add the column `color`, or `channel` if one channel holds the ids"
+            raise DamagedFile(path, f"holds colors, but {table.path} lists ids only: {remedy}")
+        ids: Integer[np.ndarray, "H W"] = read_channels(path, (table.channel,), part)
+    else:
+        ids = read_ids(path, part)
+    if ids.dtype != np.uint8 and (largest := ids.max()) > 255:
+        raise DamagedFile(path, f"holds 16-bit numbers up to {largest}, but class ids range from 0 to 255")
     return ids
 
 

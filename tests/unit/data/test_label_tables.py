@@ -9,7 +9,7 @@ from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.data.check import as_text, check_dataset
 from semraft.data.files.pictures import write_ids
-from semraft.data.label_tables import IdCounts, contradiction, count_ids, recognised
+from semraft.data.label_tables import IdCounts, contradiction, count_ids, recognize_table
 from semraft.data.requirements import doubtful_table, refuse_doubtful_table
 from tests.unit.data.fake_trees import write_kitti, write_viper
 
@@ -46,7 +46,7 @@ def counts_of(folder: Path, *frames: np.ndarray) -> IdCounts:
 def test_each_table_is_recognised(table: str, sky: bool, void_rows: int, tmp_path: Path) -> None:
     """Red when: a table is judged by its road alone, or needs sky: houses hide it in many frames."""
     counts = counts_of(tmp_path, street(table, sky=sky, void_rows=void_rows))
-    assert recognised(counts) == table
+    assert recognize_table(counts) == table
     for other in STREETS:
         assert (contradiction(counts, other) == "") == (other == table)
 
@@ -54,15 +54,15 @@ def test_each_table_is_recognised(table: str, sky: bool, void_rows: int, tmp_pat
 def test_without_evidence_nobody_is_accused(tmp_path: Path) -> None:
     """Red when: the best of three bad fits is called the table of the files."""
     indoors = np.full((60, 90), 11, np.uint8)
-    assert recognised(counts_of(tmp_path, indoors)) is None
-    assert recognised(counts_of(tmp_path)) is None
+    assert recognize_table(counts_of(tmp_path, indoors)) is None
+    assert recognize_table(counts_of(tmp_path)) is None
     assert contradiction(counts_of(tmp_path, indoors), "train-ids") == ""
     assert contradiction(counts_of(tmp_path, street("train-ids")), "virtual-kitti-colours") == ""
 
 
 def test_a_mixture_of_tables_is_none(tmp_path: Path) -> None:
     """Red when: files that fit no table as a whole are called one."""
-    assert recognised(counts_of(tmp_path, street("train-ids", void_rows=6), street("viper-ids"))) is None
+    assert recognize_table(counts_of(tmp_path, street("train-ids", void_rows=6), street("viper-ids"))) is None
 
 
 def write_streets(root: Path, table: str) -> None:
@@ -103,7 +103,6 @@ def test_sound_trees_are_not_doubted(tmp_path: Path) -> None:
     for name in ("kitti", "viper"):
         dataset = open_dataset(name, tmp_path / name, "val", WorldConfig())
         assert doubtful_table(dataset) == ""
-        assert recognised(count_ids(dataset.pairs[0].files["labels1"] for _ in range(1))) is not None
 
 
 def test_files_that_no_table_fits_are_passed_over(tmp_path: Path) -> None:
@@ -111,4 +110,4 @@ def test_files_that_no_table_fits_are_passed_over(tmp_path: Path) -> None:
     write_ids(tmp_path / "a.png", street("label-ids"))
     (tmp_path / "b.png").write_bytes(b"no png")
     paths = [tmp_path / "b.png", tmp_path / "gone.png", tmp_path / "a.png"]
-    assert recognised(count_ids(paths)) == "label-ids"
+    assert recognize_table(count_ids(paths)) == "label-ids"

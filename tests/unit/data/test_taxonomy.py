@@ -193,7 +193,7 @@ def test_what_is_unknown_is_named_and_counted(
         write_ids(path, picture[..., 0])
     else:
         write_image(path, picture)
-    with pytest.raises(DamagedFile, match=rf"unknown (ids|colours): {named} \(3 pixels\)$"):
+    with pytest.raises(DamagedFile, match=rf"unknown (ids|colors): {named} \(3 pixels\)$"):
         read(path)
 
 
@@ -223,7 +223,7 @@ def test_colours_in_the_wrong_channel_order_are_refused(
     """Red when: the table is blue first, as OpenCV's arrays are."""
     colors = np.array([[entry.color for entry in classes]] * 2, np.uint8)
     write_image(tmp_path / "a.png", colors[..., ::-1])
-    with pytest.raises(DamagedFile, match="unknown colours"):
+    with pytest.raises(DamagedFile, match="unknown colors"):
         read(tmp_path / "a.png")
 
 

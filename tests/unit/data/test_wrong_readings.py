@@ -248,7 +248,7 @@ def shifted(pixels: int) -> Callable[[np.ndarray], np.ndarray]:
 
 
 SIZE = np.array([WIDTH, HEIGHT], np.float32)
-UNKNOWN_COLOURS = r"damaged .*unknown colours"
+UNKNOWN_COLOURS = r"damaged .*unknown colors"
 
 
 class Planted(NamedTuple):

@@ -86,7 +86,7 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
         for name, row in chosen.items()
         if (how := [row.values[column] for column in ("encoding", "sparse") if column in row.values])
     }
-    classes = table[1:] if isinstance(table, OwnTable) else table
+    classes = table[1:4] if isinstance(table, OwnTable) else table
     return replace(made, provides=fields, label_table=table, reading=repr((classes, said)))
 
 

@@ -16,11 +16,11 @@ import numpy as np
 from semraft.data.class_table import write_classes
 from semraft.data.datasets.own_files import CLASSES_FILE, COLUMNS, FILES, TABLES
 from semraft.data.describe.kinds import kind_of
-from semraft.data.describe.label_classes import ClassGuess, Sure, classes_of_colors, classes_of_ids
 from semraft.data.describe.names import files_in, series_of
 from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Candidate, Family, Fit, families_of, pair_up
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
+from semraft.data.label_images import ClassGuess, Sure, classes_of_colors, classes_of_ids
 from semraft.sample import spread
 from semraft.storage.atomic import write_text
 

@@ -1,0 +1,73 @@
+"""Ids that are stored in the color channels of a PNG file, as CARLA, SYNTHIA and BDD100K store them."""
+
+import re
+from pathlib import Path
+
+import cv2
+import numpy as np
+from jaxtyping import Int32, Integer
+
+from semraft.data.files import png
+from semraft.data.files.pictures import chosen, decode, read_colors, stored_pixels
+from semraft.sample import DamagedFile, FramePart
+from semraft.storage.records import read_bytes
+
+CHANNELS = ("red", "green", "blue", "alpha")
+"""The channels of a PNG file, in the order in which they are stored."""
+Channels = tuple[str, ...]
+"""Names from `CHANNELS`. The first channel holds the most significant part of an id."""
+
+
+def parse_channels(text: str) -> Channels:
+    """Parse channel names such as `red`, `green blue`, `G+B` or `gb`.
+
+    Raises:
+        ValueError: If the text names no channel, an unknown channel, or a channel twice.
+    """
+    by_initial = {name[0]: name for name in CHANNELS}
+    names: list[str] = []
+    for word in re.findall(r"\w+", text.lower()):
+        names += [word] if word in CHANNELS else [by_initial.get(letter, "") for letter in word]
+    if not names or "" in names or len(set(names)) < len(names):
+        raise ValueError(f"expected channels out of {', '.join(CHANNELS)}, such as `green blue`")
+    return tuple(names)
+
+
+def read_samples(path: Path, part: FramePart | None = None) -> Integer[np.ndarray, "H W C"]:
+    """Read all channels of a PNG file with their stored bit depth. A palette is expanded to RGB."""
+    data, choose = read_bytes(path), chosen(path, part)
+    chunks = png.split_png(path, data)
+    header = png.header_of(chunks)
+    if header.color_type == png.PALETTE:
+        return read_colors(path, part)
+    if header.color_type in (png.GREY, png.RGB) or png.is_plain(header):
+        return stored_pixels(path, chunks, choose)
+    bgra = decode(path, data, cv2.IMREAD_UNCHANGED)
+    return choose(bgra.shape[:2]).of(bgra)[..., [2, 1, 0, 3]]
+
+
+def read_channels(path: Path, channels: Channels, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:
+    """Read the ids that the given channels of a PNG file hold together.
+
+    For example, `("green", "blue")` gives `256 * G + B` for an 8-bit file.
+
+    Raises:
+        DamagedFile: If the file lacks one of the channels, or an id needs more than 31 bits.
+    """
+    samples = read_samples(path, part)
+    ids = np.zeros(samples.shape[:2], np.uint64)
+    for name in channels:
+        if CHANNELS.index(name) >= samples.shape[2]:
+            raise DamagedFile(path, f"has no {name} channel")
+        ids = ids << np.uint64(8 * samples.itemsize) | samples[..., CHANNELS.index(name)]
+    if ids.max() > np.iinfo(np.int32).max:
+        raise DamagedFile(path, f"the ids in {' '.join(channels)} need more than 31 bits: use fewer channels")
+    return ids.astype(np.int32)
+
+
+def alpha_holds_ids(samples: Integer[np.ndarray, "H W C"]) -> bool:
+    """Return whether an image has an alpha channel with values other than transparent and opaque."""
+    if samples.shape[2] < 4:
+        return False
+    alpha = samples[..., 3]
+    return bool(((alpha != 0) & (alpha != np.iinfo(samples.dtype).max)).any())

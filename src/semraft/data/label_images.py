@@ -1,0 +1,291 @@
+"""Label images of unknown origin: how they store their classes, and which label table they use.
+
+A label image stores ids (grayscale, palette indices or one color channel) or colors. A public table is
+reported only on strong evidence. Otherwise the ids or colors are listed for the user to name.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+import numpy as np
+from jaxtyping import Int64, UInt8
+
+from semraft.config.data import ID_TABLES, IdTable
+from semraft.data.files import png
+from semraft.data.files.channels import CHANNELS, read_samples
+from semraft.data.files.pictures import holds_ids, read_ids
+from semraft.data.label_tables import (
+    RECOGNIZABLE,
+    IdCounts,
+    allows_table,
+    count_by_thirds,
+    count_ids,
+    landmarks,
+    matches_table,
+    misplaced_classes,
+    recognize_table,
+)
+from semraft.data.taxonomy import CLASSES, LABEL_TABLES, PALETTE, TABLE_NAMES, read_labels, stuff_ids
+from semraft.data.taxonomy import COMMON_CLASSES as COMMON_CLASSES
+from semraft.ops.classes import Color
+from semraft.sample import IGNORE_LABEL, DamagedFile, LabelTable, OwnTable, SourceClass
+from semraft.storage.records import read_bytes
+
+Sure = Literal["sure", "likely", "guess"]
+NAME_THEM = "fill in the name and the common class of each in classes.csv, or pass --label-table"
+MIN_KNOWN_FRAC = 0.999
+"""Minimum fraction of the pixels whose colors a matching table must have."""
+MIN_COLORS, MIN_DISTINCTIVE_COLORS = 3, 2
+"""Minimum number of colors, black aside, that must match a table, and how many must be distinctive."""
+MAX_CHANNEL_ID = 63
+"""Largest class id, apart from 255, that the red channel of a panoptic image is expected to hold."""
+_GENERIC_LEVELS = {0, 64, 128, 192, 255}
+"""Channel values of generic palettes such as Pascal VOC's. Colors made of these values match by chance."""
+ColorCounts = dict[Color, Int64[np.ndarray, " 3"]]
+"""Color -> its number of pixels in the whole image, in the upper third and in the lower third."""
+
+
+class ClassGuess(NamedTuple):
+    """The classes of a set of label images, and the evidence for them."""
+
+    classes: tuple[SourceClass, ...]
+    by_color: bool
+    found: str
+    sure: Sure
+    why: str
+    unsure: tuple[int, ...] = ()
+    """Ids of the classes whose common class the user has to fill in."""
+    channel: str = ""
+    """The color channel that holds the ids. It is empty for grayscale and palette images."""
+
+    @property
+    def table(self) -> OwnTable:
+        """The label table that reads the images."""
+        return OwnTable(self.found, self.classes, self.by_color, stuff_ids(self.classes), self.channel)
+
+
+def read_label_image(
+    path: Path | str, table: IdTable | None = None, option: str = "--label-table"
+) -> UInt8[np.ndarray, "H W"]:
+    """Read a PNG label image that stores ids, palette indices or colors, and map it to the common classes.
+
+    Args:
+        path: The label image.
+        table: Name of the label table. By default the table is recognized from the image.
+        option: The command-line option that names the table, for the error message.
+
+    Returns:
+        The common class id of each pixel, or 255 where the pixel is ignored.
+
+    Raises:
+        ValueError: If no table is given and none is recognized.
+        DamagedFile: If the file is corrupt, or holds an id or a color that the table lacks.
+    """
+    path = Path(path)
+    read_samples(path)  # `identify_classes` would skip a corrupt file instead of reporting it.
+    guess = identify_classes([path], table=table)
+    if guess.sure == "guess":
+        raise ValueError(
+            f"{path}: cannot recognize the label table ({guess.found}). Name it with {option}: "
+            f"{', '.join(ID_TABLES)}"
+        )
+    return read_labels(path, guess.table)
+
+
+def identify_classes(
+    paths: Sequence[Path], series: str = "", table: IdTable | None = None, channel: str = ""
+) -> ClassGuess:
+    """Find out how label images store their classes and which table they use.
+
+    Args:
+        paths: A sample of the label images. Unreadable files are skipped.
+        series: The name of the files, which may name the table, as in `gtFine_labelIds`.
+        table: The label table, if the user has stated it.
+        channel: The color channel that holds the ids, if the user has stated it.
+    """
+    if channel:
+        return _classes_in_channel(count_colors(paths), channel, series, table)
+    if not _all_hold_ids(paths):
+        return _classes_of_colors(count_colors(paths), series, table)
+    if paths and all(map(has_common_palette, paths)):
+        why = "the images have the palette that semraft writes"
+        return ClassGuess(COMMON_CLASSES, False, TABLE_NAMES["common-ids"], "sure", why)
+    palette = shared_palette(paths)
+    if palette is None:
+        guess = _classes_of_colors(count_colors(paths), series, table)
+        return guess._replace(why=f"the palettes differ, so the images are read by color; {guess.why}")
+    counts = count_ids(paths)
+    by_id = _classes_of_ids(counts, series, table)
+    ids_suffice = matches_table(counts, table) if table else by_id.sure != "guess"
+    return by_id if ids_suffice else _classes_of_palette(counts, palette, table) or by_id
+
+
+def needs_colors(paths: Sequence[Path]) -> bool:
+    """Return whether label images must be read by color: they are RGB images, or their palettes differ."""
+    return not _all_hold_ids(paths) or shared_palette(paths) is None
+
+
+def has_common_palette(path: Path) -> bool:
+    """Return whether a PNG file has the palette of the common classes, which semraft writes."""
+    return _palette_bytes(path).startswith(PALETTE[: len(CLASSES)].tobytes())
+
+
+def shared_palette(paths: Iterable[Path]) -> dict[int, Color] | None:
+    """Return the color of each palette index that is used, or None if the files disagree on a color."""
+    shared: dict[int, Color] = {}
+    for path in paths:
+        with suppress(DamagedFile, OSError):
+            if palette := _palette_bytes(path):
+                for index in np.flatnonzero(np.bincount(read_ids(path).ravel())).tolist():
+                    red, green, blue = palette[3 * index : 3 * index + 3].ljust(3, b"\0")
+                    if shared.setdefault(index, (red, green, blue)) != (red, green, blue):
+                        return None
+    return shared
+
+
+def count_colors(paths: Iterable[Path]) -> ColorCounts:
+    """Count the pixels of each color in PNG files. Unreadable files are skipped."""
+    counts: ColorCounts = defaultdict(lambda: np.zeros(3, np.int64))
+    for path in paths:
+        with suppress(DamagedFile, OSError):
+            samples = read_samples(path)
+            rgb = np.broadcast_to(samples[..., :3], (*samples.shape[:2], 3)).astype(np.int64)
+            packed = rgb[..., 0] << 32 | rgb[..., 1] << 16 | rgb[..., 2]
+            codes = np.unique(packed)
+            by_code = count_by_thirds(np.searchsorted(codes, packed), len(codes)).T
+            for code, pixels in zip(codes.tolist(), by_code, strict=True):
+                counts[code >> 32, code >> 16 & 0xFFFF, code & 0xFFFF] += pixels
+    return dict(sorted(counts.items()))
+
+
+def is_panoptic(colors: Iterable[Color]) -> bool:
+    """Return whether the colors look like class ids in the red channel and instance ids in the others."""
+    colors = list(colors)
+    reds = {red for red, _, _ in colors} - {0, 255}
+    has_instances = any((green or blue) and not red == green == blue for red, green, blue in colors)
+    return has_instances and len(reds) >= 2 and max(reds) <= MAX_CHANNEL_ID
+
+
+def _all_hold_ids(paths: Iterable[Path]) -> bool:
+    for path in paths:
+        with suppress(DamagedFile, OSError):
+            if not holds_ids(path):
+                return False
+    return True
+
+
+def _palette_bytes(path: Path) -> bytes:
+    """Return the palette of a palette PNG. The result is empty for other files and for unreadable files."""
+    with suppress(DamagedFile, OSError):
+        chunks = png.split_png(path, read_bytes(path))
+        if png.header_of(chunks).color_type == png.PALETTE:
+            return dict(chunks).get(b"PLTE", b"")
+    return b""
+
+
+def _classes_of_ids(counts: IdCounts, series: str, table: IdTable | None) -> ClassGuess:
+    if table:
+        return ClassGuess(LABEL_TABLES[table], False, TABLE_NAMES[table], "sure", "the table was stated")
+    if table := recognize_table(counts):
+        *others, last = landmarks(counts, table)
+        why = f"{', '.join(others)} and {last} lie where a street has them, and no other table matches"
+        sure: Sure = "sure" if "sky" in others else "likely"
+        return ClassGuess(LABEL_TABLES[table], False, TABLE_NAMES[table], sure, why)
+    letters = "".join(filter(str.isalnum, series.lower()))
+    for table in RECOGNIZABLE:
+        is_named = table.replace("-", "") in letters
+        if is_named and allows_table(counts, table) and "road" in landmarks(counts, table):
+            why = "the file names mention the table, and the ids are consistent with it"
+            return ClassGuess(LABEL_TABLES[table], False, TABLE_NAMES[table], "likely", why)
+    ids = np.flatnonzero(counts.whole).tolist()
+    classes = tuple(SourceClass(number, f"class {number}", (0, 0, 0), IGNORE_LABEL) for number in ids)
+    found = f"{len(ids)} ids of no public table: {', '.join(map(str, ids))}"
+    unsure = tuple(number for number in ids if number != IGNORE_LABEL)
+    return ClassGuess(classes, False, found, "guess", NAME_THEM, unsure)
+
+
+def _classes_in_channel(colors: ColorCounts, channel: str, series: str, table: IdTable | None) -> ClassGuess:
+    counts = np.zeros((3, 256), np.int64)
+    for color, pixels in colors.items():
+        if (number := color[CHANNELS.index(channel)]) <= 255:
+            counts[:, number] += pixels
+    guess = _classes_of_ids(IdCounts(*counts), series, table)
+    return guess._replace(found=f"{guess.found} (in the {channel} channel)", channel=channel)
+
+
+def _classes_of_colors(colors: ColorCounts, series: str, table: IdTable | None) -> ClassGuess:
+    if known := _match_colors(colors, table, needs_evidence=table is None):
+        return known
+    used = [name for place, name in enumerate(CHANNELS[:3]) if any(color[place] for color in colors)]
+    if len(used) == 1:
+        return _classes_in_channel(colors, used[0], series, table)
+    if is_panoptic(colors) or all(red == green == blue for red, green, blue in colors):
+        return _classes_in_channel(colors, "red", series, table)
+    if table:  # Reading an image will report the colors that the table lacks.
+        return _color_table(table, "the table was stated")
+    classes = tuple(
+        SourceClass(number, f"class {number}", color, IGNORE_LABEL) for number, color in enumerate(colors)
+    )
+    found = f"{len(classes)} colors of no public table"
+    return ClassGuess(classes, True, found, "guess", NAME_THEM, tuple(range(len(classes))))
+
+
+def _classes_of_palette(
+    counts: IdCounts, palette: dict[int, Color], table: IdTable | None
+) -> ClassGuess | None:
+    """Identify the classes from the colors of a palette, or return None if these are no evidence."""
+    colors: ColorCounts = defaultdict(lambda: np.zeros(3, np.int64))
+    for index, color in palette.items():
+        colors[color] += np.stack(counts)[:, index]
+    guess = _match_colors(colors, table, needs_evidence=True)
+    if guess is None:
+        return None
+    common = {entry.color: entry.common for entry in guess.classes}
+    shown = [
+        SourceClass(index, "", color, common.get(color, IGNORE_LABEL)) for index, color in palette.items()
+    ]
+    if {"road", "sidewalk", "sky"} & set(misplaced_classes(counts, shown)):
+        return None  # A public palette was used only to display custom ids.
+    for name in (table,) if table else RECOGNIZABLE:
+        if palette.items() <= {entry.id: entry.color for entry in LABEL_TABLES[name]}.items():
+            why = "each palette index has the color that the table gives this id"
+            return ClassGuess(LABEL_TABLES[name], False, TABLE_NAMES[name], "sure", why)
+    return guess
+
+
+def _match_colors(colors: ColorCounts, table: IdTable | None, needs_evidence: bool) -> ClassGuess | None:
+    """Return the stated table, or else the first public table, if it has nearly all the colors."""
+    total = max(1, sum(int(pixels[0]) for pixels in colors.values()))
+    candidates: Iterable[LabelTable] = (table,) if table else LABEL_TABLES
+    for name in candidates:
+        shared = colors.keys() & {entry.color for entry in LABEL_TABLES[name]}
+        known_frac = sum(int(colors[color][0]) for color in shared) / total
+        shared.discard((0, 0, 0))
+        distinctive = [color for color in shared if not set(color) <= _GENERIC_LEVELS]
+        is_evidence = len(shared) >= MIN_COLORS and len(distinctive) >= MIN_DISTINCTIVE_COLORS
+        if known_frac >= MIN_KNOWN_FRAC and (is_evidence or not needs_evidence):
+            return _color_table(
+                name, f"{len(shared)} colors of the table cover {known_frac:.1%} of the pixels"
+            )
+    return None
+
+
+def _color_table(table: LabelTable, why: str) -> ClassGuess:
+    first_of_color: dict[Color, SourceClass] = {}
+    for entry in LABEL_TABLES[table]:
+        first_of_color.setdefault(entry.color, entry)
+    return ClassGuess(tuple(first_of_color.values()), True, f"{TABLE_NAMES[table]}, by color", "sure", why)
+
+
+# Names of release 0.1.0.
+def classes_of_ids(paths: Sequence[Path], named: str) -> ClassGuess:
+    """Call `identify_classes` for label images of ids."""
+    return identify_classes(paths, named)
+
+
+def classes_of_colors(paths: Sequence[Path]) -> ClassGuess:
+    """Call `identify_classes` for label images of colors."""
+    return _classes_of_colors(count_colors(paths), "", None)
