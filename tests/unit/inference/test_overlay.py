@@ -1,5 +1,7 @@
 """A video's flow over its frames: one scale, the frame rate kept, a range and every n-th frame."""
 
+import base64
+import shutil
 from pathlib import Path
 
 import cv2
@@ -137,3 +139,33 @@ def test_wrong_calls(
     options = [str(clip) if option == "CLIP" else option for option in options]
     assert run(["predict", str(clip), *options]) == 2
     assert says in capsys.readouterr().err
+
+
+PLAY_TO_THE_END = """async () => {
+    const video = document.querySelector("video");
+    video.playbackRate = 4;
+    await new Promise((resolve, reject) => { video.onended = resolve; video.play().catch(reject); });
+    const canvas = new OffscreenCanvas(video.videoWidth, video.videoHeight).getContext("2d");
+    canvas.drawImage(video, 0, 0);
+    return [video.videoWidth, video.videoHeight, video.duration, [...canvas.getImageData(40, 30, 1, 1).data]];
+}"""
+
+
+@pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium (apt-get install chromium)")
+def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
+    """Red when: the codec is one that browsers lack, or an odd size, the rate or the colors are lost."""
+    from playwright.sync_api import sync_playwright
+
+    frame, flow = np.full((65, 97, 3), 100, np.uint8), np.full((65, 97, 2), (8, 0), np.float32)
+    with sync_playwright() as playwright:
+        flags = ["--no-sandbox", "--disable-gpu", "--disable-background-networking"]
+        page = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags).new_page()
+        for kind in ("mp4", "webm"):
+            with Overlay(tmp_path / f"a.{kind}", RATE, fastest_px=8.0) as overlay:
+                for sign in (-1, -1, -1, 1, 1, 1):
+                    overlay.write(frame, sign * flow)
+            content = base64.b64encode(overlay.path.read_bytes()).decode()
+            page.set_content(f'<video muted src="data:video/{kind};base64,{content}"></video>')
+            width, height, duration_s, color = page.evaluate(PLAY_TO_THE_END)
+            assert (width, height, duration_s) == (97, 65, pytest.approx(6 / RATE, abs=0.01))
+            assert color[:3] == pytest.approx(overlay.picture(frame, flow)[30, 40].tolist(), abs=8)

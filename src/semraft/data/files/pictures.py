@@ -55,6 +55,26 @@ def chosen(path: Path, part: FramePart | None) -> Choose:
 
 def decode_image(path: Path, data: bytes, choose: Choose) -> UInt8[np.ndarray, "h w 3"]:
     """The window that `choose` takes of a picture in a file's bytes, as `read_image` reads it."""
+    image = _decode_full_depth(path, data, choose)
+    if image.dtype != np.uint8:
+        raise DamagedFile(path, f"has {image.dtype} values, a picture must have 8 bits a channel")
+    return image
+
+
+def read_full_depth(path: Path) -> UInt8[np.ndarray, "H W 3"] | UInt16[np.ndarray, "H W 3"]:
+    """Read an image as RGB like `read_image`, but keep the values of a 16-bit file."""
+    return _decode_full_depth(path, read_bytes(path), whole)
+
+
+def to_8_bits(image: UInt16[np.ndarray, "H W 3"], bits: int = 16) -> UInt8[np.ndarray, "H W 3"]:
+    """Scale the values of an image from 0..2**bits - 1 to 0..255, with rounding."""
+    return cv2.convertScaleAbs(image, alpha=255 / (2**bits - 1))
+
+
+def _decode_full_depth(
+    path: Path, data: bytes, choose: Choose
+) -> UInt8[np.ndarray, "h w 3"] | UInt16[np.ndarray, "h w 3"]:
+    """Decode the window that `choose` selects as RGB, with the bit depth of the file."""
     if data.startswith(png.SIGNATURE):
         chunks = png.split_png(path, data)
         header = png.header_of(chunks)
@@ -67,8 +87,6 @@ def decode_image(path: Path, data: bytes, choose: Choose) -> UInt8[np.ndarray, "
         raise DamagedFile(path, "the JPEG data is cut off: no end marker after the last scan")
     flags = cv2.IMREAD_COLOR | cv2.IMREAD_ANYDEPTH | cv2.IMREAD_IGNORE_ORIENTATION
     image = decode(path, data, flags)
-    if image.dtype != np.uint8:
-        raise DamagedFile(path, f"has {image.dtype} values, a picture must have 8 bits a channel")
     return _swap_red_blue(choose(image.shape[:2]).of(image))
 
 

@@ -1,16 +1,14 @@
 """Which frames make a pair, and what is said of those that make none."""
 
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import cv2
 import numpy as np
 import pytest
 
-from semraft.data import frames
 from semraft.data.files.pictures import write_image
-from semraft.data.frames import Cut, FramePairs, frame_pairs
+from semraft.data.frames import Cut, FramePairs, frame_pairs, single_frames
+from tests.unit.data.frames.clips import frame
 
 
 def listed(folder: Path, files: list[str]) -> FramePairs:
@@ -244,38 +242,6 @@ def test_a_video_gives_its_consecutive_frames(tmp_path: Path) -> None:
     assert found.left_out == []
 
 
-class VaryingRate:
-    """A decoder of a video whose last two frames are shown twice as long: it goes to frames by time, and
-    expects as many as the mean rate would have."""
-
-    def __init__(self, name: str) -> None:
-        self.video = cv2.VideoCapture(name)
-
-    def set(self, name: int, value: float) -> None:
-        self.video.set(name, value + 1)
-
-    def get(self, name: int) -> float:
-        value = self.video.get(name)
-        if name == cv2.CAP_PROP_FRAME_COUNT:
-            return value + 2
-        return value + 200 * (value > 350) if name == cv2.CAP_PROP_POS_MSEC else value
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.video, name)
-
-
-def test_a_varying_rate_changes_no_frame(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: a part begins where OpenCV finds its first frame by time, or frames that the header lets
-    expect are called damaged."""
-    path = video_of(tmp_path / "drive.avi", (10, 60, 110, 160, 210))
-    monkeypatch.setattr(frames, "cv2", SimpleNamespace(**vars(cv2) | {"VideoCapture": VaryingRate}))
-    (pair,) = frame_pairs([path], Cut(2, 3)).pairs
-    assert abs(pair.image1[..., 0].mean() - 110) < 4
-    found = frame_pairs([path])
-    assert len(list(found.pairs)) == found.count == 4
-    assert (found.damaged, found.left_out) == (0, [])
-
-
 def test_frames_of_a_video_that_are_lost_are_said(tmp_path: Path) -> None:
     """A hole in the middle: frames on both sides of it are no pair. Red when: decoding stops at the hole."""
     path = video_of(tmp_path / "drive.avi", (10, 60, 110, 160, 210))
@@ -321,7 +287,7 @@ def test_a_linked_folder_and_a_lost_link_are_seen(tmp_path: Path) -> None:
 def test_frames_missing_between_others_are_said(tmp_path: Path) -> None:
     """Red when: a place without flow is not named, or two sequences are called a gap."""
     found = listed(tmp_path / "gap", ["f1.png", "f2.png", "f4.png", "f5.png"])
-    assert found.gaps == "frames are missing in 1 places, the first between f2.png and f4.png: no flow"
+    assert "between f2.png and f4.png" in found.gaps
     found = listed(tmp_path / "two", ["a/1.png", "a/2.png", "b/5.png", "b/6.png"])
     assert (found.gaps, found.sequences) == ("", 2)
 
@@ -338,3 +304,88 @@ def test_frames_are_counted_from_0(tmp_path: Path) -> None:
     """Red when: frame -1 of a video is the first one again."""
     with pytest.raises(ValueError, match="counted from 0"):
         frame_pairs([video_of(tmp_path / "drive.avi", (40, 120, 200))], Cut(-1, 2))
+
+
+def write_all(folder: Path, images: dict[str, np.ndarray]) -> Path:
+    for name, image in images.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        cv2.imwrite(str(folder / name), image[..., ::-1] if image.ndim == 3 else image)
+    return folder
+
+
+def regions(number: int) -> np.ndarray:
+    """Class ids of sky, road and a moving car."""
+    ids = np.zeros((64, 96), np.uint8)
+    ids[:20], ids[30:45, 10 + 3 * number : 40 + 3 * number] = 10, 13
+    return ids
+
+
+COLORS = np.random.default_rng(0).integers(0, 255, (14, 3), np.uint8)
+NOT_FRAMES = {
+    "labels/{}.png": regions,
+    "export/{}.png": lambda number: COLORS[regions(number)],
+    "frames/{}_mask.png": lambda number: (regions(number) == 13) * np.uint8(255),
+    "frames/{}.png": regions,
+    "tracks/{}.png": lambda number: regions(number) * np.uint16(1000),
+    "classes/frames/{}.png": frame,
+    "instances/{}.png": frame,
+    "flow/{}.png": lambda number: frame(number) * np.uint16(200),
+}
+
+
+@pytest.mark.parametrize("pattern", NOT_FRAMES)
+def test_labels_beside_frames_are_not_frames(tmp_path, pattern):
+    write_all(tmp_path, {f"frames/{n}.jpg": frame(n) for n in range(3)})
+    write_all(tmp_path, {pattern.format(n): NOT_FRAMES[pattern](n) for n in range(3)})
+    found = frame_pairs([tmp_path])
+    assert [pair.name for pair in found.pairs] == ["frames/0", "frames/1"]
+    assert (found.frames, found.left_out) == (3, [])
+
+
+def test_a_name_or_flat_colors_alone_do_not_make_labels(tmp_path):
+    write_all(tmp_path, {f"to_label/{n}.png": frame(n) for n in range(3)})
+    write_all(tmp_path, {f"cartoon/{n}.png": COLORS[regions(n)] for n in range(3)})
+    write_all(tmp_path, {f"masks/{n}.png": regions(n) for n in range(3)})
+    assert frame_pairs([tmp_path / "to_label"]).count == frame_pairs([tmp_path / "cartoon"]).count == 2
+    with pytest.raises(ValueError, match="label images"):
+        frame_pairs([tmp_path / "masks"])
+
+
+@pytest.mark.parametrize("bits", [16, 12, 10])
+def test_frames_of_16_bits_give_the_8_bit_frames(tmp_path, bits):
+    scale = (2**bits - 1) / 255
+    write_all(tmp_path, {f"{n}.png": np.rint(frame(n) * scale).astype(np.uint16) for n in range(3)})
+    found = frame_pairs([tmp_path])
+    first, second = found.pairs
+    assert np.array_equal(first.image1, frame(0))
+    assert np.array_equal(second.image2, frame(2))
+    assert first.image2 is second.image1
+    assert len(found.notices) == (bits < 16)
+
+
+def test_both_frames_of_a_pair_have_one_scale(tmp_path):
+    dark, bright = np.full((2, 8, 9, 3), 1000, np.uint16)
+    bright[0, 0] = 4095
+    (pair,) = frame_pairs([write_all(tmp_path, {"1.png": dark, "2.png": bright})]).pairs
+    assert pair.image1[4, 4, 0] == pair.image2[4, 4, 0] == 62
+
+
+def test_a_pair_of_different_scenes_is_reported(tmp_path):
+    images = {f"{n}.png": frame(n, scene=n // 3) for n in range(5)}
+    images["4.png"] = frame(13, scene=1) // 2  # A fast pan and a change of exposure, within one scene.
+    found = frame_pairs([write_all(tmp_path, images)])
+    assert len(list(found.pairs)) == 4
+    (notice,) = found.notices
+    assert notice.startswith("2: ")
+
+
+def test_single_frames_have_the_names_of_the_pairs(tmp_path):
+    files = ["a/f1.jpg", "a/f1.png", "a/f2.jpg", "a/f2.png", "b/7.png", "b/8.png", "c/alone.png"]
+    in_pairs = {name for pair in listed(tmp_path, files).pairs for name in (pair.name, pair.name2)}
+    found = single_frames([tmp_path])
+    assert [name for name, _ in found.frames] == [*sorted(in_pairs), "c/alone"]
+    assert found.count == len(files)
+    video = video_of(tmp_path / "drive.avi", (40, 80, 120, 160, 200))
+    (pair,) = frame_pairs([video], Cut(1, None, 2)).pairs
+    assert [name for name, _ in single_frames([video], Cut(1, None, 2)).frames] == [pair.name, pair.name2]
+    assert [name for name, _ in single_frames([tmp_path / "b/7.png"] * 2).frames] == ["7", "7_2"]

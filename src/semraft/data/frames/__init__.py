@@ -1,0 +1,41 @@
+"""Frames and frame pairs from image files, a folder of images, or a video.
+
+`folders` decides which files are frames, `sequences` orders them by their names, `video` decodes videos, and
+`reading` combines them.
+"""
+
+from semraft.data.frames.folders import IMAGES, OUTPUT_ENDINGS, TRUTH_FOLDERS, files_below, pictures_of
+from semraft.data.frames.reading import (
+    Frame,
+    FramePair,
+    FramePairs,
+    Frames,
+    frame_pairs,
+    single_frames,
+    spread_pairs,
+)
+from semraft.data.frames.sequences import CAMERA, CLOCK, TIME_STAMP, TWO_FRAME_SCENES, consecutive
+from semraft.data.frames.video import VIDEOS, WHOLE, Cut
+
+__all__ = [
+    "CAMERA",
+    "CLOCK",
+    "IMAGES",
+    "OUTPUT_ENDINGS",
+    "TIME_STAMP",
+    "TRUTH_FOLDERS",
+    "TWO_FRAME_SCENES",
+    "VIDEOS",
+    "WHOLE",
+    "Cut",
+    "Frame",
+    "FramePair",
+    "FramePairs",
+    "Frames",
+    "consecutive",
+    "files_below",
+    "frame_pairs",
+    "pictures_of",
+    "single_frames",
+    "spread_pairs",
+]

@@ -1,0 +1,134 @@
+"""Find the frames in a folder, as opposed to ground truth, label images and the outputs of semraft."""
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.data.files.pictures import read_full_depth
+from semraft.data.frames.sequences import series_of, stems_without_hashes
+from semraft.sample import DamagedFile
+
+IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp")
+OUTPUT_ENDINGS = ("_flow", "_kitti", "_labels", "_occlusion", "_sheet", "_untrusted")
+"""Suffixes that `semraft predict` appends to the name of a pair for the images that it writes."""
+TRUTH_FOLDERS = {
+    *("flow_occ", "flow_noc", "disp_occ", "disp_noc", "disp_occ_0", "disp_noc_0", "disp_occ_1", "disp_noc_1"),
+    *("obj_map", "semantic", "semantic_rgb", "instance", "cls", "inst", "occlusions", "invalid", "flow_viz"),
+    *("forwardFlow", "backwardFlow", "depth", "classSegmentation", "instanceSegmentation"),
+    *("flow_occlusions", "flow_unc", "maps", "gtFine", "gtCoarse", "classes", "instances"),
+}
+"""Subfolders in which public datasets and `semraft label` store ground truth. They never hold frames."""
+LABEL_WORDS = re.compile(
+    r"label|mask|class|instance|semantic|panoptic|segmentation|gtfine|gtcoarse|annotation"
+    r"|(?<![a-z])(segs?|semseg|gt|inst|occ)(?![a-z])",
+    re.IGNORECASE,
+)
+"""Words in the name of a file or its folder that suggest a label image."""
+MEASUREMENT_WORDS = re.compile(r"flow|depth|disp(?!lay)", re.IGNORECASE)
+"""Words in the name of a 16-bit file or its folder that suggest a measurement rather than a frame."""
+MIN_FLAT_FRAC = 0.8
+"""In a label image, at least this fraction of the pixels equals its right neighbor."""
+MAX_LABEL_VALUES = 1024
+"""A label image has at most this many colors."""
+
+
+class FolderContents(NamedTuple):
+    """The images of a folder, sorted by path."""
+
+    frames: list[Path]
+    labels: list[Path]
+    """Images that were recognized by their content as labels, masks, flow or depth."""
+
+
+def find_frames(folder: Path) -> FolderContents:
+    """List the images in a folder and separate frames from labels.
+
+    Subfolders are searched if the folder itself has fewer than two images.
+    Hidden files, `TRUTH_FOLDERS` and the outputs of `semraft predict` are ignored. A series of files counts
+    as labels if it looks like labels, and either its name suggests labels or another series looks like
+    camera images. Rendered frames with flat colors are therefore frames if the folder has nothing else.
+    """
+    images = [path for path in sorted(folder.iterdir()) if _is_image(path)]
+    if len(images) < 2:
+        images = [
+            folder / path
+            for path in files_below(folder)
+            if _is_image(folder / path) and not TRUTH_FOLDERS & set(path.parts)
+        ]
+    patterns = {series_of(path.stem) for path in images}
+    images = [path for path in images if not _is_output(path, patterns)]
+    series: dict[tuple[Path, str, str], list[Path]] = defaultdict(list)
+    for path, stem in stems_without_hashes(images).items():
+        series[path.parent, series_of(stem), path.suffix.lower()].append(path)
+    suspects = [paths for paths in series.values() if _look_like_labels(paths)]
+    if len(suspects) == len(series):
+        suspects = [paths for paths in suspects if _is_named(paths[0], LABEL_WORDS, MEASUREMENT_WORDS)]
+    labels = {path for paths in suspects for path in paths}
+    return FolderContents([path for path in images if path not in labels], sorted(labels))
+
+
+def pictures_of(folder: Path) -> list[Path]:
+    """Return the frames that `find_frames` finds in a folder."""
+    return find_frames(folder).frames
+
+
+def files_below(folder: Path) -> list[Path]:
+    """Return the sorted relative paths of all files in a folder and its subfolders, except hidden ones.
+
+    Symbolic links to folders are followed, and each folder is visited once.
+    """
+    found, entered = [], set()
+    for place, folders, names in os.walk(folder, followlinks=True):
+        if (real := os.path.realpath(place)) in entered:
+            folders.clear()
+            continue
+        entered.add(real)
+        folders[:] = sorted(name for name in folders if not name.startswith("."))
+        found += [Path(place, name).relative_to(folder) for name in names if not name.startswith(".")]
+    return sorted(found)
+
+
+def _is_image(path: Path) -> bool:
+    """Return whether a path names an image. A broken link counts, so that it is reported as a lost frame."""
+    return path.suffix.lower() in IMAGES and not path.name.startswith(".") and not path.is_dir()
+
+
+def _is_output(path: Path, patterns: set[str]) -> bool:
+    """Return whether `semraft predict` wrote an image, for a frame of one of the series or a .flo file.
+
+    The output may be in another folder than its frame, and the frame itself may have been deleted.
+    """
+    sources = [path.stem.removesuffix(ending) for ending in OUTPUT_ENDINGS if path.stem.endswith(ending)]
+    return any(series_of(stem) in patterns or path.with_name(f"{stem}.flo").exists() for stem in sources)
+
+
+def _is_named(path: Path, *patterns: re.Pattern[str]) -> bool:
+    """Return whether the name of a file or of its folder matches one of the patterns."""
+    return any(pattern.search(f"{path.absolute().parent.name}/{path.stem}") for pattern in patterns)
+
+
+def _look_like_labels(paths: Sequence[Path]) -> bool:
+    """Return whether the first, middle and last file of a series look like labels or measurements."""
+    if paths[0].suffix.lower() != ".png" and not _is_named(paths[0], LABEL_WORDS):
+        return False
+    has_regions = False
+    for path in dict.fromkeys((paths[0], paths[len(paths) // 2], paths[-1])):
+        try:
+            pixels = read_full_depth(path)
+        except (DamagedFile, OSError):
+            continue  # The file is reported when it is read as a frame.
+        if pixels.dtype == np.uint16 and _is_named(path, MEASUREMENT_WORDS):
+            return True
+        values = pixels.astype(np.int64) @ np.array([1 << 32, 1 << 16, 1])
+        if np.mean(values[:, 1:] == values[:, :-1]) < MIN_FLAT_FRAC:
+            return False
+        count = len(np.unique(values))
+        if count > MAX_LABEL_VALUES:
+            return False
+        has_regions |= count > 1 or _is_named(path, LABEL_WORDS)  # A blank image alone is no evidence.
+    return has_regions

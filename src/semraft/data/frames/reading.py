@@ -1,0 +1,369 @@
+"""Read frames or frame pairs from image files, a folder of images, or a video.
+
+A pair never spans two sequences, a gap or a corrupt frame. Every frame that is in no pair is reported.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import pairwise
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.data.files.pictures import read_full_depth, to_8_bits
+from semraft.data.frames.folders import IMAGES, find_frames
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
+from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, index_video, read_frames
+from semraft.sample import DamagedFile, Image
+
+MAX_NAMED_PAIRS = 5
+"""A notice about scene changes names at most this many pairs."""
+
+
+class Frame(NamedTuple):
+    """A single frame, and the name of its output files without an extension."""
+
+    name: str
+    image: Image
+
+
+@dataclass(frozen=True, slots=True)
+class FramePair:
+    """Two consecutive frames. Outputs of the pair use `name`, and outputs of frame 2 use `name2`."""
+
+    name: str
+    image1: Image
+    image2: Image
+    name2: str = ""
+
+
+@dataclass(slots=True)
+class Frames:
+    """The lazily read frames of one input. The other fields are final once `frames` is consumed."""
+
+    count: int
+    """Number of frames, including corrupt ones."""
+    frames: Iterator[Frame] = field(default_factory=lambda: iter(()))
+    left_out: list[str] = field(default_factory=list)
+    """Messages about the frames that could not be read."""
+    damaged: int = 0
+    """Number of frames that could not be decoded. A lost part of a video counts as one frame."""
+    frames_per_s: float | None = None
+    """Rate of the selected frames of a video; None for images."""
+    notices: list[str] = field(default_factory=list)
+    """Messages for the user that are not errors."""
+
+
+@dataclass(slots=True)
+class FramePairs:
+    """The lazily read pairs of one input. The other fields are final once `pairs` is consumed."""
+
+    frames: int
+    """Number of frames, including corrupt ones."""
+    count: int
+    """Number of pairs expected. Corrupt frames reduce the number of pairs that `pairs` yields."""
+    sequences: int = 1
+    gaps: str = ""
+    """A message about frames that are missing within a sequence; empty if none are missing."""
+    pairs: Iterator[FramePair] = field(default_factory=lambda: iter(()))
+    left_out: list[str] = field(default_factory=list)
+    """Messages about the frames that are in no pair."""
+    damaged: int = 0
+    """Number of frames that could not be decoded. A lost part of a video counts as one frame."""
+    frames_per_s: float | None = None
+    """Rate of the selected frames of a video; None for images."""
+    notices: list[str] = field(default_factory=list)
+    """Messages for the user that are not errors, for example about pairs that show different scenes."""
+
+
+def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
+    """Return the frame pairs of two images, a folder, or a video.
+
+    In a folder, the numbers in the file names define the sequences and the order of their frames. Each
+    subfolder holds one or more sequences. In a video, the pairs are the consecutive frames in `cut`.
+
+    Raises:
+        ValueError: If the inputs are of another kind or hold no frames, or if `cut` is given for images.
+    """
+    if _is_video(inputs, cut):
+        found = _video_pairs(index_video(inputs[0]), cut)
+    elif len(inputs) == 2 and all(path.is_file() for path in inputs):
+        found = FramePairs(frames=2, count=1)
+        name1, name2 = _name_files(inputs)
+        found.pairs = _read_pairs([(name1, inputs[0], name2, inputs[1])], found)
+    elif len(inputs) == 1 and inputs[0].is_dir():
+        found = _folder_pairs(inputs[0])
+    else:
+        raise _unknown_inputs("two images", inputs)
+    found.pairs = _report_scene_changes(found.pairs, found.notices)
+    return found
+
+
+def single_frames(inputs: Sequence[Path], cut: Cut = WHOLE) -> Frames:
+    """Return every frame of some images, a folder, or a video, with the names that `frame_pairs` gives them.
+
+    Raises:
+        ValueError: If the inputs are of another kind or hold no frames, or if `cut` is given for images.
+    """
+    found = Frames(count=0)
+    if _is_video(inputs, cut):
+        index = index_video(inputs[0])
+        found.count, found.frames_per_s = _count_selected(index, cut, 1), index.frames_per_s / cut.every
+
+        def video_frames() -> Iterator[Frame]:
+            count = 0
+            for count, frame in enumerate(_read_video(index, cut, found), 1):  # noqa: B007
+                if frame is not None:
+                    yield frame
+            found.count = count
+
+        found.frames = video_frames()
+        return found
+    if len(inputs) == 1 and inputs[0].is_dir():
+        named = list(_name_frames(inputs[0], found.notices).items())
+    elif inputs and all(path.is_file() and path.suffix.lower() not in VIDEOS for path in inputs):
+        named = list(zip(inputs, _name_files(inputs), strict=True))
+    else:
+        raise _unknown_inputs("images", inputs)
+    found.count = len(named)
+    reader = _ImageReader(found)
+    found.frames = (Frame(name, image) for path, name in named for image in reader.read(path) or ())
+    return found
+
+
+def spread_pairs(path: Path, cut: Cut, most: int) -> Iterator[FramePair]:
+    """Yield at most `most` pairs of the frames in `cut`, spread evenly over the video."""
+    index = index_video(path)
+    count = _count_selected(index, cut, 2) - 1
+    for at in np.linspace(0, count - 1, max(min(most, count), 0)).astype(int).tolist():
+        first = cut.first + at * cut.every
+        yield from _video_pairs(index, Cut(first, first + cut.every, cut.every), seek=True).pairs
+
+
+def _is_video(inputs: Sequence[Path], cut: Cut) -> bool:
+    """Check the arguments, and return whether the input is a single video."""
+    is_video = len(inputs) == 1 and inputs[0].suffix.lower() in VIDEOS and not inputs[0].is_dir()
+    if cut != WHOLE and not is_video:
+        raise ValueError("--frames and --every apply only to a video")
+    if cut.first < 0:
+        raise ValueError(f"--frames starts at {cut.first}, but frames are counted from 0")
+    for path in inputs:
+        if not path.exists():
+            raise ValueError(f"{path} does not exist")
+    return is_video
+
+
+def _unknown_inputs(images: str, inputs: Sequence[Path]) -> ValueError:
+    """Return the error for inputs that are neither images, a folder nor a video."""
+    given = ", ".join(map(str, inputs)) or "nothing"
+    return ValueError(
+        f"expected {images}, one folder of images, or one video ({', '.join(VIDEOS)}); got {given}"
+    )
+
+
+def _name_files(paths: Sequence[Path]) -> list[str]:
+    """Name files by their stems. A repeated stem gets the suffix `_2`, `_3` and so on."""
+    names: dict[str, None] = {}
+    for path in paths:
+        name, count = path.stem, 1
+        while name in names:
+            count += 1
+            name = f"{path.stem}_{count}"
+        names[name] = None
+    return list(names)
+
+
+def _name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
+    """Find the frames of a folder, and name each by its relative path without the extension.
+
+    The extension is kept as a suffix if two files would otherwise have the same name.
+    """
+    frames, labels = find_frames(folder)
+    if labels and not frames:
+        raise ValueError(f"{folder} holds label images such as {labels[0].name}, but no frames")
+    if not frames:
+        raise ValueError(f"{folder} holds no images ({', '.join(IMAGES)})")
+    if labels:
+        example = labels[0].relative_to(folder)
+        notices.append(f"skipped {len(labels)} images that hold labels or measurements, such as {example}")
+    stems = {path: str(path.relative_to(folder).with_suffix("")) for path in frames}
+    counts = Counter(stems.values())
+    return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
+
+
+def _folder_pairs(folder: Path) -> FramePairs:
+    """Pair the consecutive frames of each sequence in a folder, and report gaps and unpaired frames."""
+    found = FramePairs(frames=0, count=0)
+    names = _name_frames(folder, found.notices)
+    images = list(names)
+    numbered = numbered_pairs(images)
+    sequences = [[(one.path, other.path) for one, other in pairs] for pairs in numbered if pairs]
+    unnumbered = {path for path in images if not re.search(r"\d", path.stem)}
+    stereo = any(re.search("left|right", path.stem, re.IGNORECASE) for path in images)
+    if not sequences and len(images) == 2 and unnumbered and not stereo:
+        sequences = [[(images[0], images[1])]]
+    pairs = [pair for sequence in sequences for pair in sequence]
+    found.frames, found.count, found.sequences = len(images), len(pairs), len(sequences)
+    paired = {path for pair in pairs for path in pair}
+    reasons = "no frame of its sequence directly follows or precedes it", "its name has no frame number"
+    found.left_out += [
+        f"{path.relative_to(folder)}: no partner, {reasons[path in unnumbered]}"
+        for path in images
+        if path not in paired
+    ]
+    gaps = [(one, other) for some in sequences for (_, one), (other, _) in pairwise(some) if one != other]
+    if gaps:
+        one, other = (path.relative_to(folder) for path in gaps[0])
+        where = "between" if len(gaps) == 1 else f"in {len(gaps)} places, first between"
+        found.gaps = f"frames are missing {where} {one} and {other}; no pair spans a gap"
+    found.notices += _describe_uneven_numbers(numbered, folder)
+    found.pairs = _read_pairs([(names[one], one, names[other], other) for one, other in pairs], found)
+    return found
+
+
+def _describe_uneven_numbers(
+    sequences: Iterable[Sequence[tuple[NumberedFrame, NumberedFrame]]], folder: Path
+) -> list[str]:
+    """Return a notice about the first sequence whose frame numbers advance by uneven steps, if any."""
+    for pairs in sequences:
+        steps = [other.number - one.number for one, other in pairs if other.number < MIN_TIME_STAMP]
+        if steps and max(steps) - min(steps) > 1:
+            return [
+                f"the frame numbers from {pairs[0][0].path.relative_to(folder)} on are {min(steps)} to "
+                f"{max(steps)} apart: check that these images are consecutive frames"
+            ]
+    return []
+
+
+class _ImageReader:
+    """Reads the images of one input as 8-bit RGB, and records in `found` those that are corrupt or missing.
+
+    Cameras store 10, 12 or 14 bits in 16-bit files without scaling them. Such images are scaled by the
+    smallest depth that holds all values read so far, and the frames of a pair always get the same scale.
+    """
+
+    def __init__(self, found: Frames | FramePairs) -> None:
+        self.found, self.bits = found, 0
+        # The second frame of a pair is the first frame of the next pair, and is read only once.
+        self._stored = lru_cache(maxsize=2)(self._read_stored)
+        self._scaled = lru_cache(maxsize=2)(self._scale)
+
+    def read(self, *paths: Path) -> list[Image] | None:
+        """Return the images, or None if one of them can't be read."""
+        if any([self._stored(path) is None for path in paths]):  # A list, so that every error is recorded.
+            return None
+        return [self._scaled(path, self.bits) for path in paths]
+
+    def _read_stored(self, path: Path) -> np.ndarray | None:
+        try:
+            image = read_full_depth(path)
+        except (DamagedFile, OSError) as error:
+            self.found.left_out.append(str(error))
+            self.found.damaged += 1
+            return None
+        if image.dtype == np.uint16:
+            bits = next(bits for bits in (8, 10, 12, 14, 16) if int(image.max()) < 2**bits)
+            if bits > self.bits and (self.bits or bits < 16):
+                self.found.notices.append(f"16-bit images are scaled as {bits}-bit data from {path} on")
+            self.bits = max(self.bits, bits)
+        return image
+
+    def _scale(self, path: Path, bits: int) -> Image:
+        image = self._stored(path)
+        assert image is not None
+        return image if image.dtype == np.uint8 else to_8_bits(image, bits)
+
+
+def _read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], found: FramePairs) -> Iterator[FramePair]:
+    """Read pairs given as (name, path, name, path), and skip those with a corrupt frame or two sizes."""
+    reader = _ImageReader(found)
+    for name1, path1, name2, path2 in pairs:
+        if (images := reader.read(path1, path2)) is None:
+            continue
+        image1, image2 = images
+        if image1.shape == image2.shape:
+            yield FramePair(name1, image1, image2, name2)
+        else:
+            found.left_out.append(
+                _describe_sizes(path1, Frame(path1.name, image1), Frame(path2.name, image2))
+            )
+
+
+def _describe_sizes(path: Path, *frames: Frame) -> str:
+    """Return the message for two consecutive frames of different sizes."""
+    sizes = " and ".join(f"{name} {image.shape[0]} x {image.shape[1]}" for name, image in frames)
+    return f"{path}: no partner of the same size, {sizes} px"
+
+
+def _count_selected(index: VideoIndex, cut: Cut, needed: int) -> int:
+    """Return the number of frames in `cut`, and raise a ValueError if `cut` selects fewer than needed."""
+    end = index.frames if cut.last is None else min(index.frames, cut.last + 1)
+    count = len(range(cut.first, end, cut.every))
+    if cut != WHOLE and count < needed:
+        required = "two are needed" if needed == 2 else "one is needed"
+        raise ValueError(
+            f"{index.path} has {index.frames} frames: --frames and --every leave {count}, {required}"
+        )
+    return count
+
+
+def _read_video(
+    index: VideoIndex, cut: Cut, found: Frames | FramePairs, seek: bool = False
+) -> Iterator[Frame | None]:
+    """Yield each frame in `cut`, or None if it is corrupt, and record in `found` what was lost."""
+    path, count, first_lost, number = index.path, 0, None, cut.first
+    for number, image in read_frames(index, cut, seek):
+        count += 1
+        if image is None:
+            found.damaged += 1
+            first_lost = number if first_lost is None else first_lost
+        yield None if image is None else Frame(f"{path.stem}_{number:06d}", image)
+    if found.damaged:
+        found.left_out.append(
+            f"{path}: {found.damaged} of {count} frames can't be decoded, from number {first_lost} on"
+        )
+    if index.truncated and (cut.last is None or cut.last >= index.frames):
+        found.damaged += 1
+        found.left_out.append(f"{path}: the file is truncated or corrupt after {index.frames} frames")
+    if index.skipped:
+        found.notices.append(f"{path}: skipped {index.skipped} frames before the first keyframe")
+
+
+def _video_pairs(index: VideoIndex, cut: Cut, seek: bool = False) -> FramePairs:
+    """Pair the consecutive frames in `cut`. `seek` is passed to `read_frames`."""
+    count = _count_selected(index, cut, 2)
+    found = FramePairs(frames=count, count=max(count - 1, 0), frames_per_s=index.frames_per_s / cut.every)
+
+    def pairs() -> Iterator[FramePair]:
+        before, count = None, 0
+        for frame in _read_video(index, cut, found, seek):
+            if before is not None and frame is not None:
+                if before.image.shape == frame.image.shape:
+                    yield FramePair(before.name, before.image, frame.image, frame.name)
+                else:
+                    found.left_out.append(_describe_sizes(index.path, before, frame))
+            before, count = frame, count + 1
+        found.frames, found.count = count, max(count - 1, 0)
+
+    found.pairs = pairs()
+    return found
+
+
+def _report_scene_changes(pairs: Iterator[FramePair], notices: list[str]) -> Iterator[FramePair]:
+    """Yield all pairs, and then add a notice about those whose frames show different scenes."""
+    names = []
+    for pair in pairs:
+        if is_scene_change(pair.image1, pair.image2):
+            names.append(pair.name)
+        yield pair
+    if names:
+        more = f" and {len(names) - MAX_NAMED_PAIRS} more" if len(names) > MAX_NAMED_PAIRS else ""
+        notices.append(
+            f"{', '.join(names[:MAX_NAMED_PAIRS])}{more}: the two frames appear to show different scenes, "
+            "so their flow is not meaningful"
+        )

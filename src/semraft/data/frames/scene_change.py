@@ -1,0 +1,72 @@
+"""Detect two frames that show different scenes, as at a cut in a video or between unrelated images."""
+
+import cv2
+import numpy as np
+from jaxtyping import Float32, UInt8
+
+from semraft.sample import Image
+
+THUMBNAIL_PIXELS = 128 * 96
+"""Frames are compared at about this many pixels."""
+MIN_SIDE_PX = 32
+"""Frames with a shorter side than this, after resizing, are not compared."""
+MIN_CONTRAST = 2.0
+"""Frames whose local contrast is below this many gray levels have too little texture to be compared."""
+MIN_MATCHED_FRAC = 0.02
+"""Frames show different scenes if less than this fraction of their texture can be matched.
+
+Unrelated images reach about 0.01 by chance. Consecutive frames with haze and large motion reach 0.2.
+"""
+
+
+def is_scene_change(image1: Image, image2: Image) -> bool:
+    """Return whether two frames of the same size show different scenes. Without evidence, return False."""
+    height, width = image1.shape[:2]
+    scale = min((THUMBNAIL_PIXELS / (height * width)) ** 0.5, 1.0)
+    height, width = round(height * scale), round(width * scale)
+    if min(height, width) < MIN_SIDE_PX:
+        return False
+    gray1, gray2 = (
+        cv2.resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), (width, height), interpolation=cv2.INTER_AREA)
+        for image in (image1, image2)
+    )
+    fraction = matched_fraction(gray1, gray2)
+    if fraction is None or fraction >= MIN_MATCHED_FRAC:
+        return False
+    # A fast pan is beyond the reach of DIS, so undo the most likely global shift and compare again.
+    (right, down), _ = cv2.phaseCorrelate(_detail(gray1), _detail(gray2))
+    shifted = np.roll(gray2, (-round(down), -round(right)), axis=(0, 1))
+    return (matched_fraction(gray1, shifted) or 0.0) < 2 * MIN_MATCHED_FRAC
+
+
+def matched_fraction(gray1: UInt8[np.ndarray, "H W"], gray2: UInt8[np.ndarray, "H W"]) -> float | None:
+    """Return the fraction of textured pixels of frame 1 that have a match in frame 2.
+
+    A pixel has a match if DIS flow leads there and back again, and the neighborhoods at both ends correlate.
+    Returns None if a frame has too little texture.
+    """
+    detail1, detail2 = _detail(gray1), _detail(gray2)
+    energy1 = _local_mean(detail1 * detail1)
+    textured = energy1 > MIN_CONTRAST**2
+    if min(textured.mean(), np.mean(_local_mean(detail2 * detail2) > MIN_CONTRAST**2)) < 0.1:
+        return None
+    dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)
+    dis.setFinestScale(0)
+    forward, backward = dis.calc(gray1, gray2, None), dis.calc(gray2, gray1, None)
+    targets = forward + np.dstack(
+        np.meshgrid(*(np.arange(side, dtype=np.float32) for side in gray1.shape[::-1]))
+    )
+    warped, returned = (cv2.remap(array, targets, None, cv2.INTER_LINEAR) for array in (detail2, backward))
+    correlation = _local_mean(detail1 * warped) / np.sqrt(energy1 * _local_mean(warped * warped) + 1e-3)
+    matched = (correlation > 0.8) & (np.linalg.norm(forward + returned, axis=-1) < 1)
+    return float(matched[textured].mean())
+
+
+def _detail(gray: UInt8[np.ndarray, "H W"]) -> Float32[np.ndarray, "H W"]:
+    """Subtract the local mean, so that neither exposure nor the similar layout of streets affects a match."""
+    values = gray.astype(np.float32)
+    return values - cv2.blur(values, (5, 5))
+
+
+def _local_mean(values: Float32[np.ndarray, "H W"]) -> Float32[np.ndarray, "H W"]:
+    return np.maximum(cv2.blur(values, (11, 11)), 0)

@@ -1,0 +1,211 @@
+"""Order image files into sequences by the frame numbers or time stamps in their names."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import date
+from itertools import pairwise
+from pathlib import Path
+from statistics import median_low
+from typing import NamedTuple
+
+TWO_FRAME_SCENES = re.compile(r"\d+_\d\d|.*_img[12]")
+"""File names of KITTI and FlyingChairs, whose last number is the frame even if all files share it."""
+CITYSCAPES_FRAME = re.compile(r"[a-z-]+_\d{6}_\d{6}_(left|right)Img\d+bit")
+"""File names of Cityscapes, whose second number is the frame even if all files share it."""
+CAMERA = re.compile(r"(cam|camera|view|eye)[_-]?$", re.IGNORECASE)
+"""Text that marks the following number as a camera rather than a frame."""
+TIME_STAMP = re.compile(r"(?<!\d)(\d{9,})(?:\.(\d+)|[_-](\d{9})(?!\d))")
+"""Unix time with a fraction, as in TUM's `1305031102.175304` or ROS's `1305031102_175304000`."""
+SECONDS = re.compile(r"(\d+)\.(\d+)")
+"""A name that consists of a decimal number, such as the time since the start of a simulation."""
+CLOCK = re.compile(
+    r"(?<!\d)(?P<date>(?:\d{4}-)?\d\d-\d\d[-_ T]+)?"
+    r"(?P<hour>[01]\d|2[0-3])(?P<mark>[-:._])(?P<minute>[0-5]\d)(?P=mark)(?P<second>[0-5]\d)"
+    r"(?:[-._,](?P<fraction>\d{3}|\d{6}|\d{9}))?(?!\d)"
+)
+"""A time of day with an optional date, such as `2024-05-01_12-00-59.960`."""
+COMPACT_CLOCK = re.compile(
+    r"(?<!\d)(?P<date>20\d\d[01]\d[0-3]\d[-_ T]?)"
+    r"(?P<hour>[01]\d|2[0-3])(?P<minute>[0-5]\d)(?P<second>[0-5]\d)"
+    r"(?:[-._,]?(?P<fraction>\d{3}|\d{6}|\d{9}))?(?!\d)"
+)
+"""A date and time without separators between the fields, such as `20240501_120059_960`."""
+HASH = re.compile(
+    r"(?<![0-9a-zA-Z])([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{6,})(?![0-9a-zA-Z])"
+)
+"""A UUID or a hexadecimal word, which annotation tools add to file names."""
+MIN_TIME_STAMP = 10**6
+"""Numbers from this value on are treated as time stamps, and smaller numbers as frame numbers."""
+MAX_STEP_RATIO = 1.5
+"""A step that is longer than this multiple of the regular step is a gap: it has room for a missing frame."""
+MAX_RATE_RATIO = 10
+"""Steps that differ by more than this factor cannot both be frame intervals of one recording."""
+
+
+class NumberedFrame(NamedTuple):
+    """An image file and the frame number or time stamp in its name."""
+
+    number: int
+    path: Path
+
+
+def consecutive(pictures: Sequence[Path]) -> list[list[tuple[Path, Path]]]:
+    """Return the pairs of consecutive frames of each sequence. No pair spans a gap.
+
+    Frame numbers must advance by a regular step. Time stamps may jitter, and their rate may be uneven.
+    """
+    return [[(one.path, other.path) for one, other in pairs] for pairs in numbered_pairs(pictures)]
+
+
+def numbered_pairs(images: Sequence[Path]) -> list[list[tuple[NumberedFrame, NumberedFrame]]]:
+    """Return the same pairs as `consecutive`, with the number of each frame."""
+    found = []
+    for group in _group_by_series(stems_without_hashes(images)):
+        sequences = _split_into_sequences(group)
+        steps = [[other.number - one.number for one, other in pairwise(frames)] for frames in sequences]
+        timed = all(frames[-1].number >= MIN_TIME_STAMP for frames in sequences)
+        # A step of 0 is the same number written twice, as in 1.png and 01.png.
+        regular = _regular_step(sorted(step for some in steps for step in some if step), timed)
+        found += [
+            [
+                pair
+                for at, pair in enumerate(pairwise(frames))
+                if 0 < its_steps[at] <= MAX_STEP_RATIO * regular
+                or (timed and _is_slower_rate(its_steps, at, regular))
+            ]
+            for frames, its_steps in zip(sequences, steps, strict=True)
+        ]
+    return found
+
+
+def series_of(stem: str) -> str:
+    """Return a file name with each number replaced by `#`. The frames of a sequence share this pattern."""
+    return re.sub(r"\d+", "#", stem)
+
+
+def stems_without_hashes(images: Sequence[Path]) -> dict[Path, str]:
+    """Return the stem of each file, without the hashes that differ from file to file.
+
+    A hash that several files share identifies their video. It is kept, with letters in place of its digits.
+    """
+    similar: dict[tuple[Path, str], list[Path]] = defaultdict(list)
+    for path in images:
+        similar[path.parent, series_of(HASH.sub("*", path.stem))].append(path)
+    stems, as_letters = {}, str.maketrans("0123456789", "ghijklmnop")
+    for paths in similar.values():
+        # `split` puts the matches at the odd indices. A column is a hash if any of its values has a letter.
+        columns = [list(column) for column in zip(*(HASH.split(path.stem) for path in paths), strict=False)]
+        hashes = [at for at in range(1, len(columns), 2) if not all(map(_is_counter, columns[at]))]
+        for at in hashes:
+            columns[at] = [word.translate(as_letters) for word in columns[at]]
+        per_file = [at for at in hashes if len(set(columns[at])) == len(paths)]
+        shared = [column for at, column in enumerate(columns) if at not in per_file]
+        names = ["".join(parts) for parts in zip(*shared, strict=True)]
+        if len(set(names)) < len({path.stem for path in paths}):  # Only the hashes distinguish the files.
+            names = ["".join(parts) for parts in zip(*columns, strict=True)]
+        stems.update(zip(paths, names, strict=True))
+    return {path: stems[path] for path in images}
+
+
+def _is_counter(word: str) -> bool:
+    """Return whether a hexadecimal word is a decimal number, possibly after a letter as in `f00012`."""
+    return word.isdigit() or (len(word) != 8 and word[1:].isdigit())
+
+
+def _group_by_series(stems: dict[Path, str]) -> list[dict[Path, str]]:
+    """Group the files of each folder whose stems differ only in their numbers.
+
+    The extension separates groups only if the same stem occurs with several extensions.
+    """
+    counts = Counter((path.parent, stem) for path, stem in stems.items())
+    repeated = {(folder, series_of(stem)) for (folder, stem), count in counts.items() if count > 1}
+    groups: dict[tuple[Path, str, str], dict[Path, str]] = defaultdict(dict)
+    for path, stem in stems.items():
+        if re.search(r"\d", stem):
+            series = path.parent, series_of(stem)
+            groups[*series, path.suffix.lower() if series in repeated else ""][path] = stem
+    return list(groups.values())
+
+
+def _split_into_sequences(group: dict[Path, str]) -> list[list[NumberedFrame]]:
+    """Split the files of one series into sequences, each sorted by frame number.
+
+    The frame number is the last number that varies, unless it is a camera's. The other numbers identify the
+    sequence, as in `cam0_0007` or `000000_10`.
+    """
+    stems = _times_as_numbers(list(group.values()))
+    columns = list(zip(*(map(int, re.findall(r"\d+", stem)) for stem in stems), strict=True))
+    texts = re.split(r"\d+", stems[0])
+    varying = [at for at, column in enumerate(columns) if len(set(column)) > 1]
+    # If many names have a single number, it is the frame number whatever precedes it: `dashcam_0001`.
+    is_only_number = len(columns) == 1 and len(group) > 2
+    candidates = [at for at in varying if is_only_number or not CAMERA.search(texts[at])]
+    if all(map(CITYSCAPES_FRAME.fullmatch, stems)):
+        frame, keys = 1, [0]
+    elif all(map(TWO_FRAME_SCENES.fullmatch, stems)):
+        frame, keys = len(columns) - 1, list(range(len(columns) - 1))
+    elif candidates:
+        frame = candidates[-1]
+        # A number that is different in every name counts the files. It does not identify a sequence.
+        counters = [at for at in candidates if len(set(columns[at])) == len(group) > 2]
+        keys = [at for at in varying if at != frame and at not in counters]
+    else:  # Only the cameras differ, so each file is a sequence of one frame.
+        return [[NumberedFrame(0, path)] for path in group]
+    sequences: dict[tuple[int, ...], list[NumberedFrame]] = defaultdict(list)
+    for row, path in enumerate(group):
+        sequences[tuple(columns[at][row] for at in keys)].append(NumberedFrame(columns[frame][row], path))
+    return [sorted(sequence) for sequence in sequences.values()]
+
+
+def _times_as_numbers(stems: list[str]) -> list[str]:
+    """Rewrite a time that all stems have as a single integer that grows in proportion to time."""
+    decimals = [SECONDS.fullmatch(stem) for stem in stems]
+    if len({len(match[2]) if match else 0 for match in decimals}) == 1 and all(decimals):
+        return [f"{match[1]}{match[2]:0<9}" for match in decimals if match]
+    for clock in (COMPACT_CLOCK, CLOCK):
+        if all(map(clock.search, stems)):
+            return [clock.sub(_clock_as_number, stem, count=1) for stem in stems]
+    if all(map(TIME_STAMP.search, stems)):
+        return [TIME_STAMP.sub(lambda m: f"{m[1]}{(m[2] or m[3])[:9]:0<9}", stem, count=1) for stem in stems]
+    return stems
+
+
+def _clock_as_number(clock: re.Match[str]) -> str:
+    """Convert a date and time of day to nanoseconds."""
+    digits = re.sub(r"\D", "", clock["date"] or "")
+    day = int(digits or 1)
+    with suppress(ValueError):  # Without a valid date, the digits still order the days.
+        day = date.fromisoformat(digits).toordinal()
+    seconds = ((day * 24 + int(clock["hour"])) * 60 + int(clock["minute"])) * 60 + int(clock["second"])
+    return f"{seconds}{clock['fraction'] or '':0<9}"
+
+
+def _regular_step(steps: list[int], timed: bool) -> int:
+    """Return the longest regular step between consecutive frames, or 0 if the steps follow no rule.
+
+    Args:
+        steps: The positive differences between neighboring numbers, in ascending order.
+        timed: Whether the numbers are time stamps rather than frame numbers.
+    """
+    if not steps or 4 * steps.count(1) >= len(steps):
+        return 1
+    # In short bursts of frames, most steps can be gaps. They are far longer than the steps within a burst.
+    for at in range(max(len(steps) // 4, 1), len(steps)):
+        if steps[at] > MAX_RATE_RATIO * steps[at - 1]:
+            steps = steps[:at]
+            break
+    median = median_low(steps)
+    if timed:
+        # A long step that recurs, as in 50, 50, 100 ms, belongs to the rate. A rare one is a dropped frame.
+        plausible = [step for step in steps if step <= 3.5 * median]
+        return max(median, plausible[-min(max(2, len(plausible) // 4), len(plausible))])
+    similar = sum(abs(step - median) <= max(median / 5, 1) for step in steps)
+    return median if 2 * similar >= len(steps) else 0
+
+
+def _is_slower_rate(steps: list[int], at: int, regular: int) -> bool:
+    """Return whether a long step is one of three similar steps in a row, as after a change of frame rate."""
+    runs = (steps[start : start + 3] for start in range(max(at - 2, 0), min(at + 1, len(steps) - 2)))
+    return any(0 < max(run) <= min(1.25 * min(run), MAX_RATE_RATIO * regular) for run in runs)

@@ -1,0 +1,281 @@
+"""Video decoding with PyAV.
+
+Frames are numbered from 0 in display order. The number of frames comes from the packets in the file, because
+the header's count is wrong for trimmed videos, variable frame rates, and audio that outlasts the video.
+"""
+
+from array import array
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import chain, groupby, islice
+from pathlib import Path
+from typing import NamedTuple
+
+import av
+import av.filter
+import av.logging
+import numpy as np
+from av.container import InputContainer
+from av.video.reformatter import VideoReformatter
+from jaxtyping import UInt8
+
+from semraft.sample import Image
+from semraft.storage.npz import MAX_PIXELS, require_size
+
+VIDEOS = (
+    *(".mp4", ".avi", ".mov", ".mkv", ".webm", ".m4v", ".mts", ".m2ts", ".ts", ".mpg", ".mpeg"),
+    *(".wmv", ".flv", ".mxf", ".3gp", ".ogv", ".y4m", ".h264", ".h265", ".hevc"),
+)
+DEFAULT_FRAMES_PER_S = 25.0
+"""Frame rate assumed for a video that has neither time stamps nor a rate in its header."""
+MAX_HEADER_BYTES = 64
+"""A container needs at most this many bytes between two packets, apart from padding and indices."""
+
+
+class Cut(NamedTuple):
+    """The frames of a video to use: every `every`-th frame from `first` to `last`, inclusive, from 0."""
+
+    first: int = 0
+    last: int | None = None
+    every: int = 1
+
+
+WHOLE = Cut()
+
+
+@dataclass(slots=True)
+class VideoIndex:
+    """The structure of a video, found by reading its packets without decoding them.
+
+    A packet's position is its index among the packets of the video stream, in file order.
+    """
+
+    path: Path
+    frames: int = 0
+    """Number of frames from the first keyframe on. Decoding can correct it, as a packet may hold no frame."""
+    frames_per_s: float = DEFAULT_FRAMES_PER_S
+    """Frame rate; the mean rate if it varies."""
+    skipped: int = 0
+    """Number of frames before the first keyframe. They refer to frames that were trimmed away."""
+    truncated: bool = False
+    """Whether the file ends earlier than its header states."""
+    holes: set[int] = field(default_factory=set)
+    """Positions of the packets that follow an unreadable part of the file."""
+    key_positions: "array[int]" = field(default_factory=lambda: array("q"))
+    """Position of each keyframe."""
+    key_numbers: "array[int]" = field(default_factory=lambda: array("q"))
+    """Number of frames that the file stores before each keyframe."""
+
+
+def index_video(path: Path) -> VideoIndex:
+    """Count the frames of a video, and find its frame rate, keyframes and unreadable parts.
+
+    Raises:
+        ValueError: If the file is not a video, or its codec is not supported.
+    """
+    index, position = VideoIndex(path), 0
+    first_s, last_s = np.inf, -np.inf
+    end_byte, last_size, after_unused_bytes = 0, 0, set()
+    with _captured_errors() as errors, _open(path) as (container, stream):
+        for packet in _packets(container):
+            if packet is None:
+                index.truncated = True
+                break
+            if position and (packet.pos or 0) - end_byte > max(
+                MAX_HEADER_BYTES, min(last_size, packet.size) // 2
+            ):
+                after_unused_bytes.add(position)
+            end_byte = max(end_byte, packet.pos or 0) + packet.size
+            if packet.stream_index != stream.index:
+                continue
+            if packet.is_keyframe:
+                if not index.key_positions:
+                    index.skipped, index.frames, first_s = index.frames, 0, np.inf
+                index.key_positions.append(position)
+                index.key_numbers.append(index.frames)
+            position, last_size = position + 1, packet.size
+            if not packet.is_discard:  # An edit list hides the frames that were trimmed without re-encoding.
+                index.frames += 1
+                if (time := packet.dts if packet.pts is None else packet.pts) is not None:
+                    time_s = time * float(packet.time_base or 0)
+                    first_s, last_s = min(first_s, time_s), max(last_s, time_s)
+        index.frames_per_s = _frame_rate(stream, index.frames, last_s - first_s)
+        if _has_lost_packets(container, stream, position, last_s, {source for _, source, _ in errors}):
+            # A demuxer skips the bytes that it can't parse. An MP4 file has no structure between its packets.
+            index.holes = set() if "mp4" in container.format.name else after_unused_bytes - {position}
+            index.truncated |= not index.holes
+    return index
+
+
+def read_frames(
+    index: VideoIndex, cut: Cut = WHOLE, seek: bool = False
+) -> Iterator[tuple[int, Image | None]]:
+    """Yield the number and the RGB image of each frame in `cut`, or None in place of a corrupt image.
+
+    Frames that depend on a corrupt frame, up to the next keyframe, count as corrupt too. Interlaced frames
+    are deinterlaced, the rotation stored in the file is applied, and deeper colors are reduced to 8 bits.
+
+    Args:
+        index: The result of `index_video`.
+        cut: The frames to return.
+        seek: Start decoding at the last keyframe before `cut.first`. This is faster, but the numbers can be
+            off by a few frames if packets and frames do not correspond one to one.
+    """
+    key = max(bisect_right(index.key_numbers, cut.first) - 1, 0) if seek else 0
+    position, start = (index.key_positions[key], index.key_numbers[key]) if index.key_positions else (0, 0)
+    stop = None if cut.last is None else cut.last + 1 - start
+    converter, matrix = VideoReformatter(), None
+    with _open(index.path) as (container, stream):
+        frames = enumerate(_deinterlace(_decode(container, stream, position, index.holes)), start)
+        for number, frame in islice(frames, cut.first - start, stop, cut.every):
+            if frame is None:
+                yield number, None
+                continue
+            matrix = matrix or _display_matrix(frame)
+            pixels = converter.reformat(frame, format="rgb24").to_ndarray()
+            yield number, _orient(pixels.astype(np.uint8, copy=False), matrix)
+
+
+@contextmanager
+def _open(path: Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
+    """Open a video file and its main video stream."""
+    try:
+        # FFmpeg would read the start of a relative path such as `12:30.mp4` as the name of a protocol.
+        container = av.open(str(path.absolute()), metadata_errors="replace")
+    except av.FFmpegError as error:
+        raise ValueError(f"{path} can't be decoded as a video: {error.strerror}") from error
+    with container:
+        stream = container.streams.best("video")
+        if not isinstance(stream, av.VideoStream):
+            raise ValueError(f"{path} can't be decoded as a video: it has no video stream")
+        if not stream.codec_context:
+            raise ValueError(f"{path} can't be decoded: its codec is not supported. Convert it to H.264")
+        require_size(path, stream.codec_context.height, stream.codec_context.width)
+        stream.codec_context.options = {"max_pixels": str(MAX_PIXELS)}
+        stream.codec_context.thread_count = 1  # With several threads, H.264 does not flag corrupt frames.
+        yield container, stream
+
+
+@contextmanager
+def _captured_errors() -> Iterator[list[tuple[int, str, str]]]:
+    """Collect the errors that FFmpeg logs in this thread, as (level, source, message)."""
+    level, skip_repeated = av.logging.get_level(), av.logging.get_skip_repeated()
+    av.logging.set_level(av.logging.ERROR)
+    av.logging.set_skip_repeated(False)
+    try:
+        with av.logging.Capture() as errors:
+            yield errors
+    finally:
+        av.logging.set_level(level)
+        av.logging.set_skip_repeated(skip_repeated)
+
+
+def _packets(container: InputContainer) -> "Iterator[av.Packet | None]":
+    """Yield the non-empty packets of all streams, followed by None if the rest of the file is unreadable."""
+    try:
+        yield from (packet for packet in container.demux() if packet.size)
+    except av.FFmpegError:
+        yield None
+
+
+def _frame_rate(stream: av.VideoStream, frames: int, span_s: float) -> float:
+    """Return the rate in the header if the time stamps agree with it, and the mean rate otherwise."""
+    stated = float(stream.guessed_rate or stream.average_rate or DEFAULT_FRAMES_PER_S)
+    if frames < 2 or span_s <= 0 or abs(stated * span_s - (frames - 1)) < 0.5:
+        return stated
+    return (frames - 1) / span_s
+
+
+def _has_lost_packets(
+    container: InputContainer, stream: av.VideoStream, packets: int, last_s: float, error_sources: set[str]
+) -> bool:
+    """Return whether the container has evidence that some of its packets were not read."""
+    kind = container.format.name
+    if "matroska" in kind:  # The header has no count, and the demuxer reports errors only in the log.
+        return kind in error_sources
+    if kind == "avi":  # The count includes the empty packets that stand for dropped frames.
+        return packets < stream.frames and last_s < (stream.frames - 1.5) * float(stream.time_base or 0)
+    return "mp4" in kind and packets < len(stream.index_entries)
+
+
+def _decode(
+    container: InputContainer, stream: av.VideoStream, start: int, holes: set[int]
+) -> Iterator[av.VideoFrame | None]:
+    """Yield the frames in display order from the packet at position `start`, and None for each lost frame."""
+    # A group of pictures is identified by the position of its keyframe.
+    group = start
+    waiting: dict[int, int] = {}  # The group of each packet whose frame the decoder has not returned yet.
+    first_error: dict[int, int] = {}  # The position of the first corrupt packet of each group.
+
+    def flush(before: int) -> Iterator[None]:
+        """Report the packets of earlier groups that gave no frame. Without an error, they never held one."""
+        for position in [position for position, its_group in waiting.items() if its_group < before]:
+            if waiting.pop(position) in first_error:
+                yield None
+
+    packets = (packet for packet in _packets(container) if packet and packet.stream_index == stream.index)
+    for position, packet in enumerate(chain(islice(packets, start, None), [None]), start):
+        if packet is not None:
+            if position in holes:  # The hole counts as one lost frame, and starts in the previous packet.
+                waiting[-position] = group
+                first_error.setdefault(group, position - 1)
+            group = position if packet.is_keyframe else group
+            # The decoder copies the time stamp to the frame, which links each frame to its packet.
+            packet.pts, packet.dts = position, None
+            if not packet.is_discard:
+                waiting[position] = group
+            if packet.is_corrupt:
+                first_error.setdefault(group, position)
+        try:
+            frames = stream.codec_context.decode(packet)
+        except av.FFmpegError:
+            first_error.setdefault(group, position)
+            continue
+        for frame in frames:
+            source = position if frame.pts is None else frame.pts
+            its_group = waiting.pop(source, group)
+            yield from flush(its_group)
+            if frame.is_corrupt:
+                first_error[its_group] = min(source, first_error.get(its_group, source))
+            yield None if source >= first_error.get(its_group, np.inf) else frame
+    yield from flush(group + 1)
+
+
+def _deinterlace(frames: Iterable[av.VideoFrame | None]) -> Iterator[av.VideoFrame | None]:
+    """Replace each interlaced frame by one progressive frame at the time of its first field."""
+
+    def interlaced_format(frame: av.VideoFrame | None) -> tuple[int, int, str] | None:
+        return (frame.width, frame.height, frame.format.name) if frame and frame.interlaced_frame else None
+
+    for layout, run in groupby(frames, interlaced_format):
+        if layout is None:
+            yield from run
+            continue
+        graph = av.filter.Graph()
+        source = graph.add("buffer", "video_size={}x{}:pix_fmt={}:time_base=1/25".format(*layout))
+        graph.link_nodes(source, graph.add("bwdif", "mode=send_frame"), graph.add("buffersink")).configure()
+        for frame in chain(run, [None]):  # None makes the filter return the last frame.
+            graph.vpush(frame)
+            while True:
+                try:
+                    yield graph.vpull()
+                except (BlockingIOError, EOFError):
+                    break
+
+
+def _display_matrix(frame: av.VideoFrame) -> tuple[int, ...]:
+    """Return (a, b, c, d) such that a player shows the stored pixel (x, y) at (a x + c y, b x + d y)."""
+    stored = frame.side_data.get("DISPLAYMATRIX")
+    if stored is None:
+        return 1, 0, 0, 1
+    return tuple(np.frombuffer(bytes(stored), np.int32)[[0, 1, 3, 4]].tolist())
+
+
+def _orient(image: UInt8[np.ndarray, "h w 3"], matrix: tuple[int, ...]) -> Image:
+    """Rotate and mirror a frame as a player does, to the nearest multiple of 90 degrees."""
+    a, b, c, d = matrix
+    if abs(b) > abs(a):
+        image, a, d = image.swapaxes(0, 1), c, b
+    return np.ascontiguousarray(image[:: -1 if d < 0 else 1, :: -1 if a < 0 else 1])

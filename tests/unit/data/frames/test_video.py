@@ -1,0 +1,186 @@
+"""Videos as cameras and editors write them give their frames, and corrupt videos are reported."""
+
+from pathlib import Path
+
+import av
+import cv2
+import numpy as np
+import pytest
+
+from semraft.data.frames import Cut, frame_pairs, single_frames, spread_pairs
+from tests.unit.data.frames.clips import FLOW_PX, frame, number_of, write_clip
+
+FRAMES = [frame(number) for number in range(24)]
+SHORT_GROUPS = {"x264-params": "keyint=8:min-keyint=8:scenecut=0:bframes=2"}
+
+
+def ten_bits(stream):
+    stream.pix_fmt = "yuv420p10le"
+
+
+def full_range(stream):
+    stream.pix_fmt = "yuvj420p"
+
+
+INTACT = {
+    "h264.mp4": {},
+    "12:30.mp4": {},
+    "h264.mts": {},
+    "h264.avi": {},
+    "raw.h264": {},
+    "open-groups.mkv": {"options": {"x264-params": "keyint=8:open-gop=1:bframes=3:b-adapt=0"}},
+    "fragments.mp4": {"options": SHORT_GROUPS, "muxer": {"movflags": "frag_keyframe+empty_moov"}},
+    "live.webm": {"codec": "libvpx-vp9", "options": {"deadline": "realtime"}, "muxer": {"live": "1"}},
+    "av1.mp4": {"codec": "libsvtav1", "options": {"preset": "12", "svtav1-params": "lp=1"}},
+    "mpeg4.avi": {"codec": "mpeg4", "options": {"bf": "2"}},
+    "ten-bits.mkv": {"prepare": ten_bits},
+    "full-range.mov": {"prepare": full_range},
+    "long-audio.mkv": {"audio_s": 4},
+    "long-audio.mp4": {"audio_s": 4},
+    "variable.mp4": {"times_ms": [33 * n + 900 * (n > 5) + 70 * max(n - 15, 0) for n in range(24)]},
+    "variable.mkv": {"times_ms": [33 * n + 900 * (n > 5) + 70 * max(n - 15, 0) for n in range(24)]},
+}
+
+
+def read(path, cut=Cut()):  # noqa: B008
+    """Return the result, and the true numbers of both frames of each pair by the number in its name."""
+    found = frame_pairs([path], cut)
+    return found, {int(p.name[-6:]): (number_of(p.image1), number_of(p.image2)) for p in found.pairs}
+
+
+@pytest.mark.parametrize("name", INTACT)
+def test_an_intact_video_gives_every_pair(tmp_path, monkeypatch, name):
+    write_clip(tmp_path / name, FRAMES, **INTACT[name])
+    monkeypatch.chdir(tmp_path)
+    assert frame_pairs([Path(name)]).count == 23
+    found, pairs = read(Path(name))
+    assert pairs == {number: (number, number + 1) for number in range(23)}
+    assert (found.frames, found.damaged, found.left_out, found.notices) == (24, 0, [], [])
+    assert read(Path(name), Cut(11, 17, 3))[1] == {11: (11, 14), 14: (14, 17)}
+    (first,) = single_frames([Path(name)], Cut(0, 0)).frames
+    assert np.abs(first.image.astype(int) - FRAMES[0]).mean() < 10
+
+
+def test_the_frame_rate_of_a_variable_rate_video_is_its_mean(tmp_path):
+    times_ms = INTACT["variable.mkv"]["times_ms"]
+    path = write_clip(tmp_path / "a.mkv", FRAMES, times_ms=times_ms)
+    assert frame_pairs([path]).frames_per_s == pytest.approx(23_000 / times_ms[-1])
+
+
+@pytest.mark.parametrize(("name", "codec"), [("a.mts", "libx264"), ("a.mpg", "mpeg2video")])
+def test_interlaced_video_gives_the_frames_of_the_first_field(tmp_path, name, codec):
+    """The scene moves between the two fields, so that a frame that is not deinterlaced has combs."""
+    woven = [frame(2 * number) for number in range(8)]
+    for number, image in enumerate(woven):
+        image[1::2] = frame(2 * number + 1)[1::2]
+    options = {"flags": "+ildct+ilme", "field_order": "tt", "qmin": "2", "qmax": "2"}
+    found = frame_pairs([write_clip(tmp_path / name, woven, codec, options)])
+    pairs = list(found.pairs)
+    assert (len(pairs), found.damaged) == (7, 0)
+    dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
+    for pair in pairs:
+        gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (pair.image1, pair.image2))
+        flow = np.median(dis.calc(gray1, gray2, None), axis=(0, 1))
+        assert flow == pytest.approx(2 * np.array(FLOW_PX), abs=0.2)
+    combs = [
+        np.abs(np.diff(image[..., 1].astype(int), 2, axis=0)).mean() for image in (pairs[3].image1, woven[3])
+    ]
+    assert combs[0] < combs[1] / 3
+
+
+@pytest.mark.parametrize(("turns", "mirrored"), [(1, False), (2, False), (3, False), (0, True), (1, True)])
+def test_the_rotation_in_the_file_is_applied(tmp_path, turns, mirrored):
+    stored = [np.rot90(image[:, ::-1] if mirrored else image, -turns).copy() for image in FRAMES[:3]]
+    path = write_clip(
+        tmp_path / "a.mp4",
+        stored,
+        prepare=lambda stream: stream.set_display_rotation(90 * turns, hflip=mirrored),
+    )
+    assert read(path)[1] == {0: (0, 1), 1: (1, 2)}
+
+
+def copy_packets(source, target, skip=0, shift_frames=0):
+    """Trim a video without re-encoding it: drop its first packets, or move frames before time 0."""
+    with av.open(str(source)) as old, av.open(str(target), "w") as new:
+        stream = new.add_stream_from_template(old.streams.video[0])
+        for packet in [packet for packet in old.demux() if packet.size][skip:]:
+            shift = int(shift_frames / 10 / packet.time_base)
+            packet.pts, packet.dts, packet.stream = packet.pts - shift, packet.dts - shift, stream
+            new.mux(packet)
+    return target
+
+
+def test_frames_that_an_edit_list_hides_are_not_lost_frames(tmp_path):
+    whole = write_clip(tmp_path / "a.mp4", FRAMES, options=SHORT_GROUPS)
+    path = copy_packets(whole, tmp_path / "b.mp4", shift_frames=11)
+    assert frame_pairs([path]).count == 12
+    found, pairs = read(path)
+    assert pairs == {number: (number + 11, number + 12) for number in range(12)}
+    assert found.damaged == 0
+    assert [number_of(pair.image1) for pair in spread_pairs(path, Cut(), 3)] == [11, 16, 22]
+
+
+def test_a_stream_that_starts_between_keyframes_is_read_from_the_next_one(tmp_path):
+    whole = write_clip(tmp_path / "a.ts", FRAMES, options=SHORT_GROUPS)
+    found, pairs = read(copy_packets(whole, tmp_path / "b.ts", skip=3))
+    assert pairs == {number: (number + 8, number + 9) for number in range(15)}
+    assert found.damaged == 0
+    assert "5 frames" in found.notices[0]
+
+
+def packet_spans(path):
+    with av.open(str(path)) as container:
+        return [(packet.pos, packet.size) for packet in container.demux() if packet.size]
+
+
+@pytest.mark.parametrize("name", ["a.mp4", "a.mkv", "a.avi"])
+@pytest.mark.parametrize("into_packet", [0.0, 0.5])
+def test_a_truncated_video_is_reported(tmp_path, name, into_packet):
+    muxer = {"movflags": "faststart"} if name == "a.mp4" else {}
+    path = write_clip(tmp_path / name, FRAMES, options=SHORT_GROUPS, muxer=muxer)
+    start, size = packet_spans(path)[16]
+    path.write_bytes(path.read_bytes()[: start + int(into_packet * size)])
+    for _ in range(2):  # FFmpeg's log drops repeated messages by default.
+        found, pairs = read(path)
+        assert pairs == {number: (number, number + 1) for number in range(15)}
+        assert found.damaged
+        assert all(str(path) in line for line in found.left_out)
+    assert not read(path, Cut(0, 5))[0].damaged
+
+
+@pytest.mark.parametrize(("position", "from_frac"), [(8, 0.0), (8, 0.5), (9, 0.0), (12, 0.0)])
+def test_a_corrupt_frame_costs_the_frames_up_to_the_next_keyframe(tmp_path, position, from_frac):
+    path = write_clip(tmp_path / "a.mp4", FRAMES, options=SHORT_GROUPS)
+    start, size = packet_spans(path)[position]
+    data, first = bytearray(path.read_bytes()), start + int(from_frac * size)
+    data[first : start + size] = bytes(start + size - first)
+    path.write_bytes(data)
+    found, pairs = read(path)
+    assert all(pair == (number, number + 1) for number, pair in pairs.items())
+    assert {*range(6), *range(16, 23)} <= set(pairs)
+    assert found.frames == 24
+    assert found.damaged >= 16 - position
+
+
+@pytest.mark.parametrize(
+    ("name", "codec"), [("a.mkv", "libx264"), ("a.mkv", "mjpeg"), ("a.avi", "mjpeg"), ("a.ts", "libx264")]
+)
+def test_no_pair_spans_a_hole_in_the_file(tmp_path, name, codec):
+    """The hole also destroys the container's headers, so that the demuxer skips whole frames."""
+    style = {"options": SHORT_GROUPS} if codec == "libx264" else {"prepare": full_range}
+    path = write_clip(tmp_path / name, FRAMES, codec, muxer={"cluster_time_limit": "300"}, **style)
+    spans, data = packet_spans(path), bytearray(path.read_bytes())
+    start, end = spans[10][0] - 12, spans[13][0] - 12
+    data[start:end] = bytes(end - start)
+    path.write_bytes(data)
+    found, pairs = read(path)
+    assert found.damaged
+    assert all(second == first + 1 for first, second in pairs.values())
+    assert {(0, 1), (22, 23)} <= set(pairs.values())
+
+
+@pytest.mark.parametrize("content", [b"", b"not a video" * 100])
+def test_a_file_that_is_not_a_video_is_rejected(tmp_path, content):
+    (tmp_path / "a.mp4").write_bytes(content)
+    with pytest.raises(ValueError, match=r"a\.mp4 can't be decoded as a video"):
+        frame_pairs([tmp_path / "a.mp4"])
