@@ -32,6 +32,7 @@ LAYERS = [
     ["studies"],
     ["experiments"],
     ["compat"],
+    ["api"],
     ["cli"],
 ]
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""

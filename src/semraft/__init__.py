@@ -10,14 +10,25 @@ install_finder()
 __version__ = "0.2.0"
 
 _HOMES = {
+    "Augment": "semraft.data.torch_data",
+    "FlowDataset": "semraft.sample",
+    "FlowSample": "semraft.sample",
+    "Pair": "semraft.sample",
     "Prediction": "semraft.sample",
+    "Term": "semraft.losses.auxiliary_term",
+    "collate": "semraft.data.torch_data",
+    "evaluate": "semraft.api",
     "evaluate_flow": "semraft.metrics",
+    "flow_to_image": "semraft.ops.user_arrays",
     "load": "semraft.inference",
+    "open_dataset": "semraft.api",
     "predict": "semraft.inference",
     "raft_large": "semraft.models.raft",
     "raft_small": "semraft.models.raft",
     "raft_tiny": "semraft.models.raft",
     "read_flow": "semraft.data.files.formats",
+    "train": "semraft.api",
+    "warp": "semraft.ops.user_arrays",
     "write_flow": "semraft.data.files.formats",
 }
 """Public name -> module. Looked up on first use: importing torch takes seconds, `semraft --help` must not."""

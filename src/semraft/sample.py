@@ -84,7 +84,7 @@ def spread(items: Sequence[Item], most: int) -> list[Item]:
 
 def required(field: Item | None) -> Item:
     """An optional field that was checked to be there, or that this data always has."""
-    assert field is not None
+    assert field is not None, "an optional field is missing; a loss term must list it in `needs` or `heads`"
     return field
 
 
@@ -224,6 +224,22 @@ class FlowBatch:
             self._trusted[max_flow_px] = trusted_pixels(self.flow, self.valid, max_flow_px)
         return self._trusted[max_flow_px]
 
+    def to(self, device: torch.device | str, non_blocking: bool = False) -> "FlowBatch":
+        """Return the batch with all of its tensors on `device`."""
+        return self._map(lambda tensor: tensor.to(device, non_blocking=non_blocking))
+
+    def pin_memory(self) -> "FlowBatch":
+        """Return the batch in page-locked memory. A DataLoader with `pin_memory=True` calls this method."""
+        return self._map(torch.Tensor.pin_memory)
+
+    def _map(self, function: Callable[[torch.Tensor], torch.Tensor]) -> "FlowBatch":
+        tensors: dict[str, Any] = {
+            field.name: function(tensor)
+            for field in dataclasses.fields(self)
+            if isinstance(tensor := getattr(self, field.name), torch.Tensor)
+        }
+        return dataclasses.replace(self, **tensors)
+
 
 def trusted_pixels(
     flow_gt: Float[torch.Tensor, "B 2 H W"],
@@ -247,8 +263,8 @@ class Prediction:
     """
 
     flows: list[Float[torch.Tensor, "B 2 H W"]]
-    features1: Float[torch.Tensor, "B C h w"]
-    features2: Float[torch.Tensor, "B C h w"]
+    features1: Float[torch.Tensor, "B C h w"] | None = None
+    features2: Float[torch.Tensor, "B C h w"] | None = None
     occlusion: Float[torch.Tensor, "B H W"] | None = None
     segmentation1: Float[torch.Tensor, "B K H W"] | None = None
     segmentation2: Float[torch.Tensor, "B K H W"] | None = None

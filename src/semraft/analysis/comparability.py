@@ -130,7 +130,10 @@ def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
     if run.seed == earlier.seed:
         yield "seed"
     for name, meaning in FINGERPRINTS.items():
-        given = name == "initial_weights" and run.config.get("model.weights")
+        # A plugin's function may load pretrained weights, which are the same for every seed.
+        parts = [part for plugin in run.environment.get("plugins", []) for part in plugin["parts"]]
+        is_custom = f"architecture {run.config.get('model.arch')}" in parts
+        given = name == "initial_weights" and (run.config.get("model.weights") or is_custom)
         own = run.fingerprints.get(name)
         if own is not None and own == earlier.fingerprints.get(name) and not given:
             yield meaning

@@ -4,6 +4,8 @@ import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import fields
 
+from semraft.cli.plugin_option import PLUGIN_COMMANDS
+
 SCRIPT = """_semraft() {{
   local current="${{COMP_WORDS[COMP_CWORD]}}" words=""
   case " ${{COMP_WORDS[*]:1:$((COMP_CWORD-1))}} " in
@@ -19,6 +21,8 @@ complete -o default -F _semraft semraft
 def completion_script(commands: Mapping[str, Callable[..., object]]) -> str:
     """The script for a shell: options of every command, names of recipes, studies and data sets."""
     cases = {f'" {command} "*': words_of(command, function) for command, function in commands.items()}
+    for command in PLUGIN_COMMANDS:
+        cases.get(f'" {command} "*', []).append("--plugin")
     for command in commands:
         group, _, second = command.partition(" ")
         if second:

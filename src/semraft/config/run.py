@@ -41,10 +41,10 @@ Conditioning = Literal["none", "truth", "decoder"]
 class ModelConfig:
     """The network and where its weights come from."""
 
-    arch: Literal["auto", "large", "small", "tiny"] = "auto"
-    """The architecture: RAFT as published (large, small), or a smaller one for studies on a CPU (tiny). With
-    --model.weights it is read from the weights, and this option only checks it. Without weights, `auto` is
-    large."""
+    arch: str = "auto"
+    """The architecture: RAFT as published (large, small), a smaller RAFT for studies on a CPU (tiny), or a
+    name that a --plugin defines. With --model.weights it is read from the weights, and this option only
+    checks it. Without weights, `auto` is large."""
     weights: str = ""
     """Weights to start from: a name that `semraft weights` lists, such as raft-things, or a file of semraft,
     RAFT or torchvision. Default: random weights."""
@@ -278,10 +278,10 @@ def flat(tree: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
     return leaves
 
 
-def load_config(path: Path) -> RunConfig:
+def load_config(path: Path | str) -> RunConfig:
     """Reads what `to_json` wrote.
 
     Raises:
         DamagedFile: A name or value that no RunConfig has.
     """
-    return validate_schema(path, read_upgraded(path), RunConfig)
+    return validate_schema(Path(path), read_upgraded(Path(path)), RunConfig)

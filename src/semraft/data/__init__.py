@@ -1,10 +1,14 @@
 """Everything that can be trained and scored on, by name."""
 
+import functools
+import os
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
+from semraft.data import torch_data as torch_data  # Importing it teaches DataLoader to batch samples.
 from semraft.data.datasets import (
     flying_chairs,
     flying_things,
@@ -21,8 +25,20 @@ from semraft.data.files import packed
 from semraft.data.shapes import shapes_dataset as shapes_scenes
 from semraft.data.world import world_dataset
 from semraft.sample import FlowDataset
+from semraft.storage.user_code import describe_missing
 
-DATASETS: dict[str, Callable[..., FlowDataset]] = {
+
+def _accepting_strings(index: Callable[..., FlowDataset]) -> Callable[..., FlowDataset]:
+    """Return an index function that also accepts its root as a string."""
+
+    @functools.wraps(index)
+    def open_root(root: str | os.PathLike[str], *arguments: Any, **options: Any) -> FlowDataset:
+        return index(Path(root), *arguments, **options)
+
+    return open_root
+
+
+_ON_DISK: dict[str, Callable[..., FlowDataset]] = {
     "viper": viper.index,
     "virtual-kitti": virtual_kitti.index,
     "kitti": kitti.index,
@@ -35,6 +51,9 @@ DATASETS: dict[str, Callable[..., FlowDataset]] = {
     "hd1k": hd1k.index,
     "spring": spring.index,
     "files": own_files.index,
+}
+DATASETS: dict[str, Callable[..., FlowDataset]] = {
+    **{name: _accepting_strings(index) for name, index in _ON_DISK.items()},
     "world": world_dataset.index,
     "shapes": shapes_scenes.index,
 }
@@ -49,9 +68,14 @@ MADE = ("world", "shapes")
 """Data sets without files: their scenes are made when they are read."""
 
 
+def needs_root(name: str) -> bool:
+    """Return whether a dataset cannot be opened without a folder. A plugin's dataset may not need one."""
+    return name not in MADE and getattr(DATASETS.get(name), "needs_root", True)
+
+
 def open_dataset(
     name: str,
-    root: Path | None,
+    root: str | os.PathLike[str] | None,
     split: str,
     world: WorldConfig,
     shapes: ShapesConfig | None = None,
@@ -68,17 +92,18 @@ def open_dataset(
             `may_be_empty`: `problems` has the reasons.
     """
     if name not in DATASETS:
-        raise ValueError(f"no data set is called {name!r}; there are {', '.join(DATASETS)}")
+        raise ValueError(describe_missing("dataset", name, (), list(DATASETS)))
     if split not in ("train", "val"):
         raise ValueError(f"split: expected 'train' or 'val', got {split!r}")
     index = DATASETS[name]
     if name in MADE:
         return index(world if name == "world" else shapes or ShapesConfig(), split)
-    if root is None:
+    root = None if root is None else Path(root).expanduser()
+    if root is None and needs_root(name):
         raise ValueError(f"{name}: no root given, the folder that the data set was unpacked into")
-    if not root.is_dir():
+    if root is not None and not root.is_dir():
         raise ValueError(f"{name}: the root {root} is no folder")
-    if packed.is_pack(root):
+    if root is not None and packed.is_pack(root):
         if label_table:
             raise ValueError(f"{root} is a pack, which holds common classes: choose the table when packing")
         dataset = packed.index(name, root, split)

@@ -34,6 +34,7 @@ from semraft.sample import (
     Window,
     WrongSize,
 )
+from semraft.storage.user_code import PluginError
 
 CPU = torch.device("cpu")
 WORLD_MEMORY_MB = 4000.0
@@ -194,7 +195,7 @@ class _Loaded(NamedTuple):
     skipped: Sequence[Skipped]
 
 
-_Result = _Loaded | DamagedFile | OSError
+_Result = _Loaded | DamagedFile | PluginError | OSError
 """Result of a worker for a step. An error is a value: DataLoader would raise another, with a traceback."""
 
 
@@ -211,7 +212,7 @@ class _Steps(Dataset[_Result]):
     def __getitem__(self, step: int) -> _Result:
         try:
             loaded = [self.sample(step * self.batch + place) for place in self.part]
-        except (DamagedFile, OSError) as error:
+        except (DamagedFile, PluginError, OSError) as error:
             return error
         skipped = [entry for _, skipped in loaded for entry in skipped]
         block = block_of([sample for sample, _ in loaded], self.optional)
@@ -236,7 +237,7 @@ def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[
         signal.signal(signal.SIGCHLD, before)
     try:
         while (loaded := _next_loaded(batches)) is not None:
-            if isinstance(loaded, DamagedFile | OSError):
+            if isinstance(loaded, DamagedFile | PluginError | OSError):
                 raise loaded
             yield TrainingBatch(loaded.block.on(device), tuple(loaded.skipped))
     finally:

@@ -85,9 +85,9 @@ class Term:
     values: Callable[..., Float[Tensor, " N"]]
     """Function of TermInputs: one value for each refinement, or a single one. Its keyword-only parameters are
     the term's own options, with their types and defaults."""
-    scalar: str
+    scalar: str = ""
     """The name of its value in metrics."""
-    about: str
+    about: str = ""
     source: str = ""
     """The publication or notes that define it."""
     needs: tuple[str, ...] = ()
@@ -159,7 +159,8 @@ def option_values(term: Term, config: TermConfig) -> dict[str, Any]:
     for name, value in config.options.items():
         if name not in own:
             raise _no_such_option(term, config.name, name)
-        values[name] = _of_type(hints[name], value, f"loss term {config.name!r}: {name.replace('_', '-')}")
+        kind = hints.get(name, type(own[name].default))
+        values[name] = _of_type(kind, value, f"loss term {config.name!r}: {name.replace('_', '-')}")
     return values
 
 
@@ -194,6 +195,10 @@ def _of_type(kind: Any, value: object, what: str) -> Any:
         if value not in typing.get_args(kind):
             known = ", ".join(map(str, typing.get_args(kind)))
             raise ValueError(f"{what} is {str(value)!r}: choose from {known}")
+    elif kind is bool:
+        if str(value).lower() not in ("true", "false", "1", "0"):
+            raise ValueError(f"{what} is {str(value)!r}: expected true or false")
+        return str(value).lower() in ("true", "1")
     elif kind in (int, float):
         if not isinstance(value, (int, kind)):
             raise ValueError(f"{what} is {str(value)!r}: expected a {'whole ' * (kind is int)}number")

@@ -11,7 +11,7 @@ from torch import Tensor, nn
 
 from semraft.models.network import FlowNetwork
 from semraft.sample import Prediction
-from semraft.storage.user_code import CodeLocation, PluginError, locate, report_errors
+from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
 
 CUSTOM_ARCHITECTURES: dict[str, Callable[[], "CustomNetwork"]] = {}
 """The architectures of the active plugins (`semraft.plugins.use_plugins`), by name."""
@@ -29,16 +29,17 @@ class CustomNetwork(FlowNetwork):
     Args:
         module: The network. It is available as the attribute `module`.
         arch: Name of the architecture in checkpoints and messages. Default: the name of the module's class.
-        plugin_file: The file of the plugin that defines the architecture, for error messages.
+        plugin: The record of the plugin that defines the architecture.
     """
 
-    def __init__(self, module: nn.Module, arch: str = "", plugin_file: str = "") -> None:
+    def __init__(self, module: nn.Module, arch: str = "", plugin: PluginRecord | None = None) -> None:
         super().__init__(arch or type(module).__name__)
         self.module = module
         self.training = module.training
         self.validation_updates = _default_updates(module) or self.validation_updates
-        self._plugin_file = plugin_file
-        self._where = locate(module.forward, CodeLocation(plugin_file or self.arch))
+        self.plugin = plugin
+        self._plugin_file = plugin["name"] if plugin else ""
+        self.location = locate(module.forward, CodeLocation(self._plugin_file or self.arch))
         # torchvision's RAFT has the same signature, but gives wrong flow without an error for 0..255.
         self._normalizes = type(module).forward.__module__ == "torchvision.models.optical_flow.raft"
 
@@ -69,7 +70,7 @@ class CustomNetwork(FlowNetwork):
             raise ValueError(f"network {self.arch!r} does not accept an initial flow: use --start zero")
         # The module gets copies, because losses read the images after a module may have changed them.
         images = [image / 127.5 - 1 if self._normalizes else image.clone() for image in (image1, image2)]
-        with report_errors(self._where, f"network {self.arch!r}", plugin_file=self._plugin_file):
+        with report_errors(self.location, f"network {self.arch!r}", plugin_file=self._plugin_file):
             output = self.module(*images, num_updates)
         prediction = self._to_prediction(output, image1)
         if keep == "all":
@@ -102,7 +103,7 @@ class CustomNetwork(FlowNetwork):
         return replace(output, flows=flows)
 
     def _wrong_output(self, found: str, expected: str) -> PluginError:
-        return PluginError(f"{self._where}: network {self.arch!r} returned {found}; expected {expected}")
+        return PluginError(f"{self.location}: network {self.arch!r} returned {found}; expected {expected}")
 
     @torch.no_grad()
     def backward_flow(

@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any, Literal, NamedTuple, Required, TypedDict, TypeVar, cast
+from typing import Annotated, Any, Literal, NamedTuple, Required, TypedDict, TypeVar
 
 import msgspec
 import torch
@@ -19,11 +19,15 @@ from torch import Tensor
 
 from semraft.config import Conditioning, Head, ModelConfig, Precision
 from semraft.models.conditioning import conditioning_of
+from semraft.models.custom import CUSTOM_ARCHITECTURES
+from semraft.models.custom_weights import build_custom, load_custom, reject_raft_options
 from semraft.models.heads import heads_of
+from semraft.models.network import FlowNetwork
 from semraft.models.raft import ARCHITECTURES, RAFT
 from semraft.models.tensor_files import read_tensors as read_tensors
 from semraft.shipped import card, is_shipped, weights_file
 from semraft.storage.records import DamagedFile, validate_schema
+from semraft.storage.user_code import PluginError, PluginRecord
 
 CHECKPOINT_VERSION = 1
 """Version of a checkpoint's layout, under the key `semraft` that marks a file as ours."""
@@ -33,11 +37,12 @@ class Checkpoint(TypedDict, total=False):
     """The entries of a semraft checkpoint that a network is made of."""
 
     semraft: Required[int]
-    arch: Required[Literal["large", "small", "tiny"]]
+    arch: Required[str]
     model: Required[dict[str, Tensor]]
     validation_updates: Annotated[int, msgspec.Meta(ge=1)]
     precision: Precision
     start: Literal["zero", "coarse"]
+    plugins: list[PluginRecord]
 
 
 C = TypeVar("C")
@@ -115,10 +120,10 @@ def resolve_arch(config: ModelConfig) -> ModelConfig:
     """
     if config.arch != "auto":
         return config
-    return replace(config, arch=cast(Any, load_model(config.weights).arch))
+    return replace(config, arch=load_model(config.weights).arch)
 
 
-def build_model(config: ModelConfig, seed: int) -> RAFT:
+def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
     """The network a run starts from: given weights, or random ones that `seed` determines.
 
     Raises:
@@ -142,14 +147,19 @@ def build_model(config: ModelConfig, seed: int) -> RAFT:
     else:
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(seed)
-            model = ARCHITECTURES[config.arch]()
-    # After all other weights: one seed gives networks with and without heads the same ones.
-    model.add_heads(config.heads, seed).condition_on(config.conditioning)
-    model.correlation, model.recompute = config.correlation, config.recompute
+            model = (
+                ARCHITECTURES[config.arch]() if config.arch in ARCHITECTURES else build_custom(config.arch)
+            )
+    if isinstance(model, RAFT):
+        # Heads are made last, so that one seed gives networks with and without heads the same other weights.
+        model.add_heads(config.heads, seed).condition_on(config.conditioning)
+        model.correlation, model.recompute = config.correlation, config.recompute
+    else:
+        reject_raft_options(config)
     return model.freeze_batch_norm() if settle_batch_norm(config).batch_norm == "freeze" else model
 
 
-def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) -> RAFT:
+def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) -> FlowNetwork:
     """The network of the given weights, in training mode.
 
     Args:
@@ -164,7 +174,9 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
     file = weights_file(str(source)) if isinstance(source, str | Path) else None
     tensors = source if file is None else read_tensors(file)
     try:
-        model = _model_of(tensors)
+        model = _model_of(tensors, arch)
+    except PluginError as error:
+        raise PluginError(str(error) if file is None else f"{file}: {error}") from error
     except ValueError as error:
         if file is None:
             raise
@@ -182,12 +194,25 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
     return model
 
 
-def _model_of(tensors: Any) -> RAFT:
-    found, state = load_state(tensors)
-    if broken := [name for name, tensor in state.items() if not tensor.isfinite().all()]:
-        raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken)}: take an earlier checkpoint")
-    model = bare(found, extras_of(state))
-    model.load_state_dict(state)
+def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
+    model: FlowNetwork
+    is_checkpoint = isinstance(tensors, Mapping) and "semraft" in tensors
+    checkpoint = checked_checkpoint("the checkpoint", tensors, Checkpoint) if is_checkpoint else None
+    if checkpoint is not None and checkpoint["arch"] not in ARCHITECTURES:
+        model = load_custom(checkpoint["arch"], checkpoint["model"], checkpoint.get("plugins", []))
+    elif (
+        checkpoint is None
+        and arch is not None
+        and arch in CUSTOM_ARCHITECTURES
+        and isinstance(tensors, Mapping)
+    ):
+        model = load_custom(arch, unwrapped(tensors, prefixes=PREFIXES[:2]))
+    else:
+        found, state = load_state(tensors)
+        if broken := [name for name, tensor in state.items() if not tensor.isfinite().all()]:
+            raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken)}: take an earlier checkpoint")
+        model = bare(found, extras_of(state))
+        model.load_state_dict(state)
     if "semraft" in tensors:  # Entries of these names in other code's checkpoints mean something else.
         model.validation_updates = tensors.get("validation_updates", model.validation_updates)
         model.validation_precision = tensors.get("precision", model.validation_precision)
@@ -220,6 +245,8 @@ def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, T
     if "semraft" not in source:
         return convert(unwrapped(source))
     checkpoint = checked_checkpoint("the checkpoint", source, Checkpoint)
+    if checkpoint["arch"] not in ARCHITECTURES:
+        raise ValueError(f"the checkpoint is of the custom architecture {checkpoint['arch']!r}, not of RAFT")
     check(checkpoint["model"], "semraft", checkpoint["arch"])
     return checkpoint["arch"], dict(checkpoint["model"])
 
@@ -238,12 +265,12 @@ def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
     return validate_schema(Path(path), source, shape)
 
 
-def unwrapped(source: Mapping[str, Any]) -> Mapping[str, Any]:
+def unwrapped(source: Mapping[str, Any], prefixes: tuple[str, ...] = PREFIXES) -> Mapping[str, Any]:
     """The state dict inside a checkpoint of other code, without prefixes that all its names share."""
     for _ in WRAPPERS:  # Not as long as there is one: a dictionary may hold itself.
         source = next((source[name] for name in WRAPPERS if isinstance(source.get(name), Mapping)), source)
     source = {str(name): value for name, value in source.items()}
-    while shared := [prefix for prefix in PREFIXES if source and all(n.startswith(prefix) for n in source)]:
+    while shared := [prefix for prefix in prefixes if source and all(n.startswith(prefix) for n in source)]:
         source = {name.removeprefix(shared[0]): value for name, value in source.items()}
     return source
 

@@ -33,6 +33,8 @@ def checked_dataset(plugin: Plugin, name: str, index: object) -> Callable[[Path 
 class PluginIndex:
     """The index function of a plugin's dataset. Unlike the built-in ones, it may be called without a root."""
 
+    needs_root = False
+
     def __init__(self, plugin: Plugin, name: str, index: Callable[..., object]) -> None:
         self.plugin, self.name, self.index = plugin, name, index
         self.__doc__ = (index.__doc__ or f"from the plugin {plugin.name}").strip()

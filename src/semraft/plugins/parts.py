@@ -12,7 +12,7 @@ from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
 from semraft.plugins.loading import Plugin
 from semraft.sample import OPTIONAL_FIELDS, Prediction
-from semraft.storage.user_code import PluginError, locate, report_errors
+from semraft.storage.user_code import PluginError, PluginRecord, locate, report_errors
 
 _OWN_SCALARS = ("flow_loss", "total_loss")
 
@@ -75,7 +75,8 @@ def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[
             module = build()
         if not isinstance(module, nn.Module):
             raise PluginError(f"{entry}: {what} returned {type(module).__name__}; expected a torch.nn.Module")
-        return CustomNetwork(module, name, plugin.file)
+        record = PluginRecord(name=plugin.name, sha256=plugin.sha256, parts=[f"architecture {name}"])
+        return CustomNetwork(module, name, record)
 
     build_network.__doc__ = _summary(build, plugin)
     return build_network

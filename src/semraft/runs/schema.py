@@ -9,6 +9,7 @@ from typing import Annotated, NotRequired, Required, TypedDict
 import msgspec
 
 from semraft.storage.records import Count
+from semraft.storage.user_code import PluginRecord
 
 PAIR_LAYOUT = {
     "id": ("str", ""),
@@ -109,6 +110,7 @@ class Environment(TypedDict, total=False):
     classes: list[ClassEntry]
     warnings: list[str]
     extensions: list[ExtensionEntry]
+    plugins: list[PluginRecord]
 
 
 class VerdictCause(TypedDict):

@@ -1,15 +1,61 @@
-"""One-line errors for code that a user wrote, such as plugins and study files."""
+"""Messages about code that a user wrote: errors with their line, and missing or changed plugins."""
 
 import inspect
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from traceback import extract_tb
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
+
+from semraft.storage.quoting import shell_command
 
 
 class PluginError(ValueError):
     """A user's code failed or returned a wrong value. The message starts with its file and line."""
+
+
+class PluginRecord(TypedDict):
+    """A plugin as environment.json and checkpoints record it."""
+
+    name: str
+    """The value of `--plugin` that imported it."""
+    sha256: str
+    parts: list[str]
+    """The parts that the run uses, such as "loss term mine" or "architecture mynet"."""
+
+
+def plugin_options(plugins: Sequence[PluginRecord]) -> list[str]:
+    """Return the options that pass these plugins to a command. Of several versions the last one is used."""
+    latest = {part: plugin["name"] for plugin in plugins for part in plugin["parts"]}
+    return [word for name in dict.fromkeys(latest.values()) for word in ("--plugin", _printable(name))]
+
+
+def describe_missing(kind: str, name: str, recorded: Sequence[PluginRecord], known: Sequence[str]) -> str:
+    """Return the message for an unknown part, with the option that provides it if a record names one."""
+    for plugin in reversed(recorded):
+        if f"{kind} {name}" in plugin["parts"]:
+            # A stranger may have written the record: keep it on one line and free of terminal codes.
+            option = shell_command("--plugin", _printable(plugin["name"]))
+            return (
+                f"{kind} {name!r} comes from a plugin, which is imported only on request: pass {option} "
+                f"(sha256 {_printable(plugin['sha256'][:12])}) if you trust that code"
+            )
+    return f"unknown {kind} {name!r}: choose from {', '.join(known)}, or pass the --plugin that defines it"
+
+
+def describe_change(plugin: PluginRecord, recorded: Sequence[PluginRecord]) -> str:
+    """Return a line if a plugin differs from the last one recorded for its parts, or else an empty string."""
+    earlier = [other["sha256"] for other in recorded if set(other["parts"]) & set(plugin["parts"])]
+    if not earlier or earlier[-1] == plugin["sha256"]:
+        return ""
+    return (
+        f"plugin {plugin['name']} has changed since training (sha256 {_printable(earlier[-1][:12])}, now "
+        f"{plugin['sha256'][:12]}): {' and '.join(plugin['parts'])} may behave differently"
+    )
+
+
+def _printable(text: str) -> str:
+    return "".join(character if character.isprintable() else "?" for character in text)
 
 
 class CodeLocation(NamedTuple):

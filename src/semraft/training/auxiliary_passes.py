@@ -8,7 +8,7 @@ from semraft.config import RunConfig
 from semraft.kernels.conv2d import autocast
 from semraft.losses.terms import needed_passes
 from semraft.models.memory import FrozenRunningStats
-from semraft.models.raft import RAFT
+from semraft.models.network import FlowNetwork
 from semraft.ops.crops import draw_view, view_image, view_labels
 from semraft.sample import FlowBatch, Prediction, Viewed
 
@@ -31,11 +31,16 @@ def add_passes(
     assert config.precision != "auto"
     needed, device = needed_passes(config.loss), batch.image1.device
     if "backward_flow" in needed:
-        assert isinstance(model, RAFT)
+        assert isinstance(model, FlowNetwork)
         model.eval()  # Batch norm uses its running statistics.
         with record_function("backward flow"), autocast(device, config.precision):
             prediction.backward_flow = model.backward_flow(
-                batch.image2, prediction, config.num_updates, labels1=batch.labels1, labels2=batch.labels2
+                batch.image2,
+                prediction,
+                config.num_updates,
+                batch.labels1,
+                batch.labels2,
+                image1=batch.image1,
             )
         model.train()
     if not needed & {"still", "viewed"}:

@@ -18,7 +18,7 @@ from semraft.training.step_result import StepResult
 
 def train(
     config: RunConfig,
-    run: Path,
+    run: Path | str,
     resume: bool = False,
     max_minutes: float = math.inf,
     clock: Callable[[], float] = time.monotonic,
@@ -47,6 +47,7 @@ def train(
         TrainingStopped: Loss or gradient became non-finite, the process was asked to stop, or the run went
             wrong and `config.when_worse` ends it.
     """
+    run = Path(run)
     until_s = clock() + 60 * max_minutes
 
     def is_late() -> bool:

@@ -22,6 +22,8 @@ from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import Validation
 from semraft.losses.shares import never_acting
 from semraft.models.heads import is_of_head
+from semraft.models.raft import RAFT
+from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import Environment
@@ -30,6 +32,7 @@ from semraft.storage.records import read_json
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession
 from semraft.training.monitor.monitor import Monitor
+from semraft.training.plugin_checks import record_plugin_changes, skipped_checks, try_plugin_parts
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
@@ -52,6 +55,9 @@ def open_session(
     with ExitStack() as held:
         with by_all(processes):
             prepared = _prepare(asked, run, resume, device, processes, open_batches, draw_seed, held)
+        with by_all(processes):
+            if prepared.first is not None:
+                try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
             session = _begin(prepared, asked, run, device, processes, is_late, held)
         del prepared  # It holds the first batch, which occupies shared memory.
@@ -102,6 +108,7 @@ def _prepare(
     is_locked = processes.is_main and (resume or (run / LOCK).exists())
     if is_locked:
         held.enter_context(lock_run(run))
+    require_parts(asked, recorded_plugins(run) if resume else ())
     config = resolve_config(apply_rollbacks(asked, read_rollbacks(run)), device)
     if not resume:
         directory.require_new_run(run, to_json(config))
@@ -128,14 +135,16 @@ def _prepare(
         record = runtime.environment_record(device, config.precision, processes)
         record["loader_workers"] = data.workers
         # Heads are left out, because variants of one seed share all other weights.
-        tensors = state.model.state_dict().items()
-        shared = {name: value for name, value in tensors if not is_of_head(name)}
+        tensors, is_raft = state.model.state_dict().items(), isinstance(state.model, RAFT)
+        shared = {name: value for name, value in tensors if not (is_raft and is_of_head(name))}
         record["fingerprints"] = fingerprints(config, shared, training, weights, seed)
         if idle := never_acting(config.loss, config.optim.steps):
             measured = f"its share is measured first, and the run has {config.optim.steps} steps"
             print(f"! {' and '.join(idle)} never acts: {measured}", file=sys.stderr)
         record |= run_data.data_record(training, validation, left_out)
-        record["warnings"] += _weights_warnings(config, validation)
+        record["warnings"] += _weights_warnings(config, validation) + skipped_checks(state)
+        if state.plugins:
+            record["plugins"] = state.plugins
     # From here on a signal must stop the session in order, because there are loader workers to shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
     place = processes.rank, processes.count, device
@@ -174,6 +183,7 @@ def _begin(
         keep_start(state, run, config)
     elif processes.is_main:
         state.truncate_records(run)
+        record_plugin_changes(run, state, config)
         _record_extension(run, asked, device, processes)
     tracker = None
     if processes.is_main:
@@ -220,7 +230,7 @@ def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
             f"{config.recipe} is a fine-tuning recipe, but it starts from random weights: give "
             "--model.weights with a file or a name such as raft-things"
         ]
-    if config.model.arch != "tiny":
+    if config.model.arch in ("large", "small"):
         return ["starts from random weights; to fine-tune, give --model.weights with a file or a name"]
     return []
 

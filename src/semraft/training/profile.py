@@ -19,6 +19,7 @@ from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.models.raft import RAFT
 from semraft.training import run_data
+from semraft.training.plugin_checks import try_plugin_parts
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
 
@@ -113,6 +114,8 @@ def profile(config: RunConfig) -> Profile:
     steps: list[Seconds] = []
     with heads_named(state.model):
         for batch, _ in training_batches(training, weights, data, config.seed, config.optim, device=device):
+            if not steps:
+                try_plugin_parts(state, batch, config)
             with torch.profiler.profile(activities=activities) as profiler:
                 training_step(state, batch, config)
                 runtime.synchronize(device)
@@ -158,9 +161,10 @@ def _range(event: FunctionEvent | None, names: set[str]) -> str:
 
 
 @contextmanager
-def heads_named(model: RAFT) -> Iterator[None]:
+def heads_named(model: torch.nn.Module) -> Iterator[None]:
     """Inside, the forward pass of each head is a range."""
-    heads = [head for head in (model.occlusion_head, model.decoder) if head is not None]
+    parts = (model.occlusion_head, model.decoder) if isinstance(model, RAFT) else ()
+    heads = [head for head in parts if head is not None]
     for head in heads:
         vars(head)["forward"] = record_function("heads")(head.forward)
     try:

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Literal
 
-from semraft.config import DataConfig, RunConfig
+from semraft.config import HEADS, DataConfig, RunConfig
 from semraft.config.data import by_name, is_by_name, parse_mixture, parse_roots
-from semraft.data import MADE, open_dataset
+from semraft.data import MADE, needs_root, open_dataset
 from semraft.data.held_out import part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, limit_pairs, validation_draw
@@ -23,6 +23,7 @@ from semraft.data.requirements import (
 from semraft.data.taxonomy import CLASSES
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
+from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
 from semraft.runs.schema import RunData, condition_of
 from semraft.sample import FlowDataset, Pair
@@ -90,7 +91,9 @@ def checked_training_data(config: RunConfig) -> tuple[list[FlowDataset], list[fl
     """
     training, weights = training_data(config.data)
     provides = {dataset.name: dataset.provides for dataset in training}
-    check_terms(config.loss, provides, given_by(config.model.heads))
+    # What a custom network returns is known only after a forward pass, which `try_plugin_parts` checks.
+    heads = HEADS if config.model.arch in CUSTOM_ARCHITECTURES else config.model.heads
+    check_terms(config.loss, provides, given_by(heads) | {"features1", "features2"})
     require_labels(config.model.conditioning, training)
     return training, weights
 
@@ -108,7 +111,7 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
         root = roots[name]
         if not is_by_name(config.root) and name not in trained and root is not None and root.name != name:
             root = None  # One folder for all is the training data's, unless it has a folder of this name.
-        if root is None and name not in MADE:
+        if root is None and needs_root(name):
             left_out.append(f"{name}: no root given (--data.root ...,{name}=FOLDER)")
             continue
         dataset = _opened(config, name, root, "val")
@@ -223,8 +226,8 @@ def _identity(
     resolve_folder: Callable[[Path], tuple[Path, set[str]]], dataset: FlowDataset, pair: Pair
 ) -> str:
     """Identify a pair by the real path of frame 1, or a synthetic scene by its dataset and id."""
-    if not pair.files:
-        return f"{dataset.name} {pair.id}"
+    if "image1" not in pair.files:
+        return f"{dataset.name} {dataset.split} {pair.id}"
     path = pair.files["image1"]
     # Resolving every path would cost one `stat` call for each of its components.
     folder, links = resolve_folder(path.parent)
@@ -259,7 +262,9 @@ def fingerprint(dataset: FlowDataset) -> str:
     if dataset.origin:
         image1_sha256 = dataset.origin(first).image1_sha256
     else:
-        image1 = first.files["image1"].read_bytes() if first.files else dataset[0].image1.tobytes()
+        image1 = (
+            first.files["image1"].read_bytes() if "image1" in first.files else dataset[0].image1.tobytes()
+        )
         image1_sha256 = hashlib.sha256(image1).hexdigest()
     digest.update(image1_sha256.encode())
     return digest.hexdigest()[:16]

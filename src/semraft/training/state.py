@@ -18,7 +18,7 @@ from semraft.config import RunConfig
 from semraft.distributed import process_count
 from semraft.losses.objective import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
-from semraft.models.raft import RAFT
+from semraft.models.network import FlowNetwork
 from semraft.models.weights import (
     CHECKPOINT_VERSION,
     Checkpoint,
@@ -28,9 +28,11 @@ from semraft.models.weights import (
     resolve_arch,
     settle_batch_norm,
 )
+from semraft.plugins.records import used_plugins
 from semraft.runs import directory
 from semraft.storage.atomic import atomic_write
 from semraft.storage.records import Count, DamagedFile
+from semraft.storage.user_code import PluginRecord
 from semraft.training.optim import make_optimizer
 
 
@@ -59,16 +61,18 @@ UNREADABLE = (DamagedFile, OSError)
 class TrainingState:
     """A training between two steps."""
 
-    model: RAFT
+    model: FlowNetwork
     network: nn.Module
     """The module that a step calls: the model, or DistributedDataParallel around it."""
-    average: RAFT | None
+    average: FlowNetwork | None
     """The moving average of the model's weights, where the configuration asks for one."""
     optimizer: torch.optim.Optimizer
     scaler: torch.amp.GradScaler
     term_weights: TermWeights
     has_auxiliary_passes: bool
     """Whether a term needs further forward passes (`training.auxiliary_passes`)."""
+    plugins: list[PluginRecord] = field(default_factory=list)
+    """The plugins whose parts the run uses."""
     step: int = 0
     """Number of steps done."""
     window: dict[str, Tensor] = field(default_factory=dict)
@@ -83,7 +87,7 @@ class TrainingState:
     """Of `whole`: statistics of batch norm, which a forward pass moves; none where they are frozen."""
 
     @property
-    def scored(self) -> RAFT:
+    def scored(self) -> FlowNetwork:
         """The network for validation and checkpoints: the average, if there is one."""
         return self.average or self.model
 
@@ -140,6 +144,8 @@ class TrainingState:
             "pulses": self.statistics,
             "best": self.best,
         }
+        if self.plugins:
+            saved["plugins"] = self.plugins
         if self.average is not None:
             saved["unaveraged"] = self.model.state_dict()
         # In memory first: torch would turn the error of a full disk into one that does not name it.
@@ -222,6 +228,7 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
         average=average,
         optimizer=make_optimizer(model, config.optim, term_weights.log_variances.values()),
         term_weights=term_weights,
+        plugins=used_plugins(config),
         has_auxiliary_passes=bool(needed_passes(config.loss)),
         scaler=torch.amp.GradScaler(device.type, enabled=config.precision == "float16"),
     )

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 
 import torch
 from jaxtyping import Bool, Float
@@ -23,12 +24,13 @@ from semraft.losses.gradient_surgery import (
 from semraft.losses.objective import Objective, is_measured, objective
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.shares import NoGradient, measure_shares
-from semraft.models.raft import RAFT
+from semraft.models.network import FlowNetwork
 from semraft.sample import FlowBatch, Prediction
 from semraft.training.auxiliary_passes import add_passes
 from semraft.training.optim import average_decay, move_average
 from semraft.training.state import TrainingState
 from semraft.training.step_result import StepResult
+from semraft.training.step_seeds import seeded_step
 
 LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
 
@@ -53,9 +55,11 @@ def training_step(
         own_ending: Called just before the weights move: why this process would end the training.
         loss_function: Instead of `objective`.
     """
-    prediction = predict(state, batch, config)
     weights = state.term_weights.at(state.step + 1, config)
-    losses = (loss_function or objective)(prediction, batch, config.loss, weights)
+    # Only the code of a plugin may draw from the global generators.
+    with seeded_step(config.seed, state.step, batch.image1.device) if state.plugins else nullcontext():
+        prediction = predict(state, batch, config)
+        losses = (loss_function or objective)(prediction, batch, config.loss, weights)
     measured = measure_due_shares(losses, state, config)
     gradients = backward(losses, weights, state, config, separate_terms)
     ending = agreed_ending(own_ending(), is_finite(losses, gradients, state))
@@ -137,7 +141,7 @@ def backward(
         total, kept_frac = combine(flow, terms, config.loss)
         for parameter, gradient in zip(trained, total, strict=True):
             parameter.grad = gradient
-        for parameter in state.model.head_parameters():
+        for parameter in state.model.optional_parameters():
             parameter.grad = torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
     with record_function("optimiser"):
         state.scaler.unscale_(state.optimizer)
@@ -152,14 +156,14 @@ def backward(
     )
 
 
-def zero_gradient_for_idle_heads(model: RAFT) -> Float[Tensor, ""]:
+def zero_gradient_for_idle_heads(model: FlowNetwork) -> Float[Tensor, ""]:
     """0, with a gradient of 0 for every head that trains.
 
     A head whose terms weigh nothing has no gradient otherwise, and processes would wait for it. With one
     process too: AdamW skips a parameter without a gradient but decays one whose gradient is 0, so that the
     result would depend on the number of processes.
     """
-    heads = [0 * parameter.sum() for parameter in model.head_parameters()]
+    heads = [0 * parameter.sum() for parameter in model.optional_parameters()]
     return torch.stack(heads).sum() if heads else torch.zeros(())
 
 

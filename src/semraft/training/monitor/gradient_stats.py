@@ -17,8 +17,9 @@ import numpy as np
 import torch
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
+from torch.utils.hooks import RemovableHandle
 
-from semraft.config import LossConfig, RunConfig
+from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.distributed import mean_over_processes
 from semraft.evaluation.evaluate import place_masks
 from semraft.losses.gradient_surgery import StepGradients
@@ -37,6 +38,7 @@ MODULES = {
     "context_encoder": "context",
     "update_block": "update",
     "mask_head": "upsampler",
+    "module": "network",  # A custom network is treated as one module.
 }
 """First part of a parameter's name -> its module in the statistics; heads are not shared, and left out."""
 SMALLEST = 1e-20
@@ -61,11 +63,14 @@ class ActivationRanges:
     A forward hook for each, attached to the model until `close`.
     """
 
-    def __init__(self, model: RAFT) -> None:
+    def __init__(self, model: nn.Module) -> None:
         self.sees_hidden = False
         """Whether the hidden state, which its gates keep between -1 and 1, and the context are looked at."""
         self.spent_s = 0.0
         self._largest: dict[str, Tensor] = {}
+        self._hooks: list[RemovableHandle] = []
+        if not isinstance(model, RAFT):
+            return
         update, context = model.update_block, model.context_encoder
         seen: dict[str, tuple[nn.Module, Callable[..., Tensor]]] = {
             "correlation_abs_max": (update.motion_encoder, lambda inputs, _: inputs[0]),
@@ -196,14 +201,25 @@ def floors(
         name, term = chosen.name, TERMS[chosen.name]
         if term.acts_on != "flow":
             continue
-        values[f"floor_{name}"], values[f"value_{name}"] = term_values(chosen, both, batch, trusted)
+        values[f"floor_{name}"], values[f"value_{name}"] = _on_each_flow(chosen, both, batch, trusted)
         for label, place in present:
             if "where" not in term.options:
-                values[f"floor_{name}_{label}"] = term_values(chosen, both, batch, trusted & place)[0]
+                values[f"floor_{name}_{label}"] = _on_each_flow(chosen, both, batch, trusted & place)[0]
             elif chosen.where in ("all", label):
                 of_class = replace(chosen, where=label)
-                values[f"floor_{name}_{label}"] = term_values(of_class, both, batch, trusted)[0]
+                values[f"floor_{name}_{label}"] = _on_each_flow(of_class, both, batch, trusted)[0]
     return values
+
+
+def _on_each_flow(
+    chosen: TermConfig, prediction: Prediction, batch: FlowBatch, trusted: Bool[Tensor, "B H W"]
+) -> Float[Tensor, " T"]:
+    """Evaluate a term on each flow of a prediction, even if the term returns one value for all flows."""
+    values = term_values(chosen, prediction, batch, trusted)
+    if len(values) == len(prediction.flows):
+        return values
+    singles = (replace(prediction, flows=[flow]) for flow in prediction.flows)
+    return torch.cat([term_values(chosen, single, batch, trusted) for single in singles])
 
 
 def shared_weights(model: nn.Module) -> dict[str, Tensor]:

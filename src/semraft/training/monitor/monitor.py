@@ -13,7 +13,7 @@ from semraft.diagnosis.record import RecordReader
 from semraft.diagnosis.rollback import VALIDATED_STEPS, is_acted_on, read_rollbacks
 from semraft.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.distributed import StopReason
-from semraft.models.raft import RAFT
+from semraft.models.network import FlowNetwork
 from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.training.monitor import gradient_stats
@@ -43,7 +43,7 @@ class Monitor:
 
     run: Path
     config: RunConfig
-    model: RAFT
+    model: FlowNetwork
     optimizer: torch.optim.Optimizer
     scaler: torch.amp.GradScaler
     statistics: list[StepStatistics]

@@ -1,0 +1,54 @@
+"""The option `--plugin`, which every command accepts."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+
+from semraft.cli import fast_imports
+
+PLUGIN_HELP = (
+    "--plugin FILE.py  Import a file or module whose dicts TERMS, DATASETS or ARCHITECTURES add loss terms,\n"
+    "                  datasets or networks. The option can be repeated."
+)
+PLUGIN_COMMANDS = (
+    *("train", "study run", "evaluate", "predict", "submit", "export"),
+    *("data check", "data pack", "losses", "datasets", "architectures"),
+)
+"""The commands on which a plugin has an effect. `report` and `diagnose` read files and need no plugin."""
+
+
+def split_plugins(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Split a command line into the values of `--plugin` and all other words.
+
+    Raises:
+        ValueError: `--plugin` has no value.
+    """
+    plugins, others, words = [], [], iter(arguments)
+    for word in words:
+        option, equals, value = word.partition("=")
+        if option != "--plugin":
+            others.append(word)
+            continue
+        value = value if equals else next(words, "")
+        if not value or value.startswith("--"):
+            raise ValueError("--plugin needs a Python file or the name of a module")
+        plugins.append(value)
+    return plugins, others
+
+
+@contextmanager
+def command_plugins(command: str, plugins: Sequence[str], options: Sequence[str]) -> Iterator[None]:
+    """Activate the plugins of a command. If the command prints its help, describe `--plugin` after it."""
+    if {"-h", "--help", "--help-all"} & set(options):
+        try:
+            yield
+        finally:
+            if command in PLUGIN_COMMANDS:
+                print(f"\n{PLUGIN_HELP}")
+        return
+    with ExitStack() as stack:
+        if plugins:
+            with fast_imports():
+                from semraft.plugins.registry import use_plugins
+
+                stack.enter_context(use_plugins(plugins))
+        yield

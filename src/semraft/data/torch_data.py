@@ -1,0 +1,94 @@
+"""semraft's datasets in a plain `torch.utils.data.DataLoader`: batching, and augmentation as a transform."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+import torch
+from torch.utils.data._utils.collate import default_collate_fn_map
+
+from semraft.config import AugmentConfig
+from semraft.data.augment import augment, draw_window, resize
+from semraft.data.block import block_of
+from semraft.data.sample_checks import find_sample_fault
+from semraft.sample import FlowBatch, FlowDataset, FlowSample, Pair
+
+Transform = Callable[[FlowSample], FlowSample]
+
+
+def collate(samples: Sequence[FlowSample]) -> FlowBatch:
+    """Stack samples of one size into a batch of tensors.
+
+    Images become float32 (B, 3, H, W) in 0..255, flows float32 (B, 2, H, W), masks bool (B, H, W) and labels
+    int64 (B, H, W). An optional field is None if any sample lacks it. A DataLoader without a `collate_fn`
+    uses this function too.
+
+    Raises:
+        ValueError: There is no sample, a sample is invalid, or the samples differ in size.
+
+    Example:
+        >>> dataset = semraft.open_dataset("world", size=(64, 96))
+        >>> semraft.collate([dataset[0], dataset[1]]).flow.shape
+        torch.Size([2, 2, 64, 96])
+    """
+    if isinstance(samples, FlowSample) or not len(samples):
+        raise ValueError("samples: expected a list of at least one FlowSample")
+    for sample in samples:
+        if fault := find_sample_fault(sample):
+            raise ValueError(f"samples: {fault}")
+        if sample.valid.shape != samples[0].valid.shape:
+            raise ValueError(
+                f"samples: {samples[0].id} has size {samples[0].valid.shape} and {sample.id} has size "
+                f"{sample.valid.shape}; open the dataset with transform=semraft.Augment(crop), or use a "
+                "batch size of 1"
+            )
+    return block_of(samples).on(torch.device("cpu"))
+
+
+# This is PyTorch's documented way to extend `default_collate`.
+default_collate_fn_map[FlowSample] = lambda samples, collate_fn_map=None: collate(samples)
+
+
+@dataclass(frozen=True, slots=True)
+class Augment:
+    """The augmentation of `semraft train` as a transform: random resize, crop, flips, colors and erasing.
+
+    Flow, masks and labels are transformed consistently with the images. As in torchvision, the random numbers
+    come from PyTorch's global generator, which a DataLoader seeds for each worker and epoch.
+
+    Example:
+        >>> dataset = semraft.open_dataset("world", size=(96, 128), transform=semraft.Augment((64, 96)))
+        >>> dataset[0].image1.shape
+        (64, 96, 3)
+    """
+
+    crop: tuple[int, int]
+    """Height and width of the result in pixels. Smaller images are enlarged."""
+    config: AugmentConfig = field(default_factory=AugmentConfig)
+    """The strength of each change. With `AugmentConfig(enabled=False)` only a random crop is taken."""
+
+    def __post_init__(self) -> None:
+        if np.shape(self.crop) != (2,) or min(self.crop) < 1:
+            raise ValueError(f"crop is {self.crop}: expected (height, width) in pixels")
+
+    def __call__(self, sample: FlowSample) -> FlowSample:
+        rng = np.random.default_rng(int(torch.randint(2**62, ())))
+        frame, crop = sample.valid.shape, (self.crop[0], self.crop[1])
+        window = draw_window(frame, crop, self.config, rng)
+        return augment(sample.part(window), frame, window, self.config, crop, rng, resize)
+
+
+def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
+    """Return a dataset that applies `transform` to every sample that it reads."""
+    return replace(dataset, read=_TransformedRead(dataset.read, transform), read_window=None)
+
+
+@dataclass(frozen=True, slots=True)
+class _TransformedRead:
+    """A class rather than a closure, because spawned loader workers receive it pickled."""
+
+    read: Callable[[Pair], FlowSample]
+    transform: Transform
+
+    def __call__(self, pair: Pair) -> FlowSample:
+        return self.transform(self.read(pair))

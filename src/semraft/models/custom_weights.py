@@ -1,0 +1,56 @@
+"""Construction of the networks that plugins define, and loading of their weights."""
+
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from torch import Tensor
+
+from semraft.config import ModelConfig
+from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
+from semraft.models.raft import ARCHITECTURES
+from semraft.storage.user_code import PluginError, PluginRecord, describe_change, describe_missing
+
+
+def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> CustomNetwork:
+    """Build the network of an active plugin, with a warning if the plugin differs from the `recorded` one.
+
+    Raises:
+        PluginError: No active plugin defines `arch`. The message names the recorded plugin.
+    """
+    if arch not in CUSTOM_ARCHITECTURES:
+        known = [*ARCHITECTURES, *CUSTOM_ARCHITECTURES]
+        raise PluginError(describe_missing("architecture", arch, recorded, known))
+    model = CUSTOM_ARCHITECTURES[arch]()
+    if model.plugin and (change := describe_change(model.plugin, recorded)):
+        print(f"! {change}", file=sys.stderr)
+    return model
+
+
+def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRecord] = ()) -> CustomNetwork:
+    """Build the network of an active plugin and load a state dict into it strictly.
+
+    Raises:
+        PluginError: See `build_custom`; or the state dict does not fit the network or is not finite.
+    """
+    model = build_custom(arch, recorded)
+    for name, value in state.items():
+        if isinstance(value, Tensor) and value.isnan().any():  # Inf is legitimate in masks and observers.
+            raise PluginError(f"the weights hold NaN in {name}: use an earlier checkpoint")
+    try:
+        model.load_state_dict(state)
+    except RuntimeError as error:
+        reason = " ".join(str(error).split()).partition(": ")[2]
+        raise PluginError(f"the weights do not fit architecture {arch!r}: {reason[:300]}") from error
+    return model
+
+
+def reject_raft_options(config: ModelConfig) -> None:
+    """Raise a ValueError if the configuration of a custom network sets an option that only RAFT has."""
+    default = ModelConfig()
+    for name in ("heads", "conditioning", "correlation", "recompute"):
+        if getattr(config, name) != getattr(default, name):
+            raise ValueError(
+                f"--model.{name} applies only to RAFT, but the architecture is {config.arch!r}: remove the "
+                "option, or start from a recipe that does not set it"
+            )

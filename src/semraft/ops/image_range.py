@@ -1,0 +1,31 @@
+"""Detection of images that were normalized although RGB values in 0..255 are expected."""
+
+from typing import Literal
+
+import torch
+from torch import Tensor
+
+MAX_NORMALIZED = 3.0
+"""Upper bound on the magnitude of normalized values. ImageNet's mean and deviation give up to 2.64."""
+
+
+@torch.no_grad()
+def normalized_range(image: Tensor) -> Literal["", "-1..1", "0..1"]:
+    """Return the range that an image seems to be normalized to, or an empty string for 0..255.
+
+    A nearly black image with whole values counts as 0..255. This function waits for the device.
+    """
+    if not image.is_floating_point() or not image.numel():
+        return ""
+    lowest, highest = (float(value) for value in torch.aminmax(image))
+    if not -MAX_NORMALIZED <= lowest <= highest <= MAX_NORMALIZED:
+        return ""
+    if lowest < 0:
+        return "-1..1"
+    return "0..1" if highest <= 1 and bool(image.frac().any()) else ""
+
+
+def describe_range(name: str, found: str) -> str:
+    """Return the message for an argument whose `normalized_range` is `found`."""
+    fix = "(image + 1) * 127.5" if found == "-1..1" else "image * 255"
+    return f"{name} seems to be normalized to {found}: expected RGB values in 0..255, such as {fix}"

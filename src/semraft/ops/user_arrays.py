@@ -1,0 +1,108 @@
+"""`semraft.flow_to_image` and `semraft.warp`, which accept both NumPy arrays and tensors."""
+
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from semraft.ops import warp as warping
+from semraft.ops.color import flow_to_color
+
+
+def flow_to_image(
+    flow: np.ndarray | Tensor, valid: np.ndarray | Tensor | None = None, max_px: float | None = None
+) -> Any:
+    """Convert a flow to an RGB image in the Middlebury color code.
+
+    The hue shows the direction and the saturation shows the length. Zero flow is white.
+
+    Args:
+        flow: An array (H, W, 2), or a tensor (2, H, W) or (B, 2, H, W), in pixels.
+        valid: A mask (H, W) or (B, H, W). Invalid and non-finite pixels are black.
+        max_px: The length that gets full saturation. Default: the largest length in the whole batch.
+
+    Returns:
+        A uint8 array (H, W, 3), or a uint8 tensor (3, H, W) or (B, 3, H, W) on the device of `flow`.
+
+    Raises:
+        ValueError: An argument has a wrong shape, or `max_px` is not positive.
+
+    Example:
+        >>> flow = torch.tensor([4.0, 0.0]).view(2, 1, 1).expand(2, 48, 64)  # To the right.
+        >>> semraft.flow_to_image(flow)[:, 0, 0].tolist()
+        [255, 0, 0]
+    """
+    flows = _to_batch("flow", flow, channels=2).detach().float().cpu()
+    batch, _, height, width = flows.shape
+    mask = None
+    if valid is not None:
+        expected = (batch, height, width) if flow.ndim == 4 else (height, width)
+        if valid.shape != expected:
+            raise ValueError(f"valid: expected shape {expected} to match flow, got {tuple(valid.shape)}")
+        mask = (valid.detach().float().cpu().numpy() if isinstance(valid, Tensor) else valid) >= 0.5
+        mask = mask.reshape(-1, width)
+    # The batch is colored as one tall image, so that all flows share one scale.
+    colors = flow_to_color(flows.permute(0, 2, 3, 1).reshape(-1, width, 2).numpy(), mask, max_px)
+    return _from_batch(torch.from_numpy(colors).view(batch, height, width, 3).permute(0, 3, 1, 2), flow)
+
+
+def warp(image: np.ndarray | Tensor, flow: np.ndarray | Tensor) -> tuple[Any, Any]:
+    """Sample an image at p + flow(p) with bilinear interpolation.
+
+    Warping image 2 with the flow from image 1 to image 2 reconstructs image 1. For tensors the result is
+    differentiable with respect to both arguments.
+
+    Args:
+        image: An array (H, W, C), or a tensor (C, H, W) or (B, C, H, W), with any range of values.
+        flow: An array (H, W, 2), or a tensor (2, H, W) or (B, 2, H, W), in pixels.
+
+    Returns:
+        The warped image in the layout and data type of `image`, and a bool mask (H, W) or (B, H, W) of the
+        pixels whose target lies inside the image. The other pixels are 0.
+
+    Raises:
+        ValueError: An argument has a wrong shape, or the two differ in size.
+
+    Example:
+        >>> image = torch.arange(4.0).view(1, 1, 4)
+        >>> flow = torch.tensor([1.0, 0.0]).view(2, 1, 1).expand(2, 1, 4)
+        >>> warped, inside = semraft.warp(image, flow)
+        >>> warped.tolist(), inside.tolist()
+        ([[[1.0, 2.0, 3.0, 0.0]]], [[True, True, True, False]])
+    """
+    images, flows = _to_batch("image", image), _to_batch("flow", flow, channels=2)
+    if (len(images), *images.shape[2:]) != (len(flows), *flows.shape[2:]):
+        raise ValueError(
+            f"image and flow differ in size: {tuple(image.shape)} and {tuple(flow.shape)}; channels "
+            "come first in tensors and last in arrays"
+        )
+    # Half precision cannot represent the coordinates of large images.
+    dtype = torch.promote_types(torch.promote_types(images.dtype, flows.dtype), torch.float32)
+    warped, inside = warping.warp(images.to(dtype), flows.to(images.device, dtype))
+    warped = (warped if images.is_floating_point() else warped.round()).to(images.dtype)
+    inside = inside if image.ndim == 4 else inside[0]
+    return _from_batch(warped, image), inside if isinstance(image, Tensor) else inside.numpy()
+
+
+def _to_batch(name: str, value: object, channels: int | None = None) -> Tensor:
+    """Convert an array (H, W, C) or a tensor (C, H, W) or (B, C, H, W) to a tensor (B, C, H, W)."""
+    batch = None
+    if isinstance(value, np.ndarray) and value.ndim == 3:
+        batch = torch.from_numpy(np.array(value, order="C")).permute(2, 0, 1)[None]
+    elif isinstance(value, Tensor) and value.ndim in (3, 4):
+        batch = value if value.ndim == 4 else value[None]
+    if batch is None or channels not in (None, batch.shape[1]):
+        size = channels or "C"
+        raise ValueError(
+            f"{name}: expected an array (H, W, {size}), or a tensor ({size}, H, W) or (B, {size}, H, W), got "
+            f"{type(value).__name__} of shape {tuple(getattr(value, 'shape', ()))}"
+        )
+    return batch
+
+
+def _from_batch(batch: Tensor, like: np.ndarray | Tensor) -> np.ndarray | Tensor:
+    """Convert a tensor (B, C, H, W) back to the kind and layout of `like`."""
+    if isinstance(like, np.ndarray):
+        return batch[0].permute(1, 2, 0).contiguous().detach().numpy()
+    return (batch if like.ndim == 4 else batch[0]).contiguous().to(like.device)

@@ -1,0 +1,67 @@
+"""The record of the plugins that a run uses, and checks of a configuration against it.
+
+A record is plain data. It is used to tell the user which plugin to pass, and is never imported.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from semraft.config import RunConfig
+from semraft.config.data import parse_mixture
+from semraft.plugins.loading import KINDS, registries
+from semraft.plugins.registry import active_plugins
+from semraft.runs.directory import ENVIRONMENT
+from semraft.runs.schema import Environment
+from semraft.storage.records import read_json
+from semraft.storage.user_code import PluginRecord, describe_change, describe_missing
+
+
+def parts_of(config: RunConfig) -> list[tuple[str, str]]:
+    """List the loss terms, datasets and architecture of a configuration as (kind, name)."""
+    datasets = dict.fromkeys(
+        [*(name for name, _ in parse_mixture(config.data.train)), *config.data.validation]
+    )
+    return [
+        *(("TERMS", term.name) for term in config.loss.terms),
+        *(("DATASETS", name) for name in datasets),
+        *([] if config.model.arch == "auto" else [("ARCHITECTURES", config.model.arch)]),
+    ]
+
+
+def used_plugins(config: RunConfig) -> list[PluginRecord]:
+    """Return the records of the active plugins that define a part of a configuration."""
+    records = []
+    for plugin in active_plugins():
+        if parts := [
+            f"{KINDS[kind]} {name}" for kind, name in parts_of(config) if name in plugin.parts[kind]
+        ]:
+            records.append(PluginRecord(name=plugin.name, sha256=plugin.sha256, parts=parts))
+    return records
+
+
+def recorded_plugins(run: Path) -> list[PluginRecord]:
+    """Read the plugins of a run from its environment.json. The list is empty if there is no such file."""
+    path = run / ENVIRONMENT
+    return read_json(path, Environment).get("plugins", []) if path.exists() else []
+
+
+def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> None:
+    """Check that every part of a configuration is built in or comes from an active plugin.
+
+    Args:
+        recorded: The plugins of the run that is resumed or repeated.
+
+    Raises:
+        ValueError: A part is unknown. The message names the plugin to pass if it was recorded.
+    """
+    for kind, name in parts_of(config):
+        known = dict(registries()[kind])
+        for plugin in active_plugins():
+            known |= plugin.parts[kind]
+        if name not in known:
+            raise ValueError(describe_missing(KINDS[kind], name, recorded, list(known)))
+
+
+def describe_changes(config: RunConfig, recorded: Sequence[PluginRecord]) -> list[str]:
+    """Return one line for each plugin of a run whose code differs from the last recorded version."""
+    return [line for plugin in used_plugins(config) if (line := describe_change(plugin, recorded))]

@@ -1,0 +1,87 @@
+"""What training adds for the parts of plugins: a trial before the first step, and seeded random numbers."""
+
+import json
+import sys
+from pathlib import Path
+
+import torch
+
+from semraft.config import RunConfig
+from semraft.losses.objective import objective
+from semraft.losses.terms import TERMS
+from semraft.models.custom import CustomNetwork
+from semraft.plugins.records import describe_changes
+from semraft.runs import directory
+from semraft.runs.schema import Environment
+from semraft.sample import FlowBatch, Prediction
+from semraft.storage.records import read_json
+from semraft.storage.user_code import CodeLocation, PluginError, report_errors
+from semraft.training.state import TrainingState
+from semraft.training.step import predict
+from semraft.training.step_seeds import seeded_step
+
+
+def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) -> None:
+    """Run a forward and a backward pass that change nothing, if the run uses a plugin's network or term.
+
+    A mistake in a plugin is then reported before the run's folder is written.
+
+    Raises:
+        PluginError: A part of a plugin failed, or the network's flow has no gradient.
+        ValueError: A loss term needs an output that the network does not return.
+    """
+    if all(part.startswith("dataset") for plugin in state.plugins for part in plugin["parts"]):
+        return
+    model = state.model.train()
+    buffers = [buffer.clone() for buffer in model.buffers()]
+    with seeded_step(config.seed, state.step, batch.image1.device):
+        prediction = predict(state, batch, config)
+        _require_outputs(prediction, model.arch, config)
+        total = objective(prediction, batch, config.loss).total
+    is_custom = isinstance(model, CustomNetwork)
+    where = model.location if isinstance(model, CustomNetwork) else CodeLocation(state.plugins[0]["name"])
+    if not prediction.flow.requires_grad:
+        raise PluginError(f"{where}: the flow of network {model.arch!r} has no gradient: is it detached?")
+    with report_errors(where, f"the backward pass of {'the network or ' * is_custom}a loss term"):
+        torch.autograd.backward(total)
+    model.zero_grad(set_to_none=True)
+    for buffer, kept in zip(model.buffers(), buffers, strict=False):
+        buffer.detach().copy_(kept)
+
+
+def _require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> None:
+    for chosen in config.loss.terms:
+        term = TERMS[chosen.name]
+        features = ("features1", "features2") if term.acts_on == "features" else ()
+        needed = (*term.needed_heads(chosen), *features)
+        if missing := [name for name in needed if getattr(prediction, name) is None]:
+            raise ValueError(
+                f"loss term {chosen.name!r} needs {' and '.join(missing)}, which network {arch!r} does not "
+                "return: remove the term, or return a Prediction with these fields"
+            )
+
+
+def skipped_checks(state: TrainingState) -> list[str]:
+    """Return a warning that names the monitor's checks that a custom network has no data for."""
+    if not isinstance(state.model, CustomNetwork):
+        return []
+    return [
+        f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max and "
+        "inactive_context_pct are skipped"
+    ]
+
+
+def record_plugin_changes(run: Path, state: TrainingState, config: RunConfig) -> None:
+    """Report the plugins of a resumed run that have changed, and add them to its environment.json."""
+    path = run / directory.ENVIRONMENT
+    if not state.plugins or not path.exists():
+        return
+    environment = read_json(path, Environment)
+    recorded = environment.get("plugins", [])
+    changes = [f"{line} after step {state.step}" for line in describe_changes(config, recorded)]
+    for change in changes:
+        print(f"! {change}", file=sys.stderr)
+    if changes:
+        environment["plugins"] = recorded + state.plugins
+        environment["warnings"] = environment.get("warnings", []) + changes
+        directory.write_text(path, json.dumps(environment, indent=2))
