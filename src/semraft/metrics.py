@@ -86,7 +86,8 @@ SPEEDS = ("speed_0_10", "speed_10_40", "speed_40")
 SPEED_EDGES_PX = (10, 40)
 """Bounds between the SPEEDS."""
 
-_COMPLEMENTS = {"boundary": "interior", "moving": "static", "occluded": "visible", "foreground": "background"}
+COMPLEMENTS = {"boundary": "interior", "moving": "static", "occluded": "visible", "foreground": "background"}
+"""Pairs of strata that together cover all valid pixels."""
 
 _WAUC_POINTS_MAX = 5050  # The weights times 100 are the integers 100..1: sums of them are exact.
 _WAUC_LEVELS = np.arange(121)
@@ -182,7 +183,7 @@ def measure(
         (np.digitize(length, SPEED_EDGES_PX), SPEEDS)
     ]
     for name, mask in {"out_of_frame": leaves_frame(flow_gt), **(masks or {})}.items():
-        divisions.append((mask.take(index), (_COMPLEMENTS.get(name), name)))
+        divisions.append((mask.take(index), (COMPLEMENTS.get(name), name)))
     if labels is not None:
         divisions.append((np.minimum(labels.take(index), len(class_names)), (*class_names, None)))
     cell = np.zeros(error.shape, dtype=np.intp)

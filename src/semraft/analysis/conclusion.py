@@ -1,98 +1,271 @@
-"""The verdict on each variant: a state and a sentence."""
+"""Decide whether each variant is better or worse than its reference, and state the result in sentences.
 
-from collections.abc import Sequence
-from typing import Any
+A verdict is always shown with the interval that it rests on (see `deciding_interval`), so that the interval
+excludes zero if and only if the verdict is `better` or `worse`.
+"""
 
-from semraft.analysis.statistics import CONFIDENCE, MIN_SCENES
-from semraft.analysis.variants import format_value, lower_is_better
-from semraft.metrics import METRICS
+from collections.abc import Iterator, Sequence
+from typing import Any, Literal
 
-METRIC = "epe"
-"""The metric of every verdict."""
+from semraft.analysis.metric_names import metric_label
+from semraft.analysis.paired_effects import number
+from semraft.analysis.statistics import CONFIDENCE, MIN_SCENES, POWER, half_width
+from semraft.analysis.study_file import DEFAULT_METRIC
+from semraft.analysis.variants import definition, format_value, lower_is_better
+from semraft.metrics import COMPLEMENTS, metric_name, split_metric_name
+
+METRIC = DEFAULT_METRIC
+"""The overall error. It is reported beside the deciding metric, and decides where that metric is missing."""
 
 MIN_SEEDS = 3
-"""Fewer seeds have no verdict, whatever their interval."""
+"""With fewer seeds there is no verdict, whatever the interval."""
+
+MAX_LISTED = 3
+"""The one-sentence answer names up to this many variants per outcome, and counts them if there are more."""
+
+Reason = Literal[
+    "too-few-seeds", "no-scene-scores", "too-few-scenes", "no-variation", "not-significant", "one-scene"
+]
+"""Why a comparison is undecided."""
+
+OUTCOMES = {
+    "better": "better",
+    "worse": "worse",
+    "not-significant": "not significant",
+    "one-scene": "depends on one scene",
+    "too-few-seeds": "too few seeds",
+    "too-few-scenes": "too few scenes",
+    "no-scene-scores": "no scores per scene",
+    "no-variation": "no variation",
+}
+"""The short label of each outcome of a comparison: its state if it is decided, otherwise its reason."""
+
+SIDE_EFFECTS = ("fl", *(metric_name(METRIC, region) for pair in COMPLEMENTS.items() for region in pair))
+"""The metrics that are searched for what a variant makes worse."""
+
+
+def reason_of(comparison: dict[str, Any]) -> Reason | None:
+    """Return the first reason that prevents a verdict, or None if the comparison is decided.
+
+    A verdict needs MIN_SEEDS seeds and MIN_SCENES scenes, a Holm-corrected p-value below 0.05 over seeds and
+    scenes together, and an interval that still excludes zero without the most favorable scene.
+    """
+    scenes, p = comparison["scenes"], comparison["p_holm"]
+    if comparison["seeds"] < MIN_SEEDS:
+        return "too-few-seeds"
+    if scenes is None:
+        return "no-scene-scores"
+    if scenes["count"] < MIN_SCENES:
+        return "too-few-scenes"
+    if p is None:
+        return "no-variation"
+    if p >= 1 - CONFIDENCE:
+        return "not-significant"
+    nearest = comparison["without_best_scene"]["low" if comparison["difference"] > 0 else "high"]
+    return "one-scene" if nearest is None or nearest * comparison["difference"] <= 0 else None
 
 
 def state_of(comparison: dict[str, Any]) -> str:
-    """`better` or `worse` where every way of looking at a comparison agrees, else `undecided`.
-
-    It takes MIN_SEEDS and MIN_SCENES; a p over seeds and scenes together, Holm-corrected over the
-    variants, below 5 %; and an interval that excludes zero without the most favourable scene.
-    """
-    if doubt(comparison):
+    """Return `better` or `worse`, or `undecided` if `reason_of` finds a reason against a verdict."""
+    if reason_of(comparison):
         return "undecided"
     return "better" if (comparison["difference"] < 0) == lower_is_better(comparison["metric"]) else "worse"
 
 
-def doubt(comparison: dict[str, Any]) -> str:
-    """The first reason against a verdict on a comparison, as a clause; empty where there is a verdict."""
-    seeds, over, best = (comparison[name] for name in ("seeds", "scenes", "without_best_scene"))
-    if seeds < MIN_SEEDS:
-        return "one seed proves nothing" if seeds == 1 else f"{seeds} seeds prove nothing"
-    if over is None:
-        return "nothing is known of single scenes"
-    if over["count"] < MIN_SCENES:
-        return f"{counted(over['count'], 'scene')} can't speak for other scenes"
-    p = comparison["p_holm"]
-    if p is None or p >= 1 - CONFIDENCE:
-        said = "" if p is None else f" (p {p:.2f})"
-        return f"it may be chance between {seeds} seeds and {over['count']} scenes{said}"
-    near = best["low" if comparison["difference"] > 0 else "high"]
-    is_gone = near is None or near * comparison["difference"] <= 0
-    return f"it is gone without scene {best['scene']}" if is_gone else ""
+def deciding_interval(comparison: dict[str, Any], tests: int) -> dict[str, Any] | None:
+    """Return the interval that a comparison's state rests on, or None if there is too little data for one.
 
+    This is usually the 95 % interval over seeds and scenes (`basis` is `all`). That interval can exclude zero
+    in an undecided comparison, in two cases. If Holm's correction removed the significance, the result is the
+    Bonferroni interval (`corrected`), which contains zero whenever Holm's test does not reject. If one scene
+    carries the effect, the result is the interval without that scene (`without-best-scene`).
 
-def verdict(comparisons: Sequence[dict[str, Any]], base: str, are_paired: bool) -> dict[str, Any]:
-    """The verdict on every variant, on the first split that it shares with its reference.
-
-    `comparisons` are those of a summary, split by split, with their states; `are_paired`: a variant shares a
-    counted seed with its reference.
+    Args:
+        comparison: A comparison with its `p_holm`.
+        tests: The number of variants that Holm's correction was applied to.
     """
-    first: dict[str, dict[str, Any]] = {}
+    reason, crossed = reason_of(comparison), comparison["crossed"]
+    if reason not in (None, "not-significant", "one-scene"):
+        return None
+    basis, confidence, low, high = "all", CONFIDENCE, crossed["low"], crossed["high"]
+    if reason == "one-scene":
+        rest = comparison["without_best_scene"]
+        basis, low, high = "without-best-scene", rest["low"], rest["high"]
+    elif reason == "not-significant" and low * high > 0:
+        basis, confidence = "corrected", 1 - (1 - CONFIDENCE) / tests
+        half = float(half_width(crossed["error"], crossed["freedom"], confidence))
+        low, high = number(comparison["difference"] - half), number(comparison["difference"] + half)
+    if low is None:
+        return None
+    return {"low": low, "high": high, "confidence": number(confidence), "basis": basis}
+
+
+def verdict(
+    comparisons: Sequence[dict[str, Any]], base: str, are_paired: bool, metric: str = DEFAULT_METRIC
+) -> dict[str, Any]:
+    """Return the verdict on every variant and validation set.
+
+    Args:
+        comparisons: The comparisons of a summary, with their states.
+        base: The name of the base variant.
+        are_paired: Whether any variant shares a counted seed with its reference.
+        metric: The deciding metric.
+
+    Returns:
+        `answer` is one sentence per validation set, `results` has an entry per variant and validation set,
+        `variants` has each variant's result on its first validation set, and `text` joins the results.
+    """
+    groups: dict[tuple[str, str], dict[str, dict[str, Any]]] = {}
     for entry in comparisons:
-        if entry["metric"] == METRIC:
-            first.setdefault(entry["variant"], entry)
-    said = [
-        {"variant": name, "split": entry["split"], "state": entry["state"], "text": sentence(entry)}
-        for name, entry in first.items()
-    ]
+        groups.setdefault((entry["split"], entry["variant"]), {})[entry["metric"]] = entry
+    results = [_result(group, metric) for group in groups.values() if {metric, METRIC} & group.keys()]
+    first: dict[str, dict[str, Any]] = {}
+    for result in results:
+        first.setdefault(result["variant"], result)
     why = f"no variant shares a counted seed with {base}"
     if are_paired:
-        why = "no split has an EPE of the same pairs, data and step from every run"
-    text = " ".join(entry["text"] for entry in said) or f"Nothing is compared: {why}."
-    return {"metric": METRIC, "text": text, "variants": said}
+        why = "the runs have no validation set with the same pairs, data and step"
+    nothing = f"Nothing is compared: {why}."
+    return {
+        "metric": metric,
+        "answer": " ".join(_answers(results)) or nothing,
+        "text": " ".join(result["text"] for result in results) or nothing,
+        "variants": list(first.values()),
+        "results": results,
+    }
+
+
+def _result(by_metric: dict[str, dict[str, Any]], metric: str) -> dict[str, Any]:
+    """Return the verdict on one variant and validation set, given its comparisons by metric."""
+    entry = by_metric.get(metric) or by_metric[METRIC]
+    text = sentence(entry)
+    if entry["metric"] != metric:
+        text += f" The {metric_label(metric)} is not available for this set, so the overall EPE decides."
+    return {
+        **{name: entry[name] for name in ("variant", "against", "split", "metric", "state", "reason")},
+        "text": text,
+        "elsewhere": _describe_side_effects(by_metric, entry["metric"]),
+    }
+
+
+def _describe_side_effects(by_metric: dict[str, dict[str, Any]], metric: str) -> str:
+    """Describe the overall EPE, the pixels that the deciding metric leaves out, and the largest cost."""
+    name, region = split_metric_name(metric)
+    opposite = (COMPLEMENTS | {other: one for one, other in COMPLEMENTS.items()}).get(region)
+    beside = [METRIC, *([metric_name(name, opposite)] if opposite else [])]
+    shown = [by_metric[other] for other in beside if other != metric and other in by_metric]
+    searched = [by_metric[other] for other in SIDE_EFFECTS if other != metric and other in by_metric]
+    # All SIDE_EFFECTS are errors, so a positive difference is a cost.
+    costs = [entry for entry in searched if (entry["relative_pct"][0] or 0) > 0]
+    largest = max(
+        costs, key=lambda entry: (entry["state"] == "worse", entry["relative_pct"][0]), default=None
+    )
+    parts = [f"Beside it: {', '.join(map(_describe_briefly, shown))}."] if shown else []
+    if largest is not None and largest not in shown:
+        parts.append(f"Largest cost: {_describe_briefly(largest)}.")
+    elif largest is None and searched:
+        parts.append("No other region got worse on average.")
+    return " ".join(parts)
+
+
+def _describe_briefly(comparison: dict[str, Any]) -> str:
+    text = f"{metric_label(comparison['metric'])} {_format_change(comparison, comparison['difference'])}"
+    if comparison["interval"] is None:
+        return text
+    return f"{text} ({OUTCOMES[comparison['reason']] if comparison['reason'] else 'significant'})"
+
+
+def _answers(results: Sequence[dict[str, Any]]) -> Iterator[str]:
+    """Yield one sentence per validation set that sorts the variants by their outcome."""
+    for split in dict.fromkeys(result["split"] for result in results):
+        on_split = [result for result in results if result["split"] == split]
+        references = {result["against"] for result in on_split}
+        reference = references.pop() if len(references) == 1 else "the reference"
+        clauses = []
+        for outcome in OUTCOMES:
+            if names := [r["variant"] for r in on_split if (r["reason"] or r["state"]) == outcome]:
+                subject = list_words(names) if len(names) <= MAX_LISTED else f"{len(names)} variants"
+                clauses.append(_clause(outcome, subject, reference, plural=len(names) > 1))
+        yield f"On {split}, {'; '.join(clauses)}."
+
+
+def _clause(outcome: str, subject: str, reference: str, plural: bool = False) -> str:
+    is_, shows, differs = ("are", "show", "differ") if plural else ("is", "shows", "differs")
+    match outcome:
+        case "better" | "worse":
+            return f"{subject} {is_} {outcome} than {reference}"
+        case "not-significant":
+            return f"{subject} {shows} no significant difference from {reference}"
+        case "one-scene":
+            return f"{subject} {differs} from {reference} only because of one scene"
+        case "too-few-seeds" | "too-few-scenes":
+            return f"there are {OUTCOMES[outcome]} to compare {subject} with {reference}"
+        case _:
+            return f"there is no verdict on {subject} against {reference}"
 
 
 def sentence(comparison: dict[str, Any]) -> str:
-    """One comparison in a sentence with its intervals."""
-    variant, base = comparison["variant"], comparison["against"]
-    state, unit, pct = comparison["state"], METRICS[METRIC].unit, comparison["relative_pct"][0]
-    lead = "can't be told from" if state == "undecided" else f"is {state} than"
-    relative = "" if pct is None else f" ({pct:+.1f} %)".replace("-", "\N{MINUS SIGN}")
-    parts = [f"{METRIC.upper()} {_signed(comparison['difference'])} {unit}{relative}"]
-    seeds, over, best = (comparison[name] for name in ("seeds", "scenes", "without_best_scene"))
-    counts = counted(seeds, "seed") + (f" and {counted(over['count'], 'scene')}" if over else "")
-    interval = comparison["crossed"] or comparison
-    if interval["low"] is not None:
-        parts.append(f"95 % interval {_signed(interval['low'])} to {_signed(interval['high'])} over {counts}")
-    if state == "undecided":
-        parts.append(doubt(comparison))
-        if comparison["smallest_visible"] is not None and seeds >= MIN_SEEDS:
-            visible = format_value(METRIC, comparison["smallest_visible"])
-            parts.append(f"a difference of {visible} {unit} would have been seen four times in five")
-    elif best is not None:
-        parts.append(f"{_signed(best['difference'])} {unit} without its most favourable scene")
-    return f"{variant} {lead} {base} on {comparison['split']}: {parts[0]}; {'; '.join(parts[1:])}."
+    """Describe one comparison: its outcome, the change with its interval, and what prevents a verdict."""
+    metric, scenes = comparison["metric"], comparison["scenes"]
+    clause = _clause(
+        comparison["reason"] or comparison["state"], comparison["variant"], comparison["against"]
+    )
+    before, after = (format_value(metric, value) for value in comparison["means"])
+    details = [f"from {before} to {after}{_unit(metric)}"]
+    if interval := comparison["interval"]:
+        low, high = (_format_change(comparison, interval[end]) for end in ("low", "high"))
+        basis = {"corrected": "corrected ", "without-best-scene": "without that scene, "}
+        level = f"{100 * interval['confidence']:.4g} %"
+        details.append(f"{basis.get(interval['basis'], '')}{level} interval {low} to {high}")
+    counts = [counted(comparison["seeds"], "seed"), *([counted(scenes["count"], "scene")] if scenes else [])]
+    change = f"{metric_label(metric)} {_format_change(comparison, comparison['difference'])}"
+    text = f"On {comparison['split']}, {clause}: {change} ({'; '.join([*details, ', '.join(counts)])})."
+    return f"{text} {doubt(comparison)}".rstrip()
 
 
-def _signed(value: float) -> str:
-    return format_value(METRIC, value, signed=True)
+def doubt(comparison: dict[str, Any]) -> str:
+    """Explain what an undecided comparison lacks. Return an empty string for a decided comparison."""
+    match reason_of(comparison):
+        case "too-few-seeds":
+            needed = comparison["seeds_for_pct"]["10"] or 0
+            more = f", and about {needed} to detect a change of 10 %" if needed > MIN_SEEDS else ""
+            return f"A verdict needs at least {MIN_SEEDS} seeds{more}."
+        case "no-scene-scores":
+            return "A verdict needs the scores of each pair from the last validation (per_sample.csv)."
+        case "too-few-scenes":
+            return f"A verdict needs at least {MIN_SCENES} scenes."
+        case "no-variation":
+            return "The difference is the same for every seed and scene, so its uncertainty is unknown."
+        case "not-significant":
+            size = _format_change(comparison, comparison["smallest_visible"]).removeprefix("+")
+            return f"Minimum detectable change: {size} ({100 * POWER:g} % power)."
+        case "one-scene":
+            return f"That scene is {comparison['without_best_scene']['scene']}."
+        case None:
+            return ""
+
+
+def _format_change(comparison: dict[str, Any], difference: float) -> str:
+    """Format a difference as a percentage of the reference's mean, or in its own unit if that mean is 0."""
+    metric, (reference, _) = comparison["metric"], comparison["means"]
+    if not reference:
+        return format_value(metric, difference, signed=True) + _unit(metric)
+    return f"{100 * difference / reference:+.1f} %".replace("-", "\N{MINUS SIGN}")
+
+
+def _unit(metric: str) -> str:
+    known = definition(metric)
+    return {"px": " px", "per cent": " %", "percent": " %"}.get(known.unit if known else "", "")
 
 
 def counted(number: int, noun: str) -> str:
-    """A number with its noun: `1 seed`, `2 seeds`."""
+    """Return a number with its noun in the singular or plural, such as `1 seed` or `2 seeds`."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def list_words(words: Sequence[str], conjunction: str = "and") -> str:
+    """Join words as in a sentence: `a`, `a and b`, `a, b and c`."""
+    return f" {conjunction} ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
 
 
 # Names of release 0.1.0.

@@ -48,6 +48,7 @@ def compare_variant(
             "split": split,
             "metric": metric,
             **_numbers(paired, column, "difference", "low", "high"),
+            "means": [number(base_mean), number(values[::2, column].mean())],
             "seeds": len(pairs),
             "by_seed": {str(pairs[row][0].seed): number(own[column]) for row, own in enumerate(differences)},
             "relative_pct": [number(100 * end / base_mean) if base_mean else None for end in ends],
@@ -100,7 +101,7 @@ def _over_scenes(
         without = {"scene": scenes[best[column]], **_numbers(rest, column, "difference", "low", "high", "p")}
         by_scene = {
             "scenes": {"count": count, **_numbers(interval, column, "low", "high")},
-            "crossed": _numbers(crossed, column, "low", "high", "p"),
+            "crossed": _numbers(crossed, column, "low", "high", "p", "error", "freedom"),
             "smallest_visible": statistics.smallest_visible(error, freedom),
             "without_best_scene": without if count > 1 else None,
             "probability": {

@@ -5,7 +5,7 @@ docs/decisions/0009-statistics.md.
 """
 
 from bisect import bisect_left
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from jaxtyping import Float64, Int
@@ -63,6 +63,15 @@ class Sums(NamedTuple):
         return Sums(draws @ self.totals, draws @ self.weights)
 
 
+def half_width(
+    error: Float64[np.ndarray, "..."] | float,
+    freedom: Float64[np.ndarray, "..."] | float | int,
+    confidence: float = CONFIDENCE,
+) -> Any:
+    """Return half the width of Student's t interval, given a standard error and its degrees of freedom."""
+    return special.stdtrit(freedom, (1 + confidence) / 2) * error
+
+
 def student(
     difference: Float64[np.ndarray, "..."],
     error: Float64[np.ndarray, "..."],
@@ -74,7 +83,7 @@ def student(
     that are no replicates: it has no interval.
     """
     error = np.where((error <= 1e-12 * np.abs(difference)) & (difference != 0), np.nan, error)
-    half = special.stdtrit(freedom, (1 + CONFIDENCE) / 2) * error
+    half = half_width(error, freedom)
     t = np.abs(difference) / np.where(error > 0, error, np.nan)
     p = np.where(error == 0, 1.0, 2 * special.stdtr(freedom, -t))
     return Estimate(difference, difference - half, difference + half, p, error, freedom)
@@ -177,7 +186,7 @@ def crossed_interval(
     errors = np.sqrt(np.stack([between_seeds, between_scenes, both]) / (seeds * scenes))
     # Where differences are noise of each run and scene alone, Satterthwaite's fall to 1: far too few.
     freedoms[2] = np.maximum(of_both, seeds - 1)
-    halves = special.stdtrit(freedoms, (1 + CONFIDENCE) / 2) * errors
+    halves = half_width(errors, freedoms)
     widest = np.nan_to_num(halves).argmax(axis=0), np.arange(len(scenes))
     return student(difference, errors[widest], freedoms[widest])
 

@@ -9,6 +9,9 @@ from semraft.storage.records import Count, DamagedFile, read_json
 STUDY, RUNS = "study.json", "runs"
 """In the folder of a study: its description, and the folder of its run directories."""
 
+DEFAULT_METRIC = "epe"
+"""The metric that decides a comparison unless the study names another."""
+
 VARIANT = r"[A-Za-z0-9][\w.+-]*"
 """Pattern of the name of a study or variant: a file may be called so."""
 
@@ -22,6 +25,8 @@ class StudyFile(TypedDict):
 
     name: str
     about: NotRequired[str]
+    question: NotRequired[str]
+    metric: NotRequired[str]
     base: str
     against: NotRequired[dict[str, str]]
     protocol: Settings
@@ -43,4 +48,4 @@ def read_study(folder: Path) -> dict[str, Any]:
     for name in study["variants"]:
         if not re.fullmatch(VARIANT, name):
             raise DamagedFile(folder / STUDY, f"{name!r} is no name of a variant")
-    return {"against": {}, "differences": {}, **study}
+    return {"about": "", "question": "", "metric": DEFAULT_METRIC, "against": {}, "differences": {}, **study}

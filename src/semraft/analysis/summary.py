@@ -19,11 +19,13 @@ from semraft.analysis.comparability import (
     require_one_protocol,
     without_fingerprints,
 )
-from semraft.analysis.conclusion import METRIC, state_of, verdict
+from semraft.analysis.conclusion import METRIC, deciding_interval, reason_of, state_of, verdict
+from semraft.analysis.introduction import default_question, describe_setup
+from semraft.analysis.metric_names import require_deciding_metric
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run, health_of, load_run
 from semraft.analysis.statistics import holm
-from semraft.analysis.study_file import RUNS, read_study
+from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, read_study
 from semraft.analysis.variants import comparable, variants
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.storage.atomic import json_ready, write_text
@@ -63,7 +65,8 @@ def summarize_study(study: Path) -> tuple[list[Run], dict[str, Any]]:
     done, against = variants(runs), described["against"]
     # A part of a study may be run alone: its reference is the base then.
     base = next((name for name in (described["base"], *against.values()) if name in done), described["base"])
-    numbers = compare(runs, described["protocol"], base, against)
+    numbers = compare(runs, described["protocol"], base, against, described["metric"])
+    numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
     for entry in numbers["runs"]:
         entry["path"] = str(Path(entry["path"]).relative_to(study))
     finished = {run.path for run in runs}
@@ -79,13 +82,18 @@ def _run_folders(study: Path) -> list[Path]:
 
 
 def compare(
-    runs: Sequence[Run], protocol: Mapping[str, Any], base: str, against: Mapping[str, str] | None = None
+    runs: Sequence[Run],
+    protocol: Mapping[str, Any],
+    base: str,
+    against: Mapping[str, str] | None = None,
+    metric: str = DEFAULT_METRIC,
 ) -> dict[str, Any]:
     """The summary of any runs as a JSON value; differences of runs that may not be compared are left out.
 
     Raises:
-        ValueError: None of the runs is of `base`.
+        ValueError: None of the runs is of `base`, or `metric` cannot decide a comparison.
     """
+    require_deciding_metric(metric, "metric")
     groups = variants(runs)
     if base not in groups:
         raise ValueError(f"no run of {base!r} to compare with: there are {', '.join(groups)}")
@@ -118,12 +126,14 @@ def compare(
             comparisons += judged(list(chain(*found)))
     named = [(name, run) for name, group in groups.items() for run in group]
     numbers: dict[str, Any] = {
+        "question": default_question("", references),
+        "setup": describe_setup(groups, metric),
         "protocol": dict(protocol),
         "base": base,
         "against": references,
         "variants": {name: [run.seed for run in group] for name, group in groups.items()},
         "splits": splits,
-        "verdict": verdict(comparisons, base, any(paired.values())),
+        "verdict": verdict(comparisons, base, any(paired.values()), metric),
         "runs": [
             {
                 "variant": name,
@@ -169,7 +179,8 @@ def judged(comparisons: list[dict[str, Any]]) -> list[dict[str, Any]]:
         p = np.array([(entry["crossed"] or {}).get("p") for entry in entries], dtype=np.float64)  # None: NaN.
         for entry, adjusted in zip(entries, holm(p).tolist(), strict=True):
             entry["p_holm"] = None if math.isnan(adjusted) else adjusted
-            entry["state"] = state_of(entry)
+            entry["state"], entry["reason"] = state_of(entry), reason_of(entry)
+            entry["interval"] = deciding_interval(entry, tests=int(np.isfinite(p).sum()))
     return comparisons
 
 

@@ -12,8 +12,10 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
+from semraft.cli.listings import print_groups
 from semraft.cli.options import Json, print_table, run_config
 from semraft.config.data import DataConfig, parse_mixture, parse_roots
+from semraft.config.purpose import purpose_of
 from semraft.studies.study import START, Study, load_study, override
 
 
@@ -116,12 +118,14 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
 
 
 def shipped(json: Json = False) -> None:
-    """List the studies that come with semraft."""
+    """List the built-in studies, grouped by purpose."""
     from semraft.experiments.catalog import SMOKE, STUDIES
 
     rows = {
         name: {
             "about": study.about,
+            "question": study.question,
+            "metric": study.metric,
             "smoke": name == SMOKE,
             "base": study.base,
             "variants": list(study.variants),
@@ -131,8 +135,14 @@ def shipped(json: Json = False) -> None:
         }
         for name, study in STUDIES.items()
     }
-    short = {
-        name: f"{len(study.variants)} x {len(study.seeds)} runs: {study.about}"
+    described = {
+        name: (
+            purpose_of(study.variants[study.base], study.experiment),
+            f"{study.about} ({len(study.variants)} variants x {len(study.seeds)} seeds)",
+        )
         for name, study in STUDIES.items()
     }
-    print_table(rows if json else short, json)
+    if json:
+        print_table(rows, json)
+    else:
+        print_groups(described)

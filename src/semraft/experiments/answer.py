@@ -65,7 +65,10 @@ _VARIANTS = {
 
 ANSWER = Study(
     name="answer",
-    about="does it help to know the things, from weights that have learnt flow? four kinds of flow truth",
+    about="fine-tune with semantic losses under four kinds of ground truth (docs/answer.md); seven minutes "
+    "or more per run on one core",
+    question="Do semantic labels improve a network that has already learned flow?",
+    experiment=True,
     variants={
         f"{regime}-{name}": with_terms(base, *terms)
         for regime, base in _REGIMES.items()
@@ -98,8 +101,10 @@ _ON_KITTI = "share=0.4,where=unsupervised,mask=forward-backward,ramp=10"
 
 REAL = Study(
     name="real",
-    about="do real frames without any truth help, by their pictures and by the labels of the network's own "
-    "decoder? five seeds; give --data.root kitti=FOLDER",
+    about="add unlabeled KITTI frames with a census loss, and with predicted labels; needs --data.root "
+    "kitti=FOLDER",
+    question="Do real frames without any ground truth improve flow?",
+    experiment=True,
     variants={
         "real-base": _REAL,
         "real-pictures": with_terms(_WITH_KITTI, f"census:{_ON_KITTI}"),
@@ -112,7 +117,7 @@ REAL = Study(
     may_differ=("loss", "data.train", "data.pictures_only"),
     start=Study(
         name="real-start",
-        about="the weights that come with semraft, with a decoder that has learnt the classes of the world",
+        about="the included weights with a segmentation decoder trained on synthetic driving scenes",
         variants={"base": changed(_DECODING, optim={"steps": 400}, validate_every=400)},
         base="base",
         seeds=(100,),  # None of the study's, whose batches it would have seen.
@@ -137,8 +142,10 @@ _LATE = changed(
 
 LATE = Study(
     name="late",
-    about="does V1 get worse late, from weights that have learnt flow? 6000 steps with and without it, and "
-    "as the original code had it; three seeds, hours",
+    about="fine-tune for 6000 steps without V1, with V1, and with V1 as the original code implemented it; "
+    "several hours",
+    question="Does semantic smoothness V1 make flow worse in a long fine-tuning run?",
+    experiment=True,
     variants={
         "base": _LATE,
         "v1": with_terms(_LATE, *_V1["v1"]),

@@ -47,6 +47,7 @@ def _demo(*terms: str) -> RunConfig:
     return with_terms(base, *terms)
 
 
+_MOVING_OBJECTS = "Does a semantic loss improve the flow of moving objects that have no ground truth?"
 _FIVE = (0, 1, 2, 3, 4)
 _IDEAS = (
     "semantic-v1",
@@ -69,15 +70,18 @@ STUDIES = {
     for study in (
         Study(
             name=SMOKE,
-            about="does it all work? base and V1 on a tiny world, 20 steps, under 3 minutes on two cores",
+            about="check the installation: base and V1 for 20 steps; under three minutes on two cores",
+            question="Do training, validation and the report work on this machine?",
             variants={"base": _smoke("world-base"), "semantic-v1": _smoke("world-semantic-v1")},
             base="base",
             seeds=(0, 1),
         ),
         Study(
             name="world",
-            about="the demo's: the weights that come with semraft fine-tuned on the driving world without "
-            "flow truth on moving objects; base, V1 and the recommended loss, two seeds, minutes",
+            about="fine-tune the included weights without ground truth on moving objects: base, V1 and the "
+            "recommended loss at 160x320; two seeds are too few for a verdict",
+            question=_MOVING_OBJECTS,
+            metric="epe_moving",
             variants={
                 "base": _demo(),
                 "semantic-v1": _demo("semantic-v1:0.5"),
@@ -88,8 +92,11 @@ STUDIES = {
         ),
         Study(
             name="movers",
-            about="can labels stand in for flow truth on movers? base, signed distance with census, and the "
-            "same by the network's own decoder, from one start a seed; five seeds, an hour on two cores",
+            about="signed-distance and census losses, with ground-truth and with predicted labels, in "
+            "place of flow ground truth on moving objects; an hour on two cores",
+            question="Can semantic labels replace the flow ground truth of moving objects?",
+            metric="epe_moving",
+            experiment=True,
             variants={
                 variant: changed(RECIPES[f"world-movers-{variant}"].config, model={"weights": START})
                 for variant in ("base", "signed-distance", "decoder")
@@ -98,7 +105,7 @@ STUDIES = {
             seeds=_FIVE,
             start=Study(
                 name="movers-start",
-                about="base without flow truth on movers, from scratch: what the movers study starts from",
+                about="the start of the movers study, trained without ground truth on moving objects",
                 variants={"base": RECIPES["world-movers-start"].config},
                 base="base",
                 seeds=_FIVE,
@@ -106,16 +113,19 @@ STUDIES = {
         ),
         Study(
             name="ideas",
-            about="every idea of the notes against base: V1 and smoother, label warp, occlusion, decoders, "
-            "consistency; three seeds, three hours on two cores",
+            about="smoothness, label-warp, occlusion, decoder and consistency losses, each against base; "
+            "three hours on two cores",
+            question="Which auxiliary losses and heads improve flow when training from scratch?",
+            experiment=True,
             variants={idea: RECIPES[f"world-{idea}"].config for idea in ("base", *_IDEAS)},
             base="base",
             seeds=(0, 1, 2),
         ),
         Study(
             name="few-truths",
-            about="a quarter of the pairs with flow truth: do the others teach by their labels? three seeds, "
-            "an hour on two cores",
+            about="semantic losses with ground truth for a quarter of the pairs; an hour on two cores",
+            question="Do labels improve flow when only a quarter of the training pairs have ground truth?",
+            experiment=True,
             variants={
                 "base": RECIPES["world-few-truths-base"].config,
                 "semantic": RECIPES["world-few-truths"].config,
@@ -125,8 +135,9 @@ STUDIES = {
         ),
         Study(
             name="refinements",
-            about="trained with 6, 8 and 12 refinements, tested after each of 1 to 32; three seeds, an hour "
-            "on two cores",
+            about="train with 6, 8 and 12 iterations and evaluate after 1 to 32; an hour on two cores",
+            question="Does training with fewer than 12 iterations reduce accuracy?",
+            experiment=True,
             variants={
                 f"updates-{n}": changed(RECIPES["world-base"].config, num_updates=n, validation_updates=32)
                 for n in (6, 8, 12)
@@ -143,16 +154,18 @@ STUDIES = {
         DIVERGENCE_CURED,
         Study(
             name="files",
-            about="do labels help on files of your own? base and signed distance with census, three seeds; "
-            "give --data.root and --model.weights",
+            about="base against signed-distance and census losses on your own files; needs --data.root and "
+            "--model.weights",
+            question="Do the signed-distance and census losses improve flow on this dataset?",
             variants={name: RECIPES[f"files-{name}"].config for name in ("base", "semantic")},
             base="base",
             seeds=(0, 1, 2),
         ),
         Study(
             name="origin",
-            about="the study this project started from: base and V1 on VIPER, Virtual KITTI and both, 24 h a "
-            "run on a GPU of 2023; give --data.root and --model.weights",
+            about="the original study: base and V1 on VIPER, Virtual KITTI and both; about 24 GPU hours per "
+            "run; needs --data.root and --model.weights",
+            question="Does semantic smoothness V1 improve RAFT when fine-tuning on synthetic driving data?",
             variants={
                 f"{data}-{variant}": RECIPES[f"{data}-{recipe}"].config
                 for data in ("viper", "virtual-kitti", "viper+virtual-kitti")

@@ -74,7 +74,7 @@ def _start(name: str, base: RunConfig, seeds: tuple[int, ...]) -> Study:
     """From scratch on the scenes of a base: what every variant of a seed goes on from."""
     return Study(
         name=name,
-        about="world-base on the scenes of the divergence study, from scratch: what that starts from",
+        about="the initial weights of a divergence study: world-base, trained from scratch on its scenes",
         variants={"base": changed(RECIPES["world-base"].config, data={"world": base.data.world})},
         base="base",
         seeds=seeds,
@@ -83,8 +83,10 @@ def _start(name: str, base: RunConfig, seeds: tuple[int, ...]) -> Study:
 
 DIVERGENCE = Study(
     name="divergence",
-    about="does V1 get worse where the base loss does not, and why? the original code as it was, fault by "
-    "fault, the suspects one by one, and what is to cure it, from one start a seed; three seeds, hours",
+    about="each bug of the original study's code, each suspected cause of its divergence and each safeguard "
+    "(docs/divergence.md); several hours",
+    question="Does semantic smoothness V1 make training worse, and under which conditions?",
+    experiment=True,
     variants={
         "base": _BASE,
         "v1": _from_start("world-divergence-v1"),
@@ -110,8 +112,8 @@ DIVERGENCE = Study(
 DIVERGENCE_SEEDS = replace(
     DIVERGENCE,
     name="divergence-seeds",
-    about="what the divergence study points at, with seeds enough to tell it from chance: base, V1, V1 ten "
-    "times as heavy, and what cures it; eight seeds, hours",
+    about="the main variants of the divergence study with more seeds: V1, V1 at ten times its weight, and "
+    "the safeguards; several hours",
     variants={
         **{variant: DIVERGENCE.variants[variant] for variant in _TOLD_APART},
         # Without what may move, the one place where V1 under the exact mask was worse than base.
@@ -128,8 +130,11 @@ _PLANES, _THINGS = "motion-model:0.25,where=static", "boundary-weight:0.02,where
 
 DIVERGENCE_CURED = Study(
     name="divergence-cured",
-    about="is the cured loss not worse than base anywhere and better somewhere? planes that move as planes "
-    "instead of V1, things weighing more, and each of the two alone; unseen scenes, eight seeds, an hour",
+    about="a replacement for V1 on unseen scenes: motion models, boundary weights on objects, and both "
+    "together; an hour",
+    question="Do motion models and boundary weights improve the flow of moving objects?",
+    metric="epe_moving",
+    experiment=True,
     variants={
         "base": _UNSEEN,
         "cured": with_terms(_UNSEEN, _PLANES, _THINGS),

@@ -11,7 +11,7 @@ from pathlib import Path
 from traceback import extract_tb
 from typing import Any
 
-from semraft.analysis.study_file import STUDY, VARIANT, read_study
+from semraft.analysis.study_file import DEFAULT_METRIC, STUDY, VARIANT, read_study
 from semraft.config import RunConfig, flat, load_config, to_json
 from semraft.runs.directory import write_text
 
@@ -51,11 +51,22 @@ class Study:
     """A study of one variant that is run first. Each run starts from its last checkpoint of the same seed, so
     that variants differ by what they do and not by where chance led them before: `model.weights` is START.
     A start with a single seed is the start of all runs."""
+    question: str = ""
+    """The question that the report opens with. Default: `about` if it is a question, otherwise whether the
+    variants are better than the base."""
+    metric: str = DEFAULT_METRIC
+    """The metric that decides the verdict, for example `epe_moving` or `fl`. Choose it before the runs."""
+    experiment: bool = False
+    """Whether `semraft study list` shows it under "Experiments". Other studies are grouped by their data."""
 
     def __post_init__(self) -> None:
         for name in (self.name, *self.variants):
             if not re.fullmatch(VARIANT, name):
                 raise ValueError(f"study or variant {name!r}: expected letters, digits, - _ . + in a name")
+        if self.metric != DEFAULT_METRIC:
+            from semraft.analysis.metric_names import require_deciding_metric  # It imports NumPy.
+
+            require_deciding_metric(self.metric, f"study {self.name}")
         if self.base not in self.variants:
             raise ValueError(f"study {self.name}: base {self.base!r} is none of {', '.join(self.variants)}")
         if unknown := [name for pair in self.against.items() for name in pair if name not in self.variants]:
@@ -99,6 +110,8 @@ class Study:
         return {
             "name": self.name,
             "about": self.about,
+            "question": self.question,
+            "metric": self.metric,
             "base": self.base,
             "against": dict(self.against),
             **({"start": self.start.to_json()} if self.start else {}),

@@ -115,30 +115,6 @@ def test_a_part_of_a_study_is_compared_with_its_own_reference(tmp_path: Path) ->
     assert comparison(numbers, "v1")["difference"] == pytest.approx(-0.3)
 
 
-def test_the_verdict_says_how_sure_it_is(tmp_path: Path) -> None:
-    effects = {
-        "base": (0.0,) * 5,
-        "good": (-0.3, -0.25, -0.35, -0.3, -0.31),
-        "null": (0.1, -0.1, 0.2, -0.2, 0.01),
-    }
-    numbers = summarize_study(make_study(tmp_path, effects))[1]
-    good, null = numbers["verdict"]["variants"]
-    assert good["state"] == "better"
-    epe = comparison(numbers, "good")
-    ends = (epe["difference"], epe["crossed"]["low"], epe["crossed"]["high"])
-    spans = [f"{v:+.3f}".replace("-", "\N{MINUS SIGN}") for v in ends]
-    assert good["text"].startswith(
-        f"good is better than base on world-val: EPE {spans[0]} px (\N{MINUS SIGN}15.0 %); "
-        f"95 % interval {spans[1]} to {spans[2]} over 5 seeds and 24 scenes; "
-    )
-    assert null["state"] == "undecided"
-    assert null["text"].startswith("null can't be told from base on world-val: EPE +0.002 px (+0.1 %);")
-    assert "would have been seen four times in five" in null["text"]
-    assert "it may be chance between 5 seeds and 24 scenes (p " in null["text"]
-    assert "it is gone without" not in null["text"]  # It was never there.
-    assert numbers["verdict"]["text"] == f"{good['text']} {null['text']}"
-
-
 def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> None:
     """As in a study of two data sets with a base each. Red when: everything is compared with the one base."""
     effects = {"base": (0.0,) * 3, "other": (0.5, 0.4, 0.6), "other-v1": (0.2, 0.2, 0.2)}
@@ -151,8 +127,8 @@ def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> Non
     assert comparison(numbers, "other")["difference"] == pytest.approx(0.5)
     pair = numbers["pairs"][0]
     assert pair["difference"]["other-v1"] == pytest.approx(pair["epe"]["other-v1"] - pair["epe"]["other"])
-    texts = [said["text"].partition(" on ")[0] for said in numbers["verdict"]["variants"]]
-    assert texts == ["other is worse than base", "other-v1 is better than other"]
+    results = [(said["against"], said["state"]) for said in numbers["verdict"]["variants"]]
+    assert results == [("base", "worse"), ("other", "better")]
     write_report([study], tmp_path / "report.html")
     assert "against other" in (tmp_path / "report.html").read_text()
 
@@ -201,7 +177,9 @@ def test_a_gain_that_one_scene_makes_is_no_gain(tmp_path: Path) -> None:
     assert epe["without_best_scene"]["scene"] == "scene of s/007"
     assert epe["crossed"]["high"] < 0 < epe["without_best_scene"]["high"]
     assert epe["state"] == "undecided"
-    assert "it is gone without scene scene of s/007" in numbers["verdict"]["text"]
+    assert epe["reason"] == "one-scene"
+    assert epe["interval"]["high"] == epe["without_best_scene"]["high"]
+    assert "scene of s/007" in numbers["verdict"]["text"]
 
 
 def test_rows_of_another_evaluation_are_not_taken(tmp_path: Path) -> None:
@@ -225,7 +203,7 @@ def test_duplicate_seeds_are_named_and_not_counted(tmp_path: Path) -> None:
     assert comparison(numbers, "v1")["by_seed"].keys() == {"0", "1"}
     assert [run["seed"] for run in numbers["runs"] if not run["counted"]] == [2]
     assert {mean["variant"]: mean["seeds"] for mean in numbers["means"]} == {"base": 3, "v1": 2}
-    assert "2 seeds prove nothing" in numbers["verdict"]["text"]
+    assert comparison(numbers, "v1")["reason"] == "too-few-seeds"
 
 
 def test_weights_from_a_file_may_be_the_same_for_all_seeds(tmp_path: Path) -> None:

@@ -1,0 +1,80 @@
+"""The two sentences that a report opens with: the question and the setup.
+
+The setup is derived from the configurations of the runs. Unlike a text written by hand, it stays true when
+options on the command line change a study.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from semraft.analysis.conclusion import MAX_LISTED, counted, list_words
+from semraft.analysis.metric_names import metric_label
+from semraft.analysis.runs import Run
+from semraft.analysis.variants import differences
+from semraft.config.data import parse_mixture
+
+_DATASETS = {"world": "synthetic driving scenes", "shapes": "synthetic shapes", "files": "custom files"}
+_SETTINGS = {"loss": "the loss", "model": "the network", "data": "the data", "optim": "the optimization"}
+
+
+def default_question(about: str, references: Mapping[str, str]) -> str:
+    """Return a question for a comparison that states none, or an empty string if nothing is compared.
+
+    Args:
+        about: The description of the study. If it begins with a question, that question is returned.
+        references: The variant that each variant is compared with.
+    """
+    question, mark, _ = about.partition("?")
+    if mark:
+        return f"{question[:1].upper()}{question[1:]}?"
+    if not references:
+        return ""
+    names, bases = list(references), set(references.values())
+    subject = list_words(names, "or") if len(names) <= MAX_LISTED else f"any of {len(names)} variants"
+    return f"Is {subject} better than {bases.pop() if len(bases) == 1 else 'its reference'}?"
+
+
+def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str) -> str:
+    """Describe in one sentence what the runs share, how the variants differ, and which metric decides."""
+    runs = [run for group in groups.values() for run in group]
+    varying = differences(runs)
+    shared = {field: value for field, value in runs[0].config.items() if field not in varying}
+    words = ["Each run" if len(runs) > 1 else "The run", _describe_start(runs, shared)]
+    if steps := shared.get("optim.steps"):
+        words.append(f"for {counted(steps, 'step')}")
+    if mixture := shared.get("data.train"):
+        words.append(f"on {list_words([_DATASETS.get(name, name) for name, _ in parse_mixture(mixture)])}")
+    text = " ".join(words)
+    if limits := list(_describe_supervision(shared)):
+        text += f", with {list_words(limits)}"
+    if len(groups) == 1:
+        return f"{text}."
+    fields = differences([group[0] for group in groups.values()]).keys() - {"recipe"}
+    settings = sorted({_SETTINGS.get(field.partition(".")[0], field) for field in fields})
+    differ = f"differ in {list_words(settings)}" if settings else "have the same settings"
+    return f"{text}; the {len(groups)} variants {differ}, and the deciding metric is {metric_label(metric)}."
+
+
+def _describe_start(runs: Sequence[Run], shared: Mapping[str, Any]) -> str:
+    network = f"RAFT {shared.get('model.arch', '')}".rstrip()
+    weights = {run.config.get("model.weights") or "" for run in runs}
+    if "" in weights:
+        return f"trains {network} from scratch" if len(weights) == 1 else f"trains {network}"
+    if weights == {"small"}:
+        return f"fine-tunes the included {network}"
+    return f"fine-tunes {network} from {Path(weights.pop()).name if len(weights) == 1 else 'a checkpoint'}"
+
+
+def _describe_supervision(shared: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the ways in which the training data or its ground truth is restricted in all runs."""
+    if pairs := shared.get("data.train_pairs"):
+        yield f"only {counted(pairs, 'training pair')} per dataset"
+    if shared.get("data.truth") == "static":
+        yield "the ground truth of moving objects hidden"
+    if (fraction := shared.get("data.truth_frac", 1)) < 1:
+        yield f"ground truth for only {100 * fraction:g} % of the pairs"
+    if conditions := shared.get("data.no_truth_in"):
+        yield f"the ground truth of {list_words(conditions)} scenes hidden"
+    if datasets := shared.get("data.pictures_only"):
+        yield f"only the images of {list_words([_DATASETS.get(name, name) for name in datasets])}"

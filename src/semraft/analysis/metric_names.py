@@ -1,0 +1,66 @@
+"""Names of metrics in plain English, and the check of a study's deciding metric."""
+
+from semraft.analysis.variants import is_compared
+from semraft.metrics import ALL, METRICS, split_metric_name
+
+_METRIC_LABELS = {
+    "epe": "EPE",
+    "epe_image_mean": "per-image EPE",
+    "fl": "Fl",
+    "1px": "1 px accuracy",
+    "3px": "3 px accuracy",
+    "5px": "5 px accuracy",
+    "outliers_3px_pct": "3 px outlier rate",
+    "wauc": "WAUC",
+    "wauc_image_mean": "per-image WAUC",
+    "miou_pct": "mIoU",
+    "iou_pct": "IoU",
+    "temporal_consistency_pct": "temporal consistency",
+    "occlusion_f1_pct": "occlusion F1",
+}
+
+_REGION_LABELS = {
+    "moving": "on moving objects",
+    "boundary": "near class boundaries",
+    "interior": "away from class boundaries",
+    "foreground": "on foreground objects",
+    "noc": "on non-occluded pixels",
+    "out_of_frame": "on pixels that leave the frame",
+    "speed_0_10": "on motion below 10 px",
+    "speed_10_40": "on motion of 10 to 40 px",
+    "speed_40": "on motion above 40 px",
+}
+
+
+def metric_label(metric: str) -> str:
+    """Return the name of a metric as it is written in a sentence.
+
+    Example:
+        >>> metric_label("epe_moving"), metric_label("fl"), metric_label("epe_traffic_sign")
+        ('EPE on moving objects', 'Fl', 'EPE on traffic sign pixels')
+    """
+    name, region = split_metric_name(metric)
+    label = _METRIC_LABELS.get(name, name)
+    if region == ALL:
+        return "overall EPE" if name == "epe" else label
+    if region.startswith("iter_") and region.removeprefix("iter_").isdecimal():
+        return f"{label} after iteration {int(region.removeprefix('iter_')) + 1}"
+    if region.startswith("condition_"):
+        return f"{label} in {region.removeprefix('condition_')} scenes"
+    return f"{label} {_REGION_LABELS.get(region) or 'on ' + region.replace('_', ' ') + ' pixels'}"
+
+
+def require_deciding_metric(metric: str, where: str) -> None:
+    """Check that variants can be ranked by a metric.
+
+    The region is not checked, because the classes and conditions depend on the dataset. The verdict reports a
+    region that a validation set does not have.
+
+    Raises:
+        ValueError: The metric is unknown, or neither a higher nor a lower value is better.
+    """
+    if not is_compared(metric):
+        raise ValueError(
+            f"{where}: {metric!r} cannot decide a comparison. Use one of "
+            f"{', '.join(filter(is_compared, METRICS))}, optionally with a region, as in epe_moving"
+        )

@@ -1,0 +1,54 @@
+"""`semraft recipes` and `semraft study list` show every entry once, in groups, with the experiments last."""
+
+import json
+import re
+
+import pytest
+
+from semraft.cli.main import run
+from semraft.config import changed
+from semraft.config.purpose import Purpose, purpose_of
+from semraft.config.recipes import WORLD
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        (
+            ["recipes"],
+            {
+                "world-base": Purpose.START,
+                "files-semantic": Purpose.OWN_DATA,
+                "viper+virtual-kitti-baseline": Purpose.PUBLIC_DATA,
+                "pretrain-3": Purpose.PRETRAINING,
+                "world-decoder": Purpose.EXPERIMENT,
+                "fault-flow-scale": Purpose.FAULT,
+            },
+        ),
+        (
+            ["study", "list"],
+            {
+                "smoke": Purpose.START,
+                "files": Purpose.OWN_DATA,
+                "origin": Purpose.PUBLIC_DATA,
+                "divergence-seeds": Purpose.EXPERIMENT,
+            },
+        ),
+    ],
+)
+def test_listings_are_grouped_by_purpose(command, expected, capsys):
+    assert run([*command, "--json"]) == 0
+    names = list(json.loads(capsys.readouterr().out))
+    assert run(command) == 0
+    groups = {
+        Purpose(block.partition(":\n")[0]): re.findall(r"(?m)^  (\S+)", block)
+        for block in capsys.readouterr().out.split("\n\n")
+    }
+    assert list(groups) == list(expected.values())
+    assert sorted(name for group in groups.values() for name in group) == sorted(names)
+    assert all(name in groups[purpose] for name, purpose in expected.items())
+
+
+def test_a_new_recipe_is_grouped_by_its_data():
+    assert purpose_of(changed(WORLD, data={"train": "world:0.5,files:0.5"})) is Purpose.OWN_DATA
+    assert purpose_of(changed(WORLD, data={"train": "world,spring"})) is Purpose.PUBLIC_DATA
