@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
 from semraft.storage.records import Count, DamagedFile, read_json
+from semraft.storage.versions import check_json_format
 
 STUDY, RUNS = "study.json", "runs"
 """In the folder of a study: its description, and the folder of its run directories."""
@@ -44,6 +45,7 @@ def read_study(folder: Path) -> dict[str, Any]:
     """
     if not (folder / STUDY).is_file():
         raise ValueError(f"{folder} is no study: it has no {STUDY}")
+    check_json_format(folder / STUDY, "study")
     study = read_json(folder / STUDY, StudyFile)
     for name in study["variants"]:
         if not re.fullmatch(VARIANT, name):

@@ -7,10 +7,11 @@ seen under both names. Nothing is imported until an old path is requested.
 import sys
 from collections.abc import Sequence
 from importlib import import_module
-from importlib.abc import Loader, MetaPathFinder
+from importlib.abc import InspectLoader, Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
-from types import ModuleType
+from types import CodeType, ModuleType
+from typing import cast
 
 MOVED_MODULES: dict[str, str] = {
     "semraft.records": "semraft.storage.records",
@@ -35,6 +36,10 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.studies.catalog": "semraft.experiments.catalog",
     "semraft.studies.answer": "semraft.experiments.answer",
     "semraft.studies.divergence": "semraft.experiments.divergence",
+    # Paths of the first release.
+    "semraft.recipes": "semraft.compat.recipes",
+    "semraft.cli.__main__": "semraft.__main__",
+    "semraft.data.formats": "semraft.data.files.formats",
 }
 """Old module path -> current path. A package stands for its submodules too."""
 
@@ -56,9 +61,14 @@ class MovedModuleFinder(MetaPathFinder, Loader):
     ) -> ModuleSpec | None:
         """Return a spec for an old path whose current module exists."""
         current = current_path(fullname)
-        if current is None or find_spec(current) is None:
-            return None
-        return ModuleSpec(fullname, self, loader_state=current)
+        found = find_spec(current) if current else None
+        return found and ModuleSpec(fullname, self, origin=found.origin, loader_state=current)
+
+    def get_code(self, fullname: str) -> CodeType:
+        """Return the code of the current module, which `python -m` runs."""
+        found = find_spec(current_path(fullname) or fullname)
+        assert found is not None
+        return cast(CodeType, cast(InspectLoader, found.loader).get_code(found.name))
 
     def exec_module(self, module: ModuleType) -> None:
         """Replace the empty placeholder by the current module: an import returns what `sys.modules` holds."""

@@ -14,6 +14,7 @@ from typing import Any
 from semraft.analysis.study_file import DEFAULT_METRIC, STUDY, VARIANT, read_study
 from semraft.config import RunConfig, flat, load_config, to_json
 from semraft.runs.directory import write_text
+from semraft.storage.versions import FORMAT_VERSIONS
 
 JOBS = "jobs"
 START = "start"
@@ -108,6 +109,7 @@ class Study:
             name: value for name, value in of_base.items() if all(t[name] == value for t in tables.values())
         }
         return {
+            "format": FORMAT_VERSIONS["study"],
             "name": self.name,
             "about": self.about,
             "question": self.question,

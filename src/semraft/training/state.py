@@ -33,6 +33,7 @@ from semraft.runs import directory
 from semraft.storage.atomic import atomic_write
 from semraft.storage.records import Count, DamagedFile
 from semraft.storage.user_code import PluginRecord
+from semraft.storage.versions import LaterFormat
 from semraft.training.optim import make_optimizer
 
 
@@ -252,6 +253,8 @@ def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
     last = run / directory.CHECKPOINTS / "last.pt"
     try:
         return load_checkpoint(last)
+    except LaterFormat:
+        raise  # The file is intact, so an older checkpoint must not replace it.
     except UNREADABLE as error:
         reason = str(error).removeprefix(f"{last}: ").partition("\n")[0]
     for older in reversed(checkpoints_of(run, "step")):
