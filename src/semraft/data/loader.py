@@ -230,9 +230,9 @@ class _Steps(Dataset[_Result]):
 
 
 def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[TrainingBatch, None, None]:
-    before = signal.getsignal(signal.SIGCHLD)
+    before = signal.getsignal(signal.SIGCHLD) if hasattr(signal, "SIGCHLD") else None  # Not on Windows.
     batches: Any = iter(loader)
-    if threading.current_thread() is threading.main_thread():
+    if before is not None and threading.current_thread() is threading.main_thread():
         # DataLoader's own handler would raise in the midst of a step, wherever a worker's death is heard of.
         signal.signal(signal.SIGCHLD, before)
     try:

@@ -1,17 +1,17 @@
 """The lock of a run's folder: one process at a time writes into it."""
 
 import errno
-import fcntl
 import os
 import socket
 import sys
 from pathlib import Path
 from typing import IO
 
+from semraft.storage.locks import NO_LOCKS as NO_LOCKS
+from semraft.storage.locks import lock_file
+
 LOCK = "training.lock"
 """File in a run's folder, with the process that holds the lock; it stays when that has ended."""
-NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
-"""Refusals of a file system without locks: NFS without lockd, Lustre without -o flock."""
 
 
 def lock_run(run: Path) -> IO[str]:
@@ -24,7 +24,7 @@ def lock_run(run: Path) -> IO[str]:
     run.mkdir(parents=True, exist_ok=True)
     file = open(run / LOCK, "a+")  # noqa: SIM115 - the caller closes it when the training is over.
     try:
-        fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        lock_file(file, wait=False, per_process=True)
     except OSError as error:
         if error.errno in NO_LOCKS:
             print(f"! {file.name}: this file system has no locks, start no second training", file=sys.stderr)

@@ -1,14 +1,16 @@
 """Files that are written: whole or not at all, on the disk before they have their name, named in errors."""
 
-import fcntl
 import json
 import math
 import os
 import shutil
+import uuid
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO
+
+from semraft.storage import locks
 
 
 @contextmanager
@@ -23,14 +25,20 @@ def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
         with errors_with_path(path), open(path, "wb") as file:
             yield file
         return
-    partial = path.with_name(f".{path.name}.partial")
-    with errors_with_path(path), _open_alone(partial) as file:
+    # Without locks, each writer needs a temporary file of its own.
+    partial = path.with_name(f".{path.name}{'' if locks.HAS_LOCKS else f'.{uuid.uuid4().hex}'}.partial")
+    with errors_with_path(path), _open_alone(partial) if locks.HAS_LOCKS else open(partial, "xb") as file:
         try:
             yield file
             file.flush()
             os.fsync(file.fileno())
+            if not locks.HAS_LOCKS:  # Windows cannot rename or remove an open file.
+                file.close()
             os.replace(partial, path)
         except BaseException:
+            if not locks.HAS_LOCKS:
+                with suppress(OSError):
+                    file.close()
             partial.unlink(missing_ok=True)
             with suppress(OSError):  # The bytes in the buffer: a full disk refuses them a second time.
                 file.close()
@@ -85,7 +93,7 @@ def errors_with_path(path: Path) -> Iterator[None]:
         reason = f"{path} can't be written: {error.strerror or error}"
         with suppress(OSError):
             folder = path.resolve().parent
-            disk = next(part for part in (folder, *folder.parents) if part.is_mount())
+            disk = next(part for part in (folder, *folder.parents) if os.path.ismount(part))
             free_mb = shutil.disk_usage(folder).free / 1e6
             reason += f" (the disk at {disk} has {free_mb:.1f} MB free)"
         raise OSError(error.errno, reason) from error
@@ -98,7 +106,7 @@ def _open_alone(path: Path) -> BinaryIO:
             path.unlink()
         file = open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o666), "wb")  # noqa: SIM115
         with suppress(OSError):  # A file system without locks.
-            fcntl.flock(file, fcntl.LOCK_EX)
+            locks.lock_file(file, wait=True)
         with suppress(FileNotFoundError):
             if os.path.samestat(os.fstat(file.fileno()), path.stat(follow_symlinks=False)):
                 file.truncate(0)
