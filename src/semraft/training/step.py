@@ -140,7 +140,7 @@ def backward(
             flow = batch_gradients(scale(flow_loss), trained)
         total, kept_frac = combine(flow, terms, config.loss)
         for parameter, gradient in zip(trained, total, strict=True):
-            parameter.grad = gradient
+            parameter.grad = None if gradient is None else _with_strides_of(parameter, gradient)
         for parameter in state.model.optional_parameters():
             parameter.grad = torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
     with record_function("optimiser"):
@@ -153,6 +153,16 @@ def backward(
         loss_scale=loss_scale,
         separation_s=separation_s if is_plain else 0.0,
         norm=norm,
+    )
+
+
+def _with_strides_of(parameter: Tensor, gradient: Tensor) -> Tensor:
+    """Give a gradient the strides of its parameter, which CUDA's fused AdamW requires.
+
+    `backward()` does this itself, but `torch.autograd.grad` returns the layout of the convolution.
+    """
+    return (
+        gradient if gradient.stride() == parameter.stride() else torch.empty_like(parameter).copy_(gradient)
     )
 
 
