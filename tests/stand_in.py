@@ -164,6 +164,7 @@ def perform(operation: Any, args: Any, kwargs: dict[str, Any]) -> Any:
     goes_there = asked is not None and torch.device(asked).type == NAME
     if is_there:
         refuse_strangers(operation, leaves)
+        refuse_unequal_strides(operation, args)
     if is_there or goes_there:
         for tally in TALLIES:
             tally.count(operation, args, kwargs)
@@ -198,6 +199,19 @@ def refuse_strangers(operation: Any, leaves: list[Any]) -> None:
     if strangers:
         shape = tuple(strangers[0].shape)
         raise RuntimeError(f"{operation}: a tensor of the CPU, {shape}, among the stand-in's")
+
+
+def refuse_unequal_strides(operation: Any, args: Any) -> None:
+    """Raise if a fused optimizer gets a gradient or a moment with other strides than its parameter.
+
+    CUDA's fused kernels walk through all these tensors by address (ForeachUtils.h).
+    """
+    if operation._schema.name.startswith("aten::_fused_adam"):
+        for parameter, *others in zip(*args[:4], strict=True):
+            if any(other.stride() != parameter.stride() for other in others):
+                raise RuntimeError(
+                    "params, grads, exp_avgs, and exp_avg_sqs must have same dtype, device, and layout"
+                )
 
 
 def leaves_of(args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[Any]:
@@ -266,6 +280,7 @@ def over_here(kernels: Any) -> Callable[[Tensor], Any]:
         return run
 
     wrapped = SimpleNamespace(**{name: on_there(getattr(kernels, name)) for name in KERNELS})
+    wrapped.NEEDS_TRIAL = getattr(kernels, "NEEDS_TRIAL", False)
     return lambda features: wrapped if features.dtype == torch.float32 else None
 
 

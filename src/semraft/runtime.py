@@ -5,7 +5,9 @@ import os
 import platform
 import subprocess
 import sys
-from collections.abc import Sequence
+import warnings
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
@@ -19,6 +21,8 @@ from semraft import distributed
 from semraft.config import ModelConfig, Precision
 from semraft.config.data import CORES
 from semraft.distributed import Processes as Processes
+from semraft.kernels.gpu.hardware import unusable_gpu
+from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
@@ -58,61 +62,127 @@ def bound_kernel_caches() -> None:
 
 
 def choose_device(name: str) -> torch.device:
-    """The device called `name`, made torch's current one.
+    """Select a device for prediction or evaluation, and make it torch's current device.
 
-    `auto` is this process's accelerator (cuda, xpu, mps) if torch has one and it computes what the CPU does;
-    else the CPU. It says which, and why. Without a number it is that of the process on its machine.
+    `auto` selects this process's accelerator (cuda, xpu or mps) if it passes a trial against the CPU, and
+    prints its name. If an accelerator is present but unusable, `auto` prints the cause and selects the CPU.
 
     Raises:
-        ValueError: A device that torch does not have here, or can't compute on; or a process among several
-            whose accelerator computes something else.
+        ValueError: The device does not exist, or one of several processes cannot use its accelerator.
     """
-    accelerator = torch.accelerator.current_accelerator() if torch.accelerator.is_available() else None
-    kind, count = (accelerator.type, torch.accelerator.device_count()) if accelerator else ("", 0)
-    known = f"use auto, cpu, {kind} or {kind}:N" if kind else "use auto or cpu, torch has no other"
-    try:
-        device = torch.device((kind or "cpu") if name == "auto" else name)
-    except RuntimeError as error:
-        raise ValueError(f"no device is called {name!r}: {known}") from error
-    if device.type == "cpu":
-        return torch.device("cpu")
-    if device.type not in (kind, "cuda"):
-        raise ValueError(f"torch can't train or score on {name!r} here: {known}")
-    if device.type != kind or (device.index or 0) >= count:
-        raise ValueError(f"no GPU {device}: torch sees {count} here; use --device cpu")
-    rank = int(os.environ.get("LOCAL_RANK", "0"))
-    if ":" not in name:
-        device = torch.device(kind, rank % count)  # A launcher may show each process one device, its own.
-    torch.accelerator.set_device_index(device.index)
-    # float32 is float32: cuDNN would round what it convolves to the 10 bits of TF32.
-    torch.backends.cudnn.allow_tf32 = False
-    if name != "auto":
-        return device
-    if why := misfit(device):
-        if int(os.environ.get("WORLD_SIZE", "1")) > 1:
-            raise ValueError(f"{device} can't be used, {why}: take --device cpu for all processes")
-        print(f"! device: cpu, because {device} can't be used: {why}", file=sys.stderr)
-        return torch.device("cpu")
-    if rank == 0:
+    device, problem = _find_device(name, trial=name == "auto")
+    if problem and (name != "auto" or int(os.environ.get("WORLD_SIZE", "1")) > 1):
+        raise ValueError(f"{problem}; to run on the CPU, pass --device cpu to all processes")
+    if problem:
+        print(f"! device: cpu, because {problem}", file=sys.stderr)
+    elif name == "auto" and device.type != "cpu" and _local_rank() == 0:
         print(f"device: {device} ({device_name(device)})", file=sys.stderr)
     return device
 
 
-def misfit(device: torch.device) -> str:
-    """The reason why networks can't be trained on a device as on the CPU; empty if they can.
+def choose_training_device(name: str) -> torch.device:
+    """Select a device for training, and make it torch's current device.
 
-    The smallest RAFT sees a pair of random images on both, and learns from it; sums are in float64.
+    Unlike `choose_device`, this never falls back to the CPU, where a job would use up its time limit.
+
+    Raises:
+        ValueError: The device does not exist, or an accelerator is present but unusable and `name` is not
+            "cpu".
+    """
+    device, problem = _find_device(name, trial=True)
+    if problem:
+        raise ValueError(f"{problem}; to train on the CPU instead, pass --device cpu")
+    return device
+
+
+def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
+    """Return the device and "", or the CPU and the reason why the accelerator cannot be used.
+
+    A name without an index selects the device of this process's local rank.
+    """
+    cpu = torch.device("cpu")
+    if name == "cpu":
+        return cpu, ""
+    with warnings.catch_warnings(record=True) as caught:  # torch reports an old driver only as a warning.
+        warnings.simplefilter("always")
+        accelerator = torch.accelerator.current_accelerator() if torch.accelerator.is_available() else None
+    torch_warning = next((str(found.message).partition("\n")[0] for found in caught), "")
+    kind, count = (accelerator.type, torch.accelerator.device_count()) if accelerator else ("", 0)
+    known = f"use auto, cpu, {kind} or {kind}:N" if kind else "use auto or cpu"
+    if name == "auto" and not kind:
+        return cpu, unusable_gpu(torch_warning)
+    try:
+        device = torch.device(kind if name == "auto" else name)
+    except RuntimeError as error:
+        raise ValueError(f"unknown device {name!r}: {known}") from error
+    if device.type == "cpu":
+        return cpu, ""
+    if device.type not in (kind, "cuda"):
+        raise ValueError(f"torch cannot run on {name!r} here: {known}")
+    if not kind and (problem := unusable_gpu(torch_warning)):
+        return cpu, problem
+    if device.type != kind or (device.index or 0) >= count:
+        raise ValueError(f"no GPU {device}: torch sees {count} here; use --device cpu")
+    if ":" not in name:
+        device = torch.device(kind, _local_rank() % count)  # A launcher may show a process only its device.
+    try:
+        torch.accelerator.set_device_index(device.index)
+    except RuntimeError as error:  # For example, another process has the GPU in exclusive mode.
+        return cpu, f"{device} cannot be used: {describe_error(error)}"
+    # By default cuDNN rounds the inputs of float32 convolutions to the 10 bits of TF32.
+    torch.backends.cudnn.allow_tf32 = False
+    if trial and (problem := misfit(device)):
+        return cpu, f"{device} cannot be used: {problem}"
+    return device, ""
+
+
+def _local_rank() -> int:
+    return int(os.environ.get("LOCAL_RANK", "0"))
+
+
+def describe_device(device: torch.device, precision: str, processes: Processes, workers: int) -> str:
+    """Describe what a training run computes on, in one line."""
+    details = [precision, f"loader workers: {workers}"]
+    if device.type == "cpu":
+        details.insert(1, f"threads: {torch.get_num_threads()}")
+    if processes.count > 1:
+        details.append(f"processes: {processes.count}")
+    return f"device: {device} ({device_name(device)}), {', '.join(details)}"
+
+
+@contextmanager
+def deterministic_algorithms(enabled: bool) -> Iterator[None]:
+    """Request deterministic algorithms from torch inside a `with` block, if `enabled`.
+
+    Enter the block before the first CUDA operation, because cuBLAS reads its workspace setting only once. An
+    operation without a deterministic implementation still runs, and torch names it in a warning.
+    """
+    if not enabled or torch.are_deterministic_algorithms_enabled():
+        yield
+        return
+    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
+    torch.use_deterministic_algorithms(True, warn_only=True)
+    try:
+        yield
+    finally:
+        torch.use_deterministic_algorithms(False)
+
+
+def misfit(device: torch.device) -> str:
+    """Explain why a device cannot train a network as the CPU does, or return "" if it can.
+
+    The smallest RAFT runs forward and backward on a pair of random images, on the device and on the CPU.
     """
     generator = torch.Generator().manual_seed(0)
     images = [255 * torch.rand(1, 3, 64, 72, generator=generator) for _ in range(2)]
     try:
         expected, found = (_trial(place, images) for place in (torch.device("cpu"), device))
-    except (RuntimeError, TypeError, NotImplementedError) as error:  # An operation that it does not have.
-        return str(error).splitlines()[0]
+    except Exception as error:  # A missing operation, a full GPU, or a GPU that this torch was not built for.
+        return describe_error(error)
     for name, values in expected.items():
         apart = float((found[name] - values).norm() / values.norm())
         if not apart <= TRIAL_TOLERANCE:
-            return f"its {name} of a small network is {100 * apart:.2g} % from the CPU's"
+            return f"the {name} of a small network differs from the CPU's by {100 * apart:.2g} %"
     return ""
 
 
@@ -120,10 +190,11 @@ def _trial(device: torch.device, images: Sequence[Tensor]) -> dict[str, Tensor]:
     """A small network's flow and gradient, on the CPU."""
     # In float64 on the CPU: as exact as it gets, and by plain operations, without the CPU's compiled loops.
     dtype = torch.float64 if device.type == "cpu" else torch.float32
-    model = build_model(ModelConfig(arch="tiny"), seed=0).to(device, dtype)
-    image1, image2 = (image.to(device, dtype) for image in images)
-    flow = model(image1, image2, 2).flow
-    flow.abs().mean().backward()
+    with torch.inference_mode(False), torch.enable_grad():
+        model = build_model(ModelConfig(arch="tiny"), seed=0).to(device, dtype)
+        image1, image2 = (image.to(device, dtype, copy=True) for image in images)
+        flow = model(image1, image2, 2).flow
+        flow.abs().mean().backward()
     gradients = [parameter.grad for parameter in model.parameters() if parameter.grad is not None]
     gradient = torch.cat([gradient.double().flatten() for gradient in gradients])
     return {"flow": flow.detach().double().cpu(), "gradient": gradient.cpu()}
@@ -169,13 +240,21 @@ def choose_precision(name: str, device: torch.device) -> Precision:
     if name == "auto":
         if device.type == "cuda":
             return "bfloat16" if torch.cuda.get_device_capability(device) >= (8, 0) else "float16"
-        known = torch.cpu.get_capabilities()
-        return "bfloat16" if known.get("avx512_bf16") or known.get("amx_bf16") else "float32"
+        return "bfloat16" if _cpu_has_bfloat16() else "float32"
     if name == "float16" and device.type == "cpu":
         raise ValueError("precision float16 needs a GPU: use bfloat16 or float32 on a CPU")
     if name not in get_args(Precision):
-        raise ValueError(f"no precision is called {name!r}: use auto, {', '.join(get_args(Precision))}")
+        raise ValueError(f"unknown precision {name!r}: use auto, {', '.join(get_args(Precision))}")
     return cast(Precision, name)
+
+
+def _cpu_has_bfloat16() -> bool:
+    """Check whether the CPU multiplies bfloat16 numbers natively."""
+    if hasattr(torch.cpu, "get_capabilities"):
+        known = torch.cpu.get_capabilities()
+        return bool(known.get("avx512_bf16") or known.get("amx_bf16"))
+    queries = ("_is_avx512_bf16_supported", "_is_amx_tile_supported")  # Before torch 2.11.
+    return any(getattr(torch.cpu, query, bool)() for query in queries)
 
 
 def synchronize(device: torch.device) -> None:

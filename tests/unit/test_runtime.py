@@ -17,18 +17,23 @@ from semraft.kernels.conv2d import autocast
 CPU = torch.device("cpu")
 
 
-def test_automatic_precision_on_a_cpu_is_what_it_multiplies_natively() -> None:
-    capabilities = torch.cpu.get_capabilities()
-    native = capabilities.get("avx512_bf16") or capabilities.get("amx_bf16")
-    assert runtime.choose_precision("auto", CPU) == ("bfloat16" if native else "float32")
+def test_automatic_precision_on_a_cpu_is_what_it_multiplies_natively(monkeypatch: pytest.MonkeyPatch) -> None:
+    for capabilities, expected in (({"avx2": True}, "float32"), ({"amx_bf16": True}, "bfloat16")):
+        monkeypatch.setattr(torch.cpu, "get_capabilities", capabilities.copy, raising=False)
+        assert runtime.choose_precision("auto", CPU) == expected
+    monkeypatch.delattr(torch.cpu, "get_capabilities")  # As in torch 2.7.
+    monkeypatch.setattr(torch.cpu, "_is_amx_tile_supported", lambda: False, raising=False)
+    for is_native, expected in ((False, "float32"), (True, "bfloat16")):
+        monkeypatch.setattr(torch.cpu, "_is_avx512_bf16_supported", is_native.__bool__, raising=False)
+        assert runtime.choose_precision("auto", CPU) == expected
 
 
 def test_impossible_choices_are_refused() -> None:
     with pytest.raises(ValueError, match="needs a GPU"):
         runtime.choose_precision("float16", CPU)
-    with pytest.raises(ValueError, match="no precision"):
+    with pytest.raises(ValueError, match="int4"):
         runtime.choose_precision("int4", CPU)
-    with pytest.raises(ValueError, match="no device"):
+    with pytest.raises(ValueError, match="abacus"):
         runtime.choose_device("abacus")
 
 
@@ -62,6 +67,7 @@ def have(monkeypatch: pytest.MonkeyPatch) -> Have:
 
 def test_devices_without_an_accelerator(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(torch.accelerator, "is_available", lambda: False)
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "")
     assert runtime.choose_device("auto") == runtime.choose_device("cpu") == CPU
     for name in ("cuda", "cuda:99"):
         with pytest.raises(ValueError, match=f"no GPU {name}: torch sees 0 here; use --device cpu"):
@@ -97,7 +103,7 @@ def test_any_accelerator_is_taken_and_named(
 def test_devices_that_compute_nothing_are_refused(have: Have) -> None:
     """Red when: `meta`, which every torch has and which holds no numbers, gets as far as a traceback."""
     for name in ("meta", "xla", "vulkan"):
-        with pytest.raises(ValueError, match=f"can't train or score on '{name}' here: use auto or cpu"):
+        with pytest.raises(ValueError, match=f"on '{name}' here: use auto or cpu"):
             runtime.choose_device(name)
     have("cuda", 1)
     for name in ("meta", "xpu"):
@@ -112,10 +118,14 @@ def test_a_device_that_computes_something_else_is_left(
     have("mps", 1)
     monkeypatch.setattr(runtime, "misfit", lambda device: "it has no float64")
     assert runtime.choose_device("auto") == CPU
-    assert capsys.readouterr().err == "! device: cpu, because mps:0 can't be used: it has no float64\n"
+    assert capsys.readouterr().err == "! device: cpu, because mps:0 cannot be used: it has no float64\n"
+    for name in ("auto", "mps"):
+        with pytest.raises(ValueError, match=r"it has no float64.*--device cpu"):
+            runtime.choose_training_device(name)
+    assert runtime.choose_training_device("cpu") == CPU
     assert runtime.choose_device("mps") == torch.device("mps", 0)  # Who asks for it knows.
     monkeypatch.setenv("WORLD_SIZE", "2")
-    with pytest.raises(ValueError, match="take --device cpu for all processes"):
+    with pytest.raises(ValueError, match="--device cpu"):
         runtime.choose_device("auto")
 
 
@@ -136,9 +146,9 @@ def test_what_a_device_computes_is_compared_with_the_cpu(monkeypatch: pytest.Mon
         return runtime.misfit(CPU)
 
     assert wrong("gradient", 1.001) == ""
-    assert wrong("gradient", 1.1) == "its gradient of a small network is 10 % from the CPU's"
-    assert wrong("flow", 1.1).startswith("its flow")
-    assert wrong("flow", math.nan).startswith("its flow")
+    assert wrong("gradient", 1.1).endswith("by 10 %")
+    assert "flow" in wrong("flow", 1.1)
+    assert "flow" in wrong("flow", math.nan)
 
 
 @pytest.mark.parametrize(

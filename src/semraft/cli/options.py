@@ -12,7 +12,7 @@ import tyro
 from tyro.conf import arg
 
 from semraft.compat.options import apply_retired_options, split_retired_options
-from semraft.config import RunConfig, TermConfig, parse_term, term_text
+from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
 
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
@@ -34,6 +34,10 @@ Finish = Annotated[
     ),
 ]
 Device = Annotated[str, arg(help="auto, cpu, cuda or cuda:N.")]
+Kernels = Annotated[
+    KernelChoice,
+    arg(help="The correlation lookup. auto: the device's kernels if they work. plain: PyTorch operations."),
+]
 PrecisionName = Annotated[
     Literal["as-validated", "auto", "float32", "bfloat16", "float16"],
     arg(

@@ -8,6 +8,7 @@ from semraft.config.run import HEADS as HEADS
 from semraft.config.run import Conditioning as Conditioning
 from semraft.config.run import CorrelationKind as CorrelationKind
 from semraft.config.run import Head as Head
+from semraft.config.run import KernelChoice as KernelChoice
 from semraft.config.run import LossConfig as LossConfig
 from semraft.config.run import ModelConfig as ModelConfig
 from semraft.config.run import OptimConfig as OptimConfig

@@ -31,6 +31,8 @@ OWN_OPTIONS: dict[str, str | int | float] = {
     "prior": 0.05,
 }
 """Former fields of every loss term, which only some terms read, with their defaults."""
+ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False}
+"""Fields that earlier versions did not write, with the values that describe their runs."""
 
 
 def read_upgraded(path: Path) -> dict[str, Any]:
@@ -42,7 +44,7 @@ def read_upgraded(path: Path) -> dict[str, Any]:
     if path.name == "config.json":  # Every reader of a run directory starts with this file.
         check_json_format(path.with_name("environment.json"), "run")
     try:
-        return upgraded(read_json(path, dict))
+        return ADDED | upgraded(read_json(path, dict))
     except (AttributeError, KeyError, TypeError) as error:
         raise DamagedFile(path, f"is no run configuration: {error}") from error
 

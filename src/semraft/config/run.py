@@ -26,6 +26,9 @@ Recompute = Literal["auto", "nothing", "ends", "everything"]
 CorrelationKind = Literal["all-pairs", "on-demand", "auto"]
 """Source of correlation windows; `auto` takes what is faster, or fits, for the size at hand."""
 
+KernelChoice = Literal["auto", "plain"]
+"""Implementation of the correlation lookup: the device's kernels if they work, or only PyTorch operations."""
+
 Head = Literal["occlusion", "decoder", "decoder-down"]
 """Heads beside flow: occlusion, and classes decoded at 1/8 or from two stages below."""
 HEADS: tuple[Head, ...] = typing.get_args(Head)
@@ -215,7 +218,13 @@ class RunConfig:
     tracker: Literal["tensorboard", "clearml"] = "tensorboard"
     """Where curves go besides metrics.jsonl: TensorBoard, or ClearML as well."""
     device: str = "auto"
-    """`auto`, `cpu`, `cuda` or `cuda:1`."""
+    """`auto`, `cpu`, `cuda` or `cuda:1`. `auto` stops with an error if a GPU is present but unusable."""
+    kernels: KernelChoice = "auto"
+    """The correlation lookup: `auto` uses Triton kernels on a GPU if they pass a check, and Numba kernels on
+    a CPU. `plain` uses only PyTorch operations."""
+    deterministic: bool = False
+    """Use deterministic algorithms on a GPU, so that a repeated or resumed run is bit-identical. This is
+    slower. Runs on a CPU do not need it."""
     log_every: int = 100
     """Steps between lines of training metrics."""
     validate_every: int = 5000
@@ -240,6 +249,9 @@ class RunConfig:
         every = ("log_every", "validate_every", "checkpoint_every")
         require_range(self, "", 1, math.inf, "num_updates", "validation_updates", *every)
         require_range(self, "", 0, math.inf, "health_every", "saved_pairs")
+        adds_atomically = self.model.correlation == "on-demand" and self.device != "cpu"
+        expected = "all-pairs or auto with --deterministic, except with --device cpu"
+        require(not (self.deterministic and adds_atomically), "model.correlation", "on-demand", expected)
         require(0 <= self.seed < 2**63, "seed", self.seed, "0 or more, below 2^63")
 
 

@@ -43,8 +43,27 @@ def require_cache() -> None:
         )
 
 
+def require_triton_cache() -> None:
+    """Set TRITON_CACHE_DIR to a temporary folder if Triton's default cache cannot be written."""
+    if os.environ.get("TRITON_CACHE_DIR"):
+        return
+    default = Path(os.environ.get("TRITON_HOME") or os.path.expanduser("~"), ".triton", "cache")
+    try:
+        default.mkdir(parents=True, exist_ok=True)
+        tempfile.TemporaryFile(dir=default).close()
+    except OSError:
+        os.environ["TRITON_CACHE_DIR"] = folder = str(_own_temporary_folder() / "triton")
+        print(
+            f"! {default} cannot be written: GPU kernels are cached in {folder}; set TRITON_CACHE_DIR to "
+            "keep them in a permanent folder",
+            file=sys.stderr,
+        )
+
+
 def _own_temporary_folder() -> Path:
-    """A folder that nobody else can write: compiled code in it is loaded and run."""
+    """Return a folder that nobody else can write, because compiled code in it is loaded and run."""
+    if not hasattr(os, "getuid"):  # Windows
+        return Path(tempfile.mkdtemp(prefix="semraft-"))
     folder = Path(tempfile.gettempdir(), f"semraft-{os.getuid()}")
     folder.mkdir(mode=0o700, exist_ok=True)
     found = folder.lstat()

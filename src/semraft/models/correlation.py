@@ -11,6 +11,8 @@ Everything here is in float32 (or the features' own float64) whatever the autoca
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
+from importlib import import_module
 from types import ModuleType
 from typing import Any, Literal
 
@@ -21,8 +23,9 @@ from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
 from semraft.config import CorrelationKind
-from semraft.kernels.compiled import has_cpu_kernel
+from semraft.kernels.compiled import has_cpu_kernel, require_triton_cache
 from semraft.kernels.conv2d import in_fast_format
+from semraft.models.kernel_choice import describe_error, kernels_work, prefers_plain, reject_kernels
 from semraft.models.memory import volumes_fit
 
 CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
@@ -114,9 +117,13 @@ def make_lookup(
     Raises:
         ValueError: `on-demand` where there is no kernel for it.
     """
-    kernels = correlation_kernels(features1)
+    device = features1.device
+    kernels = None if prefers_plain(device) else correlation_kernels(features1)
+    needs_trial = getattr(kernels, "NEEDS_TRIAL", False)
+    if needs_trial and not kernels_work(kernels, lookup, device, levels, radius, features1.shape[1]):
+        kernels = None
     if kernels is None:
-        if kind == "on-demand":
+        if kind == "on-demand" and not prefers_plain(device):
             where = f"{features1.dtype} on {features1.device.type}"
             raise ValueError(f"correlation on demand has no kernel for {where}: take all-pairs or auto")
         volumes = pyramid(features1, features2, levels)
@@ -148,6 +155,8 @@ def choose(
     if features.device.type == "cpu":
         limit = CHEAPER_ON_DEMAND_CELLS["training" if trains else "inference"]
         return "on-demand" if cells > limit * num_updates else "all-pairs"
+    if trains and torch.are_deterministic_algorithms_enabled():
+        return "all-pairs"  # On demand, gradients are added by atomic operations in an arbitrary order.
     return "all-pairs" if volumes_fit(batch, cells, trains, features.device) else "on-demand"
 
 
@@ -211,13 +220,23 @@ def correlation_kernels(features: Tensor) -> ModuleType | None:
         from semraft.kernels.cpu import correlation_numba
 
         return correlation_numba
-    if features.device.type == "cuda" and features.dtype == torch.float32:
-        try:
-            from semraft.kernels.gpu import correlation_triton
-        except ImportError:  # Triton exists for Linux alone.
-            return None
-        return correlation_triton
+    if (
+        features.device.type == "cuda"
+        and features.dtype == torch.float32
+        and not torch.compiler.is_exporting()
+    ):
+        return _import_triton_kernels(features.device)
     return None
+
+
+@cache
+def _import_triton_kernels(device: torch.device) -> ModuleType | None:
+    try:
+        require_triton_cache()
+        return import_module("semraft.kernels.gpu.correlation_triton")
+    except Exception as error:  # Triton is missing, or its version does not accept the kernels.
+        reject_kernels(device, describe_error(error))
+        return None
 
 
 def _stored_volume(kernels: ModuleType, features1: Tensor, averaged2: list[Tensor], radius: int) -> Read:

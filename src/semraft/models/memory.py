@@ -20,6 +20,8 @@ KEPT_FRAC = 1 / 2
 """Part of the free memory for kept activations; losses and the backward pass need the rest."""
 VOLUME_FRAC = 1 / 4
 """Part of the free memory for a stored correlation volume and its gradient."""
+DETERMINISTIC_FRAC = 3 / 4
+"""Fraction of the total memory that counts as free with deterministic algorithms, whatever is in use."""
 KEPT_BYTES_PX: dict[RecomputeMode, dict[str, tuple[int, int]]] = {
     "nothing": {"large": (3450, 290), "small": (1490, 95), "tiny": (450, 95)},
     "ends": {"large": (90, 230), "small": (65, 95), "tiny": (55, 55)},
@@ -36,9 +38,16 @@ def free_bytes(device: torch.device) -> int | None:
     if device.type == "cpu":
         return None
     try:
-        free, _ = torch.accelerator.get_memory_info(device)
-        unused = torch.accelerator.memory_reserved(device) - torch.accelerator.memory_allocated(device)
-    except (RuntimeError, NotImplementedError):
+        # Before torch 2.10, only the module of each device type has these functions.
+        is_generic = hasattr(torch.accelerator, "get_memory_info")
+        source: Any = torch.accelerator if is_generic else torch.get_device_module(device)
+        free: int
+        total: int
+        free, total = source.get_memory_info(device) if is_generic else source.mem_get_info(device)
+        if torch.are_deterministic_algorithms_enabled():  # A resumed run must make the same choices.
+            return int(DETERMINISTIC_FRAC * total)
+        unused: int = source.memory_reserved(device) - source.memory_allocated(device)
+    except (RuntimeError, NotImplementedError, AttributeError):
         return None
     return free + unused
 

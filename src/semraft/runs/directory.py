@@ -8,12 +8,13 @@ from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
+from semraft.config import load_config, to_json
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import atomic_write as atomic_write
 from semraft.storage.atomic import whole_file as whole_file
 from semraft.storage.atomic import write_text as write_text
-from semraft.storage.records import read_lines
+from semraft.storage.records import DamagedFile, read_lines
 
 CONFIG = "config.json"
 ENVIRONMENT = "environment.json"
@@ -64,11 +65,19 @@ def require_new_run(run: Path, config: str) -> None:
         raise ValueError(
             f"{run} holds a run already: go on with `semraft train --resume {run}` or choose another --output"
         )
-    if (run / CONFIG).exists() and (run / CONFIG).read_text() != config:
+    if (run / CONFIG).exists() and not _holds_config(run / CONFIG, config):
         raise ValueError(
             f"{run} holds a run of another configuration, without a checkpoint: begin that one again with "
             f"`semraft train --resume {run}`, delete it or choose another --output"
         )
+
+
+def _holds_config(path: Path, config: str) -> bool:
+    """Check whether a config.json equals `config`, apart from fields that its version did not have."""
+    try:
+        return path.read_text() == config or to_json(load_config(path)) == config
+    except (DamagedFile, ValueError):
+        return False
 
 
 def forget_after(path: Path, step: int) -> None:

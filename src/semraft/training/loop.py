@@ -3,12 +3,14 @@
 import math
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 from semraft import runtime
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.distributed import joined_processes
+from semraft.models.kernel_choice import use_kernels
 from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
 from semraft.training.session import OpenBatches
@@ -53,9 +55,12 @@ def train(
     def is_late() -> bool:
         return clock() >= until_s
 
-    device = runtime.choose_device(config.device)
-    runtime.keep_freed_memory()
-    with joined_processes(device, run) as processes:
+    with ExitStack() as held:
+        held.enter_context(use_kernels(config.kernels))
+        held.enter_context(runtime.deterministic_algorithms(config.deterministic))
+        device = runtime.choose_training_device(config.device)
+        runtime.keep_freed_memory()
+        processes = held.enter_context(joined_processes(device, run))
         while True:
             with open_session(
                 config, run, resume, device, processes, is_late, open_batches, draw_seed

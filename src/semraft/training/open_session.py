@@ -87,6 +87,7 @@ class _Prepared:
     first: TrainingBatch | None
     is_asked: Callable[[], bool]
     is_locked: bool
+    workers: int
     record: dict[str, Any] | None
     """The content of environment.json for a new run. None for a resumed run and in all other processes."""
 
@@ -121,7 +122,8 @@ def _prepare(
         run_data.require_same_data(recorded, training, validation, config.data.damaged)
     seed = config.seed if draw_seed is None else draw_seed
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
-    data = replace(data, workers=usable_workers(training, data, config.optim.batch // processes.count))
+    workers = usable_workers(training, data, config.optim.batch // processes.count)
+    data = replace(data, workers=workers)
     # A resumed run loads its checkpoint, and the weights that it started from may be gone. Its optimizer has
     # the parameters of all terms, including terms that a rollback has dropped.
     own_weights = replace(config.model, weights="") if resume else config.model
@@ -161,6 +163,7 @@ def _prepare(
         first=first,
         is_asked=is_asked,
         is_locked=is_locked,
+        workers=workers,
         record=record,
     )
 
@@ -178,6 +181,8 @@ def _begin(
     config, state = prepared.config, prepared.state
     if processes.is_main and not prepared.is_locked:
         held.enter_context(lock_run(run))
+    if processes.is_main:
+        print(runtime.describe_device(device, config.precision, processes, prepared.workers), file=sys.stderr)
     if prepared.record is not None:
         _write_run(run, config, prepared.record)
         keep_start(state, run, config)

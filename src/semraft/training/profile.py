@@ -17,6 +17,7 @@ from torch.profiler import ProfilerActivity, record_function
 from semraft import runtime
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
+from semraft.models.kernel_choice import use_kernels
 from semraft.models.raft import RAFT
 from semraft.training import run_data
 from semraft.training.plugin_checks import try_plugin_parts
@@ -101,6 +102,11 @@ def profile(config: RunConfig) -> Profile:
         ValueError: The configuration and data do not fit together.
         DamagedFile: A training pair is damaged and `data.damaged` is "refuse".
     """
+    with use_kernels(config.kernels), runtime.deterministic_algorithms(config.deterministic):
+        return _profile(config)
+
+
+def _profile(config: RunConfig) -> Profile:
     device = runtime.choose_device(config.device)
     runtime.keep_freed_memory()
     optim = replace(config.optim, steps=WARM_UP_STEPS + STEPS, restarts=())

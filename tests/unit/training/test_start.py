@@ -1,5 +1,6 @@
 """The start of a training run: its weights, its checks, and its use of the file system."""
 
+import json
 import os
 import shlex
 from collections import Counter
@@ -7,14 +8,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import torch
 
 from semraft.cli import main
 from semraft.cli.options import run_config
-from semraft.config import DataConfig, ModelConfig, changed, load_config
+from semraft.config import DataConfig, ModelConfig, changed, load_config, to_json
 from semraft.config.recipes import RECIPES
 from semraft.data import shared_memory
 from semraft.distributed import Processes
+from semraft.models.kernel_choice import prefers_plain
 from semraft.models.weights import build_model
+from semraft.runs.directory import require_new_run
 from semraft.sample import DamagedFile
 from semraft.training import loop, open_session, run_data
 from tests.unit.data.fake_trees import write_viper
@@ -102,6 +106,36 @@ def test_a_small_shared_memory_trains_without_workers(
     run = loop.train(changed(CONFIG, data={"workers": 3}, optim={"steps": 1}), tmp_path)
     assert capsys.readouterr().err.count("--shm-size") == 1
     assert '"loader_workers": 0' in (run / "environment.json").read_text()
+
+
+def test_the_device_is_printed_and_the_options_of_the_arithmetic_act(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    seen = []
+
+    def state() -> tuple[bool, bool]:
+        return torch.are_deterministic_algorithms_enabled(), prefers_plain(torch.device("cpu"))
+
+    def step(*arguments: Any) -> Any:
+        seen.append(state())
+        return loop.training_step(*arguments)
+
+    for name, fields in {"default": {}, "chosen": {"deterministic": True, "kernels": "plain"}}.items():
+        loop.train(changed(CONFIG, optim={"steps": 1}, **fields), tmp_path / name, step=step)
+        assert capsys.readouterr().err.startswith("device: cpu (")
+    assert [*seen, state()] == [(False, False), (True, True), (False, False)]
+    with pytest.raises(ValueError, match=r"model\.correlation"):
+        changed(CONFIG, deterministic=True, device="cuda", model={"correlation": "on-demand"})
+
+
+def test_an_earlier_run_without_a_checkpoint_starts_again(tmp_path: Path) -> None:
+    """Its config.json lacks the fields that were added since, which makes it no other configuration."""
+    config = json.loads(to_json(CONFIG))
+    del config["kernels"], config["deterministic"]
+    (tmp_path / "config.json").write_text(json.dumps(config))
+    require_new_run(tmp_path, to_json(CONFIG))
+    with pytest.raises(ValueError, match="--output"):
+        require_new_run(tmp_path, to_json(changed(CONFIG, seed=1)))
 
 
 class CountedEntry:

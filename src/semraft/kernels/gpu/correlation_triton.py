@@ -20,6 +20,8 @@ import triton.language as tl
 from jaxtyping import Float, Float32
 from torch import Tensor
 
+NEEDS_TRIAL = True
+"""Requests a comparison with the plain lookup on each device before use (`models.kernel_choice`)."""
 CELLS_AND_WARPS_LOOK_UP = (8, 4)
 """A program that reads volumes: each thread has eight independent loads in flight."""
 CELLS_AND_WARPS_CORRELATE = (4, 8)

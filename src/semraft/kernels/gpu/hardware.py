@@ -1,0 +1,73 @@
+"""Detection of an NVIDIA GPU that is present although torch cannot use it."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import torch
+
+DEVICE_FILES = Path("/dev")
+PCI_DEVICES = Path("/sys/bus/pci/devices")
+NVIDIA_VENDOR, DISPLAY_CLASS = "0x10de", "0x03"
+TIMEOUT_S = 10.0
+"""Time limit of nvidia-smi, which hangs if the driver does."""
+
+
+def unusable_gpu(torch_warning: str = "") -> str:
+    """Explain why torch sees no GPU although one is present, or return "" if none is present.
+
+    Call this only if torch has no accelerator. GPUs that the user or SLURM has hidden do not count.
+
+    Args:
+        torch_warning: The warning that torch gave when it looked for CUDA devices, if any.
+    """
+    visible = os.environ.get("CUDA_VISIBLE_DEVICES")
+    if visible in ("", "-1", "NoDevFiles") or (visible is None and "SLURM_JOB_ID" in os.environ):
+        return ""
+    listed, complaint = _ask_nvidia_smi()
+    has_driver = bool(listed) or torch.cuda.device_count() > 0 or any(DEVICE_FILES.glob("nvidia[0-9]*"))
+    if not (has_driver or torch_warning or _is_on_pci_bus()):
+        return ""
+    gpu = listed or "an NVIDIA GPU"
+    if torch_warning:
+        return f"{gpu} is present, but torch {torch.__version__} reports: {torch_warning}"
+    if torch.version.cuda is None:
+        return f"{gpu} is present, but torch {torch.__version__} was built without CUDA: install a CUDA build"
+    if not has_driver:
+        detail = f" ({complaint})" if complaint else ""
+        return f"{gpu} is present, but its driver is not{detail}: install it, or in Docker pass --gpus all"
+    hints = [complaint, "" if visible is None else f"CUDA_VISIBLE_DEVICES={visible}"]
+    detail = f" ({'; '.join(filter(None, hints))})" if any(hints) else ""
+    return (
+        f"{gpu} is present, but torch {torch.__version__} cannot initialize it{detail}: check that the "
+        f"driver supports CUDA {torch.version.cuda}"
+    )
+
+
+def _ask_nvidia_smi() -> tuple[str, str]:
+    """Return the name of the first GPU that nvidia-smi lists, and its error message. Either may be empty."""
+    if (program := shutil.which("nvidia-smi")) is None:
+        return "", ""
+    try:
+        done = subprocess.run(
+            [program, "-L"], capture_output=True, text=True, errors="replace", timeout=TIMEOUT_S
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return "", str(error)
+    first = (done.stdout + done.stderr).strip().partition("\n")[0]
+    if done.returncode == 0 and first.startswith("GPU "):  # GPU 0: NVIDIA A100 (UUID: GPU-...)
+        return first.partition(": ")[2].partition(" (UUID")[0], ""
+    return "", first
+
+
+def _is_on_pci_bus() -> bool:
+    """Check for an NVIDIA display controller, which Linux lists even without a driver."""
+    try:
+        return any(
+            vendor.read_text().strip() == NVIDIA_VENDOR
+            and vendor.with_name("class").read_text().startswith(DISPLAY_CLASS)
+            for vendor in PCI_DEVICES.glob("*/vendor")
+        )
+    except OSError:
+        return False

@@ -1,0 +1,166 @@
+"""The choice between a device's correlation kernels and the plain PyTorch lookup.
+
+Triton compiles its kernels on the user's machine. That needs a C compiler, Python's headers, libcuda and a
+writable cache, and the result depends on the versions of Triton and the driver. The kernels are therefore
+compared with the plain lookup before they are used on a device.
+"""
+
+import os
+import sys
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import IO, Any, get_args
+
+import torch
+from torch import Tensor
+
+from semraft.config import KernelChoice
+
+TOLERANCE = 1e-4
+"""Largest error of a kernel relative to the largest reference value. Rounding causes less than 1e-5."""
+TRIAL_SHAPE = (2, 9, 11)
+"""Batch size, height and width of the trial's feature maps. The odd sizes leave the last block incomplete."""
+
+Reference = Callable[[list[Tensor], Tensor, int], Tensor]
+"""The plain lookup, `semraft.models.correlation.lookup`."""
+
+_choice: KernelChoice = "auto"
+_passed: set[tuple[torch.device, int, int, int]] = set()
+"""The trials that the kernels have passed. Triton compiles them anew for other levels, radii and channels."""
+_rejected: set[torch.device] = set()
+
+
+@contextmanager
+def use_kernels(choice: KernelChoice) -> Iterator[None]:
+    """Select the correlation lookup of all networks inside a `with` block.
+
+    Args:
+        choice: "auto" uses a device's kernels if they work. "plain" uses only PyTorch operations.
+
+    Example:
+        >>> with use_kernels("plain"):
+        ...     prefers_plain(torch.device("cpu"))
+        True
+    """
+    global _choice
+    if choice not in get_args(KernelChoice):
+        raise ValueError(f"unknown kernels {choice!r}: expected {' or '.join(get_args(KernelChoice))}")
+    previous, _choice = _choice, choice
+    try:
+        yield
+    finally:
+        _choice = previous
+
+
+def prefers_plain(device: torch.device) -> bool:
+    """Check whether the plain lookup was selected, or the kernels have failed on this device."""
+    return _choice == "plain" or device in _rejected
+
+
+def reject_kernels(device: torch.device, reason: str) -> None:
+    """Use the plain lookup on a device for the rest of the process, and report the reason once."""
+    if device not in _rejected:
+        _rejected.add(device)
+        print(
+            f"! the Triton kernels cannot be used on {device} ({reason}): using the plain PyTorch lookup on "
+            "the same device, which is slower and stores the correlation volume; --kernels plain selects it",
+            file=sys.stderr,
+        )
+
+
+def kernels_work(
+    kernels: Any, reference: Reference, device: torch.device, levels: int, radius: int, channels: int
+) -> bool:
+    """Compare all four kernels with the plain lookup on first use, and reject them if any fails."""
+    trial = (device, levels, radius, channels)
+    if trial not in _passed and device not in _rejected:
+        with tempfile.TemporaryFile() as log:
+            try:
+                with _standard_error_to(log):
+                    reason = _first_mismatch(kernels, reference, *trial)
+            except Exception as error:  # Triton's build step and its compiler raise errors of many types.
+                log.seek(0)
+                reason = describe_error(error, log.read().decode(errors="replace"))
+        if reason:
+            reject_kernels(device, reason)
+        else:
+            _passed.add(trial)
+    return device not in _rejected
+
+
+def describe_error(error: Exception, compiler_output: str = "") -> str:
+    """Summarize an error in one line. The C compiler's own message is preferred to its command line."""
+    complaints = [line.partition("error:")[2] for line in compiler_output.splitlines() if "error:" in line]
+    first = next(iter(complaints or str(error).strip().splitlines()), "").strip()
+    return f"{type(error).__name__}: {first}" if first else type(error).__name__
+
+
+@contextmanager
+def _standard_error_to(file: IO[bytes]) -> Iterator[None]:
+    """Redirect the descriptor of standard error, which the C compiler that Triton starts inherits."""
+    sys.stderr.flush()
+    saved = os.dup(2)
+    os.dup2(file.fileno(), 2)
+    try:
+        yield
+    finally:
+        sys.stderr.flush()
+        os.dup2(saved, 2)
+        os.close(saved)
+
+
+def _first_mismatch(
+    kernels: Any, reference: Reference, device: torch.device, levels: int, radius: int, channels: int
+) -> str:
+    """Run the kernels on random data, and describe the first result that differs from the reference."""
+    with torch.inference_mode(False), torch.enable_grad(), torch.autocast("cpu", enabled=False):
+        for name, found, expected in _results(kernels, reference, device, levels, radius, channels):
+            for values, wanted in zip(found, expected, strict=True):
+                error = float(
+                    (values.cpu().double().view_as(wanted) - wanted).abs().max() / wanted.abs().max()
+                )
+                if not error <= TOLERANCE:
+                    return f"{name} returns wrong values, with a relative error of {error:.2g}"
+    return ""
+
+
+def _results(
+    kernels: Any, reference: Reference, device: torch.device, levels: int, radius: int, channels: int
+) -> Iterator[tuple[str, Sequence[Tensor], Sequence[Tensor]]]:
+    """Yield the name of each kernel, its results on the device, and the reference in float64 on the CPU."""
+    generator = torch.Generator().manual_seed(0)
+
+    def random(*shape: int) -> Tensor:
+        return torch.randn(shape, generator=generator, dtype=torch.float32, device="cpu").double()
+
+    def on_device(values: Tensor) -> Tensor:
+        return values.detach().float().contiguous().to(device)
+
+    batch, height, width = TRIAL_SHAPE
+    features1 = random(batch, height * width, channels).requires_grad_()
+    sizes = [(height >> level, width >> level) for level in range(levels)]
+    features2 = [random(batch, *size, channels).requires_grad_() for size in sizes]
+    volumes = [
+        torch.einsum("bnc,bhwc->bnhw", features1, maps).flatten(0, 1) / channels**0.5 for maps in features2
+    ]
+    points = (4 + 4 * random(batch, height * width, 2)).float().double()  # Many windows cross the border.
+    centers = points.view(batch, height, width, 2).permute(0, 3, 1, 2)
+    samples = reference([volume[:, None] for volume in volumes], centers, radius).flatten(2).transpose(1, 2)
+    gradient = random(*samples.shape)
+    expected = torch.autograd.grad(samples, [*volumes, features1, *features2], gradient)
+    samples = samples.detach().contiguous()
+
+    points, gradient = on_device(points), on_device(gradient)
+    stored = [on_device(volume) for volume in volumes]
+    yield "look_up", [kernels.look_up(stored, points.flatten(0, 1), radius)], [samples]
+    # The backward kernels add to their outputs. Starting from 1 detects a kernel that overwrites them.
+    sums = [torch.ones_like(volume) for volume in stored]
+    kernels.look_up_backward(gradient.flatten(0, 1), points.flatten(0, 1), radius, sums)
+    yield "look_up_backward", [total - 1 for total in sums], expected[:levels]
+
+    rows, maps = on_device(features1), [on_device(maps) for maps in features2]
+    yield "correlate", [kernels.correlate(rows, maps, points, radius)], [samples]
+    sums = [torch.ones_like(values) for values in (rows, *maps)]
+    kernels.correlate_backward(gradient, rows, maps, points, radius, sums[0], sums[1:])
+    yield "correlate_backward", [total - 1 for total in sums], expected[levels:]
