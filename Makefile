@@ -15,7 +15,7 @@ CARRY ?= pretrained-gpu.pt
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
 GPU_CHECK ?=
 
-.PHONY: setup demo weights weights-gpu test test-all test-processors soak benchmark gpu-check docs lint type fmt golden clean
+.PHONY: setup demo weights weights-gpu test test-all test-slurm test-processors soak benchmark gpu-check docs lint type fmt golden clean
 
 setup: $(VENV)/.ready
 
@@ -48,6 +48,14 @@ test: setup
 test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev,ray]'
 	$(PYTEST) --jaxtyping-packages=semraft,beartype.beartype -m 'slow or not slow' --hypothesis-profile default
+
+# The scripts of docs/slurm.md on a real SLURM of one node. Needs root and `apt-get install slurm-wlm iproute2`.
+# The namespaces keep the daemons on loopback and end them with the tests. Without a second address, glibc
+# would not resolve any host name there.
+test-slurm: setup
+	command -v slurmctld || { echo "SLURM is missing: apt-get install slurm-wlm"; exit 1; }
+	unshare --net --pid --fork --kill-child --mount-proc sh -c 'ip link set lo up && \
+		ip address add 127.0.0.2/8 dev lo && OMP_NUM_THREADS=1 $(BIN)/python -m pytest tests/slurm -m slow -s'
 
 # The tests that depend on arithmetic, computed as other processors would: docs/processors.md.
 test-processors: setup
