@@ -1,4 +1,4 @@
-"""The scripts of docs/slurm.md that start a training again, on this machine alone, with a pretended SLURM."""
+"""The scripts of docs/slurm.md that restart a run, with a stand-in for SLURM. See also tests/slurm."""
 
 import os
 import re
@@ -13,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
+from semraft.studies.job import Job, complaint, run_job
 from tests.e2e.test_endings import WHOLE, family, logged
-from tests.e2e.test_slurm import DOCUMENT, scripts
 from tests.e2e.test_training import lines
 from tests.helpers import PATIENCE_S
+from tests.slurm.scripts import DOCUMENT, RECIPE, write_scripts
 from tests.test_docs import files_of
 
 JOB = str(os.getpid())
@@ -24,18 +25,35 @@ JOB = str(os.getpid())
 STEPS = 60
 BEGIN = [{"120": str(STEPS)}.get(word, word) for word in WHOLE[1:]]
 """A recipe and its options: steps of some milliseconds."""
-SRUN = """#!/bin/sh
+SRUN = """#!/bin/bash
 while [ "${1#--}" != "$1" ]; do shift; done
-exec "$@"
+set -m  # The step is a process group, so that it can be signaled as a whole.
+"$@" &
+echo "$$ $!" > step
+trap 'kill -KILL -- -$!; exit 137' TERM HUP QUIT
+wait $!
+"""
+"""Like the real srun, it answers SIGTERM by killing its tasks."""
+SCANCEL = """#!/bin/bash
+[ "$1" = --signal=TERM ] && read -r srun task < step && kill -TERM -- "-$task"
+"""
+SQUEUE = """#!/bin/sh
+echo "${JOB_STATE:-RUNNING}"
 """
 SCONTROL = """#!/bin/sh
-if [ "$1" = show ]; then echo localhost; else echo "$@" >> asked; fi
+case "$*" in
+  "show hostnames"*) echo localhost ;;
+  *"show step"*)
+    echo "StepId=7.batch UserId=0 SrunHost:Pid=(null):0"
+    echo "StepId=7.0 UserId=0 SrunHost:Pid=$(uname -n):$(cut -d ' ' -f 1 step)" ;;
+  *) echo "$@" >> asked ;;
+esac
 """
 SEMRAFT = """#!/bin/bash
 echo "$@" >> called
 case "$*" in *--resume*) exit "$RESUMED" ;; esac
 mkdir -p runs/a/checkpoints
-trap 'sleep 0.02; touch runs/a/checkpoints/last.pt; kill $!; exit 1' TERM
+trap 'sleep 0.2; touch runs/a/checkpoints/last.pt; kill $!; exit 1' TERM
 touch runs/a/config.json ready
 sleep 60 & wait
 """
@@ -47,11 +65,10 @@ def cluster(tmp_path: Path) -> dict[str, str]:
     """The environment of a job's first process, in whose folder the page's scripts lie."""
     programs = tmp_path / "programs"
     programs.mkdir()
-    for name, text in (("srun", SRUN), ("scontrol", SCONTROL)):
+    for name, text in (("srun", SRUN), ("scontrol", SCONTROL), ("scancel", SCANCEL), ("squeue", SQUEUE)):
         (programs / name).write_text(text)
         (programs / name).chmod(0o755)
-    for name, text in scripts().items():
-        (tmp_path / name).write_text(text.replace("viper-baseline --data.root /data", " ".join(BEGIN)))
+    write_scripts(tmp_path, " ".join(BEGIN))
     return {
         **os.environ,
         "PATH": f"{programs}:{Path(sys.executable).parent}:{os.environ['PATH']}",
@@ -72,6 +89,13 @@ def wait_for(ready: Callable[[], bool], *processes: subprocess.Popen[bytes]) -> 
         time.sleep(0.02)
 
 
+def install_fake_semraft(folder):
+    semraft = folder / "programs" / "semraft"
+    semraft.write_text(SEMRAFT)
+    semraft.chmod(0o755)
+    (folder / "torchrun-step.sh").write_text('exec "$@"')
+
+
 def steps(run: Path) -> list[int]:
     return [line["step"] for line in lines(run) if line["split"] == "train"]
 
@@ -79,10 +103,7 @@ def steps(run: Path) -> list[int]:
 @pytest.mark.parametrize("script", ["job.sh", "study.sh"])
 def test_a_job_whose_time_is_up_is_queued_again(script: str, tmp_path: Path, cluster: dict[str, str]) -> None:
     """Red when: the training is not told, or the job goes back into the queue before it has saved."""
-    semraft = tmp_path / "programs" / "semraft"
-    semraft.write_text(SEMRAFT)
-    semraft.chmod(0o755)
-    (tmp_path / "torchrun-step.sh").write_text('exec "$@"')
+    install_fake_semraft(tmp_path)
     command = ["bash", script]
     job = subprocess.Popen(command, cwd=tmp_path, env=cluster)
     wait_for((tmp_path / "ready").exists, job)
@@ -99,6 +120,42 @@ def test_a_job_whose_time_is_up_is_queued_again(script: str, tmp_path: Path, clu
         assert first.startswith("train world-base")
         assert others == ["train --resume runs/a"] * 2
         assert (tmp_path / "asked").read_text() == f"requeue {JOB}\n"
+
+
+@pytest.mark.parametrize("script", ["job.sh", "study.sh"])
+def test_a_canceled_job_saves_and_stays_canceled(script, tmp_path, cluster):
+    install_fake_semraft(tmp_path)
+    job = subprocess.Popen(["bash", script], cwd=tmp_path, env=cluster | {"JOB_STATE": "COMPLETING"})
+    wait_for((tmp_path / "ready").exists, job)
+    job.send_signal(signal.SIGTERM)
+    if script == "job.sh":  # SLURM signals the steps of a canceled job itself.
+        subprocess.run(["scancel", "--signal=TERM"], cwd=tmp_path, env=cluster, check=True)
+    job.wait(PATIENCE_S)
+    assert (tmp_path / "runs/a/checkpoints/last.pt").exists()
+    assert not (tmp_path / "asked").exists()
+
+
+@pytest.mark.parametrize("launcher", [["srun"], ["sh", "-c", 'srun "$@"; exit', "wrapper"]])
+def test_a_study_lets_a_job_step_save(launcher, tmp_path, cluster, monkeypatch):
+    """Fails if the study sends SIGTERM to srun."""
+    install_fake_semraft(tmp_path)
+    monkeypatch.setattr("semraft.studies.job.training_command", lambda _: ["semraft"])
+    job = Job(study=tmp_path, variant="base", seed=0, steps=6)
+    job.lock.parent.mkdir()
+
+    def is_ready():
+        return (tmp_path / "ready").exists() and (tmp_path / "step").exists()
+
+    run_job(job, environment=cluster, directory=tmp_path, launcher=launcher, stopped=is_ready)
+    assert (tmp_path / "runs/a/checkpoints/last.pt").exists()
+
+
+def test_a_missing_launcher_is_named(tmp_path):
+    job = Job(study=tmp_path, variant="base", seed=0, steps=6)
+    job.lock.parent.mkdir()
+    assert run_job(job, environment={}, directory=tmp_path, launcher=["no-such-launcher"]) == 1
+    assert "no-such-launcher" in complaint(job)
+    assert "Traceback" not in job.log.read_text()
 
 
 @pytest.mark.slow
@@ -127,10 +184,10 @@ def test_one_of_two_machines_is_lost(tmp_path: Path, cluster: dict[str, str]) ->
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]
-    typed = typed.replace("--nproc-per-node 4", "--nproc-per-node 1").replace(
+    typed = typed.replace("--nproc-per-node 3", "--nproc-per-node 1").replace(
         "FIRST-HOST:29400", f"localhost:{port}"
     )
-    typed = typed.replace("viper-baseline --data.root /data", " ".join(BEGIN))
+    typed = typed.replace(RECIPE, " ".join(BEGIN))
     run = tmp_path / "runs" / "a"
 
     def machine() -> subprocess.Popen[bytes]:
@@ -163,7 +220,7 @@ def test_submitit_queues_an_interrupted_training_again(tmp_path: Path, cluster: 
     next job begins again."""
     pytest.importorskip("submitit")
     (text,) = files_of(DOCUMENT).values()
-    said = '"viper-baseline", "--data.root", "/data"'
+    said = ", ".join(f'"{word}"' for word in RECIPE.split())
     assert said in text
     (tmp_path / "submit.py").write_text(text.replace(said, ", ".join(map(repr, BEGIN))))
     (tmp_path / "programs" / "srun").unlink()  # Where there is one, submitit takes it.

@@ -5,7 +5,6 @@ A study's state is that of its run folders alone, so that it goes on after any i
 
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import threading
@@ -26,17 +25,13 @@ from semraft.config.data import CORES
 from semraft.report.report import write_report
 from semraft.runs.directory import write_text
 from semraft.storage.records import DamagedFile
+from semraft.studies import ray_cluster
 from semraft.studies.job import Engine, Job, Submit, complaint, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import begun, check_comparable
+from semraft.studies.ray_cluster import WORKERS_ON_RAY, ray_engine
 from semraft.studies.study import JOBS, START, Study, settle
 
 WATCH_S = 1.0
-KNOCK_S = 5.0
-RETRIES = 10
-"""Machines of a Ray cluster that a job may lose before it counts as failed."""
-WORKERS_ON_RAY = 2
-"""Loader processes that a job with a GPU has a core for on a Ray cluster, where its configuration leaves it
-to `auto`."""
 
 
 def jobs_of(study: Study, folder: Path) -> list[Job]:
@@ -140,36 +135,6 @@ def local_engine(
             stop.set()  # Those that wait for room return at once, those that are going save first.
 
 
-@contextmanager
-def ray_engine(address: str, cores: int, gpu: bool) -> Iterator[Submit]:
-    """Jobs as tasks of a Ray cluster: each gets `cores` cores and, with `gpu`, a GPU if any machine has one.
-
-    All machines see the study's folder under the same path and have semraft installed. When a machine is
-    lost, Ray gives its jobs to others, and these go on from the last checkpoint.
-
-    Raises:
-        ValueError: Ray is not installed, or no cluster answers at the address.
-    """
-    host, _, port = address.removeprefix("ray://").rpartition(":")
-    try:
-        if port.isdigit():  # Ray itself tries for minutes to reach a cluster that is not there.
-            socket.create_connection((host, int(port)), KNOCK_S).close()
-        import ray
-
-        ray.init(address=address, log_to_driver=False)
-    except ImportError as error:
-        raise ValueError("--ray needs Ray: pip install 'semraft[ray]'") from error
-    except (OSError, RuntimeError, ValueError) as error:
-        raise ValueError(f"no Ray cluster at {address}: {error}") from error
-    gpus = 1 if gpu and ray.cluster_resources().get("GPU") else 0
-    task = ray.remote(num_cpus=cores, num_gpus=gpus, max_retries=RETRIES)(run_job)
-    environment = {"OMP_NUM_THREADS": str(cores), CORES: str(cores)}
-    try:
-        yield lambda job: task.remote(job, environment=environment, directory=Path.cwd()).future()
-    finally:
-        ray.shutdown()  # Workers of tasks that are still going end, and their trainings with them.
-
-
 def visible_gpus() -> list[str]:
     """The GPUs of this machine that may be used, as CUDA_VISIBLE_DEVICES names them.
 
@@ -203,7 +168,7 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
         if launcher or jobs:
             raise ValueError("--ray shares out its machines itself: take out --launcher and --jobs")
         return partial(ray_engine, ray, cores=processes, gpu=any(c.device != "cpu" for c in configs))
-    cores = len(os.sched_getaffinity(0))
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     carried = 1 if launcher else len(gpus) or max(1, cores // processes)
     jobs = jobs or min(len(study.variants) * len(study.seeds), carried)
     own = str(max(1, cores // jobs))
@@ -263,3 +228,7 @@ def _state(job: Job) -> str:
         return "missing"
     said = complaint(job)
     return "failed" if said.startswith("semraft train:") and "stopped after step" not in said else "stopped"
+
+
+# Names of release 0.1.0.
+KNOCK_S, RETRIES = ray_cluster.KNOCK_S, ray_cluster.RETRIES

@@ -1,0 +1,47 @@
+"""Graceful termination of the SLURM job steps that a study's launcher has started.
+
+srun does not forward SIGTERM: it kills its tasks with SIGKILL, so they cannot save a checkpoint. `scancel
+--signal=TERM` delivers the signal to the tasks themselves.
+"""
+
+import os
+import re
+import socket
+import subprocess
+
+TIMEOUT_S = 10.0
+"""Time limit for each request to the SLURM controller."""
+
+
+def terminate_job_steps(session: int) -> bool:
+    """Send SIGTERM to the tasks of every job step whose srun belongs to a process session on this host.
+
+    Searching by session also finds an srun that was started by a wrapper script.
+
+    Returns:
+        Whether there is such a step. False if SLURM is not installed or does not respond.
+    """
+    job = [os.environ["SLURM_JOB_ID"]] if "SLURM_JOB_ID" in os.environ else []
+    try:
+        listing = _run("scontrol", "--oneliner", "show", "step", *job)
+        found = re.findall(r"^StepId=(\S+) .*\bSrunHost:Pid=(\S+):(\d+)", listing, re.MULTILINE)
+        steps = [step for step, host, pid in found if _is_in_session(host, int(pid), session)]
+        if steps:
+            _run("scancel", "--signal=TERM", *steps)
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+    return bool(steps)
+
+
+def _run(*command: str) -> str:
+    return subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=TIMEOUT_S).stdout
+
+
+def _is_in_session(host: str, pid: int, session: int) -> bool:
+    # The batch step has no srun. SLURM lists it with process id 0, which means this process to `getsid`.
+    if pid == 0 or host.partition(".")[0] != socket.gethostname().partition(".")[0]:
+        return False
+    try:
+        return os.getsid(pid) == session
+    except OSError:
+        return False

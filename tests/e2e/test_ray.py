@@ -1,0 +1,126 @@
+"""Studies on a Ray cluster that runs on loopback, without usage reporting and without cloud detection."""
+
+import json
+import signal
+import subprocess
+import time
+
+import pytest
+
+from semraft.config import RunConfig
+from semraft.studies import Study, runner
+from semraft.studies.ray_cluster import available_cores
+from tests.e2e.test_studies import lines, mine, study_command
+from tests.helpers import PATIENCE_S
+from tests.slurm.scripts import PAUSE, saved_step
+
+pytestmark = pytest.mark.filterwarnings("ignore")  # Ray leaves files open.
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch):
+    """Start a head node without cores and two worker nodes with one core each."""
+    # Ray queries the cloud providers' metadata addresses even when usage reporting is off, unless this file
+    # names the provider.
+    (tmp_path / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
+    variables = {
+        "HOME": str(tmp_path),
+        "RAY_USAGE_STATS_ENABLED": "0",
+        "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # On any system, this makes Ray use the loopback address.
+        "OMP_NUM_THREADS": "1",
+        "PYTHONPATH": str(PAUSE),
+        "PAUSE_AT": "4",
+    }
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    pytest.importorskip("ray", reason="needs the extra `ray`")
+    from ray._private import ray_constants
+    from ray.cluster_utils import Cluster
+
+    assert not ray_constants.ENABLE_RAY_CLUSTER, "Ray was imported before the variables were set"
+    # With TPUs, Ray would ask a metadata server for their type.
+    node = {"node_ip_address": "127.0.0.1", "resources": {"TPU": 0}}
+    cluster = Cluster(
+        initialize_head=True, head_node_args={"num_cpus": 0, "include_dashboard": False, **node}
+    )
+    try:
+        for _ in range(2):
+            cluster.add_node(num_cpus=1, **node)
+        yield cluster
+    finally:
+        cluster.shutdown()
+
+
+def start_until_paused(cluster, folder):
+    """Start a study of two runs without periodic checkpoints, and wait until both are at step 4."""
+    options = ("--ray", cluster.address, "--checkpoint-every", "1000", "--validate-every", "3")
+    command = study_command(mine(folder, steps=8, seeds=1), folder / "out", *options)
+    with open(folder / "study.log", "w") as log:
+        study = subprocess.Popen(command, stdout=log, stderr=log)
+    runs = [folder / "out" / "runs" / f"{name}-seed0" for name in ("base", "v1")]
+    wait_for(lambda: all((run / "paused-4").exists() for run in runs), study)
+    return study, runs
+
+
+def wait_for(condition, study=None):
+    deadline = time.monotonic() + PATIENCE_S
+    while not condition():
+        assert time.monotonic() < deadline
+        assert study is None or study.poll() is None
+        time.sleep(0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
+def test_runs_save_when_the_study_ends(cluster, tmp_path, number):
+    """Fails if Ray's workers exit first and kill the runs."""
+    study, runs = start_until_paused(cluster, tmp_path)
+    study.send_signal(number)
+    code = study.wait(PATIENCE_S)
+    if number == signal.SIGTERM:
+        assert code == 1, (tmp_path / "study.log").read_text()
+    else:
+        wait_for(lambda: all(row["state"] != "running" for row in runner.states(tmp_path / "out").values()))
+    assert [saved_step(run) for run in runs] == [5, 5]
+
+
+@pytest.mark.slow
+def test_a_run_moves_to_another_node_when_its_node_is_lost(cluster, tmp_path):
+    """Fails if the run is not started again, or starts from the beginning."""
+    import psutil
+
+    study, runs = start_until_paused(cluster, tmp_path)
+    raylets = [psutil.Process(node.all_processes["raylet"][0].process.pid) for node in cluster.worker_nodes]
+    trees = [[raylet, *raylet.children(recursive=True)] for raylet in raylets]
+    (lost,) = (tree for tree in trees if any(str(runs[1]) in process.cmdline() for process in tree))
+    for process in reversed(lost):
+        process.suspend()  # Otherwise the run would notice the death of its parent and save.
+    for process in lost:
+        process.kill()
+    for run in runs:
+        (run / "continue").touch()
+    assert study.wait(PATIENCE_S) == 0, (tmp_path / "study.log").read_text()
+    for run, resumes in zip(runs, ([False], [False, True]), strict=True):
+        log = (tmp_path / "out" / "jobs" / f"{run.name}.log").read_text().splitlines()
+        assert ["--resume" in line for line in log if line.startswith("$ ")] == resumes
+        assert [line["step"] for line in lines(run) if line["split"] == "train"] == [2, 4, 6, 8]
+    assert len(json.loads((tmp_path / "out" / "summary.json").read_text())["runs"]) == 2
+
+
+def test_a_job_with_a_gpu_has_cores_for_four_loader_workers():
+    study = Study(name="a", about="", variants={"base": RunConfig()}, base="base", seeds=(0,))
+    assert runner.engine(study, jobs=None, ray="auto", launcher=()).keywords == {"cores": 5, "gpu": True}
+
+
+@pytest.mark.parametrize(
+    ("gpus", "nodes", "cores"),
+    [
+        (1, [{"CPU": 32.0, "GPU": 4.0}], 5),
+        (1, [{"CPU": 64.0}, {"CPU": 16.0, "GPU": 4.0}], 4),
+        (0, [{}, {"CPU": 2.0}], 2),
+        (0, [{}], 5),
+    ],
+)
+def test_a_job_fits_on_some_node(gpus, nodes, cores, capsys):
+    assert available_cores(5, gpus, nodes) == cores
+    assert bool(capsys.readouterr().err) == (cores < 5)

@@ -1,0 +1,134 @@
+"""The scripts of docs/slurm.md on a real SLURM. Only the recipe and the allocation differ from the page."""
+
+import re
+
+import pytest
+import torch
+
+from tests.e2e.test_studies import mine
+from tests.e2e.test_training import lines, weights
+from tests.slurm.scripts import DOCUMENT, saved_step, write_scripts
+
+pytestmark = pytest.mark.slow
+
+TINY = (
+    "world-base --optim.steps 24 --optim.batch 2 --data.workers 1 --data.world.size 64 72 "
+    "--data.world.scenes 8 --data.crop 64 64 --data.validation-pairs 1 --validation-updates 1 "
+    "--num-updates 1 --saved-pairs 0 --log-every 2 --checkpoint-every 1000 --device cpu --precision float32"
+)
+"""A run without periodic checkpoints, so that every checkpoint is the result of a termination."""
+ONE_NODE = ("--nodes=1", "--gpus-per-node=2")
+
+
+def wait_for_pause(slurm, job, run, step):
+    def is_paused():
+        state = slurm.job(job)["JobState"]
+        assert state in ("PENDING", "RUNNING", "COMPLETING"), output(slurm, job)
+        return (run / f"paused-{step}").exists()
+
+    slurm.wait_until(is_paused)
+
+
+def output(slurm, job):
+    with open(slurm.job(job)["StdOut"]) as file:
+        return file.read()
+
+
+def reach_time_limit(slurm, job, folder):
+    # Just inside the two minutes of `--signal`, so SLURM sends the warning at its next check.
+    slurm.run("scontrol", "update", f"JobId={job}", "EndTime=now+140")
+
+
+def preempt(slurm, job, folder):
+    slurm.submit("--partition=urgent", "--exclusive", "--wrap=true", cwd=folder)
+
+
+def requeue(slurm, job, folder):
+    slurm.run("scontrol", "requeue", job)
+
+
+def signal_batch_script(slurm, job, folder):
+    slurm.run("scancel", "--batch", "--signal=TERM", job)
+
+
+def restart_now(slurm, job, partition="normal"):
+    """Skip the two minutes that a requeued job waits."""
+    changes = (f"Partition={partition}", "TimeLimit=24:00:00", "StartTime=now")
+    slurm.run("scontrol", "update", f"JobId={job}", *changes)
+
+
+def test_a_run_survives_every_termination(slurm, tmp_path):
+    """Fails if srun kills the run before it has saved, or if a canceled job returns to the queue."""
+    terminations = {
+        3: ("normal", reach_time_limit),
+        6: ("normal", preempt),
+        9: ("grace", preempt),
+        12: ("normal", requeue),
+        15: ("normal", signal_batch_script),
+    }
+    folder, reference = tmp_path / "interrupted", tmp_path / "reference"
+    for place in (folder, reference):
+        place.mkdir()
+        write_scripts(place, TINY)
+    run = folder / "runs" / "a"
+    pauses = " ".join(map(str, [*terminations, 18]))
+    job = slurm.submit(*ONE_NODE, f"--export=ALL,PAUSE_AT={pauses}", "job.sh", cwd=folder)
+    for restarts, (step, (partition, terminate)) in enumerate(terminations.items()):
+        if restarts:
+            restart_now(slurm, job, partition)
+        wait_for_pause(slurm, job, run, step)
+        terminate(slurm, job, folder)
+        state = slurm.wait_for_end(job, restarts)["JobState"]
+        print(f"{terminate.__name__} in partition {partition}: saved step {saved_step(run)}, {state}")
+        assert (saved_step(run), state) == (step + 1, "PENDING"), output(slurm, job)
+
+    restart_now(slurm, job)
+    wait_for_pause(slurm, job, run, 18)
+    slurm.run("scancel", job)
+    state = slurm.wait_for_end(job, len(terminations))["JobState"]
+    assert (saved_step(run), state) == (19, "CANCELLED"), output(slurm, job)
+
+    for place in (folder, reference):
+        job = slurm.submit(*ONE_NODE, "job.sh", cwd=place)
+        assert slurm.wait_for_end(job)["JobState"] == "COMPLETED", output(slurm, job)
+    assert lines(run) == lines(reference / "runs" / "a")
+    torch.testing.assert_close(weights(run), weights(reference / "runs" / "a"), rtol=0, atol=0)
+
+
+@pytest.mark.parametrize("launched_by_srun", [False, True], ids=["local", "srun"])
+def test_a_study_is_saved_requeued_and_finished(slurm, tmp_path, launched_by_srun):
+    """Fails if the study sends SIGTERM to srun, or if the job is requeued before its runs have saved."""
+    study = f"{mine(tmp_path, steps=8, seeds=1)} --out study --checkpoint-every 1000"
+    if launched_by_srun:
+        (launcher,) = re.findall(r'--launcher "srun .*"', DOCUMENT.read_text())
+        study += " " + launcher.replace("--nodes=2", "--nodes=1").replace("-per-node=3", "-per-node=1")
+    write_scripts(tmp_path, TINY, f"{study} --jobs 2")
+    allocation = ("--gpus-per-node=4",) if launched_by_srun else ()
+    runs = [tmp_path / "study" / "runs" / f"{name}-seed0" for name in ("base", "v1")]
+    job = slurm.submit(*allocation, "--export=ALL,PAUSE_AT=2 5", "study.sh", cwd=tmp_path)
+
+    for run in runs:
+        wait_for_pause(slurm, job, run, 2)
+    signal_batch_script(slurm, job, tmp_path)
+    assert slurm.wait_for_end(job)["JobState"] == "PENDING", output(slurm, job)
+    assert [saved_step(run) for run in runs] == [3, 3]
+
+    restart_now(slurm, job)
+    for run in runs:
+        wait_for_pause(slurm, job, run, 5)
+    slurm.run("scancel", job)
+    assert slurm.wait_for_end(job, restarts=1)["JobState"] == "CANCELLED", output(slurm, job)
+    assert [saved_step(run) for run in runs] == [6, 6]
+
+    job = slurm.submit(*allocation, "study.sh", cwd=tmp_path)
+    assert slurm.wait_for_end(job)["JobState"] == "COMPLETED", output(slurm, job)
+    assert (tmp_path / "study" / "report.html").exists()
+
+
+def test_only_a_job_step_of_several_tasks_is_rejected(slurm, tmp_path):
+    """A batch script runs once, whatever its `--ntasks` is."""
+    train = f"semraft train {TINY} --optim.steps 1 --output"
+    job = slurm.submit("--ntasks=2", f"--wrap={train} once && srun {train} twice", cwd=tmp_path)
+    assert slurm.wait_for_end(job)["ExitCode"] == "2:0", output(slurm, job)
+    assert saved_step(tmp_path / "once") == 1
+    assert not (tmp_path / "twice").exists()
