@@ -52,7 +52,8 @@ def join_processes(device: torch.device) -> Processes:
 
     Refuses a command that SLURM has started several times, and a type of device that processes can't share.
     """
-    tasks = int(os.environ.get("SLURM_NTASKS", "1"))
+    # SLURM_NTASKS describes the allocation: a batch script runs once, whatever that number is.
+    tasks = int(os.environ.get("SLURM_STEP_NUM_TASKS", "1"))
     if "RANK" not in os.environ:
         if tasks > 1:
             raise ValueError(
@@ -60,11 +61,10 @@ def join_processes(device: torch.device) -> Processes:
                 f"{LAUNCH}; or train on one device with srun --nodes=1 --ntasks=1"
             )
         return Processes()
-    launchers = int(os.environ.get("SLURM_STEP_NUM_TASKS", "1"))
     nodes = int(os.environ.get("GROUP_WORLD_SIZE", "1"))
-    if launchers > nodes:
+    if tasks > nodes:
         raise ValueError(
-            f"srun has started torchrun {launchers} times, which is to train on {nodes} nodes: {LAUNCH}"
+            f"srun has started torchrun {tasks} times, which is to train on {nodes} nodes: {LAUNCH}"
         )
     backend = torch.distributed.get_default_backend_for_device(device.type)
     if device.type != "cpu" and backend == "gloo":

@@ -8,22 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from semraft.config.recipes import RECIPES
 from tests.e2e.test_training import semraft
 from tests.helpers import PATIENCE_S
-
-DOCUMENT = Path(__file__).parents[2] / "docs" / "slurm.md"
-
-
-def scripts() -> dict[str, str]:
-    """The page's shell scripts: the names that it gives them -> their text."""
-    found = re.findall(r"^```sh\n(#!.*?)^```$", DOCUMENT.read_text(), flags=re.MULTILINE | re.DOTALL)
-    told_by = {
-        "torchrun-step.sh": "exec torchrun",
-        "train-on.sh": "exec semraft train",
-        "job.sh": "train-on.sh",
-        "study.sh": "semraft study run",
-    }
-    return {name: next(text for text in found if words in text) for name, words in told_by.items()}
+from tests.slurm.scripts import DOCUMENT, RECIPE, scripts
 
 
 @pytest.fixture
@@ -105,7 +93,7 @@ def test_training_as_a_task_of_slurm_says_what_to_type(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """Red when: it ends with a traceback, or waits for tasks that are not there."""
-    monkeypatch.setenv("SLURM_NTASKS", "4")
+    monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "4")
     run = tmp_path / "run"
     done = semraft("train", "world-base", "--device", "cpu", "--output", str(run), check=False)
     assert done.returncode == 2
@@ -113,3 +101,13 @@ def test_training_as_a_task_of_slurm_says_what_to_type(
     assert line.startswith("semraft train: this is a job of 4 SLURM tasks")
     assert "srun --ntasks-per-node=1 torchrun" in line
     assert not run.exists()
+
+
+def test_the_examples_start_a_number_of_processes_that_divides_the_batch() -> None:
+    """Fails if an example on the page is rejected as typed."""
+    text = DOCUMENT.read_text()
+    by_torchrun = re.findall(r"(?:--nnodes (\d+) )?--nproc-per-node (\d+)", text)
+    by_slurm = re.findall(r"--nodes=(\d+) --ntasks-per-node=1 --gpus-per-node=(\d+)", text)
+    counts = [int(nodes or 1) * int(gpus) for nodes, gpus in by_torchrun + by_slurm]
+    assert len(counts) == 5
+    assert all(RECIPES[RECIPE.split()[0]].config.optim.batch % count == 0 for count in counts)

@@ -189,17 +189,17 @@ def test_alone_without_a_launcher(monkeypatch: pytest.MonkeyPatch) -> None:
     assert distributed.join_processes(CPU).count == 1
 
 
-@pytest.mark.parametrize(
-    "started_by",
-    [{}, {"SLURM_PROCID": "0"}, {"SLURM_PROCID": "3", "SLURM_LOCALID": "1", "SLURM_STEP_NUM_TASKS": "4"}],
-    ids=["salloc", "sbatch", "srun"],
-)
+def test_a_batch_script_of_several_tasks_trains_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """sbatch and salloc set SLURM_NTASKS, but run the command once."""
+    monkeypatch.setenv("SLURM_NTASKS", "4")
+    assert distributed.join_processes(CPU).count == 1
+
+
 def test_several_tasks_of_slurm_without_torchrun_are_told_what_to_type(
-    monkeypatch: pytest.MonkeyPatch, started_by: dict[str, str]
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Red when: it is a KeyError, waits for tasks that nobody started, or trains once for every task."""
-    for name, value in ({"SLURM_NTASKS": "4"} | started_by).items():
-        monkeypatch.setenv(name, value)
+    monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "4")
     with pytest.raises(ValueError, match=r"4 SLURM tasks.*srun --ntasks-per-node=1 torchrun"):
         distributed.join_processes(CPU)
 
