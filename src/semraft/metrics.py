@@ -7,7 +7,7 @@ and labels are arguments (semraft.evaluation.evaluate makes them).
 
 from collections.abc import Iterable, Mapping, Sequence
 from math import fsum, nan, prod
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
 
 import numpy as np
 from jaxtyping import Bool, Float, Float64, Int, UInt8
@@ -15,6 +15,13 @@ from jaxtyping import Bool, Float, Float64, Int, UInt8
 Flow = Float[np.ndarray, "H W 2"]
 Mask = Bool[np.ndarray, "H W"]
 Labels = UInt8[np.ndarray, "H W"]
+
+
+@runtime_checkable
+class TensorLike(Protocol):
+    """A torch.Tensor. This module does not import torch, because reports use it."""
+
+    def detach(self) -> Any: ...
 
 
 class Metric(NamedTuple):
@@ -118,7 +125,9 @@ Record = dict[str, Sums]
 """One pair, measured: stratum -> sums. Every stratum the data knows of is there, if only with `valid` 0."""
 
 
-def evaluate_flow(flow: Flow, flow_gt: Flow, valid: Mask) -> dict[str, float]:
+def evaluate_flow(
+    flow: Flow | TensorLike, flow_gt: Flow | TensorLike, valid: Mask | TensorLike
+) -> dict[str, float]:
     """Scores one flow against ground truth on its valid pixels.
 
     Flow is H W 2 in pixels, `[..., 0]` right, `[..., 1]` down; `valid` is H W. `epe` in px; `1px`, `3px`,
@@ -129,8 +138,31 @@ def evaluate_flow(flow: Flow, flow_gt: Flow, valid: Mask) -> dict[str, float]:
     Raises:
         ValueError: Shapes differ, `valid` is not bool, or ground truth is not finite where valid.
     """
-    scores = _scores(measure(flow, flow_gt, valid)[ALL])
+    arrays: tuple[Any, Any, Any] = flow, flow_gt, valid
+    if any(isinstance(value, TensorLike) for value in arrays):
+        arrays = _to_arrays(*arrays)
+    scores = _scores(measure(*arrays)[ALL])
     return {name: scores[name] for name in ("epe", "1px", "3px", "5px", "fl", "wauc")}
+
+
+def _to_arrays(*arguments: Any) -> tuple[Flow, Flow, Mask]:
+    """Convert the arguments of `evaluate_flow` to arrays. A batch becomes one tall image."""
+    arrays = []
+    for name, value in zip(("flow", "flow_gt", "valid"), arguments, strict=True):
+        array = np.asarray(value.detach().cpu().double() if isinstance(value, TensorLike) else value)
+        if name == "valid":
+            arrays.append(array.reshape(-1, *array.shape[-2:]) >= 0.5)
+            continue
+        if isinstance(value, TensorLike) and array.ndim in (3, 4) and array.shape[-3] == 2:
+            array = np.moveaxis(array, -3, -1)
+        if array.ndim not in (3, 4) or array.shape[-1] != 2:
+            raise ValueError(f"{name}: expected shape (2, H, W) or (B, 2, H, W), got {array.shape}")
+        arrays.append(array.reshape(-1, *array.shape[-3:]))
+    flow, flow_gt, valid = arrays
+    if flow.shape != flow_gt.shape or valid.shape != flow.shape[:3]:
+        shapes = [tuple(value.shape) for value in arguments]
+        raise ValueError(f"flow {shapes[0]}, flow_gt {shapes[1]} and valid {shapes[2]} differ in size")
+    return np.concatenate(flow), np.concatenate(flow_gt), np.concatenate(valid)
 
 
 def endpoint_error(flow: Flow, flow_gt: Flow, valid: Mask) -> Float64[np.ndarray, " N"]:
@@ -146,7 +178,7 @@ def endpoint_error(flow: Flow, flow_gt: Flow, valid: Mask) -> Float64[np.ndarray
     if valid.ndim != 2 or flow.shape != flow_gt.shape or flow.shape != (*valid.shape, 2):
         raise ValueError(
             f"flow {flow.shape}, flow_gt {flow_gt.shape} and valid {valid.shape} do not fit: expected H W 2, "
-            "H W 2 and H W of one image (a tensor B 2 H W is one image at a time, channels last)"
+            "H W 2 and H W of one image"
         )
     truth = _at(flow_gt, valid)
     if not np.isfinite(truth).all():

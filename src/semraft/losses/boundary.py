@@ -6,6 +6,7 @@ import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, distance_from, over_refinements
 from semraft.ops.distance import MAX_RADIUS_PX, boundary_distance
@@ -16,6 +17,7 @@ BOUNDARY_FALLOFF_PX = 8.0
 """s: distance over which the additional weight falls to 1/e."""
 
 
+@checked_loss
 def boundary_weight(
     flows: Flows,
     flow_gt: Float[Tensor, "B 2 H W"],

@@ -6,6 +6,7 @@ import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, over_refinements
 from semraft.ops.distance import distances_by_class, distances_to_others, signed_distances_by_class
@@ -17,6 +18,7 @@ RADIUS_PX = 16
 """R: truncation of distances to a class or its border."""
 
 
+@checked_loss
 def label_warp(
     flows: Flows,
     labels1: Int64[Tensor, "B H W"],
@@ -32,6 +34,7 @@ def label_warp(
     return _loss("mismatch", flows, labels1, labels2, mask, RADIUS_PX, gamma)
 
 
+@checked_loss
 def label_distance(
     flows: Flows,
     labels1: Int64[Tensor, "B H W"],
@@ -47,6 +50,7 @@ def label_distance(
     return _loss("distance", flows, labels1, labels2, mask, radius_px, gamma)
 
 
+@checked_loss
 def signed_distance(
     flows: Flows,
     labels1: Int64[Tensor, "B H W"],

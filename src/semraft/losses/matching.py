@@ -4,12 +4,14 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
 
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import Term, TermInputs
 from semraft.losses.reduction import at_least_float32, masked_mean
 from semraft.ops.warp import in_frame, target
 from semraft.sample import required
 
 
+@checked_loss
 def matching(
     features1: Float[Tensor, "B C h w"],
     features2: Float[Tensor, "B C h w"],

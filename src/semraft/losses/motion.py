@@ -6,6 +6,7 @@ from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
 from semraft.distributed import mean_over_processes
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, masked_mean, over_refinements
 from semraft.ops.classes import PLANAR, RIGID
@@ -19,6 +20,7 @@ MAX_SEGMENTS = 32
 FitGradient = Literal["through", "stopped"]
 
 
+@checked_loss
 def motion_model(
     flows: Flows,
     segments1: Int64[Tensor, "B H W"],

@@ -12,9 +12,11 @@ from torch.profiler import record_function
 
 from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.distributed import mean_over_processes
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import TermInputs, option_values
 from semraft.losses.reduction import (
     Flows,
+    Loss,
     PixelValues,
     distance_from,
     refinement_means,
@@ -45,21 +47,23 @@ class Objective:
         return Objective(total=self.total.detach(), values=values)
 
 
+@checked_loss
 def sequence_loss(
     flows: Flows,
     flow_gt: Float[Tensor, "B 2 H W"],
     valid: Bool[Tensor, "B H W"],
-    gamma: float = 0.8,
+    gamma: float | None = 0.8,
     normalize: Normalize = "valid",
     max_flow_px: float = MAX_FLOW_PX,
-) -> Float[Tensor, ""]:
+) -> Loss:
     """sum_t gamma^(N-t) mean_V |F_t - F|_1, in pixels (Teed and Deng, ECCV 2020, equation 7).
 
     `normalize="all"` divides by B H W instead of by the number of valid pixels. RAFT's own code also divides
     by the two components: half of that.
     """
     trusted = trusted_pixels(flow_gt, valid, max_flow_px)
-    return refinement_sum(sequence_values(flows, flow_gt, trusted, normalize), gamma)
+    values = sequence_values(flows, flow_gt, trusted, normalize)
+    return values if gamma is None else refinement_sum(values, gamma)
 
 
 def sequence_values(

@@ -5,6 +5,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 from torch.nn import functional as F
 
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import PLACE, Term, TermInputs
 from semraft.losses.masks import occluded_pixels
 from semraft.losses.reduction import at_least_float32, masked_mean
@@ -14,6 +15,7 @@ OCCLUSION_PRIOR = 0.05
 """Cost of a pixel classified as occluded, in nats: it keeps the head from finding occlusion everywhere."""
 
 
+@checked_loss
 def occlusion(
     logits: Float[Tensor, "B H W"],
     occluded: Bool[Tensor, "B H W"],

@@ -3,12 +3,15 @@
 from jaxtyping import Bool, Float
 from torch import Tensor
 
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import PLACE, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, over_refinements
 from semraft.ops.census import census_difference, grey, whole_patches
+from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.warp import warp
 
 
+@checked_loss
 def census(
     flows: Flows,
     image1: Float[Tensor, "B 3 H W"],
@@ -21,6 +24,20 @@ def census(
     A pixel counts where `mask` holds and its whole patch lies in frame 1 and, along the flow, in frame 2.
     Images are RGB, 0..255.
     """
+    for name, image in (("image1", image1), ("image2", image2)):
+        if found := normalized_range(image):
+            raise ValueError(describe_range(name, found))
+    return _unchecked_census(flows, image1, image2, mask, gamma)
+
+
+def _unchecked_census(
+    flows: Flows,
+    image1: Float[Tensor, "B 3 H W"],
+    image2: Float[Tensor, "B 3 H W"],
+    mask: Bool[Tensor, "B H W"],
+    gamma: float | None,
+) -> Loss:
+    """Compute `census` without checking the range of the images, which would wait for the GPU."""
     grey1, grey2 = (grey(at_least_float32(image)) for image in (image1, image2))
 
     def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
@@ -31,7 +48,9 @@ def census(
 
 
 def _census(inputs: TermInputs) -> Loss:
-    return census(inputs.flows, inputs.batch.image1, inputs.batch.image2, inputs.acting, gamma=None)
+    return _unchecked_census(
+        inputs.flows, inputs.batch.image1, inputs.batch.image2, inputs.acting, gamma=None
+    )
 
 
 CENSUS = Term(

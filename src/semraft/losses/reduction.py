@@ -14,7 +14,7 @@ from torch import Tensor
 from semraft import distributed
 from semraft.distributed import mean_over_processes, process_count
 
-Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"]
+Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
 """The flow after each refinement, in pixels."""
 Loss = Float[Tensor, ""] | Float[Tensor, " T"]
 """The sum over refinements, weighted by gamma; without a gamma (None) the value after each refinement."""
@@ -32,6 +32,8 @@ def stack_unless_cpu(flows: Sequence[Float[Tensor, "B 2 H W"]]) -> Flows:
 
 def iterate_flows(flows: Flows) -> Iterator[Float[Tensor, "t B 2 H W"]]:
     """Stacked flows at once, flows of a list one by one; at least in float32."""
+    if isinstance(flows, Tensor) and flows.ndim == 4:  # A single flow, not a stack.
+        flows = [flows]
     together = [flows] if isinstance(flows, Tensor) else (flow[None] for flow in flows)
     return (at_least_float32(some) for some in together)
 

@@ -9,6 +9,7 @@ from torch import Tensor
 from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import DECODED, PLACE, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, masked_mean, over_refinements
 from semraft.ops.warp import warp
@@ -20,6 +21,7 @@ SMALLEST_SHARE = 1e-12
 ConsistencyGradient = Literal["both", "segmentation", "flow"]
 
 
+@checked_loss
 def segmentation(
     logits1: Float[Tensor, "B K H W"],
     logits2: Float[Tensor, "B K H W"],
@@ -36,6 +38,7 @@ def segmentation(
     return masked_mean(entropy, known)
 
 
+@checked_loss
 def temporal_consistency(
     flows: Flows,
     logits1: Float[Tensor, "B K H W"],

@@ -8,6 +8,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 from torch.nn import functional as F
 
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import PLACE, Term, TermInputs
 from semraft.losses.reduction import (
     Flows,
@@ -23,6 +24,7 @@ from semraft.ops.crops import view_flow, view_mask
 from semraft.sample import required
 
 
+@checked_loss
 def zero_forcing(
     flows: Flows, occlusion: Float[Tensor, "B H W"] | None = None, gamma: float | None = 0.8
 ) -> Loss:
@@ -39,6 +41,7 @@ def zero_forcing(
     return values if gamma is None else refinement_sum(values, gamma)
 
 
+@checked_loss
 def transform_consistency(
     flows: Flows,
     transformed_flow: Float[Tensor, "B 2 H W"],

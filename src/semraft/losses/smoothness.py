@@ -6,6 +6,7 @@ import torch
 from jaxtyping import Bool, Float, Int64, Shaped
 from torch import Tensor
 
+from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelLoss, PixelValues, at_least_float32, over_refinements
 from semraft.ops.occlusion import label_mismatch
@@ -18,6 +19,7 @@ Order = Literal[1, 2]
 Penalty = Literal["l1", "charbonnier"]
 
 
+@checked_loss
 def smoothness(
     flows: Flows,
     segments1: Int64[Tensor, "B H W"],
@@ -40,6 +42,7 @@ def smoothness(
     return over_refinements(_roughness(segments1, mask, order, penalty), flows, gamma)
 
 
+@checked_loss
 def semantic_smoothness_v1(
     flows: Flows,
     labels1: Int64[Tensor, "B H W"],
@@ -56,6 +59,7 @@ def semantic_smoothness_v1(
     return smoothness(flows, labels1, valid & ~label_mismatch(labels1, labels2), 1, gamma)
 
 
+@checked_loss
 def gradient_matching(
     flows: Flows,
     flow_gt: Float[Tensor, "B 2 H W"],

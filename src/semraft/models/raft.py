@@ -1,5 +1,6 @@
 """RAFT: recurrent all-pairs field transforms for optical flow (Teed and Deng, ECCV 2020)."""
 
+import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Literal
@@ -25,6 +26,7 @@ from semraft.models.update import (
     upsample_bilinear,
     upsample_convex,
 )
+from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Prediction, required
 
 MIN_SIZE_PX = 64
@@ -69,6 +71,7 @@ class RAFT(FlowNetwork):
         self.unit_features = unit_features
         self.correlation = correlation
         self.recompute = recompute
+        self._has_checked_range = False
 
     def forward(
         self,
@@ -93,6 +96,7 @@ class RAFT(FlowNetwork):
             ValueError: Sizes that differ or are too small, no refinement, or no labels where they are read.
         """
         check_inputs(image1, image2, num_updates, flow_init)
+        self._check_range(image1)
         height, width = image1.shape[-2:]
         image1, image2 = _prepared(image1), _prepared(image2)
         again = choose_recompute(self.recompute, self.arch, image1, num_updates)
@@ -115,6 +119,21 @@ class RAFT(FlowNetwork):
         if self.occlusion_head is not None:
             prediction.occlusion = pixels[:, 2, :height, :width]
         return prediction
+
+    def _check_range(self, image: Tensor) -> None:
+        """Reject images in -1..1, and warn on the first call about images in 0..1, which may be merely dark.
+
+        The check waits for the device, so on a GPU only the first call is checked.
+        """
+        is_due = image.device.type == "cpu" or (image.is_cuda and not self._has_checked_range)
+        if torch.compiler.is_compiling() or torch.jit.is_tracing() or type(image) is not Tensor or not is_due:
+            return
+        found = normalized_range(image)
+        if found == "-1..1":
+            raise ValueError(describe_range("image1", found))
+        if found and not self._has_checked_range:
+            print(f"! {describe_range('image1', found)}", file=sys.stderr)
+        self._has_checked_range = True
 
     def refinements(
         self,
@@ -264,6 +283,10 @@ def _prepared(image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:
 
 
 def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Tensor | None) -> None:
+    for name, image in (("image1", image1), ("image2", image2)):
+        if not isinstance(image, Tensor) or image.ndim != 4 or image.shape[1] != 3:
+            found = f"{type(image).__name__} of shape {tuple(getattr(image, 'shape', ()))}"
+            raise ValueError(f"{name}: expected a tensor (B, 3, H, W), got {found}")
     height, width = image1.shape[-2:]
     if image1.shape != image2.shape:
         raise ValueError(
