@@ -24,6 +24,7 @@ from semraft.cli.options import (
     require_writable_folder,
 )
 from semraft.config import ShapesConfig, WorldConfig
+from semraft.runs.find import is_run
 
 MAX_LINES = 10
 """Frames that form no pair and are named; the others are counted."""
@@ -54,7 +55,8 @@ def evaluate(
     """Score checkpoints, or flow files that exist, on a data set.
 
     Args:
-        checkpoints: semraft, public RAFT or torchvision weights; or zero, constant, farneback, dis.
+        checkpoints: Weights (a name, a file, or a run folder for its last checkpoint), or the baselines zero,
+            constant, farneback and dis.
         root: The data set's folder.
         split: Which part of it.
         pairs: Score a random draw of so many pairs, the same every time; all without it.
@@ -130,7 +132,7 @@ def predict(
 
     Args:
         inputs: Two images, one folder, or one video. In a folder the numbers in the file names give the
-            order of the frames. A file of weights may stand first.
+            order of the frames. A weights file or a run folder may come first.
         out: The folder to write into; not needed with an overlay.
         formats: What to write: .flo, KITTI 16-bit png, colour picture, contact sheet (frames, flow, and where
             it can't be trusted; twice the work), labels (of both frames, by a decoder), backward flow (.flo),
@@ -157,7 +159,7 @@ def predict(
         require_writable(overlay)
         if any(path.exists() and overlay.exists() and overlay.samefile(path) for path in inputs):
             raise ValueError(f"--overlay {overlay} is the video itself: give it another name")
-    if inputs and inputs[0].suffix in (".pt", ".pth", ".safetensors"):
+    if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
         if weights:
             raise ValueError(f"two weights are named, {inputs[0]} and --weights {weights}: take one out")
         weights, inputs = str(inputs[0]), inputs[1:]

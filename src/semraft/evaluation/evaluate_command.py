@@ -117,7 +117,7 @@ def score_network(
 def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
     """The seeds by which the runs of these checkpoints drew pairs, sorted; the default one without a run."""
     files = (Path(checkpoint).absolute() for checkpoint in checkpoints)
-    runs = [file.parent.parent / CONFIG for file in files if file.is_file()]
+    runs = [(file if file.is_dir() else file.parent.parent) / CONFIG for file in files if file.exists()]
     default = DataConfig().draw_seed
     drawn = {read_json(run, dict).get("data", {}).get("draw_seed", default) for run in runs if run.exists()}
     return sorted(drawn) or [default]

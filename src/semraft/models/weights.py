@@ -25,6 +25,7 @@ from semraft.models.heads import heads_of
 from semraft.models.network import FlowNetwork
 from semraft.models.raft import ARCHITECTURES, RAFT
 from semraft.models.tensor_files import read_tensors as read_tensors
+from semraft.runs.find import resolve_checkpoint
 from semraft.shipped import card, is_shipped, weights_file
 from semraft.storage.records import DamagedFile, validate_schema
 from semraft.storage.user_code import PluginError, PluginRecord
@@ -163,7 +164,8 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
     """The network of the given weights, in training mode.
 
     Args:
-        source: A name that `semraft weights` lists ("" is the default), a file, or a file's content.
+        source: A name that `semraft weights` lists ("" is the default), a file, a file's content, or a run
+            directory, which stands for its last checkpoint.
         arch: The architecture that the weights must have, if given.
 
     Raises:
@@ -171,7 +173,7 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
         ValueError: See `load_state`; or the weights are of another architecture than `arch`, or not finite.
         OSError: Public weights cannot be downloaded.
     """
-    file = weights_file(str(source)) if isinstance(source, str | Path) else None
+    file = resolve_checkpoint(weights_file(str(source))) if isinstance(source, str | Path) else None
     tensors = source if file is None else read_tensors(file)
     try:
         model = _model_of(tensors, arch)

@@ -1,0 +1,53 @@
+"""Search for the run directories in a study or in any other folder."""
+
+import os
+from pathlib import Path
+
+from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE
+
+
+def find_runs(folder: Path) -> list[Path]:
+    """Return the folder if it is a run directory, or else all run directories below it, sorted by path.
+
+    Raises:
+        ValueError: If the folder is not a run and contains no runs.
+    """
+    if (folder / CONFIG).is_file():
+        return [folder]
+    runs = []
+    for parent, subfolders, _ in os.walk(folder):
+        found = [name for name in subfolders if is_run(Path(parent, name))]
+        runs += [Path(parent, name) for name in found]
+        subfolders[:] = [name for name in subfolders if name not in found and not name.startswith(".")]
+    if not runs:
+        raise ValueError(
+            f"{folder} is not a run, a study or a folder of runs: no {CONFIG} of a run was found"
+        )
+    return sorted(runs)
+
+
+def is_run(folder: Path) -> bool:
+    """Return whether a folder is a run directory."""
+    # Other tools also write files called config.json, so a second entry of a run must be present.
+    others = (CHECKPOINTS, ENVIRONMENT, METRICS, PULSE)
+    return os.path.isfile(folder / CONFIG) and any(os.path.exists(folder / name) for name in others)
+
+
+def resolve_checkpoint(path: Path) -> Path:
+    """Return the last checkpoint if the path is a run directory, or the path itself if it is a file.
+
+    The last checkpoint is the one that the run's final validation and the study reports refer to.
+
+    Raises:
+        ValueError: If the path is a folder without a checkpoint.
+    """
+    if not path.is_dir():
+        return path
+    if (last := path / CHECKPOINTS / "last.pt").is_file():
+        return last
+    if (path / CONFIG).is_file():
+        raise ValueError(f"{path} has no checkpoint yet: {last} does not exist")
+    if (path / "last.pt").is_file():
+        return path / "last.pt"
+    example = find_runs(path)[0]
+    raise ValueError(f"{path} is a study or a folder of runs: pass one of its runs, such as {example}")
