@@ -8,7 +8,6 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Sequence
-from json import dumps
 from pathlib import Path
 from typing import Annotated
 
@@ -16,6 +15,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
+from semraft.cli.diagnose_command import diagnose
 from semraft.cli.listings import print_recipes
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.train_command import TRAIN_HELP as TRAIN_HELP
@@ -45,35 +45,6 @@ def report(
     require_writable(out)
     print(write_report(list(runs), out, without_pictures))
     print(f"report: {out.resolve()}")
-
-
-def diagnose(
-    run: Positional[Path],
-    /,
-    against: Path | None = None,
-    out: Annotated[Path | None, tyro.conf.arg(metavar="FILE.html")] = None,
-    json: Json = False,
-) -> None:
-    """Say what is wrong with a run, since when, and which command would settle why.
-
-    Args:
-        run: The run's folder, finished or not.
-        against: A run that went well, best of the same seed, to be set beside it.
-        out: The page to write; RUN/diagnosis.html without it.
-    """
-    from semraft.diagnosis import diagnose
-    from semraft.report.diagnosis_section import as_text, write_page
-
-    if out is not None:
-        require_writable(out)
-    found = diagnose.diagnose(run, against)
-    page = out or run / "diagnosis.html"
-    require_writable(page)
-    write_page(found, page)
-    if json:
-        print(dumps(found.to_json() | {"page": str(page)}, indent=2))
-    else:
-        print(f"{as_text(found)}\n\npage: {page.resolve()}")
 
 
 def recipes(json: Json = False) -> None:

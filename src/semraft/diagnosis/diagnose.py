@@ -1,6 +1,7 @@
 """The diagnosis of a run from its folder: `semraft diagnose`."""
 
 import dataclasses
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -11,6 +12,7 @@ from semraft.diagnosis.rollback import read_rollbacks
 from semraft.diagnosis.run_diff import Comparison, compare_records
 from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict, judge, validation_notes
+from semraft.diagnosis.zero_flow import fair_steps, zero_flow_curves
 from semraft.runs.directory import HEALTH, METRICS, PULSE, VERDICT
 from semraft.runs.schema import MetricsLine, VerdictFile
 from semraft.storage.atomic import json_ready
@@ -62,6 +64,10 @@ class Diagnosis:
             "first_symptom": first and dataclasses.asdict(first),
             "ranked_causes": [dataclasses.asdict(cause) for cause in self.causes],
             "against": self.against and dataclasses.asdict(self.against),
+            "zero_flow": [
+                {"set": name, "metric": metric, "error": float(errors[-1]), "zero_flow": float(floors[-1])}
+                for name, metric, _, errors, floors in zero_flow_curves(self.record)
+            ],
             "notes": self.notes,
         }
         return {name: json_ready(value) for name, value in found.items()}
@@ -89,8 +95,25 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
         causes=ranked_causes(record, verdict, run, compared),
         against=compared,
         other=other,
-        notes=(*(rollback.text() for rollback in read_rollbacks(run)), *validation_notes(run), *lacks),
+        notes=(
+            *(rollback.text() for rollback in read_rollbacks(run)),
+            *validation_notes(run),
+            *lacks,
+            *_learning_notes(record, verdict),
+        ),
     )
+
+
+def _learning_notes(record: Record, verdict: Verdict) -> Iterator[str]:
+    """Yield the limits of a verdict that found no symptom."""
+    if verdict.state != "healthy":
+        return
+    if record.lacks_ground_truth:
+        yield "the training batches have no ground-truth flow, so only the loss terms train the network"
+    for curve in zero_flow_curves(record):
+        if not curve.is_below():
+            when = f"from step {fair_steps(record)} on, at the end of the run or in two validations in a row"
+            yield f"the run does not beat zero flow yet ({curve.name}); this counts as a symptom {when}"
 
 
 TAKEN = {
@@ -116,11 +139,13 @@ def _read(run: Path) -> tuple[Record, list[str]]:
         )
         record = dataclasses.replace(record, pulse=pulse)
         lacks.append(
-            f"no {PULSE}: it is judged by the {len(lines)} training lines of {METRICS}, and what its "
-            "batches, its rate and its optimiser were like is not known"
+            f"no {PULSE}: the diagnosis uses the {len(lines)} training lines of {METRICS}, and cannot check "
+            "the batches, the learning rate or the optimizer"
         )
     if not len(record.health.steps):
-        lacks.append(f"no {HEALTH}: what terms have of the gradient and how far steps move is not known")
+        lacks.append(
+            f"no {HEALTH}: the gradients of the loss terms and the size of the updates cannot be checked"
+        )
     if not record.validation:
-        lacks.append("no validation yet")
+        lacks.append("the run has not been validated")
     return record, lacks

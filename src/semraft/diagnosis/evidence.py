@@ -11,7 +11,9 @@ from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.diagnosis.invariants import HALF_RANGE
 from semraft.diagnosis.record import Record, Series, with_truth
-from semraft.diagnosis.symptoms import SPIKE_LINES, first, relative_error
+from semraft.diagnosis.symptoms import INACTIVE_PCT, LEARNT_FRAC, SPIKE_LINES, first, relative_error
+from semraft.diagnosis.validation_symptoms import MIN_VALIDATIONS, UNDONE_FRAC, refinement_errors
+from semraft.diagnosis.zero_flow import LARGE_UPDATE, largest_update, update_text, zero_flow_curves
 
 MOVED_TIMES = 2.0
 """Least ratio of the lengths of steps that counts as longer."""
@@ -54,8 +56,35 @@ def around(series: Series, name: str, onset: int | None) -> tuple[float, float] 
 def active_context(record: Record) -> Iterator[Fact]:
     """The share of context channels that no cell of a batch uses, at most."""
     _, share = record.health.finite("inactive_context_pct")
-    if len(share):
-        yield Fact(f"at most {share.max():.0f}% of the context channels are 0 in a whole batch", False)
+    if len(share) > 1 and share.max() <= INACTIVE_PCT:
+        yield Fact(f"at most {share.max():.0f}% of the context channels are 0 for an entire batch", False)
+
+
+def beats_zero_flow(record: Record) -> Iterator[Fact]:
+    """Report the errors of a run that is clearly better than zero flow on every set."""
+    curves = zero_flow_curves(record)
+    if all(curve.is_below(LEARNT_FRAC) for curve in curves):
+        yield from (Fact(curve.text(), False) for curve in curves)
+
+
+def update_size(record: Record) -> Iterator[Fact]:
+    """Report the size of the largest weight update."""
+    if (size := largest_update(record)) is not None:
+        yield Fact(update_text(size), size > LARGE_UPDATE)
+
+
+def stable_validations(record: Record) -> Iterator[Fact]:
+    """Report that the validation error has not risen, if there are enough validations to detect a rise."""
+    counts = [int((found.finite("epe")[0] > 0).sum()) for found in record.validation.values()]
+    if counts and min(counts) >= MIN_VALIDATIONS:
+        yield Fact(f"the error did not rise significantly in {min(counts)} validations", False)
+
+
+def stable_iterations(record: Record) -> Iterator[Fact]:
+    """Report that the last iteration of the latest validation is about as good as its best iteration."""
+    errors = [refinement_errors(found)[1] for found in record.validation.values()]
+    if errors and all(len(px) and px[-1, -1] <= (1 + UNDONE_FRAC) * px[-1].min() for px in errors):
+        yield Fact(f"in validation, the last iteration is within {UNDONE_FRAC:.0%} of the best one", False)
 
 
 def of_steps(record: Record, onset: int | None) -> Iterator[Fact]:
@@ -68,21 +97,21 @@ def of_steps(record: Record, onset: int | None) -> Iterator[Fact]:
     if moved:
         module = max(moved, key=lambda name: moved[name][1] / moved[name][0])
         before, after = moved[module]
-        times = f"{after / before:.2g} times as far as before"
-        text = f"a step moves the {module} {times} ({before:.2g} of its weights, then {after:.2g})"
+        times = f"{after / before:.2g} times as large as before"
+        text = f"updates of the {module} module are {times} ({before:.2g} -> {after:.2g} of the weight norm)"
         yield Fact(text, after > MOVED_TIMES * before)
 
     before, after = around(record.pulse, "gradient_norm", onset) or (0.0, 0.0)
     longer = after / before if before > 0 else np.nan
     if longer > GRADIENT_TIMES or longer < GRADIENT_TIMES / 2:
-        text = f"gradients are {longer:.2g} times as long as before ({before:.3g}, then {after:.3g})"
+        text = f"the gradient norm is {longer:.2g} times as large as before ({before:.3g} -> {after:.3g})"
         yield Fact(text, longer > GRADIENT_TIMES)
 
     steps, *errors_px = with_truth(record.pulse, "first_epe_px", "epe_px")
     if (since := steps >= (onset or 1)).any():
         first_px, last_px = (float(np.median(error_px[since])) for error_px in errors_px)
         how = "better" if last_px < first_px else "no better"
-        text = f"the last refinement is {how} than the first ({last_px:.2f} px against {first_px:.2f})"
+        text = f"the last iteration is {how} than the first (EPE {last_px:.2f} px vs. {first_px:.2f} px)"
         yield Fact(text, last_px >= first_px)
 
     steps, rate = record.health.known("learning_rate")
@@ -90,7 +119,7 @@ def of_steps(record: Record, onset: int | None) -> Iterator[Fact]:
         near = int(np.abs(steps - onset).argmin())
         part = float(rate[near]) / record.config.optim.cycle_at(int(steps[near]) - 1).peak
         if part > EARLY_FRAC or part < LATE_FRAC:
-            text = f"at step {steps[near]} the rate is {100 * part:.0f} % of its peak"
+            text = f"at step {steps[near]} the learning rate is {part:.0%} of its peak"
             yield Fact(text, part > EARLY_FRAC)
 
 
@@ -99,7 +128,7 @@ def comes_back(record: Record, onset: int | None) -> Iterator[Fact]:
     steps, error = relative_error(record)
     if onset is None:
         if len(error) > SPIKE_LINES:
-            yield Fact("no error jumped or rose and stayed", False)
+            yield Fact("the training error shows no spike and no lasting rise", False)
         return
     place = int(np.searchsorted(steps, onset))
     if place == 0 or len(error) < max(place + 1, SPIKE_LINES) + BACK_LINES:
@@ -107,12 +136,12 @@ def comes_back(record: Record, onset: int | None) -> Iterator[Fact]:
     usual = float(np.median(error[max(0, place - SPIKE_LINES) : place]))
     windows = np.median(sliding_window_view(error[place + 1 :], BACK_LINES), axis=1)
     if (back := first(windows < BACK_TIMES * usual)) is None:
-        yield Fact(f"the error has not come back in {steps[-1] - steps[place]} steps", False)
+        yield Fact(f"the error has not recovered after {steps[-1] - steps[place]} steps", False)
     else:
-        yield Fact(f"the error is back where it was at step {steps[place + 1 + back]}", True)
+        yield Fact(f"the error recovers at step {steps[place + 1 + back]}", True)
     lengths = with_truth(record.pulse, "true_length_px", "epe_px")[1]  # Of the same lines as `error`.
     times = float(lengths[place : place + 3].mean() / max(np.median(lengths[:place]), 1e-6))
-    yield Fact(f"its batches move {times:.2g} times as far as usual", times > HARD_TIMES)
+    yield Fact(f"the motion in these batches is {times:.2g} times as large as usual", times > HARD_TIMES)
 
 
 def training_since(record: Record, step: int) -> Iterator[Fact]:
@@ -122,13 +151,13 @@ def training_since(record: Record, step: int) -> Iterator[Fact]:
     change = float(after.mean() / before.mean() - 1) if len(before) and len(after) else 0.0
     if abs(change) > CHANGED_FRAC:
         how = f"{'fell' if change < 0 else 'rose'} by {abs(change):.0%}"
-        yield Fact(f"since step {step} the error on training batches {how}", change < 0)
+        yield Fact(f"the training error {how} since step {step}", change < 0)
 
 
 def numbers(record: Record) -> Iterator[Fact]:
     """The range of the network's arithmetic, and the numbers in it."""
     precision = record.config.precision
-    yield Fact(f"the network computes in {precision}", precision in ("float16", "bfloat16"))
+    yield Fact(f"the network runs in {precision}", precision in ("float16", "bfloat16"))
     if precision != "float16":
         return
     largest, scale = (
@@ -136,19 +165,19 @@ def numbers(record: Record) -> Iterator[Fact]:
         for series, name in ((record.pulse, "correlation_abs_max"), (record.health, "loss_scale"))
     )
     if len(largest):
-        text = f"correlations reach {largest.max():.3g} of the {HALF_RANGE:.0f} that float16 can hold"
+        text = f"correlations reach {largest.max():.3g}, and the float16 maximum is {HALF_RANGE:.0f}"
         yield Fact(text, bool(largest.max() > NEAR_RANGE_FRAC * HALF_RANGE))
     if len(scale) > 1:
         fell = bool(scale[-1] < scale.max())
         how = "fell" if fell else "did not fall"
-        yield Fact(f"the loss scale {how} ({scale.max():g}, then {scale[-1]:g})", fell)
+        yield Fact(f"the loss scale {how} ({scale.max():g} -> {scale[-1]:g})", fell)
 
 
 def share(record: Record, term: str) -> Iterator[Fact]:
     """A term's share of the gradient."""
     found = record.health.known(f"share_pct_{term}")[1]
     if len(found):
-        text = f"{term} has up to {found.max():.4g} % of the gradient, lately {found[-1]:.4g} %"
+        text = f"{term} has up to {found.max():.4g}% of the gradient, most recently {found[-1]:.4g}%"
         yield Fact(text, bool(found.max() > HEAVY_SHARE_PCT))
 
 
@@ -157,8 +186,8 @@ def floor(record: Record, term: str) -> Iterator[Fact]:
     _, lowest, value = record.health.finite(f"floor_{term}", f"value_{term}")
     if len(lowest):
         above = bool(lowest[-1] > value[-1])
-        pulls = f"it pulls {'away from' if above else 'towards'} the truth"
-        text = f"it is {lowest[-1]:.3g} on the true flow and {value[-1]:.3g} on the prediction: {pulls}"
+        pulls = f"{term} pulls {'away from' if above else 'toward'} the ground truth"
+        text = f"{pulls}: its value is {lowest[-1]:.3g} there and {value[-1]:.3g} on the prediction"
         yield Fact(text, above)
 
 
@@ -166,8 +195,8 @@ def agreement(record: Record, term: str) -> Iterator[Fact]:
     """Whether a term's gradient works with that of the flow loss, where flow is made."""
     cosine = record.health.known(f"cosine_{term}_update")[1]
     if len(cosine) and abs(cosine[-1]) > COSINE:
-        works = f"{'against' if cosine[-1] < 0 else 'with'} the flow loss (cosine {cosine[-1]:.2f})"
-        yield Fact(f"in the update block it works {works}", bool(cosine[-1] < 0))
+        works = f"{'opposes' if cosine[-1] < 0 else 'agrees with'} the flow loss (cosine {cosine[-1]:.2f})"
+        yield Fact(f"in the update block, the gradient of {term} {works}", bool(cosine[-1] < 0))
 
 
 def lengths(record: Record, onset: int | None) -> Iterator[Fact]:
@@ -175,5 +204,5 @@ def lengths(record: Record, onset: int | None) -> Iterator[Fact]:
     found, true = (around(record.pulse, name, onset) for name in ("length_px", "true_length_px"))
     if found and true:
         before, after = (one / max(other, 1e-6) for one, other in zip(found, true, strict=True))
-        text = f"flow is {before:.0%} as long as the truth before, {after:.0%} after"
+        text = f"the flow length changes from {before:.0%} to {after:.0%} of the ground-truth length"
         yield Fact(text, after < (1 - 2 * CHANGED_FRAC) * before)

@@ -14,7 +14,7 @@ from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.config.data import parse_mixture
 from semraft.diagnosis.record import Record, Values, with_truth
-from semraft.diagnosis.symptoms import FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
+from semraft.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
 
 RATE_RATIO = 1.5
 SWAPPED_FRACS, SWAPPED_ALARM = (1e-4, 0.01), 5.0
@@ -41,6 +41,8 @@ class Check:
 
     text: str
     first_step: int | None = None
+    is_conclusive: bool = True
+    """Whether the run has recorded enough data that a violation would have been detected."""
 
 
 Invariant = Callable[[Record], Check | None]
@@ -53,8 +55,8 @@ def half_overflow(record: Record) -> Check | None:
     return _check(
         steps,
         first(largest >= HALF_RANGE),
-        lambda at: f"correlations reach {largest[at]:.3g}: float16 ends at {HALF_RANGE:.0f}",
-        lambda: f"correlations reach {largest.max():.3g}; float16 ends at {HALF_RANGE:.0f}",
+        lambda at: f"correlations reach {largest[at]:.3g}, above the float16 maximum of {HALF_RANGE:.0f}",
+        lambda: f"correlations reach {largest.max():.3g}, below the float16 maximum of {HALF_RANGE:.0f}",
     )
 
 
@@ -64,8 +66,8 @@ def learning_rate(record: Record) -> Check | None:
     return _check(
         steps,
         first((ratio > RATE_RATIO) | (ratio < 1 / RATE_RATIO)),
-        lambda at: f"weights move at {ratio[at]:.3g} times the schedule's rate",
-        lambda: f"the rate is the schedule's, within {np.abs(ratio - 1).max():.1%}",
+        lambda at: f"the learning rate is {ratio[at]:.3g} times the scheduled rate",
+        lambda: f"the learning rate follows the schedule within {np.abs(ratio - 1).max():.1%}",
     )
 
 
@@ -76,8 +78,8 @@ def optimizer_restart(record: Record) -> Check | None:
     return _check(
         steps,
         first(np.diff(known, prepend=known[:1]) < 0),
-        lambda at: f"the optimiser's moments have seen {known[at]:.0f} steps, and {known[at - 1]:.0f} before",
-        lambda: f"of {steps[-1]} steps {missing.max():.0f} are missing in the optimiser's moments",
+        lambda at: f"the optimizer's step count fell from {known[at - 1]:.0f} to {known[at]:.0f}",
+        lambda: f"the optimizer state is missing {missing.max():.0f} of {steps[-1]} steps",
     )
 
 
@@ -91,8 +93,8 @@ def skipped_steps(record: Record) -> Check | None:
     return _check(
         steps,
         first(often > SKIPPED_FRAC),
-        lambda at: f"{often[at]:.0%} of the steps were skipped: no scale keeps gradients inside float16",
-        lambda: f"of {steps[-1]} steps {missing.max():.0f} were skipped",
+        lambda at: f"{often[at]:.0%} of the steps were skipped because the gradients overflow float16",
+        lambda: f"{missing.max():.0f} of {steps[-1]} steps were skipped",
     )
 
 
@@ -102,8 +104,8 @@ def no_clipping(record: Record) -> Check | None:
     return _check(
         steps,
         first(ratio > 1.01),
-        lambda at: f"the gradient after clipping is {ratio[at]:.3g} times as long as --optim.clip-norm",
-        lambda: f"the longest gradient after clipping has {ratio.max():.4g} of --optim.clip-norm",
+        lambda at: f"the gradient norm after clipping is {ratio[at]:.3g} times --optim.clip-norm",
+        lambda: f"the gradient norm after clipping is at most {ratio.max():.4g} times --optim.clip-norm",
     )
 
 
@@ -112,12 +114,12 @@ def batch_norm(record: Record) -> Check | None:
     steps, sums = record.pulse.known("batch_norm_sum")
     asked = record.config.model.batch_norm
     if asked != "freeze":
-        return Check(f"batch norm may learn in this run (--model.batch-norm {asked})")
+        return Check(f"batch norm is not frozen in this run (--model.batch-norm {asked})")
     return _check(
         steps,
         first(~np.isclose(sums, np.append(sums[:1], sums[:-1]), rtol=1e-9, atol=1e-9)),
-        lambda at: "running statistics of batch norm move, which --model.batch-norm freeze forbids",
-        lambda: f"running statistics of batch norm stay at {sums[0]:.6g}",
+        lambda at: "the running statistics of batch norm change despite --model.batch-norm freeze",
+        lambda: f"the running statistics of batch norm are constant (sum {sums[0]:.6g})",
     )
 
 
@@ -129,7 +131,9 @@ def flow_truth(record: Record) -> Check | None:
     supervised = sum(share for name, share in shares.items() if name not in data.pictures_only)
     truth_frac = data.truth_frac * supervised / sum(shares.values())
     if truth_frac == 0:
-        return Check("no flow truth is asked for (--data.truth-frac 0, --data.pictures-only)")
+        return Check("the run is configured to train without ground-truth flow", is_conclusive=False)
+    if record.lacks_ground_truth and (record.pulse.finite("gradient_norm")[1] > 0).any():
+        return Check("the run has no ground-truth flow and learns from its loss terms", is_conclusive=False)
     found = np.flatnonzero(part > 0)
     gaps = np.diff(np.concatenate([[-1], found, [len(part)]])) - 1
     least = np.full(len(gaps), EMPTY_LINES)
@@ -146,41 +150,55 @@ def flow_truth(record: Record) -> Check | None:
     return _check(
         steps,
         at,
-        lambda at: (
-            f"not one valid pixel in the {gaps[gap]} lines from step {steps[at]} on: nothing is learnt"
-        ),
-        lambda: f"{np.median(part):.1%} of the pixels have flow truth (median)",
+        lambda at: f"no pixel has ground-truth flow in steps {steps[at]} to {steps[at + gaps[gap] - 1]}",
+        lambda: f"{np.median(part):.1%} of the pixels have ground-truth flow (median)",
+        is_conclusive=len(found) > 0,
     )
 
 
 def invalid_zeros(record: Record) -> Check | None:
     """Pixels with a flow of exactly 0 fit their pictures as well as those that move."""
-    how = "have pixels with a flow of exactly 0 that fit worse than moving ones"
-    why = "pixels without truth count as valid"
+    how = "have zero-flow pixels that align the images worse than their moving pixels"
+    why = "pixels without ground truth are marked as valid"
     return _samples(record, "false_still_samples", STANDING_FRACS, STANDING_ALARM, how, why)
 
 
 def swapped_flow(record: Record) -> Check | None:
     """Samples fit their pictures as given, not with u and v exchanged."""
-    how = "fit their pictures with u and v exchanged, and not as given"
-    return _samples(record, "swapped_samples", SWAPPED_FRACS, SWAPPED_ALARM, how, "stored or read so")
+    how = "align their images better with u and v swapped"
+    return _samples(
+        record,
+        "swapped_samples",
+        SWAPPED_FRACS,
+        SWAPPED_ALARM,
+        how,
+        "the flow is stored or read in the wrong order",
+    )
 
 
 def flow_scale(record: Record) -> Check | None:
     """Samples fit their pictures at the length of their flow."""
-    how = "fit their pictures better at another length of flow"
-    return _samples(record, "scaled_samples", SCALED_FRACS, SCALED_ALARM, how, "resized without it")
+    how = "align their images better with rescaled flow"
+    return _samples(
+        record,
+        "scaled_samples",
+        SCALED_FRACS,
+        SCALED_ALARM,
+        how,
+        "the flow does not have the scale of the images",
+    )
 
 
 def label_resize(record: Record) -> Check | None:
     """Pixels at borders have the class of one of both sides."""
     steps, part = record.pulse.known("between_classes_frac")
-    how = "of the pixels at borders have a class numbered between both sides'"
+    how = "of the boundary pixels have a class id between the ids of their neighbors"
     return _check(
         steps,
         again(part > BETWEEN_FRAC),
-        lambda at: f"{part[at]:.0%} {how}: labels were blended",
-        lambda: f"{np.median(part):.1%} {how}, {part.max():.1%} at most",
+        lambda at: f"{part[at]:.0%} {how}: the labels were interpolated",
+        lambda: f"{np.median(part):.1%} {how} (at most {part.max():.1%})",
+        is_conclusive=len(steps) >= AGAIN,
     )
 
 
@@ -189,12 +207,13 @@ def normalization(record: Record) -> Check | None:
     asked = record.config.loss.normalize
     steps, loss, distance_px = with_truth(record.pulse, "flow_loss", "l1_px")
     ratio = np.maximum(loss, 1e-9) / np.maximum(distance_px, 1e-9)
-    pixels = f"{'all' if asked == 'all' else 'the valid'} pixels, which --loss.normalize {asked} asks for"
+    pixels = f"{'all' if asked == 'all' else 'the valid'} pixels (--loss.normalize {asked})"
     return _check(
         steps,
         again(np.abs(np.log(ratio)) > NORMALIZATION_FRAC),
-        lambda at: f"the flow loss is {ratio[at]:.2f} times the mean distance over {pixels}",
-        lambda: f"the flow loss is {np.median(ratio):.3f} times the mean distance over {pixels} (median)",
+        lambda at: f"the flow loss is {ratio[at]:.2f} times the mean L1 distance over {pixels}",
+        lambda: f"the flow loss is {np.median(ratio):.3f} times the mean L1 distance over {pixels}",
+        is_conclusive=len(steps) >= AGAIN,
     )
 
 
@@ -226,8 +245,8 @@ def heavy_term(record: Record) -> Iterator[Finding]:
         place, since = starts[0], min(starts)
         name = "term-too-heavy" if ruled.any() else "term-biased"
         evidence = (
-            f"{term} has {share[place]:.0f} % of the gradient and pulls away from the truth: it is "
-            f"{floor[place]:.3g} there and {value[place]:.3g} on the prediction"
+            f"{term} has {share[place]:.0f}% of the gradient and pulls away from the ground truth: its value "
+            f"is {floor[place]:.3g} on the ground truth and {value[place]:.3g} on the prediction"
         )
         yield Finding(name, _weight_since(record, term, int(steps[since])), evidence, term)
 
@@ -272,21 +291,29 @@ def _samples(
 ) -> Check | None:
     """The check of the rate of samples that are counted in `quantity`."""
     steps, hits, seen = record.pulse.finite(quantity, "seen_samples")
+    usual, alarming = fracs
+    checked = float(with_truth(record.pulse, "seen_samples")[1].sum())
     return _check(
         steps,
         alarm(hits, seen, fracs, height),
         lambda at: f"{hits[at:].sum():.0f} of {seen[at:].sum():.0f} samples {how}: {why}",
         lambda: f"{hits.sum():.0f} of {seen.sum():.0f} samples {how}",
+        # At the alarming rate, this many samples are expected to reach the height of an alarm.
+        is_conclusive=checked >= height / (alarming * math.log(alarming / usual)),
     )
 
 
 def _check(
-    steps: Int64[np.ndarray, " N"], at: int | None, breach: Callable[[int], str], passed: Callable[[], str]
+    steps: Int64[np.ndarray, " N"],
+    at: int | None,
+    breach: Callable[[int], str],
+    passed: Callable[[], str],
+    is_conclusive: bool = True,
 ) -> Check | None:
     """The check of lines at `steps`, broken from place `at` on or not at all; None without lines."""
     if not len(steps):
         return None
-    return Check(passed()) if at is None else Check(breach(at), int(steps[at]))
+    return Check(passed(), is_conclusive=is_conclusive) if at is None else Check(breach(at), int(steps[at]))
 
 
 # Names of release 0.1.0.

@@ -1,48 +1,52 @@
-"""The ranking of causes: every cause that was looked at, with the facts for it and against it.
+"""Ranking of the possible causes of a failed run by the evidence for and against each of them.
 
-A broken invariant comes first. Other causes are ordered by the number of facts for them less that of facts
-against them: an order, no probability.
+Violated invariants come first. The other causes are sorted by the number of supporting facts minus the number
+of contradicting facts. The result is an order, not a probability.
 """
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from semraft.config.data import parse_mixture
 from semraft.diagnosis import evidence
 from semraft.diagnosis.causes import CAUSES, experiment
+from semraft.diagnosis.commands import training_sets
 from semraft.diagnosis.evidence import Fact
 from semraft.diagnosis.record import Record
 from semraft.diagnosis.run_diff import Comparison
-from semraft.diagnosis.symptoms import MIN_LINES, Finding
+from semraft.diagnosis.symptoms import LEARNT_FRAC, MIN_LINES, Finding
 from semraft.diagnosis.verdict import Verdict
+from semraft.diagnosis.zero_flow import zero_flow_curves
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RankedCause:
-    """A cause with its facts. One without facts for it is ruled out, one without any can't be judged."""
+    """A cause with its evidence.
+
+    The cause is ruled out if all evidence is against it. It is unchecked if there is no evidence at all.
+    """
 
     name: str
     means: str
     evidence_for: tuple[str, ...]
     evidence_against: tuple[str, ...]
     experiment: str
-    """A command to paste that would settle it."""
+    """A shell command that tests the cause."""
     settles: str
-    """The reading of its outcome."""
+    """A sentence that explains how to interpret the result of the command."""
     is_broken: bool = False
-    """The run breaks the invariant that finds this cause."""
+    """Whether the run violates the invariant that detects this cause."""
     term: str = ""
-    """The loss term it is about."""
+    """The loss term that the cause refers to."""
 
     @property
     def title(self) -> str:
-        """The name in a sentence."""
+        """The name of the cause for display, with its loss term."""
         return self.name.replace("-", " ") + (f" ({self.term})" if self.term else "")
 
     @property
     def weight(self) -> str:
-        """The strength of the case, in words."""
+        """The strength of the evidence, as text."""
         if self.is_broken:
             return "found by a check"
         return f"{len(self.evidence_for)} for, {len(self.evidence_against)} against"
@@ -51,32 +55,32 @@ class RankedCause:
 def ranked_causes(
     record: Record, verdict: Verdict, run: Path, against: Comparison | None = None
 ) -> tuple[RankedCause, ...]:
-    """Every cause that was looked at, the likeliest first, those that can't be judged last.
+    """Rank all causes, with the most likely cause first and the unchecked causes last.
 
     Args:
-        run: The run's folder, for commands.
-        against: The comparison with a run that went well.
+        run: The run directory, which the suggested commands refer to.
+        against: The comparison with a healthy run.
     """
 
     def ranked(name: str, facts: Iterable[Fact], term: str = "", is_broken: bool = False) -> RankedCause:
-        told = list(facts)
-        if against and any(fact.supports for fact in told):
-            told += _beside(name, against, term)
+        known = list(facts)
+        if against and any(fact.supports for fact in known):
+            known += _comparison_facts(name, against, term)
         command, settles = experiment(name, record, run, term)
         return RankedCause(
             name=name,
             means=CAUSES[name].means,
-            evidence_for=tuple(fact.text for fact in told if fact.supports),
-            evidence_against=tuple(fact.text for fact in told if not fact.supports),
+            evidence_for=tuple(fact.text for fact in known if fact.supports),
+            evidence_against=tuple(fact.text for fact in known if not fact.supports),
             experiment=command,
             settles=settles,
             is_broken=is_broken,
             term=term,
         )
 
-    def likelihood(cause: RankedCause) -> tuple[bool, bool, bool, int]:
+    def likelihood(cause: RankedCause) -> tuple[bool, bool, int, bool]:
         pro, contra = len(cause.evidence_for), len(cause.evidence_against)
-        return cause.is_broken, pro > 0, contra > 0, pro - contra
+        return cause.is_broken, pro > 0, pro - contra if pro else 0, contra > 0
 
     found = [ranked(*parts) for parts in (*_invariants(record, verdict), *_terms(record, verdict))]
     found += [ranked(name, facts) for name, facts in _others(record, verdict).items()]
@@ -89,26 +93,26 @@ def _invariants(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fa
         if cause.check is None:
             continue
         if found := broken.get(name):
-            yield name, [Fact(found.evidence, True), _in_time(record, found, verdict)], "", True
+            yield name, [Fact(found.evidence, True), _timing(record, found, verdict)], "", True
         else:
             holds = cause.check(record)
-            yield name, [Fact(holds.text, False)] if holds else [], "", False
+            yield name, [Fact(holds.text, False)] if holds and holds.is_conclusive else [], "", False
 
 
-def _in_time(record: Record, cause: Finding, verdict: Verdict) -> Fact:
-    """Whether the first symptom came with a cause, or long before it."""
+def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:
+    """Check whether the first symptom appeared together with a cause or long before it."""
     if not verdict.symptoms:
-        return Fact("no error shows it so far", False)
+        return Fact("the errors show no symptom so far", False)
     first = verdict.symptoms[0]
-    # Windows of a symptom reach back: only a much earlier one speaks against a cause.
+    # Symptoms are detected over windows, so only a much earlier symptom is evidence against a cause.
     early = len(record.pulse.between(first.first_step, cause.first_step - 1).steps) > MIN_LINES
-    when = f"{'long before' if early else 'with'} it (step {cause.first_step})"
+    when = f"{'long before' if early else 'consistent with'} this cause (step {cause.first_step})"
     name = first.name.replace("-", " ")
-    return Fact(f"the first symptom, {name}, is of step {first.first_step}: {when}", not early)
+    return Fact(f"the first symptom ({name}) appears at step {first.first_step}, {when}", not early)
 
 
 def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], str, bool]]:
-    """Each term: too heavy, biased, or without effect."""
+    """Collect, for each loss term, the evidence that it is too heavy, biased or without effect."""
     about: dict[str, dict[str, Finding]] = {term.name: {} for term in record.config.loss.terms}
     for found in (*verdict.causes, *verdict.symptoms):
         if found.term:
@@ -118,49 +122,84 @@ def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], 
         if dead := findings.get("dead-term"):
             yield "dead-term", [Fact(dead.evidence, True)], term, False
         elif cause := findings.get("term-too-heavy") or findings.get("term-biased"):
-            # Its evidence has share and floor.
-            facts = [Fact(cause.evidence, True), _in_time(record, cause, verdict)]
+            # The finding already states the term's gradient fraction and its value on the ground truth.
+            facts = [Fact(cause.evidence, True), _timing(record, cause, verdict)]
             yield cause.name, [*facts, *agreement, *evidence.lengths(record, cause.first_step)], term, True
+        elif record.lacks_ground_truth:  # There is no flow loss to compare the term with.
+            yield "term-too-heavy", [], term, False
         else:
             heavy = list(evidence.share(record, term))
             facts = [Fact(found.evidence, True) for found in findings.values()]
-            rules = bool(verdict.symptoms) and any(fact.supports for fact in heavy)
+            dominates = bool(verdict.symptoms) and any(fact.supports for fact in heavy)
             facts += [*heavy, *evidence.floor(record, term), *agreement]
-            yield "term-too-heavy", _if(bool(findings) or rules, facts), term, False
+            yield "term-too-heavy", _if(bool(findings) or dominates, facts), term, False
 
 
 def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
-    """Causes without an invariant. Without a symptom nothing speaks for any of them."""
+    """Collect the evidence on the causes that have no invariant. Only a symptom can support such a cause."""
 
     def seen(*names: str) -> list[Finding]:
         return [found for found in verdict.symptoms if found.name in names]
 
-    shaken = seen("spike", "worsening", "refinement-collapse", "non-finite")  # Steps go too far.
-    calm = [Fact("no error jumps, rises and stays, or grows by refinement", False)]
+    unstable = seen("spike", "worsening", "refinement-collapse", "non-finite", "oversized-updates")
     undone, worse = seen("refinements-undone"), seen("validation-worsening", "worse-than-start")
-    refined, kept = [], []
-    if record.validation:
-        refined = [Fact("no validation has an earlier refinement that is much better", False)]
-        kept = [Fact("no validation left its best, or its start, by more than they differ", False)]
+    above_floor = seen("no-better-than-zero-flow")
+    iterations = list(evidence.stable_iterations(record))
     if undone:
         trained, validated = record.config.num_updates, record.config.validation_updates
-        text = f"training refines {trained} times, validation {validated} times"
-        refined = [*_facts_of(undone), Fact(text, validated > trained)]
+        text = f"training uses {trained} iterations and validation uses {validated}"
+        iterations = [*_facts_of(undone), Fact(text, validated > trained)]
+    stable = [] if above_floor else list(evidence.stable_validations(record))
+    trained_on = training_sets(record.config.data)
+    failed = worse or [
+        found
+        for found in above_floor
+        if (split := _split_of(found)) in record.validation and split.removesuffix("-val") not in trained_on
+    ]
+    onset = next((found.first_step for found in unstable if found.name != "oversized-updates"), None)
     return {
-        "rate-too-high": _if(
-            bool(shaken), [*(_facts_of(shaken) or calm), *evidence.of_steps(record, verdict.first_step)]
-        ),
+        "rate-too-high": _rate_too_high(record, verdict, unstable, [*seen("worse-than-start"), *above_floor]),
+        "too-little-training": _too_little_training(record, above_floor, unstable),
         "hasty-start": _facts_of(seen("inactive-context")) or list(evidence.active_context(record)),
-        "hard-batches": list(evidence.comes_back(record, shaken[0].first_step if shaken else None)),
-        "half-precision": _if(bool(shaken), evidence.numbers(record)),
-        "overfitting": list(_overfitting(record, worse)) if worse else kept,
-        "validation-differs": list(_differs(record, worse)) if worse else kept,
-        "too-few-refinements": refined,
+        "hard-batches": list(evidence.comes_back(record, onset)),
+        "half-precision": _if(bool(unstable), evidence.numbers(record)),
+        "overfitting": list(_overfitting(record, worse)) if worse else stable,
+        "validation-differs": list(_differs(record, failed)) if failed else stable,
+        "too-few-refinements": iterations,
     }
 
 
+def _rate_too_high(
+    record: Record, verdict: Verdict, unstable: list[Finding], poor: list[Finding]
+) -> list[Fact]:
+    """Collect the evidence on the learning rate. Only a run that has learned can rule a high rate out.
+
+    Args:
+        unstable: The symptoms that point to a high rate directly.
+        poor: The symptoms of a poor result, which point to the rate only if the updates are large.
+    """
+    size, steps = list(evidence.update_size(record)), list(evidence.of_steps(record, verdict.first_step))
+    if any(found.name == "oversized-updates" for found in unstable):
+        return [*_facts_of([*unstable, *poor]), *steps]  # The symptom already states the size.
+    if unstable or (poor and any(fact.supports for fact in size)):
+        return [*_facts_of([*unstable, *poor]), *size, *steps]
+    learned = [] if poor else list(evidence.beats_zero_flow(record))
+    return _if(False, [*learned, *size, *steps]) if learned else []
+
+
+def _too_little_training(record: Record, above_floor: list[Finding], unstable: list[Finding]) -> list[Fact]:
+    if not above_floor:
+        return list(evidence.beats_zero_flow(record))
+    if unstable:
+        return []
+    given = bool(record.config.model.weights)
+    start = Fact(f"the run started from {'pretrained' if given else 'random'} weights", not given)
+    beaten = [Fact(curve.text(), False) for curve in zero_flow_curves(record) if curve.is_below(LEARNT_FRAC)]
+    return beaten or [*_facts_of(above_floor), start]
+
+
 OFTEN = 30.0
-"""Least number of passes over the training pairs that may teach them by heart."""
+"""Number of epochs above which the network may memorize the training pairs."""
 
 
 def _overfitting(record: Record, worse: list[Finding]) -> Iterator[Fact]:
@@ -173,22 +212,29 @@ def _overfitting(record: Record, worse: list[Finding]) -> Iterator[Fact]:
 
 
 def _differs(record: Record, worse: list[Finding]) -> Iterator[Fact]:
-    bad = {found.evidence.partition(":")[0] for found in worse}
-    trained = {name for name, _ in parse_mixture(record.config.data.train)}
-    own = {split for split in bad if split.removesuffix("-val") in trained}
-    for splits, is_told, supports in (
-        (sorted(own), "is of the data that is trained on", False),
-        (sorted(bad - own), "is of other data than is trained on", True),
-        ([split for split in record.validation if split not in bad], "does not get worse", True),
+    bad = set(map(_split_of, worse))
+    own = {split for split in bad if split.removesuffix("-val") in training_sets(record.config.data)}
+    for splits, text, supports in (
+        (sorted(own), "comes from a training dataset", False),
+        (sorted(bad - own), "does not come from a training dataset", True),
+        ([split for split in record.validation if split not in bad], "does not show this symptom", True),
     ):
-        if splits:
-            yield Fact(f"{', '.join(splits)} {is_told}", supports)
+        yield from (Fact(f"{split} {text}", supports) for split in splits)
     yield from evidence.training_since(record, worse[0].first_step)
 
 
+def _split_of(symptom: Finding) -> str:
+    """Return the name of the validation set with which the evidence of a validation symptom starts."""
+    return symptom.evidence.partition(":")[0]
+
+
 def _if(suspected: bool, facts: Iterable[Fact]) -> list[Fact]:
-    """All facts of a cause that a symptom points to; of other causes those against it."""
-    return [fact for fact in facts if suspected or not fact.supports]
+    """Return the facts if a symptom points to the cause, or if they all contradict the cause.
+
+    Mixed facts without a symptom neither make a cause likely nor rule it out.
+    """
+    facts = list(facts)
+    return facts if suspected or not any(fact.supports for fact in facts) else []
 
 
 def _facts_of(symptoms: Iterable[Finding]) -> list[Fact]:
@@ -198,18 +244,18 @@ def _facts_of(symptoms: Iterable[Finding]) -> list[Fact]:
     ]
 
 
-def _beside(name: str, against: Comparison, term: str) -> Iterator[Fact]:
-    """Facts of the comparison with a run that went well that bear on a cause."""
-    bearing = CAUSES[name].quantities
+def _comparison_facts(name: str, against: Comparison, term: str) -> Iterator[Fact]:
+    """Yield the differences from a healthy run that are related to a cause."""
+    related = CAUSES[name].quantities
     for field, (own, other) in against.settings.items():
-        if field.startswith(bearing):
-            yield Fact(f"{field} is {own}, and {other} in {against.name}", True)
+        if field.startswith(related):
+            yield Fact(f"{field} is {own} here and {other} in {against.name}", True)
     found = [
         f"{earlier.quantity} (step {earlier.step})"
         for earlier in against.earlier
-        if earlier.quantity.startswith(bearing)
+        if earlier.quantity.startswith(related)
         and (not term or not earlier.of_a_term or earlier.quantity.endswith(f"_{term}"))
     ]
     if found:
-        when = f" before errors part at step {against.parted.step}" if against.parted else ""
-        yield Fact(f"other than in {against.name}{when}: {', '.join(found)}", True)
+        when = f" before the errors diverge at step {against.parted.step}" if against.parted else ""
+        yield Fact(f"differences from {against.name}{when}: {', '.join(found)}", True)

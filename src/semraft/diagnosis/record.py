@@ -81,6 +81,12 @@ class Record:
         """The last step it has a line of."""
         return max((int(part.steps[-1]) for part in (self.pulse, self.health) if len(part.steps)), default=0)
 
+    @property
+    def lacks_ground_truth(self) -> bool:
+        """Whether the run has recorded batches, and none of them had ground-truth flow."""
+        _, fractions = self.pulse.known("trusted_frac")
+        return len(fractions) > 0 and not fractions.any()
+
 
 def by_cycle(record: Record) -> Iterator[Record]:
     """The record of each cycle of the learning rate, as of a run from the weights of the one before.
@@ -118,7 +124,7 @@ class RecordReader:
 
     def __init__(self, run: Path) -> None:
         if not (run / CONFIG).is_file():
-            raise ValueError(f"{run} is no run: it has no {CONFIG}")
+            raise ValueError(f"{run} is not a run: it has no {CONFIG}")
         self._run, self._read_bytes = run, Counter[str]()
         self._record = Record(config=load_config(run / CONFIG), pulse=series(()), health=series(()))
 
@@ -189,7 +195,7 @@ def _whole_lines(path: Path, shape: type, begin: int = 0) -> tuple[list[Any], in
     whole = content[: content.rfind(b"\n") + 1]
     lines = lines_of(path, whole, shape)
     if lines.torn:
-        raise DamagedFile(path, f"line {lines.torn[0]} is no JSON")
+        raise DamagedFile(path, f"line {lines.torn[0]} is not valid JSON")
     return lines.records, len(whole)
 
 

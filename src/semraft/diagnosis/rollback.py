@@ -16,7 +16,7 @@ LOWER_RATE_FRAC = 0.5
 MAX_ROLLBACKS = 3
 """A run that goes wrong more often is stopped: rollbacks do not help it."""
 VALIDATED_STEPS = 180
-"""Length of the longest runs that symptoms were validated on (docs/diagnosis.md)."""
+"""Length of the longest runs that symptoms were validated on (docs/reference/diagnosis.md)."""
 OF_ANY_LENGTH = (
     "non-finite",
     "no-flow-truth",
@@ -29,7 +29,7 @@ OF_ANY_LENGTH = (
     "normalization",
 )
 """Causes that compare numbers of the same step: no chance grows with the length of a run."""
-NOT_VALIDATED = ("worse-than-start", "refinements-undone", "inactive-context")
+NOT_VALIDATED = ("worse-than-start", "refinements-undone", "inactive-context", "no-better-than-zero-flow")
 """Symptoms whose false alarms were not counted yet: nothing is done about them."""
 
 
@@ -50,9 +50,9 @@ class Rollback:
 
     def text(self) -> str:
         """In words."""
-        what = f"without {self.dropped}" if self.dropped else f"at {self.rate_frac:g} of the learning rate"
+        what = f"without {self.dropped}" if self.dropped else f"at {self.rate_frac:g} times the learning rate"
         return (
-            f"went back from step {self.seen_at} to {self.step} and on from there {what}: {self.cause} since "
+            f"rolled back from step {self.seen_at} to {self.step} and resumed {what}: {self.cause} since "
             f"step {self.first_step} ({self.evidence})"
         )
 

@@ -59,7 +59,7 @@ def spike(record: Record) -> Iterator[Finding]:
     times = sliding_window_view(values[SPIKE_LINES:], SPIKE_STAYS) / np.maximum(usual, 1e-6)[:, None]
     jumps = (times[:, 0] > SPIKE_TIMES) & (times > SPIKE_TIMES / 2).all(axis=1)
     if (place := first(jumps)) is not None:
-        evidence = f"error is {times[place, 0]:.1f} times that of the {SPIKE_LINES} lines before"
+        evidence = f"the training error jumps to {times[place, 0]:.1f} times its recent median"
         yield Finding("spike", int(steps[place + SPIKE_LINES]), evidence)
 
 
@@ -80,7 +80,7 @@ def worsening(record: Record) -> Iterator[Finding]:
         steps, values = steps[highest:], values[highest:]
     if found := change_point(np.log(np.maximum(values, 1e-6)), MIN_LINES, WORSE_FRAC):
         place, p, rise = found
-        evidence = f"error on training batches, for their motion, {np.expm1(rise):+.0%} (p {p:.1g})"
+        evidence = f"the training error, relative to the motion, rises by {np.expm1(rise):.0%} (p = {p:.1g})"
         yield Finding("worsening", int(steps[place]), evidence)
 
 
@@ -113,8 +113,10 @@ def collapse(record: Record) -> Iterator[Finding]:
     windows = sliding_window_view((after - before) / np.maximum(before, 1e-6), MIN_LINES)
     p = student_p(windows, COLLAPSED_FRAC)
     if (place := first(p < FALSE_ALARM)) is not None:
-        above = f"{windows[place].mean():.0%} above the first's (p {p[place]:.1g})"
-        yield Finding("refinement-collapse", int(steps[place]), f"the last refinement's error is {above}")
+        above = f"{windows[place].mean():.0%} higher than after the first (p = {p[place]:.1g})"
+        yield Finding(
+            "refinement-collapse", int(steps[place]), f"the error after the last iteration is {above}"
+        )
 
 
 SHRUNK_FRAC = 0.15
@@ -133,7 +135,9 @@ def shrinkage(record: Record) -> Iterator[Finding]:
     lengths = np.minimum(np.log(np.maximum(found, 1e-3) / np.maximum(true, 1e-3)), 0)
     if change := change_point(-lengths, MIN_LINES, SHRUNK_FRAC):
         place, p, fall = change
-        evidence = f"flow is {-np.expm1(-fall):.0%} shorter against the truth than before (p {p:.1g})"
+        evidence = (
+            f"the flow becomes {-np.expm1(-fall):.0%} shorter relative to the ground truth (p = {p:.1g})"
+        )
         yield Finding("shrinkage", int(steps[place]), evidence)
 
 
@@ -155,8 +159,8 @@ def conflict(record: Record) -> Iterator[Finding]:
         gains = CONFLICT_COSINE - np.where(share > CONFLICT_SHARE_PCT, cosine, 0)
         if lines := cumulative_sum_alarm(gains, CONFLICT_SUM):
             evidence = (
-                f"cosine {cosine[lines].mean():.2f} with the flow gradient at {share[lines].mean():.0f} % of "
-                f"all, in the mean of {len(steps[lines])} batches"
+                f"{term} has {share[lines].mean():.0f}% of the gradient and a cosine of "
+                f"{cosine[lines].mean():.2f} with the flow gradient, in {len(steps[lines])} batches"
             )
             yield Finding("gradient-conflict", int(steps[lines.start]), evidence, term)
 
@@ -166,7 +170,7 @@ def dead_term(record: Record) -> Iterator[Finding]:
     for term in (chosen.name for chosen in record.config.loss.terms):
         steps, norm = record.health.known(f"gradient_norm_{term}")
         if (place := again(norm < 1e-12, 3, of=3)) is not None:
-            evidence = "its gradient is 0 at three watched steps in a row"
+            evidence = f"the gradient of {term} is 0 in three consecutive measurements"
             yield Finding("dead-term", int(steps[place]), evidence, term)
 
 
@@ -178,7 +182,9 @@ def inactive_context(record: Record) -> Iterator[Finding]:
     steps, share = record.health.finite("inactive_context_pct")
     if (place := again((share > INACTIVE_PCT) & (share > share[:1] + INACTIVE_MORE_PCT))) is not None:
         now, before = f"{share[place]:.0f}% of the context channels", f"{share[0]:.0f}% at step {steps[0]}"
-        yield Finding("inactive-context", int(steps[place]), f"{now} are 0 in whole batches, {before}")
+        yield Finding(
+            "inactive-context", int(steps[place]), f"{now} are 0 for an entire batch, up from {before}"
+        )
 
 
 SYMPTOMS = (non_finite, spike, worsening, collapse, shrinkage, conflict, dead_term, inactive_context)

@@ -10,8 +10,11 @@ from numpy.lib.stride_tricks import sliding_window_view
 from semraft.diagnosis.record import Record, Series, Values
 from semraft.diagnosis.symptoms import Finding, learnt_at
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS
+from semraft.runs.scores import EPE, PHOTOMETRIC, error_text
 
 MIN_CHANGE = 0.02
+MIN_VALIDATIONS = 4
+"""Number of validations that are needed to detect a rise of the validation error."""
 VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
 """Numbers of validations in a row, and the times of their usual difference that all are above the best."""
 MAX_AVERAGED, MAX_LUCK = 8, 3.0
@@ -21,7 +24,7 @@ MIN_RISE_PX = 0.1
 """A smaller rise of an error is no symptom, however large a part of a small error it is."""
 LOW, HIGH = SPEED_EDGES_PX
 SPEED_WORDS = dict(
-    zip(SPEEDS, (f"below {LOW} px", f"{LOW} to {HIGH} px", f"{HIGH} px and more"), strict=True)
+    zip(SPEEDS, (f"below {LOW} px", f"of {LOW} to {HIGH} px", f"above {HIGH} px"), strict=True)
 )
 
 
@@ -31,7 +34,7 @@ def validation_worsening(record: Record) -> Iterator[Finding]:
         steps, epe_px = found.finite("epe")
         steps, epe_px = steps[steps > record.begin], epe_px[steps > record.begin]
         changes = np.diff(np.log(epe_px))
-        for last, (row, apart) in product(range(3, len(epe_px)), VALIDATIONS_APART):
+        for last, (row, apart) in product(range(MIN_VALIDATIONS - 1, len(epe_px)), VALIDATIONS_APART):
             if (before := last + 1 - row) < 2:
                 continue
             level_px = _best_level(epe_px[:before])
@@ -40,29 +43,30 @@ def validation_worsening(record: Record) -> Iterator[Finding]:
                 best = int(np.flatnonzero(epe_px[:before] <= level_px)[-1])
                 was, now = (
                     f"{epe_px[best]:.2f} px at step {steps[best]}",
-                    f"{epe_px[last]:.2f} at {steps[last]}",
+                    f"{epe_px[last]:.2f} at step {steps[last]}",
                 )
                 yield Finding("validation-worsening", int(steps[best]) + 1, f"{split}: EPE {was}, {now}")
                 break
 
 
 def worse_than_start(record: Record) -> Iterator[Finding]:
-    """A run from given weights whose validation error is above that of the weights it began with.
+    """Detect a fine-tuning run whose validation error is above the error of its initial weights.
 
-    An extension too, but only at its end: its learning rate has to come down first.
+    An extension of a run is checked only at its end, because its learning rate has to decay first.
     """
     if record.begin and not _is_over(record):
         return
     before = f"at step {record.begin}, before the extension" if record.begin else "before the first step"
     for split, found in record.validation.items():
-        steps, epe_px = found.finite("epe")
+        metric = main_metric(found)
+        steps, errors = found.known(metric)
         if not len(steps) or steps[0] != record.begin:
             continue
-        worse = epe_px[1:] > np.maximum((1 + WORSE_THAN_START_FRAC) * epe_px[0], epe_px[0] + MIN_RISE_PX)
-        if (since := _lasting(worse, record)) is None:
+        worse = errors[1:] > np.maximum((1 + WORSE_THAN_START_FRAC) * errors[0], errors[0] + MIN_RISE_PX)
+        if (since := lasting_since(worse, record)) is None:
             continue
         parts = [
-            f"{split}: EPE {epe_px[-1]:.2f} px at step {steps[-1]}, {epe_px[0]:.2f} {before}",
+            f"{split}: {error_text(metric, errors[-1])} at step {steps[-1]}, {errors[0]:.2f} {before}",
             *_by_speed(found, record.begin),
             *_by_refinement(found, record.begin),
         ]
@@ -88,17 +92,22 @@ def refinements_undone(record: Record) -> Iterator[Finding]:
         started = float(rise[0]) if steps[0] == record.begin else 0.0
         trained = steps > max(record.begin, learnt)
         undone = (rise > max(UNDONE_FRAC, started)) & (errors_px[:, -1] > least_px + MIN_RISE_PX)
-        if (since := _lasting(undone[trained], record)) is None:
+        if (since := lasting_since(undone[trained], record)) is None:
             continue
         best = int(errors_px[-1].argmin())
         evidence = (
-            f"{split}: EPE {errors_px[-1, best]:.2f} px after refinement {best + 1}, {errors_px[-1, -1]:.2f} "
-            f"after refinement {errors_px.shape[1]}: refinements from {best + 2} on undo earlier ones"
+            f"{split}: EPE {errors_px[-1, best]:.2f} px after iteration {best + 1}, but "
+            f"{errors_px[-1, -1]:.2f} after iteration {errors_px.shape[1]}"
         )
         yield Finding("refinements-undone", int(steps[trained][since]), evidence)
 
 
 VALIDATION_SYMPTOMS = (validation_worsening, worse_than_start, refinements_undone)
+
+
+def main_metric(found: Series) -> str:
+    """Return the metric that scores a validation set: EPE, or the photometric error without ground truth."""
+    return PHOTOMETRIC if PHOTOMETRIC in found.values else EPE
 
 
 def refinement_errors(found: Series) -> tuple[np.ndarray, Float64[np.ndarray, "N T"]]:
@@ -123,7 +132,7 @@ def _best_level(epe_px: Values) -> float:
     return float(np.clip(mean_px, best_px, best_px * np.exp(MAX_LUCK * noise)))
 
 
-def _lasting(wrong: Bool[np.ndarray, " N"], record: Record) -> int | None:
+def lasting_since(wrong: Bool[np.ndarray, " N"], record: Record) -> int | None:
     """The first of the validations at the end that all are `wrong`.
 
     One validation is not enough, unless it is the run's last: after the first steps an error may be high.
@@ -143,9 +152,9 @@ def _by_speed(found: Series, begin: int) -> Iterator[str]:
         steps, epe_px, pixels = found.finite(f"epe_{speed}", f"valid_{speed}")
         if len(steps) > 1 and steps[0] == begin:
             rise = (epe_px[-1] - epe_px[0]) * pixels[-1]
-            rises.append((rise, f"{words} {epe_px[0]:.2f}, now {epe_px[-1]:.2f}"))
+            rises.append((rise, f"{epe_px[0]:.2f} -> {epe_px[-1]:.2f} for motion {words}"))
     if rises:
-        yield f"by motion, most of it first: {'; '.join(text for _, text in sorted(rises, reverse=True))} px"
+        yield f"EPE {', '.join(text for _, text in sorted(rises, reverse=True))}"
 
 
 def _by_refinement(found: Series, begin: int) -> Iterator[str]:
@@ -156,10 +165,10 @@ def _by_refinement(found: Series, begin: int) -> Iterator[str]:
     is_better = errors_px[-1] <= errors_px[0]
     last = int(np.flatnonzero([True, *is_better])[-1])  # Counted from 1; 0 where none is better.
     if last == 0:
-        yield "worse at every refinement"
+        yield "worse at every iteration"
     elif last < errors_px.shape[1]:
-        now = f"refinement {last}: {errors_px[0, last - 1]:.2f}, now {errors_px[-1, last - 1]:.2f} px"
-        yield f"worse from refinement {last + 1} on, better up to it ({now})"
+        change = f"{errors_px[0, last - 1]:.2f} -> {errors_px[-1, last - 1]:.2f} px"
+        yield f"better at iteration {last} ({change}) and worse at all later iterations"
 
 
 # Names of release 0.1.0.

@@ -12,6 +12,7 @@ from semraft.diagnosis.invariants import heavy_term
 from semraft.diagnosis.record import Record, by_cycle
 from semraft.diagnosis.symptoms import SYMPTOMS, Finding
 from semraft.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
+from semraft.diagnosis.zero_flow import ZERO_FLOW_SYMPTOMS
 from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
 from semraft.runs.schema import Environment
 from semraft.storage.records import read_json
@@ -42,7 +43,8 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     """The verdict on a run so far."""
     by_step = attrgetter("first_step")
     detectors = (*SYMPTOMS, *VALIDATION_SYMPTOMS)
-    found = (symptom for cycle in by_cycle(record) for see in detectors for symptom in see(cycle))
+    found = [symptom for cycle in by_cycle(record) for see in detectors for symptom in see(cycle)]
+    found += [symptom for see in ZERO_FLOW_SYMPTOMS for symptom in see(record)]
     symptoms = tuple(sorted(found, key=by_step))
     broken = (
         Finding(name, check.first_step, check.text)
@@ -78,8 +80,8 @@ def validation_notes(run: Path) -> tuple[str, ...]:
     file = run / ENVIRONMENT
     recorded = read_json(file, Environment) if file.is_file() else Environment()
     return tuple(
-        f"{split}: {count} of {len(entry.get('ids', ()))} validation pairs are trained on: their error says "
-        "nothing of other pairs"
+        f"{split}: {count} of {len(entry.get('ids', ()))} validation pairs are also training pairs, so "
+        "their error does not measure generalization"
         for split, entry in recorded.get("data", {}).get("validation", {}).items()
         if (count := entry.get("trained_on", 0))
     )

@@ -10,8 +10,12 @@ from semraft.diagnosis.causes import CAUSES
 from semraft.diagnosis.diagnose import Diagnosis
 from semraft.diagnosis.record import Series
 from semraft.diagnosis.run_diff import Comparison
+from semraft.diagnosis.validation_symptoms import main_metric
+from semraft.diagnosis.zero_flow import zero_flow_curves
 from semraft.report.figures import Chart, Curve, Mark, make_chart
 from semraft.report.page import write_html
+from semraft.runs.scores import EPE, zero_flow_name
+from semraft.storage.quoting import shell_command
 
 WIDTH = 96
 """Characters of a line of the terminal's page; commands are never broken."""
@@ -24,8 +28,12 @@ MAX_DIFFERENCES = 8
 """Of quantities that differed before errors parted, so many are listed."""
 
 
-def as_text(diagnosis: Diagnosis) -> str:
-    """The page of the terminal: state, likeliest cause, a command to settle it, and all other causes."""
+def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
+    """Format a diagnosis for the terminal: the state, the likely causes, and a command that tests each.
+
+    Args:
+        checks: Also list the causes that were ruled out and the causes that could not be checked.
+    """
     blocks = [_head(diagnosis)]
     for cause in diagnosis.likely:
         facts = [
@@ -37,12 +45,32 @@ def as_text(diagnosis: Diagnosis) -> str:
     if diagnosis.against:
         title, *lines = beside(diagnosis.against)
         blocks.append(_block(title, lines))
+    if not checks:
+        counts = f"{len(diagnosis.ruled_out)} causes were ruled out and {len(diagnosis.not_judged)}"
+        return "\n\n".join([*blocks, f"{counts} could not be checked. Add --checks to list them."])
     if passed := [f"{cause.title}: {'; '.join(cause.evidence_against)}" for cause in diagnosis.ruled_out]:
         blocks.append(_block("Ruled out", passed))
     if diagnosis.not_judged:
         names = ", ".join(cause.title for cause in diagnosis.not_judged)
-        blocks.append(_wrapped(f"Not judged, as its files lack the numbers: {names}"))
+        blocks.append(_wrapped(f"Not enough evidence to check: {names}"))
     return "\n\n".join(blocks)
+
+
+def overview(folder: Path, diagnoses: Sequence[Diagnosis]) -> str:
+    """Format the diagnoses of the runs in a folder, with one line per run."""
+    names = [str(found.run.relative_to(folder)) for found in diagnoses]
+    width, lines = max(map(len, names), default=0), []
+    for name, found in zip(names, diagnoses, strict=True):
+        remark = ""
+        if found.likely:
+            remark = f", likely cause: {found.likely[0].title}"
+        elif not all(curve.is_below() for curve in zero_flow_curves(found.record)):
+            remark = ", does not beat zero flow yet"
+        lines.append(f"  {name:{width}}  {state_of(found)}{remark}")
+    unhealthy = [found.run for found in diagnoses if found.verdict.state != "healthy"]
+    title = f"{folder}: {len(diagnoses) - len(unhealthy)} of {len(diagnoses)} runs are healthy"
+    details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in unhealthy[:1]]
+    return "\n".join([title, *lines, *details])
 
 
 def state_of(diagnosis: Diagnosis) -> str:
@@ -54,44 +82,45 @@ def state_of(diagnosis: Diagnosis) -> str:
 
 def beside(against: Comparison) -> Iterator[str]:
     """Differences from the run that went well, a sentence each."""
-    yield f"Beside {against.name}"
+    yield f"Compared with {against.name}"
     if not against.shared_lines:
-        yield "no line of pulse.jsonl of both is of the same step: nothing to compare"
+        yield "the runs have no recorded step in common, so they cannot be compared"
     elif against.other_batches_from is None:
-        yield f"the same batches at all {against.shared_lines} lines of both: steps are compared in pairs"
+        yield f"both runs saw the same batches at all {against.shared_lines} common steps"
     else:
-        yield f"other batches from step {against.other_batches_from} on"
+        yield f"the runs saw different batches from step {against.other_batches_from} on"
     for field, (own, other) in against.settings.items():
-        yield f"{field}: {own}, there {other}"
+        yield f"{field}: {own} here, {other} there"
     if against.parted:
         yield (
-            f"errors part at step {against.parted.step} (p {against.parted.p:.1g}) and are "
-            f"{against.parted.rise_frac:+.0%} from there"
+            f"the errors diverge at step {against.parted.step} (p = {against.parted.p:.1g}), and this "
+            f"run's error is {against.parted.rise_frac:.0%} higher afterward"
         )
     else:
-        yield "its errors do not credibly rise above the other's"
+        yield "this run's error is not significantly higher"
     for found in against.earlier[:MAX_DIFFERENCES]:
-        yield f"{found.quantity} differs from step {found.step}: {found.own:.3g}, there {found.other:.3g}"
+        yield f"{found.quantity} since step {found.step}: {found.own:.3g} here, {found.other:.3g} there"
     if (more := len(against.earlier) - MAX_DIFFERENCES) > 0:
         yield f"and {more} more"
 
 
 def _head(diagnosis: Diagnosis) -> str:
     lines = [f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}"]
+    lines += [curve.text() for curve in zero_flow_curves(diagnosis.record)]
     lines += [_wrapped(f"! {text}") for text in diagnosis.notes]
     if symptom := diagnosis.first_symptom:
         text = f"{symptom.name.replace('-', ' ')} at step {symptom.first_step}: {symptom.evidence}"
         lines.append(_wrapped(f"First symptom {text}"))
     elif diagnosis.likely:
-        lines.append("First symptom none so far: no error shows it")
+        lines.append("First symptom none so far")
     if diagnosis.likely:
         likeliest = diagnosis.likely[0]
         text = f"{likeliest.title}, {likeliest.weight}: {likeliest.evidence_for[0]}"
         lines.append(_wrapped(f"Likely cause  {text}"))
-        lines.append(f"To settle it  {likeliest.experiment}")
+        lines.append(f"To test it    {likeliest.experiment}")
         lines.append(_wrapped(f"              {likeliest.settles}"))
     elif diagnosis.verdict.state == "healthy":
-        lines.append("Nothing speaks against it so far.")
+        lines.append("No symptom was found.")
     return "\n".join(lines)
 
 
@@ -112,6 +141,7 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
         "state": state_of(diagnosis),
         "diagnosis": diagnosis,
         "names": names,
+        "scores": [curve.text() for curve in zero_flow_curves(diagnosis.record)],
         "charts": list(charts(diagnosis)),
         "beside": list(beside(diagnosis.against)) if diagnosis.against else [],
     }
@@ -134,20 +164,23 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     known = [part if (part.get("length_px") != 1).any() else NOTHING for part in pulses]
     wanted = [
         (quantity.replace("_", " "), "", "", _by_run(names, pulses, quantity)),
-        ("error on training batches", "epe", "", _by_run(names, pulses, "epe_px")),
-        ("length of flow over the truth's", "", "1 is right", _by_run(names, known, *LENGTHS)),
+        ("training error", "epe", "", _by_run(names, pulses, "epe_px")),
+        ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, known, *LENGTHS)),
         (
-            "last refinement's error over the first's",
+            "error of the last / first iteration",
             "",
             "below 1 is better",
             _by_run(names, pulses, *ERRORS),
         ),
-        ("part of the gradient", "", "per cent", _of_health(record.health, "share_pct_")),
-        ("length of a step over the weights'", "", "", _of_health(record.health, "moved_")),
+        ("fraction of the gradient", "", "percent", _of_health(record.health, "share_pct_")),
+        ("update norm / weight norm", "", "", _of_health(record.health, "moved_")),
     ]
-    for split in record.validation:
+    for split, own in record.validation.items():
         scored = [found.validation.get(split, NOTHING) for found in records]
-        wanted.append((f"validation on {split}", "epe", "", _by_run(names, scored, "epe")))
+        name = main_metric(own)
+        floor = Curve("zero flow", THIRD, *own.finite(zero_flow_name(name)))
+        metric, unit = (name, "") if name == EPE else ("", "photometric error")
+        wanted.append((f"validation on {split}", metric, unit, [*_by_run(names, scored, name), floor]))
     marks = []
     if symptom := diagnosis.first_symptom:
         marks = [Mark(symptom.first_step, f"first symptom: {symptom.name.replace('-', ' ')}", OWN)]

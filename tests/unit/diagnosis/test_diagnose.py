@@ -37,9 +37,9 @@ def test_the_terminal_says_first_symptom_cause_and_command(
     assert main.run(["diagnose", str(run)]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == f"{run.name}: worse since step {ONSET} (step 120 of 120)"
-    assert lines[1].startswith(f"First symptom spike at step {ONSET}: ")
-    assert lines[2].startswith("Likely cause  learning rate, found by a check: weights move at 30 times")
-    assert lines[3].startswith("To settle it  semraft train --from ")
+    assert lines[2].startswith(f"First symptom spike at step {ONSET}: ")
+    assert lines[3].startswith("Likely cause  learning rate, found by a check: the learning rate is 30 times")
+    assert any(line.startswith("To test it    semraft train --from ") for line in lines[4:6])
     assert lines[-1] == f"page: {run / 'diagnosis.html'}"
 
 
@@ -74,11 +74,11 @@ def test_the_page_escapes_names_and_marks_the_first_symptom(run: Path) -> None:
     titles = [chart.title for chart in drawn]
     assert titles == [
         "rate ratio",
-        "error on training batches",
-        "length of flow over the truth's",
-        "last refinement's error over the first's",
-        "part of the gradient",
-        "length of a step over the weights'",
+        "training error",
+        "flow length / ground-truth length",
+        "error of the last / first iteration",
+        "fraction of the gradient",
+        "update norm / weight norm",
         "validation on world-val",
     ]
     assert all([mark.step for mark in chart.marks] == [ONSET] for chart in drawn)
@@ -108,7 +108,7 @@ def test_a_run_without_pulse_is_judged_by_its_metrics(
     assert "no pulse.jsonl" in found.notes[0]
     assert "swapped-flow" in {cause.name for cause in found.not_judged}
     assert main.run(["diagnose", str(tmp_path / "old")]) == 0
-    assert "! no pulse.jsonl: it is judged by the 100 training lines" in capsys.readouterr().out
+    assert "! no pulse.jsonl: the diagnosis uses the 100 training lines" in capsys.readouterr().out
 
 
 def test_a_run_that_went_back_says_so_first(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -120,8 +120,8 @@ def test_a_run_that_went_back_says_so_first(tmp_path: Path, capsys: pytest.Captu
     assert rollback is not None
     append_line(run / "rollbacks.jsonl", asdict(rollback))
     assert main.run(["diagnose", str(run)]) == 0
-    assert "! went back from step 30 to 20" in capsys.readouterr().out
-    assert "went back from step 30 to 20" in (run / "diagnosis.html").read_text()
+    assert "! rolled back from step 30 to 20" in capsys.readouterr().out
+    assert "rolled back from step 30 to 20" in (run / "diagnosis.html").read_text()
 
 
 def test_runs_that_have_only_begun(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -150,7 +150,7 @@ def test_a_folder_that_is_no_run_is_one_line(tmp_path: Path, capsys: pytest.Capt
         assert main.run(["diagnose", *options]) == 2
         said = capsys.readouterr().err.splitlines()
         assert len(said) == 1
-        assert "is no run" in said[0]
+        assert options[0] in said[0]
     assert list(tmp_path.iterdir()) == []
 
 

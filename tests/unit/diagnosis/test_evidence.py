@@ -32,21 +32,21 @@ def test_how_far_steps_move() -> None:
     """Red when: the first step counts, a module that moves as before hides another, or 2 is not asked."""
     lines = [line | {"moved_encoder": 1e-3} for line in health(moved=5, onset=20)]
     lines[0]["moved_update"] = 1.0
-    assert says(of_steps(made(healths=lines), 20, "a step"), ("moves the update 5 times", True))
-    assert says(of_steps(made(healths=health(moved=1.5)), ONSET, "a step"), ("1.5 times", False))
-    assert says(of_steps(made(), None, "a step"))
+    assert says(of_steps(made(healths=lines), 20, "updates"), ("update module are 5 times", True))
+    assert says(of_steps(made(healths=health(moved=1.5)), ONSET, "updates"), ("1.5 times", False))
+    assert says(of_steps(made(), None, "updates"))
 
 
 @pytest.mark.parametrize(("times", "supports"), [(4.0, True), (2.0, None), (1.0, False)])
 def test_how_long_gradients_are(times: float, supports: bool | None) -> None:
-    told = of_steps(made(pulse({"gradient_norm": times})), ONSET, "gradients")
-    assert says(told, *([] if supports is None else [(f"{times:.2g} times as long", supports)]))
+    told = of_steps(made(pulse({"gradient_norm": times})), ONSET, "the gradient")
+    assert says(told, *([] if supports is None else [(f"{times:.2g} times as large", supports)]))
 
 
 def test_little_is_known_soon_after_the_onset_and_told() -> None:
     """Red when: the first lines from the onset on do not count."""
     late = made(pulse({"gradient_norm": 4.0}, onset=115))
-    assert says(of_steps(late, 115, "gradients"), ("4 times as long", True))
+    assert says(of_steps(late, 115, "the gradient"), ("4 times as large", True))
 
 
 def test_whether_refinements_refine_since_then() -> None:
@@ -60,7 +60,7 @@ def test_whether_refinements_refine_since_then() -> None:
 def test_where_in_the_schedule(part: float, supports: bool | None) -> None:
     """Red when: it is the rate of another step, or the middle of the schedule says something."""
     record = made(healths=set_from(health(), onset=60, learning_rate=2e-3 * part))
-    percent = f"at step 60 the rate is {100 * part:.0f} %"
+    percent = f"at step 60 the learning rate is {part:.0%}"
     assert says(of_steps(record, ONSET, "at step"), *([] if supports is None else [(percent, supports)]))
 
 
@@ -73,11 +73,11 @@ def test_a_spell_of_hard_batches(motion: float, hard: bool) -> None:
     without = {"trusted_frac": 0.0, "epe_px": 0.0, "true_length_px": 0.0}
     lines = [line | (without if line["step"] <= 30 else {}) for line in lines]
     told = list(evidence.comes_back(made(lines), ONSET))
-    assert says(told, ("is back where it was at step 6", True), ("times as far as usual", hard))
-    assert float(told[1].text.split()[3]) == pytest.approx(motion, rel=0.4)
+    assert says(told, ("recovers at step 6", True), ("times as large as usual", hard))
+    assert float(told[1].text.split()[6]) == pytest.approx(motion, rel=0.4)
     stays = pulse({"epe_px": 2.0})
     assert says(
-        evidence.comes_back(made(stays), ONSET), ("has not come back in 59 steps", False), ("", False)
+        evidence.comes_back(made(stays), ONSET), ("has not recovered after 59 steps", False), ("", False)
     )
 
 
@@ -115,14 +115,14 @@ def test_what_a_term_does() -> None:
     """Red when: a sign is turned, or a threshold is not asked."""
     for share, heavy in ((50.0, True), (40.0, False)):
         lines = set_from(health(share_pct=share), onset=100, share_pct_matching=4.0)
-        says_share = (f"up to {share:g} % of the gradient, lately 4 %", heavy)
+        says_share = (f"up to {share:g}% of the gradient, most recently 4%", heavy)
         assert says(evidence.share(made(healths=lines), TERM), says_share)
-    for floor, expected in ((0.2, ("away from", True)), (0.05, ("towards", False))):
+    for floor, expected in ((0.2, ("away from", True)), (0.05, ("toward", False))):
         lines = [line | {"floor_matching": floor, "value_matching": 0.1} for line in health()]
         assert says(evidence.floor(made(healths=lines), TERM), expected)
-    for cosine, works in ((-0.3, [("against", True)]), (0.3, [("with", False)]), (-0.04, [])):
+    for cosine, works in ((-0.3, [("opposes", True)]), (0.3, [("with", False)]), (-0.04, [])):
         lines = [line | {"cosine_matching_update": cosine} for line in health()]
         assert says(evidence.agreement(made(healths=lines), TERM), *works)
     for times, shorter in ((0.5, True), (0.95, False)):
         record = made(pulse({"length_px": times}))
-        assert says(evidence.lengths(record, ONSET), ("90% as long as the truth before", shorter))
+        assert says(evidence.lengths(record, ONSET), ("from 90% to", shorter))

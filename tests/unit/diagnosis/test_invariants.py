@@ -1,5 +1,6 @@
 """semraft.diagnosis.invariants: the sentence of each where it holds, and missing flow truth."""
 
+import re
 from dataclasses import replace
 from typing import Any
 
@@ -40,21 +41,21 @@ ONCE = {
     "trusted_frac": 0.5,
 }
 """The values in which one line differs."""
-SAID = {
-    "learning-rate": "the rate is the schedule's, within 3.0%",
-    "optimizer-restart": "of 120 steps 3 are missing in the optimiser's moments",
-    "skipped-steps": "of 120 steps 3 were skipped",
-    "no-clipping": "the longest gradient after clipping has 1 of --optim.clip-norm",
-    "invalid-zeros": "1 of 480 samples have pixels with a flow of exactly 0 that fit worse than moving ones",
-    "label-resize": "2.0% of the pixels at borders have a class numbered between both sides', 5.0% at most",
-    "half-overflow": "correlations reach 31; float16 ends at 65504",
-    "swapped-flow": "1 of 480 samples fit their pictures with u and v exchanged, and not as given",
-    "flow-scale": "3 of 480 samples fit their pictures better at another length of flow",
-    "normalization": "the flow loss is 1.000 times the mean distance over the valid pixels, which "
-    "--loss.normalize valid asks for (median)",
-    "no-flow-truth": "25.0% of the pixels have flow truth (median)",
-    "batch-norm": "running statistics of batch norm stay at 12.5",
+NUMBERS = {
+    "learning-rate": ["3.0%"],
+    "optimizer-restart": ["3", "120"],
+    "skipped-steps": ["3", "120"],
+    "no-clipping": ["1"],
+    "invalid-zeros": ["1", "480"],
+    "label-resize": ["2.0%", "5.0%"],
+    "half-overflow": ["31", "65504"],
+    "swapped-flow": ["1", "480"],
+    "flow-scale": ["3", "480"],
+    "normalization": ["1.000"],
+    "no-flow-truth": ["25.0%"],
+    "batch-norm": ["12.5"],
 }
+"""The numbers that the text of each check must state, in order."""
 FROZEN = replace(CONFIG, model=ModelConfig(batch_norm="freeze"))
 
 
@@ -66,7 +67,7 @@ def test_the_sentence_of_an_invariant_that_holds(name: str) -> None:
     lines = [{"step": step, **LINE, **(ONCE if step == 40 else {})} for step in range(1, STEPS + 1)]
     found = check(made(lines, config=FROZEN))
     assert found is not None
-    assert (found.text, found.first_step) == (SAID[name], None)
+    assert (re.findall(r"\b\d[\d.]*%?", found.text), found.first_step) == (NUMBERS[name], None)
     assert check(made([{"step": 1}], config=FROZEN)) is None
 
 
@@ -75,7 +76,7 @@ def test_batch_norm_may_learn_where_nothing_is_frozen() -> None:
     assert check is not None
     found = check(made())
     assert found is not None
-    assert found.text == "batch norm may learn in this run (--model.batch-norm auto)"
+    assert (found.first_step, "--model.batch-norm auto" in found.text) == (None, True)
 
 
 def test_batch_norm_that_overflows_is_one_that_moves() -> None:

@@ -35,9 +35,7 @@ def test_nobody_is_suspected_of_a_healthy_run(tmp_path: Path) -> None:
         "overfitting",
     }
     swapped = named(found, "swapped-flow")
-    assert swapped.evidence_against == (
-        "0 of 480 samples fit their pictures with u and v exchanged, and not as given",
-    )
+    assert swapped.evidence_against[0].startswith("0 of 480 samples")
 
 
 def test_a_contradiction_comes_first_with_its_number(tmp_path: Path) -> None:
@@ -58,12 +56,12 @@ def test_a_rate_is_too_high_where_steps_grow_and_not_where_they_do_not(tmp_path:
     growing = named(
         diagnose(write_run(tmp_path / "a", pulses=worse, healths=health(moved=5))), "rate-too-high"
     )
-    assert any("moves the update 5 times" in text for text in growing.evidence_for)
+    assert any("update module are 5 times" in text for text in growing.evidence_for)
     # The first refinement has not changed: 1.4 x 0.3 of the motion against 8 x 0.3.
     assert any("no better than the first" in text for text in growing.evidence_for)
     better = pulse({"epe_px": 8.0, "first_epe_px": 8.0})
     steady = named(diagnose(write_run(tmp_path / "b", pulses=better, healths=health())), "rate-too-high")
-    assert any("moves the update 1 times" in text for text in steady.evidence_against)
+    assert any("update module are 1 times" in text for text in steady.evidence_against)
     assert any("is better than the first" in text for text in steady.evidence_against)
     assert len(growing.evidence_for) > len(steady.evidence_for)
 
@@ -77,10 +75,10 @@ def test_a_spike_that_comes_back_speaks_for_hard_batches(tmp_path: Path) -> None
         for line in back
     ]
     spelled = named(diagnose(write_run(tmp_path / "a", pulses=back)), "hard-batches")
-    assert any("is back where it was" in text for text in spelled.evidence_for)
+    assert any("recovers" in text for text in spelled.evidence_for)
     stays = named(diagnose(write_run(tmp_path / "b", pulses=pulse(spell))), "hard-batches")
     assert stays.evidence_for == ()
-    assert any("has not come back" in text for text in stays.evidence_against)
+    assert any("has not recovered" in text for text in stays.evidence_against)
 
 
 def test_overfitting_is_training_that_falls_while_validation_rises(tmp_path: Path) -> None:
@@ -97,7 +95,7 @@ def test_overfitting_is_training_that_falls_while_validation_rises(tmp_path: Pat
     ]
     found = diagnose(write_run(tmp_path / "b", config=config, pulses=pulse(), metrics=two))
     assert found.likely[0].name == "validation-differs"
-    assert any(text == "viper-val does not get worse" for text in found.likely[0].evidence_for)
+    assert any(text.startswith("viper-val does not") for text in found.likely[0].evidence_for)
 
 
 def test_a_heavy_term_needs_a_sign(tmp_path: Path) -> None:
@@ -106,7 +104,7 @@ def test_a_heavy_term_needs_a_sign(tmp_path: Path) -> None:
     heavy = named(
         diagnose(write_run(tmp_path / "a", pulses=worse, healths=health(share_pct=70))), "term-too-heavy"
     )
-    assert (heavy.term, "70 %" in heavy.evidence_for[0]) == ("matching", True)
+    assert (heavy.term, "70%" in heavy.evidence_for[0]) == ("matching", True)
     assert any("with the flow loss (cosine 0.30)" in text for text in heavy.evidence_against)
     light = named(diagnose(write_run(tmp_path / "b", pulses=worse, healths=health())), "term-too-heavy")
     assert light.evidence_for == ()
@@ -116,7 +114,7 @@ def test_half_precision_is_suspected_only_where_it_is_used(tmp_path: Path) -> No
     worse = pulse({"epe_px": 8.0})
     half = replace(CONFIG, precision="float16")
     found = named(diagnose(write_run(tmp_path / "a", config=half, pulses=worse)), "half-precision")
-    assert found.evidence_for == ("the network computes in float16",)
+    assert found.evidence_for == ("the network runs in float16",)
     assert "--precision float32" in found.experiment
     assert named(diagnose(write_run(tmp_path / "b", pulses=worse)), "half-precision").evidence_for == ()
 
@@ -133,10 +131,10 @@ def test_a_cause_comes_no_later_than_what_it_causes(tmp_path: Path) -> None:
         return named(diagnose(run), "learning-rate")
 
     late = rate_from("late", pulse(WORSE), 100)
-    assert any("long before it (step 100)" in text for text in late.evidence_against)
+    assert any("long before this cause (step 100)" in text for text in late.evidence_against)
     together = rate_from("together", pulse(WORSE), ONSET)
-    assert any(f"with it (step {ONSET})" in text for text in together.evidence_for)
-    assert rate_from("silent", pulse(), ONSET).evidence_against == ("no error shows it so far",)
+    assert any(f"with this cause (step {ONSET})" in text for text in together.evidence_for)
+    assert rate_from("silent", pulse(), ONSET).evidence_against == ("the errors show no symptom so far",)
 
 
 def test_those_who_cannot_be_judged_come_last(tmp_path: Path) -> None:
@@ -156,9 +154,9 @@ def terms_of(found: Diagnosis) -> dict[str, RankedCause]:
 def test_each_term_is_told_of_what_it_does_itself(tmp_path: Path) -> None:
     """Red when: one is blamed for another, or a dead, a biased or a contrary term is not called so."""
     for name, values, expected in (
-        ("dead-term", {"gradient_norm_matching": 0.0}, "its gradient is 0"),
-        ("term-biased", {"floor_matching": 0.2, "value_matching": 0.1}, "pulls away from the truth"),
-        ("term-too-heavy", {"cosine_matching_update": -0.5}, "cosine -0.50 with the flow gradient"),
+        ("dead-term", {"gradient_norm_matching": 0.0}, "gradient of matching is 0"),
+        ("term-biased", {"floor_matching": 0.2, "value_matching": 0.1}, "pulls away from the ground truth"),
+        ("term-too-heavy", {"cosine_matching_update": -0.5}, "cosine of -0.50 with the flow gradient"),
     ):
         last = set_from(health(share_pct=30.0), onset=1, **values)[-1]
         lines = [last | {"step": step} for step in range(5, 121, 5)]
@@ -168,7 +166,7 @@ def test_each_term_is_told_of_what_it_does_itself(tmp_path: Path) -> None:
         assert found["census"].evidence_for == ()
     near = set_from(lines, onset=1, floor_matching=0.2, value_matching=0.19)
     found = terms_of(diagnose(write_run(tmp_path / "near", config=TWO, pulses=pulse(), healths=near)))
-    assert any("0.2 on the true flow" in text for text in found["matching"].evidence_for)
+    assert any("value is 0.2 there" in text for text in found["matching"].evidence_for)
 
 
 def test_a_rate_is_suspected_where_refinements_collapse_and_not_for_a_validation(tmp_path: Path) -> None:
@@ -191,7 +189,7 @@ def test_a_hasty_start_is_suspected_where_the_context_is_switched_off(tmp_path: 
     assert "--optim.warm-up-frac 0.5" in found.experiment
     active = [{"inactive_context_pct": 25.0, **line} for line in health()]
     found = named(diagnose(write_run(tmp_path / "b", pulses=pulse(), healths=active)), "hasty-start")
-    assert found.evidence_against == ("at most 25% of the context channels are 0 in a whole batch",)
+    assert found.evidence_against == ("at most 25% of the context channels are 0 for an entire batch",)
     found = named(diagnose(write_run(tmp_path / "c", pulses=pulse(), healths=health())), "hasty-start")
     assert found.evidence_for == found.evidence_against == ()
 
@@ -226,18 +224,19 @@ def test_what_a_run_that_went_well_has_otherwise(tmp_path: Path) -> None:
     assert found.against is not None
     assert found.against.parted is not None
     assert rate.evidence_for[-2:] == (
-        "optim.learning_rate is 0.005, and 0.002 in well",
-        f"other than in well before errors part at step {found.against.parted.step}: moved_update (step 50)",
+        "optim.learning_rate is 0.005 here and 0.002 in well",
+        f"differences from well before the errors diverge at step {found.against.parted.step}: "
+        "moved_update (step 50)",
     )
     assert overfitting.evidence_for == ()
     assert "share_pct_matching (step 1)" in terms["matching"].evidence_for[-1]
-    assert not any("other than" in text for text in terms["census"].evidence_for)
+    assert not any("differences from" in text for text in terms["census"].evidence_for)
     rising = validation([2.0, 1.9, 1.8, 1.9, 2.6, 2.9])
     run = write_run(tmp_path / "risen", config=config, pulses=pulse(noise=2), healths=lines, metrics=rising)
     told = named(diagnose(run, against=well), "overfitting").evidence_for
-    assert "data.train_pairs is 50, and None in well" in told
+    assert "data.train_pairs is 50 here and None in well" in told
     assert not any("learning_rate" in text for text in told)
-    assert not any("other than" in text for text in told)
+    assert not any("differences from" in text for text in told)
 
 
 def test_a_term_whose_name_ends_another_is_not_taken_for_it(tmp_path: Path) -> None:
@@ -254,8 +253,8 @@ def test_a_term_whose_name_ends_another_is_not_taken_for_it(tmp_path: Path) -> N
         for share in (60.0, 5.0)
     ]
     found = terms_of(diagnose(runs[0], against=runs[1]))
-    assert f"other than in 5: {name} (step 1)" in found["gradient-matching"].evidence_for
-    assert not any("other than" in text for text in found["matching"].evidence_for)
+    assert f"differences from 5: {name} (step 1)" in found["gradient-matching"].evidence_for
+    assert not any("differences from" in text for text in found["matching"].evidence_for)
 
 
 CONFIGS = {

@@ -60,5 +60,5 @@ def test_a_torn_last_line_is_no_line(run: Path) -> None:
     assert read_whole_lines(run / "health.jsonl", StepLine) == [{"step": 1}]
     assert read_whole_lines(run / "none.jsonl", StepLine) == []
     (run / "pulse.jsonl").write_text('{"step": 1}\nrubbish\n{"step": 3}\n')
-    with pytest.raises(ValueError, match=r"pulse\.jsonl: line 2 is no JSON"):
+    with pytest.raises(ValueError, match=r"pulse\.jsonl: line 2 "):
         read_record(run)

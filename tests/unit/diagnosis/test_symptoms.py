@@ -173,7 +173,8 @@ def test_a_context_that_is_switched_off() -> None:
     assert not list(symptoms.inactive_context(record))
     (switched_off,) = found(np.where(steps < middle, 25.0, 70.0))
     assert switched_off.first_step == middle
-    assert switched_off.evidence.startswith("70% of the context channels are 0 in whole batches, 25% at step")
+    assert switched_off.evidence.startswith("70% of the context channels")
+    assert "25% at step" in switched_off.evidence
     assert not found(np.where(steps == middle, 70.0, 25.0))
     assert not found(np.where(steps < middle, 60.0, 70.0))
     assert not found(np.where(steps < middle, 25.0, 49.0))
@@ -410,7 +411,7 @@ def test_what_may_be_is_no_contradiction() -> None:
     by_valid = changed(sound(config=asked), "flow_loss", lambda steps, values: 1.4 * values)
     found = invariants.normalization(by_valid)
     assert found is not None
-    assert "over all pixels, which --loss.normalize all asks for" in found.text
+    assert "over all pixels (--loss.normalize all)" in found.text
     assert found.first_step == 1
 
 

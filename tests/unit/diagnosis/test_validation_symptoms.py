@@ -59,19 +59,17 @@ def test_a_run_that_is_worse_than_where_it_began_is_named_first(
     (worse,) = [entry for entry in found["symptoms"] if entry["name"] == "worse-than-start"]
     assert worse["first_step"] == 1
     assert worse["evidence"] == (
-        "kitti: EPE 5.39 px at step 120, 4.01 before the first step; by motion, most of it first: 40 px and "
-        "more 13.90, now 19.30; 10 to 40 px 1.59, now 2.06; below 10 px 0.70, now 0.64 px; worse from "
-        "refinement 8 on, better up to it (refinement 7: 4.80, now 3.60 px)"
+        "kitti: EPE 5.39 px at step 120, 4.01 before the first step; EPE 13.90 -> 19.30 for motion above "
+        "40 px, 1.59 -> 2.06 for motion of 10 to 40 px, 0.70 -> 0.64 for motion below 10 px; better at "
+        "iteration 7 (4.80 -> 3.60 px) and worse at all later iterations"
     )
     (undone,) = [entry for entry in found["symptoms"] if entry["name"] == "refinements-undone"]
-    assert undone["evidence"].startswith(
-        "kitti: EPE 3.35 px after refinement 6, 5.39 after refinement 8: refinements from 7 on undo"
-    )
+    assert undone["evidence"].startswith("kitti: EPE 3.35 px after iteration 6, but 5.39 after iteration 8")
     causes = {cause["name"]: cause for cause in found["ranked_causes"]}
     differs = causes["validation-differs"]["evidence_for"]
-    assert "kitti is of other data than is trained on" in differs
-    assert "world-val does not get worse" in differs
-    assert "training refines 4 times, validation 8 times" in causes["too-few-refinements"]["evidence_for"]
+    assert "kitti does not come from a training dataset" in differs
+    assert "world-val does not show this symptom" in differs
+    assert "training uses 4 iterations and validation uses 8" in causes["too-few-refinements"]["evidence_for"]
 
 
 def made_of(folder: Path, epe_px: Sequence[float], steps: Sequence[int], last_step: int = STEPS) -> Record:
@@ -157,6 +155,6 @@ def test_pairs_that_are_trained_on_are_named(tmp_path: Path, capsys: pytest.Capt
     }
     (run / "environment.json").write_text(json.dumps({"data": {"validation": sets}}))
     assert main.run(["diagnose", str(run)]) == 0
-    assert "! kitti: 2 of 2 validation pairs are trained on" in capsys.readouterr().out
+    assert "! kitti: 2 of 2 validation pairs" in capsys.readouterr().out
     (run / "environment.json").write_text("{}")
-    assert not any("trained on" in note for note in diagnose(run).notes)
+    assert not any("validation pairs" in note for note in diagnose(run).notes)

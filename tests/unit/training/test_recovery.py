@@ -94,7 +94,7 @@ def test_it_goes_back_to_the_last_sound_checkpoint(
         shutil.copy(of_step_30, best)
     state.step = 30
     assert goes_back(monitor_of(run, state, "lower-rate", 25), state)
-    assert "went back from step 30 to 20" in capsys.readouterr().err
+    assert "rolled back from step 30 to 20" in capsys.readouterr().err
     assert kept(run) == ["last", "sound-000000", "sound-000010", "step-000020"]
     assert (run / "checkpoints" / "last.pt").read_text() == "step-000020"
     (line,) = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text().splitlines()]

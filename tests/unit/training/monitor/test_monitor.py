@@ -129,10 +129,10 @@ def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.C
     named = [line.partition(":")[0] for line in capsys.readouterr().err.splitlines()]
     assert named == ["! learning-rate since step 4", "! half-overflow since step 6"]
     found = json.loads((run / "verdict.json").read_text())
-    assert "went back from step 2 to 1" in found["rollbacks"][0]
+    assert "rolled back from step 2 to 1" in found["rollbacks"][0]
     monitor.end()
     first, last = capsys.readouterr().err.splitlines()
-    assert "went back from step 2 to 1" in first
+    assert "rolled back from step 2 to 1" in first
     assert "monitoring took" in last
 
 

@@ -1,0 +1,88 @@
+"""The command `semraft diagnose`."""
+
+import sys
+from json import dumps
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import tyro
+from tyro.conf import Positional
+
+from semraft.cli.options import Json, require_writable
+
+if TYPE_CHECKING:
+    from semraft.diagnosis.diagnose import Diagnosis
+
+
+def diagnose(
+    run: Positional[Path],
+    /,
+    against: Path | None = None,
+    out: Annotated[Path | None, tyro.conf.arg(metavar="FILE.html")] = None,
+    json: Json = False,
+    checks: bool = False,
+) -> int:
+    """Report whether a run is healthy. If it is not, show the likely cause and a command that tests it.
+
+    Args:
+        run: A run folder, finished or not. For a study or a folder of runs, one line per run is printed.
+        against: A healthy run to compare with, ideally with the same seed.
+        out: The HTML page to write. Default: RUN/diagnosis.html.
+        checks: Also list the causes that were ruled out and the causes that could not be checked.
+    """
+    from semraft.report.diagnosis_section import as_text
+    from semraft.runs.find import find_runs
+
+    runs = find_runs(run)
+    if runs != [run]:
+        if out is not None:
+            raise ValueError(f"--out names one page, but {run} is a folder of runs: pass a single run")
+        return _diagnose_all(run, runs, against, json, checks)
+    if out is not None:
+        require_writable(out)
+    found, page = _diagnose_one(run, against, out)
+    print(
+        dumps(_as_json(found, page), indent=2)
+        if json
+        else f"{as_text(found, checks)}\n\npage: {page.resolve()}"
+    )
+    return 0
+
+
+def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> tuple["Diagnosis", Path]:
+    """Diagnose a run, write its page, and return both."""
+    from semraft.diagnosis import diagnose
+    from semraft.report.diagnosis_section import write_page
+
+    found, page = diagnose.diagnose(run, against), out or run / "diagnosis.html"
+    require_writable(page)
+    write_page(found, page)
+    return found, page
+
+
+def _diagnose_all(folder: Path, runs: list[Path], against: Path | None, json: bool, checks: bool) -> int:
+    """Diagnose every run of a folder. A corrupt run is reported and skipped, and the exit code is then 1."""
+    from semraft.diagnosis.record import read_record
+    from semraft.report.diagnosis_section import as_text, overview
+    from semraft.storage.records import DamagedFile
+
+    if against is not None:
+        read_record(against)  # A wrong --against is one error, not one per run.
+    results, unreadable = [], {}
+    for run in runs:
+        try:
+            results.append(_diagnose_one(run, against))
+        except DamagedFile as error:
+            unreadable[str(run)] = str(error)
+            print(f"! {run} was skipped: {error}", file=sys.stderr)
+    diagnoses = [found for found, _ in results]
+    if json:
+        print(dumps({"runs": [_as_json(*result) for result in results], "unreadable": unreadable}, indent=2))
+    else:
+        details = [as_text(found, checks) for found in diagnoses] if checks else []
+        print("\n\n".join([*details, overview(folder, diagnoses)]))
+    return 1 if unreadable else 0
+
+
+def _as_json(found: "Diagnosis", page: Path) -> dict[str, Any]:
+    return found.to_json() | {"page": str(page)}
