@@ -79,7 +79,9 @@ def train(arguments: Sequence[str]) -> None:
     else:
         loop.train(config, run, resume, max_minutes)
     if leads:
-        print(f"run: {run}")
+        from semraft.training.score_lines import summary_lines
+
+        print(*summary_lines(run, config), f"run: {run}", sep="\n")
 
 
 def _take_number(options: list[str], name: str, expected: str, fits: Callable[[float], bool]) -> float | None:

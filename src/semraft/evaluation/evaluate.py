@@ -21,6 +21,7 @@ from tqdm import tqdm
 
 from semraft.data.datasets.pairs import WrongSize
 from semraft.data.taxonomy import CLASSES, SKY
+from semraft.evaluation.photometric import photometric_error
 from semraft.metrics import (
     ALL,
     Ratio,
@@ -79,6 +80,8 @@ class Evaluation:
     """Strata that no data set gave: found by the forward-backward check of its two ground-truth flows."""
     zero_flow_epe: float = math.nan
     """EPE of a flow that is zero everywhere, on the same pixels, in px; NaN without ground truth."""
+    photometric_errors: tuple[float, float] | None = None
+    """Mean photometric error of the prediction and of zero flow. It is None if any pair has ground truth."""
 
     def to_json(self) -> dict[str, Any]:
         """All but the rows, as values that `json` can write. NaN and Inf are null; see `non_finite`."""
@@ -201,7 +204,16 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         skipped=skipped,
         derived=("occluded", "visible") if any(score.occlusion_derived for score in scores) else (),
         zero_flow_epe=math.fsum(score.zero_flow_error_px for score in scores) / valid_pixels,
+        photometric_errors=_mean_photometric_errors(scores),
     )
+
+
+def _mean_photometric_errors(scores: Sequence["_Score"]) -> tuple[float, float] | None:
+    errors = [score.photometric_errors for score in scores if score.photometric_errors is not None]
+    if len(errors) < len(scores):
+        return None
+    predicted, zero_flow = (math.fsum(column) / len(errors) for column in zip(*errors, strict=True))
+    return predicted, zero_flow
 
 
 def _label(dataset: FlowDataset) -> str:
@@ -255,6 +267,8 @@ class _Score(NamedTuple):
     """Name -> number of pixels and sum over them, of what has no strata."""
     occlusion_derived: bool
     zero_flow_error_px: float
+    photometric_errors: tuple[float, float] | None
+    """The errors of the prediction and of zero flow, for a pair without ground truth."""
 
 
 def head_scores(
@@ -301,8 +315,13 @@ def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
     row = {"id": sample.id, "scene": sample.scene, **pair_metrics(record)}
     row |= unpooled | mean_over_classes(unpooled)
     row |= {pixels_name(name): count for name, (count, _) in of_heads.items() if count}
-    zero_flow_error_px = float(endpoint_error(np.zeros_like(sample.flow), sample.flow, sample.valid).sum())
-    return _Score(row, record, means, "occluded" in masks and sample.occluded1 is None, zero_flow_error_px)
+    zero_flow, images = np.zeros_like(sample.flow), (sample.image1, sample.image2)
+    zero_flow_error_px = float(endpoint_error(zero_flow, sample.flow, sample.valid).sum())
+    photometric_errors = None
+    if not record[ALL].valid:
+        photometric_errors = photometric_error(*images, flows[-1]), photometric_error(*images, zero_flow)
+    occlusion_derived = "occluded" in masks and sample.occluded1 is None
+    return _Score(row, record, means, occlusion_derived, zero_flow_error_px, photometric_errors)
 
 
 def _pool(scores: Sequence[_Score]) -> dict[str, float]:

@@ -16,6 +16,7 @@ from semraft.inference.api import EARLY_UPDATES, Finish, Start, apply_fusion, ru
 from semraft.models.network import FlowNetwork
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
+from semraft.runs.scores import EPE, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
 from semraft.sample import Estimate, FlowDataset, FlowSample
 from semraft.storage.atomic import atomic_write
 
@@ -114,13 +115,19 @@ def validate(
 def write_validation(
     evaluations: Mapping[str, Evaluation], run: Path, step: int, tracker: directory.Tracker
 ) -> float:
-    """Writes metrics and per_sample.csv, and returns the first draw's EPE; Inf without any.
+    """Write the metrics and per_sample.csv, and return the error that selects best.pt (Inf without a set).
 
-    Pairs that were skipped are counted in the metrics and named in skipped.jsonl.
+    Skipped pairs are counted in the metrics and listed in skipped.jsonl.
     """
+    scores = []
     for split, evaluation in evaluations.items():
         counts = {"pairs": float(len(evaluation.per_sample)), "skipped": float(len(evaluation.skipped))}
-        tracker.log(step, split, evaluation.metrics | counts | {"zero_flow_epe": evaluation.zero_flow_epe})
+        values = evaluation.metrics | counts | {zero_flow_name(EPE): evaluation.zero_flow_epe}
+        if evaluation.photometric_errors is not None:
+            values[PHOTOMETRIC], values[zero_flow_name(PHOTOMETRIC)] = evaluation.photometric_errors
+        tracker.log(step, split, values)
+        if score := score_of(step, split, values):
+            scores.append(score)
         for problem in evaluation.skipped:
             directory.append_line(
                 run / directory.SKIPPED,
@@ -129,7 +136,7 @@ def write_validation(
     if not evaluations:
         return math.inf
     write_per_sample(run / directory.PER_SAMPLE, evaluations)
-    return next(iter(evaluations.values())).metrics["epe"]
+    return deciding_score(scores).error
 
 
 def share_of(indices: tuple[int, ...], rank: int, count: int, least: int) -> tuple[int, ...]:

@@ -18,8 +18,7 @@ from semraft.diagnosis.rollback import (
 from semraft.diagnosis.symptoms import Finding
 from semraft.distributed import TrainingFailed, largest_over_processes
 from semraft.runs import directory
-from semraft.runs.schema import MetricsLine
-from semraft.storage.records import read_lines
+from semraft.runs.scores import best_score, read_scores
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import TrainingState, checkpoints_of, link_checkpoint
 
@@ -75,17 +74,9 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
 
 
 def _link_best(run: Path, checkpoints: dict[int, Path]) -> None:
-    """Gives best.pt to the checkpoint with the lowest EPE on the first validation set, if any has one."""
-    lines = [
-        line for line in read_lines(run / directory.METRICS, MetricsLine).records if line["split"] != "train"
-    ]
-    errors_px = {
-        line["step"]: line["epe"]
-        for line in lines
-        if line["split"] == lines[0]["split"] and line["step"] in checkpoints and line["epe"] is not None
-    }
-    if errors_px:
-        link_checkpoint(checkpoints[min(errors_px, key=errors_px.__getitem__)], "best.pt")
+    """Link best.pt to the checkpoint with the best validation score, if any of them was validated."""
+    if best := best_score(scores for step, scores in read_scores(run).items() if step in checkpoints):
+        link_checkpoint(checkpoints[best.step], "best.pt")
 
 
 def keep_start(state: TrainingState, run: Path, config: RunConfig) -> None:

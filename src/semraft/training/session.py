@@ -18,9 +18,11 @@ from semraft.data.loader import TrainingBatch
 from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.runs import directory
+from semraft.runs.scores import read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
+from semraft.training.score_lines import progress_text, validation_line
 from semraft.training.state import TrainingState, link_checkpoint, numbered
 from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import add_step, window_metrics
@@ -125,7 +127,7 @@ class Session:
             values = window_metrics(self.state, result, batch, config)
             if self.tracker is not None:
                 self.tracker.log(step, "train", values)
-                self.progress.set_postfix(loss=f"{values['total_loss']:.3f}", epe=f"{values['epe']:.2f}")
+                self.progress.set_postfix_str(progress_text(values))
 
     def _count_idle(self) -> None:
         """Counts the steps of the logging window without any gradient.
@@ -139,9 +141,9 @@ class Session:
         if self.idle_steps >= min(MAX_IDLE_STEPS, self.config.optim.steps):
             raise TrainingFailed(
                 f"there is nothing to learn from: the gradient of {self.idle_steps} steps up to step "
-                f"{self.state.step} is 0; no pixel of their pairs has flow truth shorter than "
-                f"--loss.max-flow-px {self.config.loss.max_flow_px:g}, and no loss term acts (`semraft data "
-                f"check` counts valid pixels)"
+                f"{self.state.step} is 0. No pixel has ground-truth flow shorter than --loss.max-flow-px "
+                f"{self.config.loss.max_flow_px:g} (`semraft data check` counts them), and no loss term has "
+                "a gradient. For frames without ground truth, use files-frames or files-unsupervised"
             )
 
     def validate_and_save(self) -> None:
@@ -174,6 +176,9 @@ class Session:
                 for name in ("best.pt", "last.pt") if improved else ("last.pt",):
                     link_checkpoint(path, name)
                 self.saved_step = state.step
+                if scored:
+                    tqdm.write(validation_line(read_scores(self.run), state.step))
+                    sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
         state.model.train()
 
     def _save(self) -> None:

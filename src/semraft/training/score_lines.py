@@ -1,0 +1,62 @@
+"""The validation scores that a training run prints: one line per validation, and a summary at the end."""
+
+import math
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from semraft.config import RunConfig
+from semraft.diagnosis.commands import evaluate_command
+from semraft.runs.directory import CHECKPOINTS, VERDICT
+from semraft.runs.schema import VerdictFile
+from semraft.runs.scores import EPE, ValidationScore, best_score, error_text, read_scores
+from semraft.storage.quoting import shell_command
+from semraft.storage.records import read_json
+
+Scores = Mapping[int, Sequence[ValidationScore]]
+
+
+def progress_text(training_metrics: Mapping[str, float]) -> str:
+    """Format the training loss and, if the batch had ground truth, its EPE for the progress bar."""
+    loss, epe = training_metrics["total_loss"], training_metrics["epe"]
+    return f"train loss={loss:.3f}" + ("" if math.isnan(epe) else f", train EPE={epe:.2f}")
+
+
+def validation_line(scores: Scores, step: int) -> str:
+    """Format the scores of all validation sets at a step, with their change since the first validation."""
+    first = {score.split: score for score in scores[min(scores)]}
+    return f"step {step}: {' | '.join(_score_text(score, first.get(score.split)) for score in scores[step])}"
+
+
+def summary_lines(run: Path, config: RunConfig) -> list[str]:
+    """Summarize a finished run: its last and best scores, its checkpoints, and the command to run next."""
+    scores = read_scores(run)
+    best, last_file = best_score(scores.values()), run / CHECKPOINTS / "last.pt"
+    checkpoint = str(last_file)
+    lines = [f"last: {validation_line(scores, max(scores)) if scores else 'not validated'}"]
+    if best is not None:
+        lines.append(f"best: {validation_line(scores, best.step)}")
+        if best.step == 0:
+            checkpoint += " (best.pt holds the initial weights: no validation was better)"
+        elif best.step != max(scores):
+            checkpoint += f" (best.pt holds step {best.step})"
+    return [*lines, f"checkpoint: {checkpoint}", f"next: {_next_command(run, config, best)}"]
+
+
+def _score_text(score: ValidationScore, first: ValidationScore | None) -> str:
+    text = f"{score.split} {error_text(score.metric, score.error)}"
+    if first is not None and first.step < score.step and 0 < first.error < math.inf:
+        text += f" ({score.error / first.error - 1:+.1%} since step {first.step})"
+    if math.isfinite(score.fl_pct):
+        text += f", Fl {score.fl_pct:.1f}%"
+    if math.isfinite(score.zero_flow_error):
+        text += f", zero flow {score.zero_flow_error:.2f}{' px' if score.metric == EPE else ''}"
+    return text
+
+
+def _next_command(run: Path, config: RunConfig, best: ValidationScore | None) -> str:
+    """Suggest `diagnose` for an unhealthy run, `evaluate` if there is ground truth, or else `predict`."""
+    if (run / VERDICT).is_file() and read_json(run / VERDICT, VerdictFile)["state"] != "healthy":
+        return shell_command("semraft", "diagnose", run)
+    if best is not None and best.metric == EPE:
+        return evaluate_command(config.data, best.split.removesuffix("-val"), "val", run)
+    return shell_command("semraft", "predict", "FRAMES", "--weights", run, "--out", "flow")
