@@ -18,6 +18,7 @@ from semraft.cli import data_commands, export_commands, network_commands, stop, 
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.listings import print_recipes
 from semraft.cli.options import Json, print_table, require_writable
+from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.train_command import TRAIN_HELP as TRAIN_HELP
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
@@ -82,6 +83,15 @@ def datasets(json: Json = False) -> None:
     print_table({name: (index.__doc__ or "").split("\n")[0] for name, index in DATASETS.items()}, json)
 
 
+def architectures(json: Json = False) -> None:
+    """List the values of --model.arch."""
+    from semraft.models.custom import CUSTOM_ARCHITECTURES
+    from semraft.models.raft import ARCHITECTURES
+
+    every = {**ARCHITECTURES, **CUSTOM_ARCHITECTURES}
+    print_table({name: (build.__doc__ or "").split("\n")[0] for name, build in every.items()}, json)
+
+
 def completion() -> None:
     """Print a script that completes commands and options in bash and zsh."""
     from semraft.cli.completion import completion_script
@@ -110,6 +120,7 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
     "recipes": recipes,
     "losses": losses,
     "datasets": datasets,
+    "architectures": architectures,
     "completion": completion,
 }
 """Command -> function. One that returns a number means it as the exit code."""
@@ -151,11 +162,12 @@ def run(arguments: Sequence[str]) -> int:
     if command not in COMMANDS:
         print(f"semraft: no command is called {command!r}\n\n{_help()}", file=sys.stderr)
         return 2
-    options = list(arguments[words:])
     try:
-        if command in ("train", "study run"):  # Their options depend on the recipe or study.
-            return COMMANDS[command](options) or 0
-        return tyro.cli(COMMANDS[command], args=options, prog=f"semraft {command}") or 0
+        plugins, options = split_plugins(arguments[words:])
+        with command_plugins(command, plugins, options):
+            if command in ("train", "study run"):  # Their options depend on the recipe or study.
+                return COMMANDS[command](options) or 0
+            return tyro.cli(COMMANDS[command], args=options, prog=f"semraft {command}") or 0
     except KeyboardInterrupt:
         print("semraft: stopped", file=sys.stderr)
         return 1

@@ -178,7 +178,7 @@ def predict(
             f"{weights}: the network is conditioned on true labels (--model.conditioning truth), and frames "
             "alone have none: score it with `semraft evaluate` on data that has them"
         )
-    if formats and "labels" in formats and model.decoder is None:
+    if formats and "labels" in formats and not {"decoder", "decoder-down"} & set(model.heads):
         raise ValueError(
             "--formats labels needs a network with a decoder (--model.heads decoder in training)"
         )

@@ -49,10 +49,12 @@ def run(arguments: Sequence[str]) -> int:
         RunOptions, args=list(arguments), prog="semraft study run", return_unknown_args=True
     )
     from semraft.experiments.catalog import STUDIES
+    from semraft.studies.study_plugins import resolve_plugins
 
     found = STUDIES.get(options.study) or load_study(Path(options.study))
     study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
-    failed = _run(study, Path(options.out or f"studies/{study.name}"), options)
+    folder = Path(options.out or f"studies/{study.name}")
+    failed = _run(resolve_plugins(study, folder), folder, options)
     return 1 if failed else 0
 
 
@@ -83,10 +85,10 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
 
 def _require_roots(variant: str, data: DataConfig) -> None:
     """Refuses a variant with a training set whose folder is not given."""
-    from semraft.data import MADE
+    from semraft.data import needs_root
 
     for name, root in parse_roots(data.root, [name for name, _ in parse_mixture(data.train)]).items():
-        if root is None and name not in MADE:
+        if root is None and needs_root(name):
             raise ValueError(f"{variant} trains on {name}: give --data.root {name}=FOLDER")
 
 

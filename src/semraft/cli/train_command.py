@@ -65,6 +65,12 @@ def train(arguments: Sequence[str]) -> None:
             return
         config = run_config(base, rest, f"train {first}")
         run, resume = Path(config.output or f"runs/{config.recipe}-seed{config.seed}"), False
+    if first in ("--resume", "--from"):
+        earlier = run if first == "--resume" else source.parent if source.is_file() else source
+        with fast_imports():
+            from semraft.plugins.records import recorded_plugins, require_parts
+
+            require_parts(config, recorded_plugins(earlier))
     if profiled:
         _profile(config, as_json)
         return

@@ -48,7 +48,7 @@ def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRe
 def reject_raft_options(config: ModelConfig) -> None:
     """Raise a ValueError if the configuration of a custom network sets an option that only RAFT has."""
     default = ModelConfig()
-    for name in ("heads", "conditioning", "correlation", "recompute"):
+    for name in ("heads", "conditioning"):  # `correlation` and `recompute` change no result, and are ignored.
         if getattr(config, name) != getattr(default, name):
             raise ValueError(
                 f"--model.{name} applies only to RAFT, but the architecture is {config.arch!r}: remove the "

@@ -48,6 +48,8 @@ class Job:
     steps: int
     start: Path | None = None
     """The checkpoint it starts from, where the study has a start."""
+    plugins: tuple[str, ...] = ()
+    """The values of `--plugin` for its training."""
 
     @property
     def name(self) -> str:
@@ -124,10 +126,11 @@ def complaint(job: Job) -> str:
 def training_command(job: Job) -> list[str]:
     """The command that begins the run, or resumes it."""
     semraft = [sys.executable, "-m", "semraft", "train"]
+    plugins = [word for name in job.plugins for word in ("--plugin", name)]
     if job.last_checkpoint.exists():
-        return [*semraft, "--resume", str(job.run)]
+        return [*semraft, "--resume", str(job.run), *plugins]
     weights = ["--model.weights", str(job.start)] if job.start else []
-    return [*semraft, "--from", str(job.config), "--output", str(job.run), *weights]
+    return [*semraft, "--from", str(job.config), "--output", str(job.run), *weights, *plugins]
 
 
 def run_job(

@@ -42,7 +42,14 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
     if len(begins) == 1:
         starts = dict.fromkeys(study.seeds, begins[0].last_checkpoint)
     return [
-        Job(study=folder, variant=variant, seed=seed, steps=config.optim.steps, start=starts.get(seed))
+        Job(
+            study=folder,
+            variant=variant,
+            seed=seed,
+            steps=config.optim.steps,
+            start=starts.get(seed),
+            plugins=tuple(map(str, study.plugins)),
+        )
         for seed in study.seeds
         for variant, config in study.variants.items()
     ]

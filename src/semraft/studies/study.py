@@ -3,16 +3,16 @@
 import dataclasses
 import json
 import re
-import runpy
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations, product
 from pathlib import Path
-from traceback import extract_tb
 from typing import Any
 
 from semraft.analysis.study_file import DEFAULT_METRIC, STUDY, VARIANT, read_study
 from semraft.config import RunConfig, flat, load_config, to_json
+from semraft.plugins.loading import as_sources, import_plugin
+from semraft.plugins.registry import has_parts
 from semraft.runs.directory import write_text
 from semraft.storage.versions import FORMAT_VERSIONS
 
@@ -59,8 +59,12 @@ class Study:
     """The metric that decides the verdict, for example `epe_moving` or `fl`. Choose it before the runs."""
     experiment: bool = False
     """Whether `semraft study list` shows it under "Experiments". Other studies are grouped by their data."""
+    plugins: Sequence[str | Path] = ()
+    """Files or modules that every run imports (`--plugin`). A relative path starts at the study's file. Parts
+    that the study's file itself defines need no entry."""
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))
         for name in (self.name, *self.variants):
             if not re.fullmatch(VARIANT, name):
                 raise ValueError(f"study or variant {name!r}: expected letters, digits, - _ . + in a name")
@@ -158,23 +162,18 @@ def load_study(path: Path) -> Study:
     """
     if not path.is_file():
         raise ValueError(f"no study is called {str(path)!r}, and no file: `semraft study list` lists them")
-    try:
-        found = runpy.run_path(str(path)).get("study")
-    # Their code, run: it may raise anything, a SyntaxError as well as what a library of theirs throws, and no
-    # narrower class is true of it. Ctrl-C and their own sys.exit("why not") are no Exception and pass.
-    except Exception as error:
-        where = f"{path}{_line_of(error, path)}"
-        raise ValueError(f"{where} can't be read: {type(error).__name__}: {error}") from error
+    imported = import_plugin(path, "running the study file")
+    found = getattr(imported.module, "study", None)
     if not isinstance(found, Study):
         raise ValueError(f"{path} defines no `study = Study(...)` (from semraft.studies import Study)")
-    return found
+    return _with_plugins_of_file(found, path.parent, [imported.name] if has_parts(imported) else [])
 
 
-def _line_of(error: Exception, path: Path) -> str:
-    """The last line of a file that an error passed, as ":7"; empty where it passed none."""
-    passed = [frame.lineno for frame in extract_tb(error.__traceback__) if frame.filename == str(path)]
-    lineno = error.lineno if isinstance(error, SyntaxError) else passed[-1] if passed else None
-    return f":{lineno}" if lineno else ""
+def _with_plugins_of_file(study: Study, folder: Path, own: list[str]) -> Study:
+    """Add the study file's `own` plugin, and look for the other plugins in the file's folder first."""
+    others = [folder / name if (folder / name).is_file() else name for name in study.plugins]
+    start = study.start and _with_plugins_of_file(study.start, folder, own)
+    return replace(study, plugins=(*own, *others), start=start)
 
 
 def settle(folder: Path, study: Study) -> None:

@@ -20,6 +20,8 @@ from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.runs import directory
 from semraft.runs.scores import read_scores
 from semraft.sample import DamagedFile, FlowBatch
+from semraft.storage.quoting import shell_command
+from semraft.storage.user_code import PluginError, plugin_options
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.score_lines import progress_text, validation_line
@@ -231,7 +233,8 @@ class Session:
 
     def stopped(self, why: str = "") -> str:
         """The step that a training ends after, the reason and the way on, in words."""
-        return f"stopped after step {self.state.step}{why}: go on with `semraft train --resume {self.run}`"
+        resume = shell_command("semraft", "train", "--resume", self.run, *plugin_options(self.state.plugins))
+        return f"stopped after step {self.state.step}{why}: go on with `{resume}`"
 
     # Names of release 0.1.0.
     went_back = roll_back_if_needed
@@ -242,7 +245,7 @@ def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | 
     """The next batch, None after the last, or the error if it can't be read."""
     try:
         return next(batches, None)
-    except (DamagedFile, OSError, RuntimeError) as error:
+    except (DamagedFile, PluginError, OSError, RuntimeError) as error:
         return error
 
 

@@ -132,7 +132,7 @@ def test_a_file_of_ones_own_that_fails_is_named_with_its_error(
     """Red when: only some kinds of error are caught, or where it happened is not said."""
     file = tmp_path / "mine.py"
     file.write_text(code)
-    with pytest.raises(ValueError, match=rf"mine\.py:{line} can't be read: {says}"):
+    with pytest.raises(ValueError, match=rf"mine\.py:{line}: .* {says}"):
         load_study(file)
 
 
