@@ -17,6 +17,7 @@ import torch
 import torch.distributed
 from torch import Tensor
 
+import semraft
 from semraft import distributed
 from semraft.config import ModelConfig, Precision
 from semraft.config.data import CORES
@@ -24,6 +25,7 @@ from semraft.distributed import Processes as Processes
 from semraft.kernels.gpu.hardware import unusable_gpu
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
+from semraft.storage.versions import FORMAT_VERSIONS
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
 """Loader processes that `auto` starts at most beside a GPU, and for a training on the CPU."""
@@ -266,7 +268,8 @@ def synchronize(device: torch.device) -> None:
 def environment_record(device: torch.device, precision: str, processes: Processes) -> dict[str, Any]:
     """The environment of a run: versions, commit, hardware. JSON-ready."""
     return {
-        "semraft": _version("semraft"),
+        "format": FORMAT_VERSIONS["run"],
+        "semraft": semraft.__version__,
         "torch": torch.__version__,
         "numpy": _version("numpy"),
         "opencv": _version("opencv-python-headless"),

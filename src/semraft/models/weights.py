@@ -29,8 +29,9 @@ from semraft.runs.find import resolve_checkpoint
 from semraft.shipped import card, is_shipped, weights_file
 from semraft.storage.records import DamagedFile, validate_schema
 from semraft.storage.user_code import PluginError, PluginRecord
+from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 
-CHECKPOINT_VERSION = 1
+CHECKPOINT_VERSION = FORMAT_VERSIONS["checkpoint"]
 """Version of a checkpoint's layout, under the key `semraft` that marks a file as ours."""
 
 
@@ -261,9 +262,7 @@ def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
     """
     if not isinstance(source, Mapping) or "semraft" not in source:
         raise DamagedFile(path, "is no semraft checkpoint")
-    if source["semraft"] != CHECKPOINT_VERSION:
-        found = f"is of version {source['semraft']}"
-        raise DamagedFile(path, f"{found}, this semraft reads {CHECKPOINT_VERSION}: update it")
+    check_format_version(path, "checkpoint", source["semraft"])
     return validate_schema(Path(path), source, shape)
 
 
