@@ -1,7 +1,6 @@
-"""The studies `answer`, `real` and `late`: do labels help a trained network, and does V1 harm it?
+"""The studies `answer`, `real` and `late`, which test whether labels help a trained network and V1 harms it.
 
-`answer` has five regimes, each with its own base. docs/answer.md has the results, docs/answer-log.md the
-plans, which were written before the first runs.
+`answer` has five regimes, each with a separate base variant. The results are in docs/answer.md.
 """
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, changed, with_terms
@@ -22,7 +21,7 @@ _BASE = changed(
     num_updates=12,
     validation_updates=24,
     validate_every=250,
-    validate_start=False,  # Every run has the same start.
+    validate_start=False,  # All runs start from the same weights.
     saved_pairs=4,
 )
 _STATIC = changed(_BASE, data={"truth": "static"})
@@ -33,13 +32,14 @@ _REGIMES = {
     "few": changed(_BASE, data={"train_pairs": 40}),
     "dark": changed(_BASE, data={"no_truth_in": ("dusk", "night", "fog")}),
 }
-"""Flow truth of every pixel; of what stands still alone, as in KITTI 2012, for 250 steps and for 600; of 40
-scenes; of scenes that are clear or overcast alone."""
+"""The regimes differ in their ground-truth flow: all pixels (`dense`), only static pixels as in KITTI 2012
+(`static` for 250 steps, `longer` for 600), only 40 scenes (`few`), or only clear and overcast scenes
+(`dark`)."""
 
 _COURSE = "ramp=20,schedule=flow-loss"
 
 RECOMMENDED = along_the_flow(0.4, 0.4, f"where=things,{_COURSE}")
-"""The terms for data with labels, but without flow truth on moving objects."""
+"""The recommended loss terms for data with labels but without ground-truth flow on moving objects."""
 _THINGS = along_the_flow(0.2, 0.2, f"where=things,{_COURSE}")
 _PICTURES = (f"census:share=0.4,where=unsupervised,{_COURSE}",)
 _V1 = {"v1": ("semantic-v1:0.5",), "v1-share": (f"semantic-v1:share=0.05,{_COURSE}",)}
@@ -61,7 +61,8 @@ _VARIANTS = {
         **_V1,
     },
 }
-"""Regime -> variant -> its terms. `pictures` reads no label: what others gain beside it is due to labels."""
+"""Regime -> variant -> its loss terms. `pictures` uses no labels, so any gain over it is due to the
+labels."""
 
 ANSWER = Study(
     name="answer",
@@ -120,7 +121,7 @@ REAL = Study(
         about="the included weights with a segmentation decoder trained on synthetic driving scenes",
         variants={"base": changed(_DECODING, optim={"steps": 400}, validate_every=400)},
         base="base",
-        seeds=(100,),  # None of the study's, whose batches it would have seen.
+        seeds=(100,),  # A seed that the study does not use, so that its runs see new batches.
     ),
 )
 
@@ -138,7 +139,8 @@ _LATE = changed(
     validate_every=500,
     validate_start=True,
 )
-"""The original study's rate and schedule, and twice the refinements in validation; as small as can be."""
+"""A minimal run with the original study's learning rate and schedule, and twice the iterations in
+validation."""
 
 LATE = Study(
     name="late",

@@ -1,4 +1,4 @@
-"""The studies that come with semraft."""
+"""The built-in studies."""
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, changed, with_terms
 from semraft.config.recipes import RECIPES
@@ -7,11 +7,11 @@ from semraft.experiments.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGE
 from semraft.studies.study import START, Study
 
 SMOKE = "smoke"
-"""The study that shows whether everything works, in minutes."""
+"""The name of the study that checks an installation in a few minutes."""
 
 
 def _smoke(recipe: str) -> RunConfig:
-    """A run of a few seconds: is everything wired up, not: is it any good."""
+    """Shrink a recipe to a run of a few seconds, which tests the pipeline and not the accuracy."""
     return changed(
         RECIPES[recipe].config,
         data={"crop": (64, 96), "validation_pairs": 6, "world": {"size": (80, 128), "scenes": 24}},
@@ -26,12 +26,12 @@ def _smoke(recipe: str) -> RunConfig:
 
 
 def _demo(*terms: str) -> RunConfig:
-    """A short fine-tuning of the weights that come with semraft, on photographs of the world."""
+    """Configure a short fine-tuning run of the included weights on the world with photographic effects."""
     base = changed(
         RECIPES["world-base"].config,
         data={
             "crop": (128, 256),
-            "truth": "static",  # The case in which labels help (docs/answer.md).
+            "truth": "static",  # The setting in which labels help (docs/answer.md).
             "validation_pairs": 100,
             "world": {"size": (160, 320), "photographs": True},
         },
@@ -63,7 +63,7 @@ _IDEAS = (
     "decoder-context",
     "consistency",
 )
-"""The recipes world-..., one for each idea of the notes and what the field has added to them."""
+"""The recipes `world-NAME` that the study `ideas` compares, each with one auxiliary loss or head."""
 
 STUDIES = {
     study.name: study
@@ -180,4 +180,4 @@ STUDIES = {
         ),
     )
 }
-"""Every shipped study by name."""
+"""All built-in studies by name."""

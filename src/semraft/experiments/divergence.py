@@ -1,4 +1,4 @@
-"""The study `divergence`: V1 gets worse where the base loss does not; by which of the suspects?
+"""The divergence studies, which test why training with V1 can get worse where the base loss does not.
 
 docs/divergence.md explains the original study's code and the purpose of each variant.
 """
@@ -15,7 +15,8 @@ _EIGHT = tuple(range(8))
 
 
 def _from_start(recipe: str) -> RunConfig:
-    """A recipe from the checkpoint of its seed; fixed draws would make the seeds one, which is refused."""
+    """Start a recipe from its seed's checkpoint. `fixed-draws` is removed because it makes all seeds
+    equal."""
     config = (RECIPES | ALTERED_RECIPES)[recipe].config
     altered = tuple(name for name in config.altered if name != "fixed-draws")
     return changed(config, model={"weights": START}, altered=altered)
@@ -32,16 +33,16 @@ _BASES = {
     "base-gamma-1": changed(_BASE, loss={"gamma": 1.0}),
     "base-updates-8": changed(_BASE, num_updates=8, validation_updates=8),
 }
-"""Everything without V1: what a run with V1 is compared with shares all the rest with it."""
+"""The variants without V1. Each variant with V1 is compared with the base that matches it otherwise."""
 _V1 = {
-    # One fault of the original code each.
+    # Each of these has one bug of the original code.
     "v1-grey-labels": ("base", "0.5", "grey-labels"),
     "v1-all-pixels": ("base-all-pixels", "1", "v1-mean-all"),
     "v1-broadcast-mask": ("base", "0.5", "v1-broadcast-mask"),
     "v1-repaired": ("base-repaired", "0.5"),
     "v1-zero-targets": ("base-zero-targets", "0.5"),
     "v1-huge-targets": ("base-huge-targets", "0.5"),
-    # A weight at which V1 does harm, and what may be to blame changed one at a time.
+    # V1 at harmful weights, with one suspected cause changed at a time.
     "v1-2": ("base", "2"),
     "v1-5": ("base", "5"),
     "v1-5-learning-rate": ("base", "5,schedule=learning-rate"),
@@ -52,12 +53,12 @@ _V1 = {
     "v1-5-gamma-1": ("base-gamma-1", "5"),
     "v1-5-updates-8": ("base-updates-8", "5"),
 }
-"""Variant -> its base, which shares all but V1, V1's weight and options, and alterations of V1 alone."""
+"""Variant -> its base variant, the weight and options of V1, and any alterations that affect only V1."""
 _CURES = {
-    # V1 without its bias floor: the truth's own differences taken off, or second ones, at that weight.
+    # V1 without its bias, at the same weight: relative to the ground truth's differences, or of second order.
     "gradient-matching-5": ("gradient-matching:5,mask=same-label", {}),
     "second-order-5": ("smoothness:5,order=2,mask=same-label", {}),
-    # Measures that keep a term from doing harm, at that weight.
+    # Safeguards against a harmful term, at the same weight.
     "v1-5-gate": ("semantic-v1:5", {"combine": "gate"}),
     "v1-5-project": ("semantic-v1:5", {"combine": "project"}),
     "v1-5-cap": ("semantic-v1:5", {"share_cap": 0.05}),
@@ -66,12 +67,12 @@ _CURES = {
     "v1-5-uncertainty": ("semantic-v1:5,modulation=uncertainty", {}),
     "v1-5-exact-learning-rate": ("semantic-v1:5,mask=exact,schedule=learning-rate", {}),
 }
-"""Variant -> its term, and further fields of its loss."""
+"""Variant -> its loss term and further fields of its `LossConfig`."""
 _TOLD_APART = ("base", "v1", "v1-5", "v1-exact", "gradient-matching-5", "v1-5-cap")
 
 
 def _start(name: str, base: RunConfig, seeds: tuple[int, ...]) -> Study:
-    """From scratch on the scenes of a base: what every variant of a seed goes on from."""
+    """Return the study that trains the initial weights of each seed from scratch, on the scenes of `base`."""
     return Study(
         name=name,
         about="the initial weights of a divergence study: world-base, trained from scratch on its scenes",
@@ -116,7 +117,7 @@ DIVERGENCE_SEEDS = replace(
     "the safeguards; several hours",
     variants={
         **{variant: DIVERGENCE.variants[variant] for variant in _TOLD_APART},
-        # Without what may move, the one place where V1 under the exact mask was worse than base.
+        # Excludes movable objects, the only region where V1 with the exact mask was worse than base.
         "v1-exact-static": with_terms(_BASE, "smoothness:0.5,order=1,mask=exact,where=static"),
     },
     seeds=_EIGHT,
@@ -125,7 +126,7 @@ DIVERGENCE_SEEDS = replace(
 )
 
 _UNSEEN = changed(_BASE, data={"world": {"seed": 7}})
-"""Terms and weights of the cure were chosen on world seed 4, with what seed 5 had shown; on 7 nothing was."""
+"""The terms and weights were chosen on world seeds 4 and 5. World seed 7 was not used for any choice."""
 _PLANES, _THINGS = "motion-model:0.25,where=static", "boundary-weight:0.02,where=things"
 
 DIVERGENCE_CURED = Study(
@@ -146,5 +147,5 @@ DIVERGENCE_CURED = Study(
     may_differ=("loss",),
     start=_start("divergence-cured-start", _UNSEEN, _EIGHT),
 )
-"""The purpose of V1 without its floor: planes move as planes. Things, which pay for any further term, weigh
-more. Fixed before the first run: scenes, seeds, variants, and that EPE of what moves decides about better."""
+"""A replacement for V1 without its bias: planar motion models, and more weight on objects, whose error rises
+with any added term. The scenes, seeds, variants and deciding metric were fixed before the first run."""

@@ -1,4 +1,4 @@
-"""Recipes of altered trainings: a fault half-way, or the original study's code as it was."""
+"""Recipes for altered training runs, which inject a fault or reproduce the bugs of the original study."""
 
 from dataclasses import replace
 
@@ -8,7 +8,8 @@ from semraft.experiments.faults.fault_config import FAULTS, FaultConfig
 
 
 def _fault_recipes() -> dict[str, Recipe]:
-    """Each fault planted half-way through a run of a minute: small frames, no flow truth on what moves."""
+    """Build one recipe per fault: a one-minute run on small frames, with the fault injected halfway
+    through."""
     sound = replace(
         WORLD,
         data=replace(
@@ -30,7 +31,7 @@ def _fault_recipes() -> dict[str, Recipe]:
         config = sound
         if fault.startswith("v1-"):
             config = replace(sound, loss=replace(sound.loss, terms=(MATCHING, replace(V1, weight=0.1))))
-        if fault == "batch-norm":  # No other network has it; its steps take longer.
+        if fault == "batch-norm":  # Only the large network has batch norm, and its steps are slower.
             model = replace(sound.model, arch="large", batch_norm="freeze")
             optim = replace(sound.optim, steps=60, batch=2, learning_rate=2e-4)
             config = replace(sound, model=model, optim=optim)
@@ -41,7 +42,7 @@ def _fault_recipes() -> dict[str, Recipe]:
 
 
 def _as_it_was_recipes() -> dict[str, Recipe]:
-    """The divergence recipes with what acted of the original code when its runs got worse."""
+    """Build the divergence recipes with the bugs that the original code had when its runs got worse."""
     base = RECIPES["world-divergence-base"].config
     base = replace(base, altered=("fixed-draws", "as-zero"), loss=LossConfig(gamma=0.85, normalize="all"))
     v1 = replace(base.loss, terms=(parse_term("semantic-v1:1"),))
@@ -54,4 +55,4 @@ def _as_it_was_recipes() -> dict[str, Recipe]:
 
 
 ALTERED_RECIPES = named({**_as_it_was_recipes(), **_fault_recipes()})
-"""Every recipe of an altered training by name."""
+"""All altered recipes by name."""

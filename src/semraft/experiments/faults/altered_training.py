@@ -1,4 +1,4 @@
-"""Altered trainings: the loop around batches and steps with a fault or with the original study's code."""
+"""The training loop with injected faults or with the bugs of the original study's code."""
 
 import sys
 from collections.abc import Callable
@@ -26,15 +26,17 @@ V1_WEIGHTS = {"v1-weight": 20.0, "v1-constant": 5.0}
 
 
 def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
-    """`training.loop.train` with the alterations of the configuration.
+    """Run `training.loop.train` with the alterations in `config.altered`.
 
     Raises:
-        ValueError: An alteration that does not exist, or that does not fit the run.
+        ValueError: An alteration is unknown or cannot be applied to this run.
     """
     altered, fault = frozenset(config.altered), fault_of(config.altered)
     learnt = config.model.conditioning == "truth" or "segmentation" in {t.name for t in config.loss.terms}
     if "grey-labels" in altered and learnt:
-        raise ValueError("--altered grey-labels gives new classes: take a run that learns no classes")
+        raise ValueError(
+            "--altered grey-labels creates invalid classes: use a run that does not learn classes"
+        )
     if fault.step > config.optim.steps:
         print(
             f"! the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
@@ -52,7 +54,7 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
 
 
 def draw_seed(config: RunConfig) -> int:
-    """The seed of sample order and augmentation."""
+    """Return the seed for the sample order and the augmentation."""
     return 0 if "fixed-draws" in config.altered else config.seed
 
 
@@ -65,16 +67,16 @@ def altered_step(
     separate_terms: bool = False,
     own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
 ) -> StepResult:
-    """`training_step` with the alterations of a run."""
+    """Run `training_step` with the run's alterations."""
     losses = partial(objective_as_it_was, altered) if altered else None
     config = inject(fault, config, state)
     return training_step(state, batch, config, separate_terms, own_ending, losses)
 
 
 def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunConfig:
-    """The configuration of the coming step, with a fault.
+    """Inject a fault into the next step, and return the configuration for that step.
 
-    Faults that are not of the configuration change the state's model or optimiser where they begin.
+    A fault that the configuration cannot express modifies the model or optimizer in `state` when it starts.
     """
     step, loss, optim = state.step + 1, config.loss, config.optim
     if step < fault.step:
@@ -94,13 +96,13 @@ def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunCo
         state.model.batch_norm_is_frozen = False
         state.model.train()
     elif fault.kind == "half-overflow" and step == fault.step:
-        # Before all other hooks: the monitor is to see the overflow.
+        # Prepend the hook, so that the monitor's hooks see the overflow.
         state.model.update_block.motion_encoder.register_forward_pre_hook(_through_half, prepend=True)
     return replace(config, loss=loss, optim=optim)
 
 
 def _through_half(module: nn.Module, inputs: tuple[Any, ...]) -> tuple[Any, ...]:
-    """The first input, correlations, in float16: of features so large that the strongest leave its range."""
+    """Scale the correlations, the first input, so that the largest overflow, and round them to float16."""
     correlation, *rest = inputs
     factor = 2 * torch.finfo(torch.float16).max / correlation.detach().abs().amax().clamp(min=1e-6)
     return (correlation * factor).half().to(correlation.dtype), *rest

@@ -1,4 +1,4 @@
-"""The original study's resize, masks and means, as its code had them (docs/divergence.md)."""
+"""The resizing, masking and averaging of the original study's code, bugs included (docs/divergence.md)."""
 
 import dataclasses
 from collections.abc import Mapping
@@ -19,11 +19,11 @@ from semraft.losses.terms import TERMS
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowSample, Prediction
 
 NOTHING_PX = {"as-zero": 0.0, "as-65504": 65504.0}
-"""Alteration -> the value that a component of unknown flow is blended as; 65504 is float16's largest."""
+"""Alteration -> the value that stands in for unknown flow in a resize. 65504 is the largest float16."""
 
 
 def resize_as_it_was(altered: frozenset[str], sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
-    """`resize` with the alterations of targets and labels in `altered`; sparse truth is never blended."""
+    """Apply `resize` with the flow and label alterations in `altered`. Sparse flow is never interpolated."""
     changes: dict[str, Any] = {}
     for flow, valid, labels in (("flow", "valid", "labels1"), ("backward_flow", "backward_valid", "labels2")):
         for nothing_px in (px for name, px in NOTHING_PX.items() if name in altered and not sample.sparse):
@@ -42,7 +42,7 @@ def objective_as_it_was(
     config: LossConfig,
     weights: Mapping[str, float],
 ) -> Objective:
-    """`objective` with the alterations of masks and means in `altered`."""
+    """Compute `objective` with the masking and averaging alterations in `altered`."""
     values = objective(prediction, batch, config, weights).values
     if "broadcast-flow-mask" in altered:
         values["flow_loss"] = broadcast_flow_values(prediction, batch, config)
@@ -58,10 +58,10 @@ def objective_as_it_was(
 def broadcast_flow_values(
     prediction: Prediction, batch: FlowBatch, config: LossConfig
 ) -> Float[Tensor, " T"]:
-    """The flow loss at each refinement, whose mask B 1 H W met distances B H W: B B H W.
+    """Compute the flow loss per iteration, with a `B 1 H W` mask wrongly broadcast against `B H W` errors.
 
-    The sum of every sample under the mask of every sample, divided by the number of valid pixels: about B
-    times the flow loss. A pixel that is valid in another sample but not in its own has the target 0.
+    Every sample is summed under every sample's mask and divided by the number of valid pixels, which gives
+    about B times the flow loss. A pixel that is valid only in another sample gets the target 0.
     """
     supervised = supervised_pixels(batch, config)
     distance = distance_from(batch.flow, supervised)
@@ -75,12 +75,12 @@ def broadcast_flow_values(
 def v1_values(
     altered: frozenset[str], prediction: Prediction, batch: FlowBatch, config: LossConfig
 ) -> Float[Tensor, " T"]:
-    """V1 at each refinement, with the mask or the mean of the original code."""
+    """Compute the V1 loss per iteration, with the mask or the mean of the original code."""
     (chosen,) = (term for term in config.terms if term.name == "semantic-v1")
     trusted = batch.trusted(config.max_flow_px)
     inputs = term_inputs(chosen, prediction, batch, trusted)
     labels = inputs.labels1
-    counted = trusted & (labels != IGNORE_LABEL)  # B H W, or B B H W with an axis that was forgotten.
+    counted = trusted & (labels != IGNORE_LABEL)  # `B H W`, or `B B H W` after the wrong broadcast below.
     counted = counted & (inputs.acting[:, None] if "v1-broadcast-mask" in altered else inputs.acting)
     counted = counted[..., 1:, 1:]
     together = labels[:, 1:, 1:] == labels[:, :-1, 1:], labels[:, 1:, 1:] == labels[:, 1:, :-1]
@@ -100,7 +100,7 @@ def v1_values(
 def _blended(
     flow: Float[np.ndarray, "h w 2"], valid: Bool[np.ndarray, "h w"], crop: tuple[int, int], nothing_px: float
 ) -> tuple[Float[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
-    """Flow resized across every border, unknown flow as `nothing_px`; valid where any part is known."""
+    """Resize flow bilinearly with unknown flow set to `nothing_px`. Any known source makes a pixel valid."""
     filled = np.where(valid[..., None], flow, np.float32(nothing_px))
     known = bilinear(valid.astype(np.float32), crop) > 0
     factors = np.array([crop[1] / valid.shape[1], crop[0] / valid.shape[0]], np.float32)
@@ -110,15 +110,14 @@ def _blended(
 def bilinear(
     array: Shaped[np.ndarray, "h w *channels"], crop: tuple[int, int]
 ) -> Shaped[np.ndarray, "H W *channels"]:
-    """An array resized to a crop, each pixel a blend of four."""
+    """Resize an array to the size `crop` with bilinear interpolation."""
     return np.asarray(cv2.resize(array, crop[::-1], interpolation=cv2.INTER_LINEAR))
 
 
 _GREYS = [round(float(GREY @ entry.color)) for entry in CLASSES]
 GREY_OF_LABEL = np.array([*_GREYS, *(level for level in range(1, 256) if level not in _GREYS), 0], np.uint8)
 LABEL_OF_GREY = GREY_OF_LABEL.argsort().astype(np.uint8)
-"""Label -> grey level of its class's colour, and back; a level of no class is a label of its own.
+"""Lookup tables between labels and the gray levels of their colors. Any other level is a separate label.
 
-Ignored pixels are black, as in the palettes of the data sets, and black is ignored. No two of the common
-classes have one level.
+Ignored pixels map to black and back, as in the datasets' palettes. All common classes have distinct levels.
 """

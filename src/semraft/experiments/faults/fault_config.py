@@ -1,14 +1,14 @@
-"""Alterations of a training on purpose: faults, and the behaviour of the original study's code.
+"""Deliberate alterations of training: injected faults, and the bugs of the original study's code.
 
-A fault is a bug that has cost somebody days, planted to measure whether a training notices and names it.
-Nothing that judges a run reads its alterations.
+A fault is a realistic bug that is injected to measure whether the diagnosis detects and identifies it. The
+diagnosis never reads a run's alterations.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 Fault = str
-"""One of FAULTS, or `none`."""
+"""A key of `FAULTS`, or `none`."""
 FAULTS: dict[Fault, str] = {
     "learning-rate": "the learning rate is 30 times too high",
     "v1-weight": "the weight of semantic smoothness V1 is 20",
@@ -23,46 +23,46 @@ FAULTS: dict[Fault, str] = {
     "no-clipping": "gradients are not clipped",
     "optimizer-restart": "AdamW's moments are reset, as in a restart without the optimizer state",
 }
-"""Fault -> the change of a training that it makes."""
+"""Fault -> its effect on training."""
 
 AS_IT_WAS = {
-    "fixed-draws": "sample order and augmentation are drawn by seed 0 whatever the run's seed is",
-    "as-zero": "resizing blends all flow, unknown flow as 0 px, and trusts a pixel with any known part",
-    "as-65504": "as-zero, with unknown flow as 65504 px",
-    "grey-labels": "labels are resized as grey levels of their classes' colours, which gives new classes",
-    "broadcast-flow-mask": "the flow loss masks each sample by the mask of every sample of the batch",
-    "v1-broadcast-mask": "V1 masks each sample by the same-label mask of every sample of the batch",
-    "v1-mean-all": "V1 is divided by the number of all pixels",
+    "fixed-draws": "sample order and augmentation use seed 0, regardless of the run's seed",
+    "as-zero": "resizing interpolates unknown flow as 0 px, and partly known pixels count as valid",
+    "as-65504": "like as-zero, with unknown flow as 65504 px",
+    "grey-labels": "labels are resized as gray levels of their colors, which creates invalid classes",
+    "broadcast-flow-mask": "the flow loss masks each sample with the mask of every sample of the batch",
+    "v1-broadcast-mask": "V1 masks each sample with the same-label mask of every sample of the batch",
+    "v1-mean-all": "V1 is averaged over all pixels",
 }
-"""Alteration -> the behaviour of the original study's code that it brings back (docs/divergence.md)."""
+"""Alteration -> the behavior of the original study's code that it reproduces (docs/divergence.md)."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FaultConfig:
-    """A fault, and the first step at which it acts."""
+    """A fault and the first step at which it is active."""
 
     kind: Fault = "none"
     step: int = 1
 
     def __post_init__(self) -> None:
         if self.step < 1:
-            raise ValueError(f"a fault begins at step {self.step}: expected 1 or more")
+            raise ValueError(f"the fault's first step is {self.step}: expected 1 or more")
 
     @property
     def text(self) -> str:
-        """The entry of `RunConfig.altered`: KIND@STEP."""
+        """The fault's entry in `RunConfig.altered`, in the form KIND@STEP."""
         return f"{self.kind}@{self.step}"
 
 
 SOUND = FaultConfig()
-"""No fault."""
+"""The absence of a fault."""
 
 
 def fault_of(altered: Sequence[str]) -> FaultConfig:
-    """The fault among the alterations of a run; SOUND if there is none.
+    """Return the fault among a run's alterations, or `SOUND` if there is none.
 
     Raises:
-        ValueError: An alteration that does not exist, or a second fault.
+        ValueError: An alteration is unknown, or there is more than one fault.
     """
     found = SOUND
     for text in altered:
@@ -71,8 +71,8 @@ def fault_of(altered: Sequence[str]) -> FaultConfig:
             continue
         if kind not in FAULTS or not (at and step.isdigit()) or found is not SOUND:
             raise ValueError(
-                f"--altered {text}: expected one FAULT@STEP and names, of faults {', '.join(FAULTS)}; of "
-                f"names {', '.join(AS_IT_WAS)}"
+                f"--altered {text}: expected at most one FAULT@STEP, with FAULT one of {', '.join(FAULTS)}, "
+                f"and any of {', '.join(AS_IT_WAS)}"
             )
         found = FaultConfig(kind=kind, step=int(step))
     return found

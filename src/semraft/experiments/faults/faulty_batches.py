@@ -1,4 +1,4 @@
-"""Faulty training batches, each with a bug that a loader has had."""
+"""Training batches with injected data loading bugs."""
 
 import dataclasses
 from collections.abc import Generator, Sequence
@@ -30,13 +30,13 @@ def faulty_batches(
     device: torch.device = CPU,
     resized: Resize = resize,
 ) -> Generator[TrainingBatch, None, None]:
-    """`training_batches` with a fault from step `fault.step` on; `resized` is the resize without it."""
+    """Yield `training_batches` with a fault from step `fault.step` on. `resized` is the fault-free resize."""
     begins = min(max(fault.step - 1, first_step), optim.steps)
     sound = dataclasses.replace(optim, steps=max(begins, 1), restarts=())
     opened = partial(training_batches, datasets, weights, config, seed)
     if first_step < begins:
         yield from opened(sound, first_step, rank, processes, device, resized)
-    first_sample = rank * optim.batch // processes  # Of a step, in this process.
+    first_sample = rank * optim.batch // processes  # This rank's offset in the global batch.
     faulty = opened(optim, begins, rank, processes, device, RESIZES.get(fault.kind, resized))
     for step, (batch, skipped) in enumerate(faulty, start=begins):
         number = (step - fault.step + 1) * optim.batch + first_sample
@@ -44,7 +44,7 @@ def faulty_batches(
 
 
 def _changed(batch: FlowBatch, fault: FaultConfig, number: int) -> FlowBatch:
-    """A batch whose first sample is the one of this number since the fault began, from 0."""
+    """Apply a fault to a batch. `number` is its first sample's index, counted from the start of the fault."""
     if fault.kind == "swapped-flow":
         numbers = torch.arange(number, number + len(batch.ids), device=batch.flow.device)
         is_swapped = (numbers % SWAPPED_ONE_IN == 0)[:, None, None, None]
@@ -55,7 +55,7 @@ def _changed(batch: FlowBatch, fault: FaultConfig, number: int) -> FlowBatch:
 
 
 def labels_like_images(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
-    """`resize`, with labels interpolated bilinearly."""
+    """Apply `resize`, but interpolate the labels bilinearly."""
     labels1, labels2 = (
         None if labels is None else bilinear(labels, crop) for labels in (sample.labels1, sample.labels2)
     )
@@ -63,11 +63,11 @@ def labels_like_images(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
 
 
 def flow_not_scaled(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
-    """`resize`, with flow left in pixels of the old size."""
+    """Apply `resize`, but do not rescale the flow vectors."""
     resized = resize(sample, crop)
     factor = np.array([crop[1] / sample.valid.shape[1], crop[0] / sample.valid.shape[0]], np.float32)
     return dataclasses.replace(resized, flow=resized.flow / factor)
 
 
 RESIZES: dict[str, Resize] = {"label-resize": labels_like_images, "flow-scale": flow_not_scaled}
-"""Fault -> its resizing of a sample."""
+"""Fault -> the faulty resize function that implements it."""

@@ -161,9 +161,9 @@ def test_a_training_has_its_fault(fault: Fault, tmp_path: Path) -> None:
     "text", ["learning-rate", "learning-rate@", "learning-rate@0", "sparks@3", "@3", "as-one"]
 )
 def test_an_alteration_that_does_not_exist_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match=r"expected one FAULT@STEP|begins at step 0"):
+    with pytest.raises(ValueError, match=r"FAULT@STEP|step is 0"):
         fault_of((text,))
-    with pytest.raises(ValueError, match="expected one FAULT@STEP"):
+    with pytest.raises(ValueError, match="FAULT@STEP"):
         fault_of(("no-clipping@3", "learning-rate@3"))
     assert fault_of(("as-zero", "no-clipping@3")) == FaultConfig(kind="no-clipping", step=3)
 

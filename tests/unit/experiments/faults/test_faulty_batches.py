@@ -118,5 +118,5 @@ def test_workers_plant_the_same(sound: list[TrainingBatch]) -> None:
 
 
 def test_a_step_before_the_first_is_refused() -> None:
-    with pytest.raises(ValueError, match="a fault begins at step 0"):
+    with pytest.raises(ValueError, match="step is 0"):
         FaultConfig(kind="flow-scale", step=0)
