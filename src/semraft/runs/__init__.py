@@ -1,1 +1,1 @@
-"""The run directory: its files, their schema and its lock. Nothing here imports torch."""
+"""The run directory: its files, their schemas and its lock. This package does not import torch."""

@@ -1,4 +1,4 @@
-"""The run directory: the only thing that training and reports share."""
+"""The run directory, which training writes and reports read. It is their only interface."""
 
 import filecmp
 import json
@@ -26,26 +26,26 @@ PULSE = "pulse.jsonl"
 VERDICT = "verdict.json"
 ROLLBACKS = "rollbacks.jsonl"
 WEIGHTS = "weights.jsonl"
-"""The weights of loss terms that were measured as shares of the gradient."""
+"""The file with the measured weights of the loss terms that are given as a gradient-norm ratio (`share`)."""
 PAIRS = "pairs"
 QUEUED = 1000
-"""Numbers that TensorBoard may be behind by; it writes them every two minutes anyway."""
+"""Capacity of TensorBoard's queue, in scalars. TensorBoard also flushes it every two minutes."""
 CHECKPOINTS = "checkpoints"
 
 
 def is_same_file(one: Path, other: Path) -> bool:
-    """Whether two names are of one file, or of a file and its copy."""
+    """Return whether two paths refer to the same file or to files with identical content."""
     return one.samefile(other) or filecmp.cmp(one, other, shallow=False)
 
 
 def create_run(run: Path, config: str) -> None:
-    """Makes the folder of a new run with this config.json.
+    """Create the folder of a new run and write its config.json.
 
-    A run that ended before its first checkpoint left nothing to go on from: of the same configuration, it
-    begins again, and the records it had are removed.
+    If the folder holds a run with the same configuration and no checkpoint, its records are removed and the
+    run starts again.
 
     Raises:
-        ValueError: There is a run with a checkpoint in it, or of another configuration.
+        ValueError: The folder holds a run with a checkpoint, or a run with another configuration.
     """
     require_new_run(run, config)
     (run / CHECKPOINTS).mkdir(parents=True, exist_ok=True)
@@ -81,12 +81,13 @@ def _holds_config(path: Path, config: str) -> bool:
 
 
 def forget_after(path: Path, step: int) -> None:
-    """Drops the lines of a .jsonl file whose step is later than `step`, and a torn last line."""
+    """Remove the lines after `step` from a .jsonl file, along with any incomplete last line."""
     _keep_lines(path, lambda line: line["step"] <= step)
 
 
 def forget_validation(path: Path, step: int) -> None:
-    """Drops what the validation of a step wrote into metrics.jsonl or skipped.jsonl: it is to be repeated."""
+    """Remove a step's validation lines from metrics.jsonl or skipped.jsonl, before the validation is
+    repeated."""
     _keep_lines(
         path, lambda line: line["step"] != step or line.get("split") == "train" or "sample_number" in line
     )
@@ -99,9 +100,10 @@ def _keep_lines(path: Path, is_kept: Callable[[dict[str, Any]], bool]) -> None:
 
 
 def scalar_name(split: str, metric: str) -> str:
-    """The tracker's name of a metric, after the notes the project started from: `kitti-epe`, `viper-val-1px`.
+    """Return a metric's name in the trackers, such as `kitti-epe` or `viper-val-1px`.
 
-    On KITTI `kitti-epe` is RAFT's convention, the mean over pairs; the pooled EPE is `kitti-epe-pooled`.
+    `kitti-epe` follows RAFT's convention and is the mean over pairs. The mean over all pixels is
+    `kitti-epe-pooled`.
     """
     if split == "train":
         return metric
@@ -112,40 +114,40 @@ def scalar_name(split: str, metric: str) -> str:
 
 @runtime_checkable
 class ScalarWriter(Protocol):
-    """A receiver of curves besides metrics.jsonl: TensorBoard's writer, or a session of another tracker."""
+    """A destination for scalars other than metrics.jsonl, such as TensorBoard's writer or another tracker."""
 
     def add_scalar(self, name: str, value: float, step: int, /) -> None:
-        """Takes one number."""
+        """Record one scalar."""
 
     def close(self) -> None:
-        """Writes what is not written yet."""
+        """Flush any pending scalars and close the writer."""
 
 
 class Tracker:
-    """The open metric files of one run: metrics.jsonl, TensorBoard and, if asked for, another tracker."""
+    """Writes the metrics of one run to metrics.jsonl, TensorBoard and any additional trackers."""
 
     def __init__(self, run: Path, first_step: int, others: Sequence[ScalarWriter] = ()) -> None:
         from torch.utils.tensorboard import SummaryWriter
 
         self._metrics, self._health = run / METRICS, run / HEALTH
-        # A queue that a line of metrics fits in: the training would wait for a full one.
+        # The queue must hold a whole line of metrics, because a full queue blocks training.
         tensorboard = SummaryWriter(str(run), purge_step=first_step, max_queue=QUEUED)
         self._writers: list[ScalarWriter] = [tensorboard, *others]
 
     def log(self, step: int, split: str, values: Mapping[str, float]) -> None:
-        """Writes the metrics of one split at one step to all of them."""
+        """Write one split's metrics at one step to metrics.jsonl and to all trackers."""
         append_line(self._metrics, {"step": step, "split": split, **values})
         for name, value in values.items():
             for writer in self._writers:
                 writer.add_scalar(scalar_name(split, name), value, step)
 
     def log_health(self, step: int, values: Mapping[str, float]) -> None:
-        """Writes what a training saw of itself at one step."""
+        """Write the monitor's statistics at one step to health.jsonl and to all trackers."""
         append_line(self._health, {"step": step, **values})
         self.draw(step, "health", values)
 
     def draw(self, step: int, group: str, values: Mapping[str, float]) -> None:
-        """Gives numbers to the trackers as GROUP-NAME, without a line of their own in a file."""
+        """Send scalars to the trackers as GROUP-NAME, without writing them to a .jsonl file."""
         for name, value in values.items():
             for writer in self._writers:
                 writer.add_scalar(f"{group}-{name}", value, step)
@@ -157,7 +159,7 @@ class Tracker:
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         try:
             for writer in self._writers:
-                # The error that ends a training is not replaced: a full disk refuses its curves too.
+                # On a full disk, closing fails too. That must not hide the error that ended training.
                 with suppress(OSError) if error else nullcontext():
                     writer.close()
         finally:
@@ -165,7 +167,7 @@ class Tracker:
 
 
 def _without_curves(thrown: threading.ExceptHookArgs) -> None:
-    """Leaves out the traceback of TensorBoard's thread on a full disk: the training gets its error too."""
+    """Suppress the traceback of TensorBoard's thread on a full disk, which training reports by itself."""
     is_told = issubclass(thrown.exc_type, OSError) and type(thrown.thread).__name__ == "_AsyncWriterThread"
     if not is_told:
         threading.__excepthook__(thrown)

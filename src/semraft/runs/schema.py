@@ -1,6 +1,6 @@
-"""Shapes of the files of a run directory, as far as they are read again (`records`).
+"""Schemas for the parts of a run directory's files that semraft reads back (see `storage.records`).
 
-A file may hold more: other versions write other fields. Its config.json is a `RunConfig`.
+The files may have additional keys, for example from other versions. The schema of config.json is `RunConfig`.
 """
 
 import re
@@ -23,26 +23,27 @@ PAIR_LAYOUT = {
     "found_labels1": ("uint8", "H W"),
     "found_occluded1": ("bool", "H W"),
 }
-"""Arrays of a saved validation pair, as `npz.read_npz` checks them."""
+"""The arrays of a saved validation pair, in the form that `npz.read_npz` validates."""
 PAIR_MAY_LACK = ("labels1", "occluded1", "found_labels1", "found_occluded1")
 _ID = re.compile(r"(?:train|val)/(?P<world>[a-z]+)-\d+|Scene\d\d/(?P<drive>.+?)(?:-\d{4})?/Camera_\d/\d+")
-"""`val/night-00012` of the world, `Scene01/fog/Camera_0/00123` of Virtual KITTI; others name no condition."""
+"""Matches the pair ids that include a condition, such as `val/night-00012` in the procedural world and
+`Scene01/fog/Camera_0/00123` in Virtual KITTI."""
 
 
 def condition_of(pair_id: str) -> str | None:
-    """The condition that a pair's id names, None where it names none."""
+    """Return the weather or lighting condition in a pair's id, or None if the id has none."""
     found = _ID.fullmatch(pair_id)
     return (found["world"] or found["drive"]) if found else None
 
 
 class StepLine(TypedDict):
-    """A line of pulse.jsonl or health.jsonl, without its numbers."""
+    """A line of pulse.jsonl or health.jsonl. Its statistics are not validated."""
 
     step: Count
 
 
 class TermFields(TypedDict, total=False):
-    """A loss term in a configuration, as far as it is told in words."""
+    """The fields of a loss term's configuration that reports describe."""
 
     name: Required[str]
     weight: float
@@ -57,7 +58,7 @@ RunFields = TypedDict(
     "RunFields",
     {"recipe": str, "seed": int, "optim.steps": Count, "loss.terms": NotRequired[list[TermFields]]},
 )
-"""Fields of a flat configuration that are read by name."""
+"""The fields of a flattened configuration that are accessed by name."""
 
 
 class ValidationDraw(TypedDict, total=False):
@@ -69,7 +70,7 @@ class ValidationDraw(TypedDict, total=False):
 
 
 class TrainingData(TypedDict, total=False):
-    """A data set that is trained on, in environment.json."""
+    """A training dataset in environment.json."""
 
     name: str
     fingerprint: str
@@ -78,7 +79,7 @@ class TrainingData(TypedDict, total=False):
 
 
 class RunData(TypedDict, total=False):
-    """The data of a run in environment.json."""
+    """The training and validation data of a run in environment.json."""
 
     train: list[TrainingData]
     validation: dict[str, ValidationDraw]
@@ -86,7 +87,7 @@ class RunData(TypedDict, total=False):
 
 
 class ClassEntry(TypedDict):
-    """A class in environment.json."""
+    """A semantic class in environment.json."""
 
     id: Annotated[int, msgspec.Meta(ge=0, le=255)]
     name: str
@@ -94,16 +95,16 @@ class ClassEntry(TypedDict):
 
 
 class ExtensionEntry(TypedDict):
-    """An extension of a run in environment.json, without its versions and hardware."""
+    """An extension of a run in environment.json. Its versions and hardware are not validated."""
 
     after_step: Count
-    """The planned end before it."""
+    """The run's planned last step before the extension."""
     steps: Count
     started: str
 
 
 class Environment(TypedDict, total=False):
-    """The parts of environment.json that are read again."""
+    """The parts of environment.json that semraft reads back."""
 
     data: RunData
     fingerprints: dict[str, str]
@@ -131,11 +132,11 @@ class VerdictFile(TypedDict, total=False):
 
 
 Amount = Annotated[float, msgspec.Meta(ge=0, lt=2**53)]
-"""A count that was written as a metric."""
+"""A count that was logged as a floating-point metric."""
 
 
 class MetricsLine(StepLine):
-    """A line of metrics.jsonl, without its metrics but for counts."""
+    """A line of metrics.jsonl. Of its metrics, only the counts are validated."""
 
     split: str
     skipped: NotRequired[Amount]

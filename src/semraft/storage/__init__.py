@@ -1,1 +1,1 @@
-"""Checked readers and atomic writes. Nothing here imports torch."""
+"""Validating file readers and atomic file writes. This package does not import torch."""

@@ -1,4 +1,4 @@
-"""Files that are written: whole or not at all, on the disk before they have their name, named in errors."""
+"""Atomic file writes: write to a temporary file, fsync, then rename. Errors include the path."""
 
 import json
 import math
@@ -15,13 +15,13 @@ from semraft.storage import locks
 
 @contextmanager
 def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
-    """A file to write that gets its name when it is complete and on the disk; until then the old one stays.
+    """Open a temporary file that replaces `path` once it is complete and flushed to disk.
 
-    After any error nothing of it is left. Two that write one file wait for each other. An OSError names the
-    file, and the free space of its disk.
+    After an error, the temporary file is removed and the old file is unchanged. Concurrent writers of one
+    path wait for each other. An OSError includes the path and the free space on its disk.
     """
     path = Path(path)
-    if path.exists() and not path.is_file():  # A pipe or a device: it has its name and keeps it.
+    if path.exists() and not path.is_file():  # A pipe or a device must be written in place.
         with errors_with_path(path), open(path, "wb") as file:
             yield file
         return
@@ -40,10 +40,10 @@ def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
                 with suppress(OSError):
                     file.close()
             partial.unlink(missing_ok=True)
-            with suppress(OSError):  # The bytes in the buffer: a full disk refuses them a second time.
+            with suppress(OSError):  # On a full disk, flushing the buffer fails again.
                 file.close()
             raise
-        with suppress(OSError):  # The new name gets to the disk too, but on some file systems.
+        with suppress(OSError):  # Sync the rename too. Some file systems do not support this.
             folder = os.open(path.parent, os.O_RDONLY)
             try:
                 os.fsync(folder)
@@ -52,31 +52,31 @@ def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
 
 
 def write_bytes(path: Path | str, content: bytes) -> None:
-    """Writes a file whole or not at all."""
+    """Write bytes to a file atomically."""
     with atomic_write(path) as file:
         file.write(content)
 
 
 def write_text(path: Path | str, text: str) -> None:
-    """Writes a text file whole or not at all."""
+    """Write text to a file atomically, encoded as UTF-8."""
     write_bytes(path, text.encode())
 
 
 def append_line(path: Path, record: Mapping[str, Any]) -> None:
-    """Appends one object to a .jsonl file, whole or not at all; numbers that JSON lacks become null."""
+    """Append one record to a .jsonl file, or nothing if the write fails. NaN and Inf are written as null."""
     line = f"{json.dumps(json_ready(record))}\n".encode()
     with errors_with_path(path), open(path, "ab", buffering=0) as file:
         end = file.seek(0, os.SEEK_END)
         try:
             if (written := file.write(line) or 0) < len(line):
-                file.write(line[written:])  # The disk is full: the second call gives the error.
+                file.write(line[written:])  # After a short write on a full disk, this raises the error.
         except OSError:
             file.truncate(end)
             raise
 
 
 def json_ready(value: Any) -> Any:
-    """The same value with None for every number that JSON does not have."""
+    """Return a copy of a nested value in which NaN and Inf are replaced by None."""
     if isinstance(value, Mapping):
         return {name: json_ready(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
@@ -86,7 +86,7 @@ def json_ready(value: Any) -> Any:
 
 @contextmanager
 def errors_with_path(path: Path) -> Iterator[None]:
-    """Inside, an error of the system gets the name of the file that is written and the state of its disk."""
+    """Add the path being written and the free disk space to any OSError raised in the context."""
     try:
         yield
     except OSError as error:
@@ -100,18 +100,18 @@ def errors_with_path(path: Path) -> Iterator[None]:
 
 
 def _open_alone(path: Path) -> BinaryIO:
-    """The file, emptied, once no other thread or process writes it; not through a link in its place."""
+    """Open and truncate a file once no other thread or process is writing it. Symlinks are not followed."""
     while True:
         if path.is_symlink():
             path.unlink()
         file = open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o666), "wb")  # noqa: SIM115
-        with suppress(OSError):  # A file system without locks.
+        with suppress(OSError):  # The file system may not support locks.
             locks.lock_file(file, wait=True)
         with suppress(FileNotFoundError):
             if os.path.samestat(os.fstat(file.fileno()), path.stat(follow_symlinks=False)):
                 file.truncate(0)
                 return file
-        file.close()  # The other one is done: it has renamed this file, or removed it.
+        file.close()  # Another writer has renamed or removed this file, so try again.
 
 
 # Names of release 0.1.0.

@@ -31,7 +31,7 @@ def test_a_config_that_is_no_run_configuration_is_refused(tmp_path: Path) -> Non
     with pytest.raises(ValueError, match=r"config\.json: .* missing required field `seed`"):
         load_run(run)
     (run / "config.json").write_text("{")
-    with pytest.raises(ValueError, match=r"config\.json: is no JSON"):
+    with pytest.raises(ValueError, match=r"config\.json: .* JSON"):
         load_run(run)
 
 

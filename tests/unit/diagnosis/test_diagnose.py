@@ -141,7 +141,7 @@ def test_a_stopped_run_stays_stopped(run: Path) -> None:
     (run / "verdict.json").write_text('{"state": "stopped"}')
     assert diagnose(run).verdict.state == "stopped"
     (run / "verdict.json").write_text("[torn")
-    with pytest.raises(DamagedFile, match=r"verdict\.json: is no JSON"):
+    with pytest.raises(DamagedFile, match=r"verdict\.json: .* JSON"):
         diagnose(run)
 
 
