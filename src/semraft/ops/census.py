@@ -1,4 +1,4 @@
-"""The soft census transform: differences of a patch's brightness that do not depend on its level."""
+"""The soft census transform, which compares image patches independently of their brightness."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -14,11 +14,11 @@ from semraft.kernels.cpu import census_numba
 from semraft.kernels.cpu.census_numba import CENSUS_RADIUS_PX, CENSUS_SOFTNESS, HAMMING_SOFTNESS, PATCH_PX
 
 WINDOWS_BYTES = 2**30
-"""Memory for one row of all patches: that of 12 x 6 images of 288 x 960 at once."""
+"""Memory budget for one row of all patches, enough for 12 x 6 images of 288 x 960 at once."""
 
 
 def grey(image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B H W"]:
-    """Brightness of RGB (ITU-R BT.601), in the image's own range."""
+    """Convert an RGB image to grayscale (ITU-R BT.601), keeping its value range."""
     red, green, blue = image.unbind(1)
     return 0.299 * red + 0.587 * green + 0.114 * blue
 
@@ -26,25 +26,25 @@ def grey(image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B H W"]:
 def census_difference(
     grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "*T B H W"]
 ) -> Float[Tensor, "*T B H W"]:
-    """Share of the 48 neighbours that are brighter or darker in one image but not in the other; 0 to 1, soft.
+    """Compute the soft fraction (0 to 1) of the 48 neighbors whose census sign differs between two images.
 
-    Soft sign of a neighbour's brightness: t = d / sqrt(d^2 + 0.9^2) of the difference d, for grey of 0..255
-    (constants of Jonschkowski et al., ECCV 2020). Difference of two images:
-    (t1 - t2)^2 / (0.1 + (t1 - t2)^2), averaged over neighbours (Meister et al., AAAI 2018). Differentiable
-    in the second image, of which there may be several for each first. The outermost three rows and columns
-    have no whole patch and must not be read (`whole_patches`).
+    The soft sign of a neighbor is t = d / sqrt(d^2 + 0.9^2), where d is its difference from the center in
+    gray levels of 0..255 (constants from Jonschkowski et al., ECCV 2020). The result is the mean of (t1 -
+    t2)^2 / (0.1 + (t1 - t2)^2) over the neighbors (Meister et al., AAAI 2018). It is differentiable with
+    respect to `grey2`, which may hold several images per image in `grey1`. The outermost three rows and
+    columns have incomplete patches and must be masked out with `whole_patches`.
     """
     return _soft_hamming(grey1, grey2.reshape(-1, *grey1.shape)).view_as(grey2)
 
 
 def whole_patches(known: Bool[Tensor, "*T B H W"]) -> Bool[Tensor, "*T B H W"]:
-    """Pixels whose whole patch is in the image and known."""
+    """Return the mask of pixels whose entire patch lies inside the image and inside `known`."""
     missing = F.pad((~known).float(), (CENSUS_RADIUS_PX,) * 4, value=1.0)
     return F.max_pool2d(missing, PATCH_PX, stride=1) == 0
 
 
 class _CensusDifference(torch.autograd.Function):
-    """Only the images are kept for the gradient: autograd would keep a hundred tensors of their size."""
+    """Census difference that saves only the images, where autograd would save a hundred such tensors."""
 
     @staticmethod
     def forward(
@@ -69,12 +69,12 @@ _soft_hamming: Callable[..., Tensor] = _CensusDifference.apply
 
 
 def _at_once(image: Float[Tensor, "B H W"]) -> int:
-    """Number of images for one call of the tensor operations."""
+    """Return how many images fit into `WINDOWS_BYTES` in one call."""
     return max(WINDOWS_BYTES // (PATCH_PX * image.numel() * image.element_size()), 1)
 
 
 def _differences(grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"]) -> Float[Tensor, "t B H W"]:
-    """`census_difference` by tensor operations, over one row of each patch at a time."""
+    """Compute `census_difference` with PyTorch operations, one patch row at a time."""
     total = torch.zeros_like(grey2)
     for gap1, gap2 in zip(_gaps(grey1), _gaps(grey2), strict=True):
         apart = gap2.mul_(_steepness(gap2)).sub_(gap1.mul_(_steepness(gap1))).square_()
@@ -85,7 +85,7 @@ def _differences(grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"])
 def _slopes(
     grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"], gradient: Float[Tensor, "t B H W"]
 ) -> Float[Tensor, "t B H W"]:
-    """The gradient in the second image: each pair of neighbours is in the patch of both."""
+    """Compute the gradient for `grey2`. Each pair of neighbors contributes through both of their patches."""
     total = torch.zeros_like(grey2)
     for gap1, gap2, asked in zip(_gaps(grey1), _gaps(grey2), _patch_rows(gradient), strict=True):
         steep = _steepness(gap2)
@@ -101,11 +101,11 @@ def _steepness(gap: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape"]:
 
 
 def _gaps(grey: Float[Tensor, "*N H W"]) -> Iterator[Float[Tensor, "*N H W 7"]]:
-    """Brightness of each pixel's patch minus its own, row after row."""
+    """Yield the differences between each pixel's patch and the pixel, one patch row at a time."""
     return (row - grey[..., None] for row in _patch_rows(grey))
 
 
 def _patch_rows(image: Float[Tensor, "*N H W"]) -> Iterator[Float[Tensor, "*N H W 7"]]:
-    """Each pixel's patch, row after row; 0 beyond the edge."""
+    """Yield each pixel's zero-padded patch, one row at a time."""
     windows = F.pad(image, (CENSUS_RADIUS_PX,) * 4).unfold(-1, PATCH_PX, 1)
     return (windows.narrow(-3, row, image.shape[-2]) for row in range(PATCH_PX))

@@ -1,4 +1,4 @@
-"""The common classes of all data sets. Their encodings in files are in `data.taxonomy`."""
+"""The semantic classes common to all datasets. `data.taxonomy` maps each dataset's labels to them."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -7,7 +7,7 @@ Color = tuple[int, int, int]
 
 
 class CommonClass(NamedTuple):
-    """A class of the common taxonomy; `color` (RGB) is for pictures only."""
+    """A class of the common taxonomy. The RGB `color` is used only for visualization."""
 
     id: int
     name: str
@@ -29,25 +29,25 @@ CLASSES = (
     CommonClass(11, "large_vehicle", (0, 60, 100)),
 )
 SKY = 7
-"""The class that has no ground-truth flow in any data set."""
+"""The id of the sky, which has no ground-truth flow in any dataset."""
 
 
 def class_ids(names: Iterable[str]) -> tuple[int, ...]:
-    """The ids of classes by name.
+    """Return the ids of the named classes.
 
     Raises:
-        ValueError: A name that no class has.
+        ValueError: A name is unknown.
     """
     known = {entry.name: entry.id for entry in CLASSES}
     unknown = [name for name in names if name not in known]
     if unknown:
-        raise ValueError(f"no class is called {' or '.join(unknown)}: choose from {', '.join(known)}")
+        raise ValueError(f"unknown class {' or '.join(unknown)}: choose from {', '.join(known)}")
     return tuple(known[name] for name in names)
 
 
 THINGS = class_ids(("person", "two_wheeler", "car", "large_vehicle"))
-"""Classes of countable objects, which may move on their own; all others are stuff, and stand still."""
+"""Classes of countable objects, which can move independently. All other classes are static "stuff"."""
 PLANAR = class_ids(("road", "sidewalk", "terrain", "building", "barrier"))
-"""Classes whose segments are planes, more or less."""
+"""Classes whose segments are approximately planar."""
 RIGID = (*class_ids(("street_object",)), *THINGS)
-"""Classes whose segments are small or far enough for an affine motion."""
+"""Classes whose segments are small or distant enough to be described by an affine motion."""

@@ -1,10 +1,10 @@
-"""Flow and labels as images, without torch. Figures with axes are made elsewhere."""
+"""Visualization of flow and labels as RGB images. This module does not import torch."""
 
 import numpy as np
 from jaxtyping import Bool, Float, UInt8
 
-# Baker et al., "A Database and Evaluation Methodology for Optical Flow" (2007): six colours around the circle
-# and the steps from each to the next, chosen so that equal angles look about equally different.
+# The six colors of the wheel and the steps between them, chosen for perceptual uniformity. From Baker et al.,
+# "A Database and Evaluation Methodology for Optical Flow" (2007).
 _WHEEL_COLORS = ((1, 0, 0), (1, 1, 0), (0, 1, 0), (0, 1, 1), (0, 0, 1), (1, 0, 1), (1, 0, 0))
 _WHEEL_STEPS = (15, 6, 4, 11, 13, 6)
 
@@ -14,13 +14,13 @@ def flow_to_color(
     valid: Bool[np.ndarray, "H W"] | None = None,
     max_px: float | None = None,
 ) -> UInt8[np.ndarray, "H W 3"]:
-    """Paints flow by the Middlebury colour code: hue is direction, saturation is speed.
+    """Convert flow to an RGB image with the Middlebury color code: hue is direction, saturation is magnitude.
 
-    Right is red, down yellow, left light blue, up violet; no motion is white, `max_px` the full hue, and
-    faster the hue darkened by a quarter. `max_px` is the fastest valid pixel unless given: give it to compare
-    pictures. Invalid and non-finite pixels are black.
+    Right is red, down is yellow, left is light blue and up is violet. Zero flow is white, a magnitude of
+    `max_px` is fully saturated, and larger magnitudes are darkened by a quarter. `max_px` defaults to the
+    largest valid magnitude; set it to make images comparable. Invalid and non-finite pixels are black.
 
-    Differs from the published code: its table of 55 shades spans 54/55 of a turn and jumps at the right.
+    The wheel is continuous. In the published code, the 55 shades span 54/55 of a turn and jump at the right.
 
     Raises:
         ValueError: `max_px` is not positive.
@@ -45,7 +45,7 @@ def flow_to_color(
 
 
 def color_wheel_legend(size_px: int) -> UInt8[np.ndarray, "S S 3"]:
-    """Draws the colour code as a disc on white: what a flow from the centre to a pixel is painted with."""
+    """Draw the color wheel on white. Each pixel has the color of the flow from the center to that pixel."""
     offset = np.linspace(-1, 1, size_px)
     flow = np.dstack(np.meshgrid(offset, offset))
     legend = flow_to_color(flow, max_px=1.0)
@@ -56,11 +56,11 @@ def color_wheel_legend(size_px: int) -> UInt8[np.ndarray, "S S 3"]:
 def labels_to_color(
     labels: UInt8[np.ndarray, "H W"], palette: UInt8[np.ndarray, "K 3"]
 ) -> UInt8[np.ndarray, "H W 3"]:
-    """Paints label k with row k of `palette` (RGB), for instance `taxonomy.PALETTE`.
+    """Convert labels to an RGB image, using row k of `palette` (such as `taxonomy.PALETTE`) for label k.
 
     Raises:
-        ValueError: A label that the palette lacks.
+        ValueError: A label has no row in the palette.
     """
     if labels.size and labels.max() >= len(palette):
-        raise ValueError(f"labels: {labels.max()} found, the palette has {len(palette)} colours from 0")
+        raise ValueError(f"labels: {labels.max()} found, but the palette has only {len(palette)} colors")
     return palette.take(labels, axis=0)

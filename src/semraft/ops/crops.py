@@ -1,4 +1,4 @@
-"""Random crop, scale and flip of tensors (a `View`), with flow scaled accordingly."""
+"""Random views of tensors. A `View` is a crop with scaling and flips, which also transform the flow."""
 
 import math
 
@@ -10,21 +10,21 @@ from torch import Tensor
 from semraft.sample import View
 
 SMALLEST_PX = 64
-"""Smallest side of a view, the smallest of the network's input."""
+"""Minimum side of a view, equal to the network's minimum input size."""
 LARGEST_LOG2_SCALE = 0.4
-"""Views are larger or smaller by 2^0.4 at most: bilinear sampling skips no pixel."""
+"""Views are scaled by at most 2^0.4 in either direction, so that bilinear sampling skips no pixel."""
 MIRRORED_FRAC = (0.1, 0.5)
-"""Fraction of views flipped upside down and left to right, as in RAFT's augmentation."""
+"""Probabilities of a vertical and of a horizontal flip, as in RAFT's augmentation."""
 
 
 def draw_view(frame: tuple[int, int], rng: np.random.Generator) -> View:
-    """A view of a third of a frame's sides, in multiples of 8: anywhere in the frame, but all of it inside.
+    """Sample a random view inside the frame. Its sides are a third of the frame's, rounded to multiples of 8.
 
     Args:
-        frame: Height and width in pixels, from 64 x 64.
+        frame: Height and width in pixels, at least 64 each.
     """
     height, width = (max(SMALLEST_PX, 8 * round(side / 24)) for side in frame)
-    # A view as large as the frame can't be scaled down.
+    # A view as large as the frame cannot be scaled down.
     fits = max((height - 1) / (frame[0] - 1), (width - 1) / (frame[1] - 1))
     scale = 2 ** rng.uniform(max(-LARGEST_LOG2_SCALE, math.log2(fits)), LARGEST_LOG2_SCALE)
     top, left = (
@@ -42,7 +42,7 @@ def draw_view(frame: tuple[int, int], rng: np.random.Generator) -> View:
 
 
 def view_image(image: Float[Tensor, "B C H W"], view: View) -> Float[Tensor, "B C h w"]:
-    """The image in a view, sampled bilinearly; for any values that do not change sign when flipped."""
+    """Sample a view of an image bilinearly. Use `view_flow` for values that change sign under a flip."""
     for axis, positions in zip((-2, -1), _positions(image, view), strict=True):
         first = positions.floor().clamp(max=image.shape[axis] - 2)
         share = (positions - first).to(image)
@@ -52,24 +52,24 @@ def view_image(image: Float[Tensor, "B C H W"], view: View) -> Float[Tensor, "B 
 
 
 def view_flow(flow: Float[Tensor, "B 2 H W"], view: View) -> Float[Tensor, "B 2 h w"]:
-    """The flow between the views of both frames, in the view's pixels."""
+    """Transform flow to a view of both frames. The result is in pixels of the view."""
     factors = [-view.scale if mirrored else view.scale for mirrored in (view.left_to_right, view.upside_down)]
     return view_image(flow, view) * flow.new_tensor(factors).view(1, 2, 1, 1)
 
 
 def view_mask(mask: Bool[Tensor, "B H W"], view: View) -> Bool[Tensor, "B h w"]:
-    """The pixels of the view that are interpolated from pixels of the mask alone."""
+    """Transform a mask to a view. A pixel is True only if all pixels it is interpolated from are True."""
     return view_image(mask[:, None].float(), view)[:, 0] == 1
 
 
 def view_labels(labels: Int64[Tensor, "B H W"], view: View) -> Int64[Tensor, "B h w"]:
-    """The labels of a view: each pixel's nearest."""
+    """Transform labels to a view with nearest-neighbor sampling."""
     rows, columns = (positions.round().long() for positions in _positions(labels, view))
     return labels[:, rows[:, None], columns]
 
 
 def _positions(frame: Tensor, view: View) -> tuple[Float64[Tensor, " h"], Float64[Tensor, " w"]]:
-    """Rows and columns of the view in the frame, in pixels."""
+    """Return the frame coordinates of the view's rows and columns, in pixels."""
     rows, columns = (
         (start + torch.arange(own, dtype=torch.float64) / view.scale).clamp(max=side - 1)
         for start, own, side in zip((view.top_px, view.left_px), view.size, frame.shape[-2:], strict=True)

@@ -1,4 +1,4 @@
-"""Truncated Euclidean distance transforms, exact, on any device: min-plus over rows, then over columns."""
+"""Exact truncated Euclidean distance transforms on any device, computed over rows and then over columns."""
 
 import math
 
@@ -12,19 +12,20 @@ from semraft.kernels.cpu import distance_numba
 from semraft.sample import IGNORE_LABEL
 
 MAX_RADIUS_PX = 127
-"""Largest truncation: twice its square still fits in the 16-bit integers of the search."""
+"""Maximum truncation radius. Twice its square must fit in the 16-bit integers that the search uses."""
 WINDOWS_BYTES = 2**29
-"""Memory for the windows of `squared_by_windows`."""
+"""Memory budget for the windows of `squared_by_windows`."""
 
 
 @torch.no_grad()
 def distance_to(mask: Bool[Tensor, "*N H W"], radius_px: int) -> Float[Tensor, "*N H W"]:
-    """Distance of every pixel to the nearest True one, between centres, in pixels, at most `radius_px`.
+    """Compute the distance in pixels from each pixel to the nearest True pixel, clamped to `radius_px`.
 
-    Exact (Felzenszwalb and Huttenlocher, 2012, with the search cut off where it cannot matter), float32.
+    The float32 result is the exact distance between pixel centers (Felzenszwalb and Huttenlocher, 2012, with
+    the search limited to the radius).
 
     Raises:
-        ValueError: A radius below 1 or above MAX_RADIUS_PX.
+        ValueError: The radius is less than 1 or greater than `MAX_RADIUS_PX`.
     """
     if not 1 <= radius_px <= MAX_RADIUS_PX:
         raise ValueError(f"radius_px is {radius_px}: expected 1 to {MAX_RADIUS_PX}")
@@ -38,7 +39,7 @@ def distance_to(mask: Bool[Tensor, "*N H W"], radius_px: int) -> Float[Tensor, "
 
 
 def squared_by_windows(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Tensor, "M H W"]:
-    """Squared distances by few tensor operations, over all steps at once: for a GPU."""
+    """Compute the squared distances over all offsets at once, with few kernel launches. This suits a GPU."""
     steps = torch.arange(1 - radius_px, radius_px, dtype=torch.int16, device=mask.device).square()
     squared = torch.full_like(mask, radius_px**2, dtype=torch.int16).masked_fill_(mask, 0)
     for axis, padding in ((-1, (radius_px - 1, radius_px - 1)), (-2, (0, 0, radius_px - 1, radius_px - 1))):
@@ -50,16 +51,18 @@ def squared_by_windows(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Ten
 def distances_by_class(
     labels: Int64[Tensor, "B H W"], classes: Int64[Tensor, " K"], radius_px: int
 ) -> Float[Tensor, "B K H W"]:
-    """Distance to the nearest pixel of each class, at most `radius_px`; 0 on the class."""
+    """Compute the distance to the nearest pixel of each class, clamped to `radius_px`. It is 0 on the
+    class."""
     return distance_to(_is_class(labels, classes), radius_px)
 
 
 def distances_to_others(
     labels: Int64[Tensor, "B H W"], classes: Int64[Tensor, " K"], radius_px: int
 ) -> Float[Tensor, "B K H W"]:
-    """Distance to the nearest pixel of any class but each, at most `radius_px`; 0 outside of the class.
+    """For each class, compute the distance to the nearest pixel of another class, clamped to `radius_px`.
 
-    An ignored pixel is no other class: the edge of an ignored region is no border.
+    The distance is 0 on other classes. Ignored pixels do not count as another class, so the edge of an
+    ignored region is not a boundary.
     """
     others = ~_is_class(labels, classes) & (labels != IGNORE_LABEL)[:, None]
     return distance_to(others, radius_px)
@@ -68,19 +71,20 @@ def distances_to_others(
 def signed_distances_by_class(
     labels: Int64[Tensor, "B H W"], classes: Int64[Tensor, " K"], radius_px: int
 ) -> Float[Tensor, "B K H W"]:
-    """Signed distance to the border of each class: positive inside, between -radius and +radius.
+    """Compute the signed distance to each class's boundary, positive inside and clamped to +-`radius_px`.
 
-    Inside, the distance to the nearest pixel of another class; outside, minus the distance to the nearest
-    pixel of the class. The two sides of a border are at +1 and -1.
+    Inside the class, this is the distance to the nearest pixel of another class. Outside, it is the negated
+    distance to the nearest pixel of the class. The pixels on the two sides of a boundary get +1 and -1.
     """
     return distances_to_others(labels, classes, radius_px) - distances_by_class(labels, classes, radius_px)
 
 
 def boundary_distance(segments: Int64[Tensor, "B H W"], radius_px: int) -> Float[Tensor, "B H W"]:
-    """Distance to the nearest segment boundary, at most `radius_px`, in pixels.
+    """Compute the distance in pixels to the nearest segment boundary, clamped to `radius_px`.
 
-    A boundary pixel has another label directly above, below, left or right of it: both sides of a boundary
-    are 0, the next pixels 1. Ignored pixels and the edge of the image are no boundary.
+    A boundary pixel has a different label directly above, below, left or right of it. Both sides of a
+    boundary therefore get 0, and the next pixels get 1. Ignored pixels and the image border do not create
+    boundaries.
     """
     boundary = torch.zeros_like(segments, dtype=torch.bool)
     for axis in (-1, -2):

@@ -1,4 +1,4 @@
-"""Endpoint error summed on the flow's device, so that whole flows need not leave it."""
+"""Sums of the endpoint error, computed on the device so that the flow need not be copied to the CPU."""
 
 from collections.abc import Sequence
 from math import inf
@@ -12,11 +12,12 @@ from torch import Tensor
 def endpoint_error_sums(
     flows: Sequence[Float[Tensor, "B 2 H W"]], flow_gt: Float[Tensor, "B 2 H W"], valid: Bool[Tensor, "B H W"]
 ) -> list[float]:
-    """The sum of the endpoint error over the valid pixels of all samples, of each flow, in px.
+    """For each flow, sum the endpoint error in pixels over the valid pixels of the whole batch.
 
-    As `semraft.metrics.endpoint_error` has it: Inf where a prediction is not finite, nothing read where not
-    valid. Rows are summed in the precision of the flow, as not every device has float64, and their sums in
-    float64: off by some 1e-7 of the whole in float32. One transfer, of B H numbers a flow.
+    As in `semraft.metrics.endpoint_error`, a non-finite prediction gives Inf and invalid pixels are ignored.
+    Rows are summed in the flow's dtype, because not every device supports float64. The B * H row sums per
+    flow are then copied in one transfer and added in float64. For float32 flow, the relative error is about
+    1e-7.
     """
     rows = []
     for flow in flows:

@@ -1,4 +1,4 @@
-"""Copies of tensors from an accelerator to the CPU: each copy waits for the device's earlier work."""
+"""Batched copies from an accelerator to the CPU. Every separate copy would synchronize with the device."""
 
 from collections.abc import Sequence
 
@@ -7,7 +7,7 @@ from torch import Tensor
 
 
 def copy_to_cpu(tensors: Sequence[Tensor]) -> list[Tensor]:
-    """The tensors on the CPU, without gradient; those of an accelerator come by one copy for all of them."""
+    """Return the tensors detached and on the CPU, using a single transfer for all of them."""
     there = [tensor.detach() for tensor in tensors if tensor.device.type != "cpu"]
     if not there:
         return [tensor.detach() for tensor in tensors]

@@ -1,4 +1,4 @@
-"""Segments of a label map: ids, ids that occur, and the largest connected segments."""
+"""Segments of a label map: their ids and their largest connected components."""
 
 import numpy as np
 import torch
@@ -10,16 +10,16 @@ from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL
 
 INSTANCE_STEP = 256
-"""A segment's id is its class plus this many times its instance, so that the class is the remainder."""
+"""A segment id is class + INSTANCE_STEP * instance, so the class is the id modulo this value."""
 
 
 def segment_ids(
     labels: Int64[Tensor, "B H W"], instances: Int64[Tensor, "B H W"] | None = None
 ) -> Int64[Tensor, "B H W"]:
-    """Segment id of each pixel: its class or, given instances, its class and, for things, its instance.
+    """Return each pixel's segment id: its class, combined with its instance for countable objects.
 
-    Two neighbours are in one segment where their ids are equal and not IGNORE_LABEL. A class of stuff is one
-    instance, whatever its values in `instances`.
+    Two neighboring pixels belong to one segment if their ids are equal and not `IGNORE_LABEL`. Instances are
+    ignored for "stuff" classes, and the ids equal the labels if `instances` is None.
     """
     if instances is None:
         return labels
@@ -28,9 +28,9 @@ def segment_ids(
 
 
 def present(labels: Int64[Tensor, "B H W"]) -> tuple[Int64[Tensor, " K"], Int64[Tensor, "B H W"]]:
-    """Ids that occur, ascending and without IGNORE_LABEL, and each pixel's index among them.
+    """Return the sorted ids that occur, except `IGNORE_LABEL`, and each pixel's index into them.
 
-    The index of an ignored pixel is 0 and must not be read.
+    Ignored pixels get index 0 and must be masked out by the caller.
     """
     found = torch.unique(labels)
     found = found[found != IGNORE_LABEL]
@@ -41,10 +41,10 @@ def present(labels: Int64[Tensor, "B H W"]) -> tuple[Int64[Tensor, " K"], Int64[
 def largest_segments(
     ids: Int64[np.ndarray, "H W"], min_pixels: int, max_segments: int
 ) -> tuple[Int32[np.ndarray, "H W"], Int64[np.ndarray, " S"]]:
-    """Number of each pixel's connected segment (4 neighbours), the largest first, and the id of each segment.
+    """Number the 4-connected segments by decreasing size. Return the map of numbers and each segment's id.
 
-    Pixels that are ignored, in a segment of fewer than `min_pixels`, or not in one of the `max_segments`
-    largest, have segment -1.
+    A pixel gets -1 if it is ignored, if its segment has fewer than `min_pixels` pixels, or if its segment is
+    not among the `max_segments` largest.
     """
     first = np.empty(ids.size, np.int32)
     first_pixels(ids, IGNORE_LABEL, first)

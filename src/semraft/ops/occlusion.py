@@ -1,4 +1,4 @@
-"""Occlusion masks of frame 1: pixels not visible in frame 2, from flow, labels or an occlusion head."""
+"""Masks of the pixels of frame 1 that are not visible in frame 2, from flow, labels or an occlusion head."""
 
 import torch
 from jaxtyping import Bool, Float, Int64
@@ -8,22 +8,23 @@ from semraft.ops.warp import in_frame, target, warp
 from semraft.sample import IGNORE_LABEL
 
 RELATIVE_TOLERANCE = 0.01
-"""a1: disagreement allowed per squared length of the two flows."""
+"""The coefficient a1: the allowed squared mismatch, relative to the squared magnitudes of the two flows."""
 ABSOLUTE_TOLERANCE_PX2 = 0.5
-"""a2: disagreement always allowed, in squared pixels."""
+"""The constant a2: the mismatch that is always allowed, in squared pixels."""
 PREDICTED_LOGIT = 0.0
-"""Occlusion logit above which a pixel counts as occluded: probability 1/2."""
+"""A pixel is occluded if its logit is above this value, which corresponds to a probability of 0.5."""
 
 
 @torch.no_grad()
 def forward_backward(
     flow: Float[Tensor, "B 2 H W"], backward_flow: Float[Tensor, "B 2 H W"]
 ) -> Bool[Tensor, "B H W"]:
-    """Forward-backward check: pixels of frame 1 that are covered in frame 2.
+    """Find the occluded pixels of frame 1 with the forward-backward consistency check.
 
-    Occluded is |F + B(p+F)|^2 > a1 (|F|^2 + |B(p+F)|^2) + a2, squared norms, B sampled bilinearly (Sundaram
-    et al., ECCV 2010; UnFlow, AAAI 2018). A pixel that leaves the frame is not counted here but in
-    `out_of_frame`: occlusion is the union of both. No gradient passes.
+    A pixel p is occluded if |F + B(p+F)|^2 > a1 (|F|^2 + |B(p+F)|^2) + a2, where the backward flow B is
+    sampled bilinearly (Sundaram et al., ECCV 2010; UnFlow, AAAI 2018). Pixels that leave the frame are not
+    included; combine the result with `out_of_frame` for the full occlusion mask. The result is not
+    differentiable.
     """
     returned, seen = warp(backward_flow, flow)
     gap = (flow + returned).square().sum(1)
@@ -33,22 +34,23 @@ def forward_backward(
 
 @torch.no_grad()
 def out_of_frame(flow: Float[Tensor, "B 2 H W"]) -> Bool[Tensor, "B H W"]:
-    """Pixels with p + flow(p) outside the outermost pixel centres of frame 2, or not finite."""
+    """Find the pixels whose match p + flow(p) is not finite or lies beyond frame 2's outer pixel centers."""
     return ~in_frame(*target(flow))
 
 
 @torch.no_grad()
 def occlusion_mask(logits: Float[Tensor, "B H W"]) -> Bool[Tensor, "B H W"]:
-    """Pixels that an occlusion head classifies as occluded."""
+    """Threshold the logits of an occlusion head to a mask that is True for occluded pixels."""
     return logits > PREDICTED_LOGIT
 
 
 @torch.no_grad()
 def label_mismatch(labels1: Int64[Tensor, "B H W"], labels2: Int64[Tensor, "B H W"]) -> Bool[Tensor, "B H W"]:
-    """Pixels with different labels in the two frames at the same coordinates, or ignored in frame 1.
+    """Find the pixels whose label differs between the frames at the same coordinates or is ignored in frame
+    1.
 
-    The original study used this mask as occlusion, which it is not: 82 % of the occluded pixels have one
-    label in both frames.
+    The original study used this mask as an occlusion mask. It is a poor one: 82 % of the occluded pixels have
+    the same label in both frames.
     """
     return (labels1 != labels2) | (labels1 == IGNORE_LABEL)
 

@@ -1,6 +1,6 @@
-"""Positions of matches in frame 2, and frame 2 (its colours, labels, flow) sampled there.
+"""Backward warping: sampling frame 2's colors, labels or flow at the positions that the flow points to.
 
-Exact where the flow is whole, and on images one pixel wide.
+The results are exact for integer flow and for images that are one pixel wide.
 """
 
 from typing import TypeVar
@@ -15,22 +15,23 @@ from semraft.kernels.compiled import has_cpu_kernel
 from semraft.kernels.cpu import warp_numba
 
 Positions = TypeVar("Positions", Tensor, np.ndarray)
-"""Columns or rows in pixels, of an array as of a tensor."""
+"""Column or row coordinates in pixels, as a tensor or an array."""
 
 
 def warp(
     image: Float[Tensor, "B C H W"], flow: Float[Tensor, "*T B 2 H W"]
 ) -> tuple[Float[Tensor, "*T B C H W"], Bool[Tensor, "*T B H W"]]:
-    """Samples `image` at p + flow(p): frame 2 seen on frame 1's grid, by one flow or by each of several.
+    """Warp frame 2 to frame 1's grid by sampling `image` at p + flow(p), for one flow or a stack of flows.
 
-    Bilinear, and differentiable in image and flow. Where p + flow(p) is not in frame the result is 0.
+    The sampling is bilinear and differentiable with respect to the image and the flow. The result is 0 where
+    p + flow(p) is outside the frame.
 
     Returns:
-        The warped image, and where it is in frame (see `in_frame`).
+        The warped image, and the mask of pixels whose match is inside the frame (see `in_frame`).
     """
     x, y, seen = _seen_target(flow)
     height, several = flow.shape[-2], flow.ndim > 4
-    if several:  # All flows as one high image: frame 2 need not be repeated.
+    if several:  # Stack the flows vertically, so that frame 2 need not be repeated.
         x, y = (positions.transpose(0, 1).flatten(1, 2) for positions in (x, y))
     warped = _blend(image, x, y)
     if several:
@@ -41,13 +42,14 @@ def warp(
 def warp_channel(
     image: Float[Tensor, "B C H W"], channel: Int64[Tensor, "B H W"], flow: Float[Tensor, "*T B 2 H W"]
 ) -> tuple[Float[Tensor, "*T B H W"], Bool[Tensor, "*T B H W"]]:
-    """Bilinear `warp` of one channel for each pixel, given by `channel`. Differentiable in flow."""
+    """Warp only the channel that `channel` selects for each pixel. The result is differentiable in the
+    flow."""
     batch, channels, height, width = image.shape
     x, y, seen = _seen_target(flow)
     left, top = x.floor().detach(), y.floor().detach()
     samples = torch.arange(batch, device=image.device).view(-1, 1, 1)
     place = (samples * channels + channel) * (height * width) + top.long() * width + left.long()
-    # A neighbour beyond the last pixel has weight 0: the last pixel is read in its place.
+    # A neighbor beyond the edge has weight 0, so the edge pixel is read instead.
     right, below = (left < width - 1).long(), (top < height - 1).long() * width
     pixels = image.flatten()
     upper_left, upper_right, lower_left, lower_right = (
@@ -60,7 +62,7 @@ def warp_channel(
 
 
 def target(flow: Float[Tensor, "*T B 2 H W"]) -> tuple[Float[Tensor, "*T B H W"], Float[Tensor, "*T B H W"]]:
-    """Column and row, in pixels, of each pixel's match in frame 2."""
+    """Return the column and row of each pixel's match in frame 2, in pixels."""
     height, width = flow.shape[-2:]
     columns = torch.arange(width, device=flow.device, dtype=flow.dtype)
     rows = torch.arange(height, device=flow.device, dtype=flow.dtype).unsqueeze(-1)
@@ -70,10 +72,10 @@ def target(flow: Float[Tensor, "*T B 2 H W"]) -> tuple[Float[Tensor, "*T B H W"]
 def match_positions(
     flow: Float[np.ndarray, "H W 2"], origin: tuple[int, int] = (0, 0)
 ) -> tuple[Float[np.ndarray, "H W"], Float[np.ndarray, "H W"]]:
-    """`target` of an array, in the flow's own precision.
+    """Return the column and row of each pixel's match for a NumPy flow, in the flow's dtype.
 
     Args:
-        origin: Row and column of the frame at the array's first pixel.
+        origin: The row and column in the frame of the array's first pixel.
     """
     (height, width), (top, left) = flow.shape[:2], origin
     x: np.ndarray = flow[..., 0] + np.arange(left, left + width, dtype=flow.dtype)
@@ -82,10 +84,10 @@ def match_positions(
 
 
 def in_frame(x: Positions, y: Positions, frame: tuple[int, int] | None = None) -> Positions:
-    """Mask of the points (x, y) between the outermost pixel centres, these included; NaN is outside.
+    """Return the mask of points (x, y) within the outer pixel centers, inclusive. NaN counts as outside.
 
     Args:
-        frame: Height and width of the frame, if x and y are of a part of it.
+        frame: Height and width of the frame. Default: the shape of `x`.
     """
     height, width = frame or x.shape[-2:]
     inside: Positions = (x >= 0) & (x <= width - 1) & (y >= 0) & (y <= height - 1)
@@ -95,20 +97,20 @@ def in_frame(x: Positions, y: Positions, frame: tuple[int, int] | None = None) -
 def _seen_target(
     flow: Float[Tensor, "*T B 2 H W"],
 ) -> tuple[Float[Tensor, "*T B H W"], Float[Tensor, "*T B H W"], Bool[Tensor, "*T B H W"]]:
-    """Column and row in frame 2, and whether they are in frame; (0, 0) where they are not."""
+    """Return the column and row of each match and the in-frame mask. Matches outside are set to (0, 0)."""
     x, y = target(flow)
     seen = in_frame(x, y)
-    # NaN must not get into the blend: its gradient would survive the mask.
+    # Replace NaN before sampling, because masking the result would not remove a NaN gradient.
     return x.masked_fill(~seen, 0), y.masked_fill(~seen, 0), seen
 
 
 def _blend(
     image: Float[Tensor, "B C H W"], x: Float[Tensor, "B R W"], y: Float[Tensor, "B R W"]
 ) -> Float[Tensor, "B C R W"]:
-    """Bilinear samples at points in frame; only the points are kept for the gradient.
+    """Sample an image bilinearly at points inside the frame, saving only the points for the backward pass.
 
-    `grid_sample` takes coordinates relative to the size. Padded to a power of two, whole points are exact and
-    others off by at most 1e-7 of the size.
+    `grid_sample` takes normalized coordinates. Padding the image to a power of two makes integer points exact
+    and limits the error of other points to 1e-7 of the image size.
     """
     if has_cpu_kernel(image) and has_cpu_kernel(x):
         blended: Tensor = warp_numba.blend(image, x, y)

@@ -45,7 +45,7 @@ def test_regions() -> None:
     for where, pixels in expected.items():
         assert region(where, labels, trusted)[0].int().tolist() == pixels
     assert region("unsupervised", None, trusted)[0].int().tolist() == expected["unsupervised"]
-    with pytest.raises(ValueError, match=r"no class is called cars: choose from road, .*large_vehicle"):
+    with pytest.raises(ValueError, match=r"cars: choose from road, .*large_vehicle"):
         region("cars", labels, trusted)
 
 
@@ -131,7 +131,7 @@ def test_needs_follow_the_options() -> None:
         ("label-distance:1,radius-px=far", "'label-distance': radius-px is 'far': expected a whole number"),
         ("boundary-weight:1,gain=high", "'boundary-weight': gain is 'high': expected a number"),
         ("matching:1,where=things", "'matching' has no option where; it has none of its own"),
-        ("census:1,where=cars", "no class is called cars"),
+        ("census:1,where=cars", "class cars"),
         ("occlusion:1,mask=predicted", "can't learn from mask=predicted"),
         ("smoothness:1,labels=decoder,boundary=instance", "labels=decoder has no instances"),
         ("segmentation:1,labels=decoder", "'segmentation' has no option labels"),
