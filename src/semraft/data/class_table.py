@@ -1,119 +1,147 @@
-"""The file classes.csv: classes of label files of one's own, each with its common class.
+"""The file `classes.csv`, which lists the classes of custom label files and the common class of each.
 
-Columns: `name`; `id` or `color`, the number or the colour in label files (#804080, or `128 64 128`);
-`common`, one of the common classes, or `ignored`; `thing` and `moves`, yes or no, or empty: as the common
-class has it. Pixels of a class that is no thing belong to no instance.
+Columns:
+    name: The name of the class.
+    id, color: The number or the color (`#804080` or `128 64 128`) in the label files. The columns `red`,
+        `green` and `blue` can replace `color`.
+    channel: The color channel that holds the id, if the label files are RGB images.
+    common: One of the common classes, or `ignored`.
+    thing, moves: `yes` or `no`; by default as for the common class. Only things have instances.
 """
 
-import csv
-import io
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from semraft.config.data import ID_TABLES
-from semraft.data.files.table_rows import Row, read_rows
-from semraft.data.taxonomy import CLASSES, classes_of
-from semraft.ops.classes import THINGS
+from semraft.config.data import IdTable
+from semraft.data.files.channels import CHANNELS
+from semraft.data.files.table_rows import Row, keyword, read_rows
+from semraft.data.label_images import needs_colors
+from semraft.data.taxonomy import CLASSES, classes_of, stuff_ids
+from semraft.ops.classes import THINGS, Color
 from semraft.sample import IGNORE_LABEL, AnyTable, OwnTable, SourceClass
 from semraft.storage.atomic import write_text
+from semraft.storage.spreadsheet import format_csv, unescape_formula
 
-COLUMNS = ("id", "color", "name", "common", "thing", "moves")
+_RGB = CHANNELS[:3]
+COLUMNS = ("id", "color", "name", "common", "thing", "moves", "channel", *_RGB)
 COMMON = {entry.name: entry.id for entry in CLASSES} | {"ignored": IGNORE_LABEL}
 """Name of a common class -> its id."""
-_NAMES = {number: name for name, number in COMMON.items()}
 IDS = (*range(254), 255)
-"""Ids that a class can have, of which there are 8 bits; 254 means none here."""
+"""The ids that a class can have. Ids have 8 bits, and 254 is reserved for unknown values."""
+_NAMES = {number: name for name, number in COMMON.items()}
+_BY_KEYWORD = {keyword(name): number for name, number in COMMON.items()}
+_READ_BY_NAME: tuple[IdTable, ...] = ("label-ids", "train-ids", "viper-ids")
+"""Public tables that replace a `classes.csv` with the same content. The result is part of a dataset's
+fingerprint, so adding a table here would keep existing runs from resuming."""
 
 
-def read_classes(path: Path) -> AnyTable:
-    """The label table that a classes.csv describes; that of a public data set if it is the same.
+def read_classes(path: Path, label_files: Sequence[Path] = ()) -> AnyTable:
+    """Read a `classes.csv`. If it equals the table of Cityscapes or VIPER, return the name of that table.
+
+    Args:
+        path: The file to read.
+        label_files: A sample of the label files. If the table has both ids and colors, they decide which of
+            the two is used. By default the ids are used.
 
     Raises:
-        ValueError: A line of the file that can't be right, with what to write there.
+        ValueError: If a row is invalid. The message names the line and the expected content.
     """
     rows = read_rows(path, COLUMNS, ("name",))
-    by_color = not any("id" in row.values for row in rows)
-    if by_color and len(rows) > len(IDS):
-        raise ValueError(f"{path}: has {len(rows)} colours: label files of up to {len(IDS)} classes are read")
+    channel = _read_channel(rows)
+    has_ids = any(row.get("id") for row in rows)
+    by_color = not has_ids or (not channel and all(map(_color_text, rows)) and needs_colors(label_files))
+    if not has_ids and len(rows) > len(IDS):
+        raise ValueError(f"{path}: has {len(rows)} colors, but at most {len(IDS)} classes are supported")
     classes, stuff, seen = [], [], dict[object, str]()
     for number, row in enumerate(rows):
-        common = _common(row)
-        color = _color(row) if by_color or "color" in row.values else (0, 0, 0)
-        entry = SourceClass(IDS[number] if by_color else _id(row), row.values["name"], color, common)
-        for key in (entry.name, color if by_color else entry.id):
+        common = _read_common(row)
+        color = _read_color(row) if by_color or _color_text(row) else (0, 0, 0)
+        name = unescape_formula(row.values["name"])
+        entry = SourceClass(_read_id(row) if has_ids else IDS[number], name, color, common)
+        for key in (entry.name, entry.id if has_ids else color):
             if key in seen:
-                raise row.fault(f"{key} is there before, in {seen[key]}: each class has one row")
+                raise row.fault(f"{key} appears already in {seen[key]}: each class has one row")
             seen[key] = row.place
         classes.append(entry)
-        if not _yes(row, "thing", common in THINGS):
+        is_thing = row.flag("thing")
+        if not (common in THINGS if is_thing is None else is_thing):
             stuff.append(entry.id)
-    table = OwnTable(str(path), tuple(classes), by_color, tuple(stuff))
-    # A table by which all label files are read as by a public one is the public one.
-    reads = {entry.id: entry.common for entry in classes}, set(stuff)
-    for name in () if by_color else ID_TABLES:
-        if reads == ({entry.id: entry.common for entry in classes_of(name)}, set(stuff_of(name))):
-            return name
-    return table
+    mapping = {entry.id: entry.common for entry in classes}, set(stuff)
+    for public in () if by_color or channel else _READ_BY_NAME:
+        if mapping == ({entry.id: entry.common for entry in classes_of(public)}, set(stuff_of(public))):
+            return public
+    return OwnTable(str(path), tuple(classes), by_color, tuple(stuff), channel)
 
 
 def stuff_of(table: AnyTable) -> tuple[int, ...]:
-    """The ids of classes whose pixels belong to no instance."""
-    if isinstance(table, OwnTable):
-        return table.stuff
-    return tuple(entry.id for entry in classes_of(table) if entry.common not in THINGS)
+    """Return the ids of the classes whose pixels belong to no instance."""
+    return table.stuff if isinstance(table, OwnTable) else stuff_ids(classes_of(table))
 
 
-def _common(row: Row) -> int:
+def _read_channel(rows: Sequence[Row]) -> str:
+    found = ""
+    for row in rows:
+        channel = row.choice("channel", {name: name for name in CHANNELS})
+        if channel and found and channel != found:
+            raise row.fault(
+                f"channel is {channel}, but {found} in the rows above: all ids lie in one channel"
+            )
+        found = channel or found
+    return found
+
+
+def _read_common(row: Row) -> int:
     name = row.values.get("common", "")
-    if name not in COMMON:
-        what = f"has the common class {name!r}" if name else "has no common class"
+    if keyword(name) not in _BY_KEYWORD:
+        what = f"has the unknown common class {name!r}" if name else "has no common class"
         raise row.fault(f"{row.values['name']!r} {what}: write one of {', '.join(COMMON)}")
-    common = COMMON[name]
-    moves = _yes(row, "moves", common in THINGS)
-    if common != IGNORE_LABEL and moves != (common in THINGS):
-        right = ", ".join(_NAMES[entry] for entry in THINGS)
+    common, moves = _BY_KEYWORD[keyword(name)], row.flag("moves")
+    if common != IGNORE_LABEL and moves not in (None, common in THINGS):
         raise row.fault(
-            f"{row.values['name']!r} can{'' if moves else 'not'} move, but is {name}: losses take "
-            f"{right} for what moves and all others for what stands: change common, or moves"
+            f"{row.values['name']!r} can{'' if moves else 'not'} move, but is {name}: the losses treat only "
+            f"{', '.join(_NAMES[entry] for entry in THINGS)} as moving, so change common or moves"
         )
     return common
 
 
-def _yes(row: Row, column: str, default: bool) -> bool:
-    text = row.values.get(column, "yes" if default else "no").lower()
-    if text not in ("yes", "no"):
-        raise row.fault(f"{column} is {text!r}: expected yes, no or nothing")
-    return text == "yes"
+def _read_id(row: Row) -> int:
+    number = row.number("id")
+    if number is None or number not in IDS:
+        raise row.fault(f"id is {row.values.get('id', '')!r}: expected a number from 0 to 253, or 255")
+    return int(number)
 
 
-def _id(row: Row) -> int:
-    text = row.values.get("id", "")
-    if not text.isdecimal() or int(text) not in IDS:
-        raise row.fault(f"id is {text!r}: expected a number from 0 to 253, or 255")
-    return int(text)
+def _color_text(row: Row) -> str:
+    return row.get("color") or " ".join(filter(None, map(row.get, _RGB)))
 
 
-def _color(row: Row) -> tuple[int, int, int]:
-    text = row.values.get("color", "")
-    try:
-        red, green, blue = bytes.fromhex(text[1:]) if text.startswith("#") else bytes(map(int, text.split()))
-    except ValueError:
-        raise row.fault(
-            f"color is {text!r}: expected red, green and blue such as #804080 or 128 64 128"
-        ) from None
+def _read_color(row: Row) -> Color:
+    text = _color_text(row)
+    values = []
+    if digits := re.fullmatch(r"(?:#|0x)?([0-9a-f]{6})", text.lower()):
+        values = list(bytes.fromhex(digits[1]))
+    elif numbers := re.fullmatch(
+        r"(?:rgb)?[(\[]?\s*(\d{1,3})[\s,;]+(\d{1,3})[\s,;]+(\d{1,3})\s*[)\]]?", text.lower()
+    ):
+        values = [int(number) for number in numbers.groups()]
+    if not values or max(values) > 255:
+        raise row.fault(f"color is {text!r}: expected red, green and blue, such as #804080 or 128 64 128")
+    red, green, blue = values
     return red, green, blue
 
 
 def write_classes(
-    path: Path, classes: Iterable[SourceClass], by_color: bool, unsure: Iterable[int] = ()
+    path: Path, classes: Iterable[SourceClass], by_color: bool, unsure: Iterable[int] = (), channel: str = ""
 ) -> None:
-    """Writes a classes.csv; the common class of the ids `unsure` stays empty, for the user to write."""
-    text = io.StringIO()
-    out = csv.writer(text, lineterminator="\n")
-    out.writerow(["color" if by_color else "id", *COLUMNS[2:]])
+    """Write a `classes.csv`. The common class of the ids in `unsure` is left for the user to fill in."""
+    unsure = set(unsure)
+    rows: list[list[str | int]] = [["color" if by_color else "id", "name", "common", "thing", "moves"]]
     for entry in classes:
         key = "#" + bytes(entry.color).hex() if by_color else entry.id
         common = "" if entry.id in unsure else _NAMES[entry.common]
         thing = "" if entry.id in unsure else "yes" if entry.common in THINGS else "no"
-        out.writerow([key, entry.name, common, thing, thing])
-    write_text(path, text.getvalue())
+        rows.append([key, entry.name, common, thing, thing])
+    if channel:
+        rows = [[*rows[0], "channel"], *([*row, channel] for row in rows[1:])]
+    write_text(path, format_csv(rows))

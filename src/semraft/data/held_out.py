@@ -1,66 +1,177 @@
-"""Held-out pairs: a data set parted into pairs to train on and pairs to validate on."""
+"""Splitting of a dataset into training pairs and held-out validation pairs."""
 
 import dataclasses
+import difflib
 import hashlib
 from collections import defaultdict
-from pathlib import Path
+from collections.abc import Iterable, Sequence
+from pathlib import Path, PurePosixPath
 from typing import Literal
 
+from semraft.data.files.locate import fold_name
+from semraft.data.files.table_rows import (
+    DELIMITERS,
+    find_header,
+    notify_once,
+    read_lines,
+    read_records,
+    rows_below,
+)
+from semraft.data.frames import IMAGES
 from semraft.sample import FlowDataset
-from semraft.storage.records import read_text
+from semraft.storage.spreadsheet import unescape_formula
+
+LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "name", "held_out")
+"""Titles of the column that holds the names in a held-out list with a header, in the order of preference."""
+_Entry = tuple[str, str]
+"""A name in a held-out list, preceded by its place for error messages."""
 
 
 def part_of_split(
     dataset: FlowDataset, rule: str, draw_seed: int, part: Literal["train", "val"]
 ) -> FlowDataset:
-    """The pairs of a data set that a rule holds out (`val`), or all others (`train`).
+    """Return the pairs that a rule holds out (`val`), or all other pairs (`train`).
 
-    The rule is a share of the pairs, such as `0.2`, or the path of a file with the id of a pair or the name
-    of a scene on each line. A share is drawn by whole scenes, since pairs of one scene are not independent:
-    the scenes with the smallest SHA-256 of seed and name, the same on every machine.
+    The rule is a fraction of the pairs, such as `0.2`, or the path of a file that lists pair ids and scenes.
+    A fraction is drawn in whole scenes, because the pairs of a scene are not independent. The scenes with the
+    smallest SHA-256 hash of seed and name are held out, so the split is the same on every machine.
 
     Raises:
-        ValueError: No share and no file; a line that is no pair and no scene; nothing held out, or nothing
-            left.
+        ValueError: If the rule is neither a fraction nor a file, the file lists an unknown name, or the
+            requested part is empty.
     """
     held_out = _held_out(dataset, rule, draw_seed)
     kept = tuple(pair for pair in dataset.pairs if (pair.id in held_out) == (part == "val"))
     if not kept:
         left = "held out" if part == "val" else "left to train on"
         scenes = {pair.scene for pair in dataset.pairs}
-        why = f": all {len(dataset)} are of one scene, {scenes.pop()}" if len(scenes) == 1 else ""
+        why = f": all {len(dataset)} pairs belong to one scene, {scenes.pop()}" if len(scenes) == 1 else ""
         raise ValueError(f"{dataset.name}: --data.split {rule}: no pair is {left}{why}")
     return dataclasses.replace(dataset, pairs=kept, split=part)
 
 
 def _held_out(dataset: FlowDataset, rule: str, draw_seed: int) -> set[str]:
     try:
-        share = float(rule)
+        fraction = float(rule.replace(",", "."))
     except ValueError:
-        return _listed(dataset, Path(rule).expanduser())
-    if not 0 < share < 1:
-        raise ValueError(f"{dataset.name}: --data.split {rule}: expected a share between 0 and 1, or a file")
+        return _read_list(dataset, Path(rule).expanduser())
+    if not 0 < fraction < 1:
+        raise ValueError(
+            f"{dataset.name}: --data.split {rule}: expected a fraction between 0 and 1, or a file"
+        )
     scenes: dict[str, list[str]] = defaultdict(list)
     for pair in dataset.pairs:
         scenes[pair.scene].append(pair.id)
     held_out: set[str] = set()
     for scene in sorted(scenes, key=lambda name: hashlib.sha256(f"{draw_seed} {name}".encode()).digest()):
-        if len(held_out) >= max(1, round(share * len(dataset))):
+        if len(held_out) >= max(1, round(fraction * len(dataset))):
             break
         held_out.update(scenes[scene])
     return held_out
 
 
-def _listed(dataset: FlowDataset, path: Path) -> set[str]:
+class _Names:
+    """Looks up the pairs that a name in a held-out list stands for."""
+
+    def __init__(self, dataset: FlowDataset) -> None:
+        self.exact: dict[str, set[str]] = defaultdict(set)
+        self.ids: dict[str, set[str]] = defaultdict(set)
+        self.scenes: dict[str, set[str]] = defaultdict(set)
+        for name in (*(pair.id for pair in dataset.pairs), *(bad.pair_id for bad in dataset.problems)):
+            self.exact[name].add(name)
+            self.ids[fold_name(name)].add(name)
+        for pair in dataset.pairs:
+            self.exact[pair.scene].add(pair.id)
+            for spelling in (
+                pair.scene,
+                pair.scene.partition("/")[2],
+            ):  # With and without the dataset's name.
+                self.scenes[fold_name(spelling)].add(pair.id)
+
+    def find(self, name: str, is_scene: bool = False) -> set[str]:
+        """Return the ids of the pairs with this id, first frame or scene. An exact match comes first."""
+        folded = fold_name(unescape_formula(name)).removeprefix("./")
+        scene = self.scenes.get(folded)
+        stem = folded.removesuffix(PurePosixPath(folded).suffix)
+        is_image = folded.endswith(IMAGES)
+        found = (is_scene and scene) or self.exact.get(name) or self.ids.get(folded) or scene
+        return found or (is_image and self.ids.get(stem)) or set()
+
+    def closest(self, name: str) -> str:
+        """Return the known name that `name` may be a misspelling of, or an empty string."""
+        return "".join(difflib.get_close_matches(fold_name(name), [*self.scenes, *self.ids], n=1, cutoff=0.8))
+
+
+def _read_list(dataset: FlowDataset, path: Path) -> set[str]:
     if not path.is_file():
-        raise ValueError(f"{dataset.name}: --data.split {path}: expected a share such as 0.2, or a file")
-    named = dict.fromkeys(filter(None, map(str.strip, read_text(path).splitlines())))
-    known = {name for pair in dataset.pairs for name in (pair.id, pair.scene)}
-    known |= {problem.pair_id for problem in dataset.problems}
-    if unknown := [line for line in named if line not in known]:
-        example = dataset.pairs[0]
+        raise ValueError(f"{dataset.name}: --data.split {path}: expected a fraction such as 0.2, or a file")
+    names, held_out = _Names(dataset), set[str]()
+    column, entries = _list_entries(path, read_lines(path), names)
+    for place, name in entries:
+        if not (found := names.find(name, is_scene=column.startswith("scene"))):
+            example = dataset.pairs[0]
+            expected = f"expected a name such as {example.id} or {example.scene}"
+            hint = f"did you mean {similar!r}?" if (similar := names.closest(name)) else expected
+            raise ValueError(f"{place}: {name!r} is neither a pair nor a scene of {dataset.name}; {hint}")
+        held_out |= found
+    return held_out
+
+
+def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str, list[_Entry]]:
+    """Return the title of the column with the names, which is empty without a header, and its entries."""
+    plain = [(f"{path} line {number}", line.strip()) for number, line in enumerate(lines, 1) if line.strip()]
+    if all(names.find(name) for _, name in plain):  # A name may contain a delimiter, or equal a column title.
+        return "", plain
+    headers = [header for title in LIST_COLUMNS if (header := find_header(lines, [title]))]
+    if not headers:
+        return "", _entries_without_header(path, lines, names)
+    header = min(headers)
+    _require_no_entry_above(plain[: sum(bool(line.strip()) for line in lines[: header.index])], names)
+    rows = list(rows_below(path, lines, header, LIST_COLUMNS))
+    filled = [title for title in LIST_COLUMNS if any(title in row.values for row in rows)]
+    known = [title for title in filled if any(names.find(row.values.get(title, "")) for row in rows)]
+    column = next(iter(known or filled), "")
+    # A row whose preferred column is empty may name a whole scene in another column.
+    return column, [
+        (row.place, next((row.values[t] for t in known if t in row.values), row.values.get(column, "")))
+        for row in rows
+    ]
+
+
+def _require_no_entry_above(titles: Iterable[_Entry], names: _Names) -> None:
+    for place, text in titles:
+        if names.find(text):
+            raise ValueError(f"{place}: {text!r} stands above the header of the list: move it below")
+
+
+def _entries_without_header(path: Path, lines: Sequence[str], names: _Names) -> list[_Entry]:
+    """Return the entries of the column that has the most known names, without the title rows above them."""
+    delimiter = max(DELIMITERS, key="".join(lines).count)
+    records = [
+        record for record in read_records(path, lines, delimiter) if not record[1][0].startswith("sep=")
+    ]
+    width = max((len(cells) for _, cells in records), default=0)
+    rows = [cells + [""] * (width - len(cells)) for _, cells in records]
+    counts = [sum(bool(cell and names.find(cell)) for cell in column) for column in zip(*rows, strict=True)]
+    if sum(map(bool, counts)) > 1:
         raise ValueError(
-            f"{path}: {unknown[0]!r} is no pair and no scene of {dataset.name}; expected such as "
-            f"{example.id} or {example.scene}"
+            f"{path}: several columns hold names: write one per line, or add the header `scene` or `id`"
         )
-    return {pair.id for pair in dataset.pairs if pair.id in named or pair.scene in named}
+    best = counts.index(max(counts)) if counts else 0
+    entries = [(f"{path} line {number}", row[best]) for (number, _), row in zip(records, rows, strict=True)]
+    # A single unknown word is more likely a mistyped name than a title, and must not be skipped.
+    while any(counts) and not names.find(text := entries[0][1]):
+        is_title = not text or text == "0" or " " in text or text.startswith("#") or text.endswith(":")
+        if not is_title or names.closest(text):
+            break
+        place, _ = entries.pop(0)
+        if text:
+            notify_once(f"{place}: {text!r} is read as a title")
+    if width > 1 and any(
+        row[place] and not row[place].isdigit()
+        for row in rows[len(rows) - len(entries) :]
+        for place in range(width)
+        if place != best
+    ):
+        notify_once(f"{path}: only column {best + 1} is used")
+    return entries

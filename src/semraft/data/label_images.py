@@ -108,7 +108,7 @@ def identify_classes(
     """
     if channel:
         return _classes_in_channel(count_colors(paths), channel, series, table)
-    if not _all_hold_ids(paths):
+    if not all_hold_ids(paths):
         return _classes_of_colors(count_colors(paths), series, table)
     if paths and all(map(has_common_palette, paths)):
         why = "the images have the palette that semraft writes"
@@ -125,7 +125,7 @@ def identify_classes(
 
 def needs_colors(paths: Sequence[Path]) -> bool:
     """Return whether label images must be read by color: they are RGB images, or their palettes differ."""
-    return not _all_hold_ids(paths) or shared_palette(paths) is None
+    return not all_hold_ids(paths) or shared_palette(paths) is None
 
 
 def has_common_palette(path: Path) -> bool:
@@ -169,7 +169,8 @@ def is_panoptic(colors: Iterable[Color]) -> bool:
     return has_instances and len(reds) >= 2 and max(reds) <= MAX_CHANNEL_ID
 
 
-def _all_hold_ids(paths: Iterable[Path]) -> bool:
+def all_hold_ids(paths: Iterable[Path]) -> bool:
+    """Return whether all readable files are grayscale or palette images."""
     for path in paths:
         with suppress(DamagedFile, OSError):
             if not holds_ids(path):

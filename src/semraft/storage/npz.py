@@ -29,6 +29,8 @@ MAX_INFLATED = 1032
 
 Layout = tuple[str, str]
 """Type, as `numpy.dtype.name` begins, and dimensions: ("float16", "H W 2"). A letter is one number in all."""
+ANY_SHAPE = "..."
+"""The dimensions of a layout that accepts every shape. The caller checks the shape."""
 
 
 def require_size(path: Path, height: int, width: int, most: int = MAX_PIXELS) -> None:
@@ -99,14 +101,15 @@ def _array(
     readers = {(1, 0): np.lib.format.read_array_header_1_0, (2, 0): np.lib.format.read_array_header_2_0}
     shape, is_fortran, dtype = readers[version](member)
     kind, dimensions = layout
-    expected = dimensions.split()
+    expected = [str(length) for length in shape] if dimensions == ANY_SHAPE else dimensions.split()
     fits = dtype.name.startswith(kind) and len(shape) == len(expected) and min(shape, default=1) >= 1
+    fits = fits and not dtype.hasobject
     for word, length in zip(expected, shape, strict=False) if fits else ():
         fits = fits and length == (int(word) if word.isdigit() else sizes.setdefault(word, length))
     if not fits:
         found = f"{dtype}{shape}" if dtype.kind != "O" else "objects"
         known = " ".join(str(sizes.get(word, word)) for word in expected)
-        raise DamagedFile(path, f"{name} is {found}, expected {kind} of shape ({known})")
+        raise DamagedFile(path, f"{name} is {found}, expected {kind or 'numbers'} of shape ({known})")
     count = math.prod(shape)
     if count > 3 * MAX_PIXELS:
         raise DamagedFile(path, f"{name} says {shape}: up to {3 * MAX_PIXELS:,} values are read")

@@ -16,6 +16,8 @@ from typing import Annotated, Any, NamedTuple, TypeVar
 
 import msgspec
 
+from semraft.storage.spreadsheet import unescape_formula
+
 T = TypeVar("T")
 Count = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
 """A whole number that is not negative; larger ones have no float of their own."""
@@ -87,7 +89,8 @@ def lines_of(path: Path, content: bytes, shape: type) -> Lines:
 
 def read_table(path: Path) -> list[dict[str, str]]:
     """The rows of a .csv file by the names in its first row, which differ. All rows have one length."""
-    rows = csv.reader(io.StringIO(read_text(path), newline=""), strict=True)
+    text = read_text(path)
+    rows = csv.reader(io.StringIO(text, newline=""), strict=True)
     try:
         names, *values = [row for row in rows if row] or [[]]
     except csv.Error as error:
@@ -97,6 +100,8 @@ def read_table(path: Path) -> list[dict[str, str]]:
     for number, row in enumerate(values, start=1):
         if len(row) != len(names):
             raise DamagedFile(path, f"row {number} has {len(row)} values, the first row {len(names)} names")
+    if text.startswith('"'):  # `format_csv` quotes every cell of a table that has escaped cells.
+        names, *values = ([unescape_formula(cell) for cell in row] for row in (names, *values))
     return [dict(zip(names, row, strict=True)) for row in values]
 
 

@@ -57,17 +57,17 @@ def test_a_list_names_pairs_or_scenes(tmp_path: Path) -> None:
     lost = dataclasses.replace(made(), problems=(Problem("lost/0", tmp_path, "missing", "gone"),))
     assert ids(part_of_split(lost, str(path), 0, "val")) == ["s2/1", "s4/0", "s4/1", "s4/2"]
     assert len(part_of_split(lost, str(path), 0, "train")) == 26
-    with pytest.raises(ValueError, match=r"held-out.txt: 'lost/0' is no pair and no scene of made; .* s0/0"):
+    with pytest.raises(ValueError, match=r"held-out.txt line 3: 'lost/0' .* made; .* s0/0"):
         part_of_split(made(), str(path), 0, "val")
 
 
 @pytest.mark.parametrize(
     ("rule", "says"),
     [
-        ("1.5", "a share between 0 and 1"),
+        ("1.5", "between 0 and 1"),
         ("nowhere.txt", "or a file"),
-        ("0", "a share between"),
-        ("nan", "a share"),
+        ("0", "between"),
+        ("nan", "between"),
     ],
 )
 def test_wrong_rules_are_named(rule: str, says: str) -> None:
@@ -133,3 +133,31 @@ def test_missing_files_are_skipped_or_refused(tmp_path: Path) -> None:
     assert "labels1" in skipping.provides
     with pytest.raises(ValueError, match=r"semantic/000002_10.png: missing .*--data.missing skip leaves"):
         training_data(dataclasses.replace(config, missing="refuse"))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "\ufeffmade/s4\r\ns2/1\r\n",
+        "S4\ns2\\1.png\n",
+        "Held out in March\n\ns4\ns2/1\n",
+        ",0\n0,s4\n1,s2/1\n",
+        'sep=;\n"s4";too dark\ns2/1;\n',
+        "Id,Scene\n,s4\ns2/1,s2\n",
+    ],
+)
+def test_lists_in_ordinary_forms_hold_out_the_same_pairs(text, tmp_path):
+    (tmp_path / "list.txt").write_bytes(text.encode())
+    assert ids(part_of_split(made(), str(tmp_path / "list.txt"), 0, "val")) == [
+        "s2/1",
+        "s4/0",
+        "s4/1",
+        "s4/2",
+    ]
+
+
+@pytest.mark.parametrize("text", ["airport\ns4\n", "made/s 4\ns2\n", "s4\nscene\ns2\n", '"s4\ns2\n'])
+def test_a_doubtful_first_line_is_not_skipped_as_a_title(text, tmp_path):
+    (tmp_path / "list.txt").write_text(text)
+    with pytest.raises(ValueError, match=r"list\.txt line 1: "):
+        part_of_split(made(), str(tmp_path / "list.txt"), 0, "val")

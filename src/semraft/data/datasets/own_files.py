@@ -1,130 +1,148 @@
-"""Own files: pairs of frames that a table of the user's names, with whatever is known about each.
+"""The `files` dataset: pairs of frames that a table lists, with whatever ground truth each pair has.
 
-The table is `pairs.csv` or `pairs.jsonl` in the data set's folder; paths in it are relative to that folder.
-Beside it `classes.csv` has the classes of label files. `semraft data describe` writes the first version of
-both. What a row lacks is not known: without flow a pair has no truth, without labels all are ignored.
+The table is `pairs.csv` or `pairs.jsonl` in the dataset's folder, and `classes.csv` beside it lists the
+classes of the label files. `semraft data describe` writes a first version of both. A pair without a flow file
+has no valid pixel, and in a pair without label files all pixels are ignored.
 """
 
 import functools
-import os
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import cast
 
 import numpy as np
 from jaxtyping import Int32
 
 from semraft.data.class_table import read_classes, stuff_of
+from semraft.data.datasets.pair_table import COLUMNS as COLUMNS
+from semraft.data.datasets.pair_table import FILES as FILES
+from semraft.data.datasets.pair_table import TABLES as TABLES
+from semraft.data.datasets.pair_table import Storage, read_pair_table
 from semraft.data.datasets.pairs import Fields, Readers, make_dataset, new_listing, read_frames
-from semraft.data.files.formats import ENCODINGS, Encoding
-from semraft.data.files.pictures import holds_ids, read_ids, read_mask
-from semraft.data.files.table_rows import Row, read_rows
-from semraft.data.taxonomy import classes_of, common_ids, packed_colors, read_source_ids
-from semraft.sample import IGNORE_LABEL, AnyTable, Choose, FlowDataset, FramePart, LabelTable, OwnTable, Pair
+from semraft.data.files.arrays import read_mask_file, validity_key
+from semraft.data.files.channels import (
+    CHANNELS,
+    Channels,
+    alpha_holds_ids,
+    join_channels,
+    read_channels,
+    read_samples,
+)
+from semraft.data.files.flow_units import FLOW_ENCODINGS
+from semraft.data.files.pictures import holds_ids, read_ids
+from semraft.data.label_images import all_hold_ids, identify_classes
+from semraft.data.label_tables import LOOKED_AT
+from semraft.data.taxonomy import classes_of, common_ids, read_source_ids
+from semraft.sample import (
+    IGNORE_LABEL,
+    AnyTable,
+    Choose,
+    DamagedFile,
+    FlowDataset,
+    FramePart,
+    LabelTable,
+    OwnTable,
+    Pair,
+    spread,
+)
+from semraft.storage.quoting import shell_command
 
-TABLES = ("pairs.csv", "pairs.jsonl")
 CLASSES_FILE = "classes.csv"
 UNKNOWN = {"labels1": IGNORE_LABEL, "labels2": IGNORE_LABEL, "instances1": 0, "instances2": 0}
-"""Field -> its value all over a pair that has no file of it, where other pairs have."""
-FILES = {name: name for name in ("image1", "image2", "flow", "valid", *UNKNOWN)} | {"occlusion": "occluded1"}
-"""Column with a path -> the file's role."""
-CHOICES = {"encoding": ENCODINGS, "sparse": ("yes", "no"), "split": ("train", "val", "test")}
-"""Column -> what it may say, if it is not empty."""
-COLUMNS = (*FILES, "encoding", "sparse", "scene", "split")
+"""Field -> the value that fills it in a pair that has no such file, although other pairs do."""
 
 
 def index(root: Path, split: str, label_table: LabelTable | None = None) -> FlowDataset:
-    """Files of your own, named by a table (`semraft data describe` begins one).
+    """Your own files, listed in a table that `semraft data describe` writes.
 
-    Rows without a split are training pairs. Ids are the paths of first frames without their endings; the
-    scene of a row that names none is the folder of its first frame. `label_table` takes the place of
-    classes.csv.
+    Args:
+        root: The folder that holds the table.
+        split: `train` or `val`. Rows without a split are training pairs.
+        label_table: A public label table to use instead of `classes.csv`.
 
     Raises:
-        ValueError: No table; a line of it or of classes.csv that can't be right; no row of the split.
+        ValueError: If there is no table, a row of a table is invalid, or no row belongs to the split.
     """
     path = next((root / name for name in TABLES if (root / name).is_file()), None)
     if path is None:
-        raise ValueError(
-            f"files: no {' and no '.join(TABLES)} in {root}: `semraft data describe {root}` writes one"
-        )
-    rows = read_rows(path, COLUMNS, ("image1", "image2"))
-    chosen = {
-        name: row for name, row in _named(rows, root).items() if row.values.get("split", "train") == split
-    }
+        command = shell_command("semraft", "data", "describe", root)
+        raise ValueError(f"files: {root} has no {' or '.join(TABLES)}: `{command}` writes one")
+    rows = read_pair_table(path)
+    chosen = {name: row for name, row in rows.items() if row.split == split}
     if not chosen:
         raise ValueError(
             f"files: no row of {path} has the split {split}; --data.split 0.2 in training and --held-out 0.2 "
-            "in evaluate hold a part of the training pairs out"
+            "in evaluate hold out a part of the training pairs"
         )
-    # Labels and instances of any row, occlusion of all rows.
-    counts = Counter(column for row in rows for column in row.values)
+    # Missing labels and instances have a neutral value. A missing occlusion mask has none.
+    counts = Counter(role for row in rows.values() for role in row.paths)
     fields = frozenset(UNKNOWN.keys() & counts.keys())
-    if counts["occlusion"] == len(rows):
+    if counts["occluded1"] == len(rows):
         fields |= {"occluded1"}
-    table: AnyTable | None = None
-    if fields & {"labels1", "labels2"}:
-        if not label_table and not (root / CLASSES_FILE).is_file():
-            raise ValueError(
-                f"files: the table in {root} names labels, but there is no {CLASSES_FILE} with their "
-                "classes: `semraft data describe` writes one, --label-table (--data.label-table) takes a "
-                "public table"
-            )
-        table = label_table or read_classes(root / CLASSES_FILE)
-    pairs = []
-    for name, row in chosen.items():
-        scene = row.values.get("scene") or Path(row.values["image1"]).parent.as_posix()
-        files = {role: root / row.values[column] for column, role in FILES.items() if column in row.values}
-        pairs.append(Pair(id=name, scene=f"files/{scene}", files=files))
-    read = functools.partial(_read, table=table, fields=fields, rows=chosen)
-    sparse = any(row.values.get("sparse") == "yes" for row in rows)
-    made = make_dataset("files", split, pairs, new_listing(), read, sparse=sparse)
-    said = {
-        name: how
+    labels = [text for row in rows.values() if (text := row.paths.get("labels1") or row.paths.get("labels2"))]
+    sample = [root / text for text in spread(labels, LOOKED_AT)]
+    table = _label_table(root, label_table, sample) if labels else None
+    full_path = functools.cache(root.joinpath)  # Consecutive pairs share their frames.
+    pairs = (
+        Pair(
+            id=name,
+            scene=f"files/{row.scene}",
+            files={role: full_path(text) for role, text in row.paths.items()},
+        )
         for name, row in chosen.items()
-        if (how := [row.values[column] for column in ("encoding", "sparse") if column in row.values])
-    }
-    classes = table[1:4] if isinstance(table, OwnTable) else table
-    return replace(made, provides=fields, label_table=table, reading=repr((classes, said)))
+    )
+    storages = {name: row.storage for name, row in chosen.items()}
+    read = functools.partial(_read, table=table, fields=fields, storages=storages)
+    sparse = any(row.storage.sparse for row in rows.values())
+    dataset = make_dataset("files", split, pairs, new_listing(), read, sparse=sparse)
+    stated = {name: settings for name, storage in storages.items() if (settings := storage.stated())}
+    classes = table[1 : None if table.channel else -1] if isinstance(table, OwnTable) else table
+    return replace(dataset, provides=fields, label_table=table, reading=repr((classes, stated)))
 
 
-def _named(rows: list[Row], root: Path) -> dict[str, Row]:
-    """The rows, each by its id; refuses what can't be right in one."""
-    seen: dict[tuple[str, ...], Row] = {}
-    for row in rows:
-        values = row.values
-        pair = values["image1"], values["image2"]
-        files = tuple(os.path.normpath(root / name) for name in pair)  # One file has several names.
-        if files in seen:
-            raise row.fault(f"the pair {' '.join(pair)} is there before, in {seen[files].place}")
-        if files[0] == files[1]:
-            raise row.fault(f"image1 and image2 are the same file, {pair[0]}")
-        for column, allowed in CHOICES.items():
-            if column in values and values[column] not in allowed:
-                raise row.fault(f"{column} is {values[column]!r}: expected {', '.join(allowed)} or nothing")
-        if values.get("flow", "").lower().endswith(".png") and "encoding" not in values:
-            raise row.fault(
-                f"the flow {values['flow']} is a png: its encoding must be {' or '.join(ENCODINGS)}"
+def _label_table(root: Path, name: LabelTable | None, label_files: Sequence[Path]) -> AnyTable:
+    """Return the table of `classes.csv`, or the named table adapted to how the files store their classes."""
+    if name is None:
+        if not (root / CLASSES_FILE).is_file():
+            raise ValueError(
+                f"files: the table in {root} lists labels, but there is no {CLASSES_FILE} with their "
+                "classes: `semraft data describe` writes one, or name a public table with --label-table "
+                "(--data.label-table in training)"
             )
-        seen[files] = row
-    stems = [Path(row.values["image1"]).with_suffix("").as_posix() for row in seen.values()]
-    uses = Counter(stems)
-    return {
-        stem if uses[stem] == 1 else f"{row.values['image1']}+{row.values['image2']}": row
-        for stem, row in zip(stems, seen.values(), strict=True)
-    }
+        return read_classes(root / CLASSES_FILE, label_files)
+    if name == "virtual-kitti-colours":
+        return name
+    guess = identify_classes(label_files, table=name)
+    # VIPER's table reads RGB files by color by itself.
+    is_viper_rgb = name == "viper-ids" and guess.by_color and not all_hold_ids(label_files)
+    return guess.table if (guess.by_color or guess.channel) and not is_viper_rgb else name
 
 
 def _read(
-    pair: Pair, choose: Choose, *, table: AnyTable | None, fields: frozenset[str], rows: Mapping[str, Row]
+    pair: Pair,
+    choose: Choose,
+    *,
+    table: AnyTable | None,
+    fields: frozenset[str],
+    storages: Mapping[str, Storage],
 ) -> Fields:
-    files, values = pair.files, rows[pair.id].values
-    readers: Readers = {"occluded1": read_mask, "instances1": _read_instances, "instances2": _read_instances}
-    arrays, part = read_frames(pair, choose, cast(Encoding | None, values.get("encoding")), readers)
-    if "valid" in files:
-        arrays["valid"] &= read_mask(files["valid"], part)
+    files, storage = pair.files, storages[pair.id]
+    read_instances = functools.partial(_read_instances, channels=storage.instance_channels)
+    readers: Readers = {
+        "occluded1": functools.partial(read_mask_file, role="occlusion"),
+        "instances1": read_instances,
+        "instances2": read_instances,
+    }
+    without_flow = replace(pair, files={role: path for role, path in files.items() if role != "flow"})
+    arrays, part = read_frames(without_flow, choose, fields=readers, bits=storage.bits)
+    if "flow" in files:
+        # A row that names its flow file as a mask too gives the mask in that file another role.
+        is_validity = files["flow"] not in (files.get("invalid"), files.get("occluded1"))
+        use_mask = is_validity or validity_key(files["flow"]) != "mask"
+        arrays["flow"], arrays["valid"] = storage.units.read(files["flow"], part, use_mask)
+    for role in files.keys() & {"valid", "invalid"}:
+        arrays["valid"] &= read_mask_file(files[role], part, role) == (role == "valid")
         arrays["flow"][~arrays["valid"]] = 0
     for labels, instances in (("labels1", "instances1"), ("labels2", "instances2")):
         if table is not None and labels in files:
@@ -135,9 +153,21 @@ def _read(
     for field in fields & UNKNOWN.keys() - files.keys():
         kind = np.uint8 if field.startswith("labels") else np.int32
         arrays[field] = np.full(arrays["valid"].shape, UNKNOWN[field], kind)
-    return arrays | {"sparse": values.get("sparse") == "yes"}, part
+    return arrays | {"sparse": bool(storage.sparse)}, part
 
 
-def _read_instances(path: Path, part: FramePart) -> Int32[np.ndarray, "H W"]:
-    """Instances of a png: its numbers, or its colours as numbers; 0 and black are none."""
-    return read_ids(path, part).astype(np.int32) if holds_ids(path) else packed_colors(path, part)
+def _read_instances(path: Path, part: FramePart, channels: Channels) -> Int32[np.ndarray, "H W"]:
+    """Read instance ids from the stated channels, or else from the numbers or colors of a PNG file."""
+    if channels:
+        return read_channels(path, channels, part)
+    if holds_ids(path):
+        return read_ids(path, part).astype(np.int32)
+    samples = read_samples(path, part)
+    if alpha_holds_ids(samples):
+        remedy = "name the channels in the column instance_channels, such as `blue alpha` for BDD100K"
+        raise DamagedFile(path, f"holds ids in its alpha channel: {remedy}")
+    return join_channels(path, samples, CHANNELS[:3])
+
+
+# Names of release 0.1.0.
+CHOICES = {"encoding": FLOW_ENCODINGS, "sparse": ("yes", "no"), "split": ("train", "val", "test")}

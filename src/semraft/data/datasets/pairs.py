@@ -100,12 +100,16 @@ def find_folder(dataset: str, *candidates: Path) -> Path:
 
 
 def read_frames(
-    pair: Pair, choose: Choose, encoding: Encoding | None = None, fields: Readers = MappingProxyType({})
+    pair: Pair,
+    choose: Choose,
+    encoding: Encoding | None = None,
+    fields: Readers = MappingProxyType({}),
+    bits: int | None = None,
 ) -> Fields:
     """Reads the window of a pair that `choose` takes: both images, flow and its validity, and `fields`.
 
     `encoding` is that of a flow png. Of `fields`, those are read whose files the pair has. A pair without a
-    flow file has no valid pixel.
+    flow file has no valid pixel. `bits` is the number of bits that 16-bit frames use.
 
     Raises:
         DamagedFile: A file that does not hold what it should.
@@ -117,13 +121,13 @@ def read_frames(
         parts.append(FramePart(choose(size), size, first.name))
         return parts[0].window
 
-    image1 = decode_image(first, read_bytes(first), remember)
+    image1 = decode_image(first, read_bytes(first), remember, bits)
     (part,) = parts
     if "flow" in pair.files:
         flow, valid = read_flow(pair.files["flow"], encoding, part)
     else:
         flow, valid = np.zeros((*image1.shape[:2], 2), np.float32), np.zeros(image1.shape[:2], bool)
-    image2 = read_image(pair.files["image2"], part)
+    image2 = read_image(pair.files["image2"], part, bits)
     others = {role: fields[role](path, part=part) for role, path in pair.files.items() if role in fields}
     return {"image1": image1, "image2": image2, "flow": flow, "valid": valid, **others}, part
 

@@ -54,7 +54,13 @@ def read_channels(path: Path, channels: Channels, part: FramePart | None = None)
     Raises:
         DamagedFile: If the file lacks one of the channels, or an id needs more than 31 bits.
     """
-    samples = read_samples(path, part)
+    return join_channels(path, read_samples(path, part), channels)
+
+
+def join_channels(
+    path: Path, samples: Integer[np.ndarray, "H W C"], channels: Channels
+) -> Int32[np.ndarray, "H W"]:
+    """Compute the ids of `read_channels` from samples that have been read already."""
     ids = np.zeros(samples.shape[:2], np.uint64)
     for name in channels:
         if CHANNELS.index(name) >= samples.shape[2]:

@@ -15,10 +15,12 @@ import numpy as np
 from jaxtyping import Bool, Float, Float32
 
 from semraft.data.files import png
+from semraft.data.files.arrays import read_flow_array, read_mask_file, validity_key
 from semraft.data.files.pictures import chosen, encode, stored_pixels
 from semraft.sample import Choose, DamagedFile, FramePart
+from semraft.sample import require_size as require_same_size
 from semraft.storage.atomic import atomic_write, write_bytes
-from semraft.storage.npz import npz_keys, read_npy, read_npz, require_size
+from semraft.storage.npz import npz_keys, read_npz, require_size
 from semraft.storage.records import read_bytes
 
 Encoding = Literal["kitti", "virtual-kitti"]
@@ -31,19 +33,19 @@ VIPER_LIMIT_PX = 512.0
 """A VIPER component this large or larger is invalid, as is NaN or Inf (the rule of its benchmark)."""
 
 _VIPER = {"u": ("float", "H W"), "v": ("float", "H W")}
-_ALONE = ("float", "A B C")
 _PFM_HEADER = re.compile(rb"(PF|Pf)\s+(\d{1,9})\s+(\d{1,9})\s+(-?)[\d.]\S*\s")
 
 
 def read_flow(
-    path: Path | str, encoding: Encoding | None = None, part: FramePart | None = None
+    path: Path | str, encoding: Encoding | None = None, part: FramePart | None = None, use_mask: bool = True
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
     """Reads flow and its validity from a .flo, .flo5, .pfm, .png, .npz or .npy file.
 
     Pixels, u right and v down; invalid flow is 0, never NaN. Invalid is: in .flo, .flo5 and .pfm a component
     beyond 1e9 or not finite; in .png a third channel of 0; in .npz (VIPER: float16 `u`, `v`) a component not
     finite or of 512 px and more. A .npy file, or a .npz file with a single array, holds `H W 2` or `2 H W`
-    and follows the rule of .flo.
+    and follows the rule of .flo. It may have a batch axis of size 1. A .npz file may also hold an array
+    `flow` beside others. If `use_mask` is set, its array `valid` or `mask` marks the valid pixels.
 
     `encoding` is needed for .png alone, whose two encodings look alike: KITTI's, u = (R - 32768) / 64, and
     Virtual KITTI's, u = (2 R / 65535 - 1) (W - 1), with v from G and H. With `part` its window only.
@@ -66,20 +68,22 @@ def read_flow(
             flow = _part(path, values[..., :2], part)
         case ".png":
             flow, valid = _read_flow_png(path, encoding, part)
-        case ".npy":
-            flow = _part(path, _channels_last(path, read_npy(path, _ALONE)), part)
-        case ".npz" if len(keys := npz_keys(path)) == 1 and keys[0] not in _VIPER:
-            flow = _part(path, _channels_last(path, read_npz(path, {keys[0]: _ALONE})[keys[0]]), part)
-        case ".npz":
+        case ".npz" if _VIPER.keys() & npz_keys(path):
             arrays = read_npz(path, _VIPER)
             flow = np.stack([_part(path, arrays[name], part) for name in _VIPER], axis=-1)
             valid = _largest_component(flow) < VIPER_LIMIT_PX
+        case ".npy" | ".npz":
+            flow = _part(path, read_flow_array(path), part)
         case _:
             raise ValueError(
                 f"{path}: flow is read from .flo, .flo5, .pfm, .png, .npz or .npy, not {path.suffix!r}"
             )
     if valid is None:
         valid = _largest_component(flow) <= UNKNOWN_FLOW_PX
+    if use_mask and validity_key(path):
+        mask = read_mask_file(path, part)
+        require_same_size(path, mask.shape, valid.shape, "its flow")
+        valid &= mask
     for component in (0, 1):  # Each by itself: indexing both by a mask takes ten times as long.
         np.copyto(flow[..., component], 0, where=~valid)
     return flow, valid
@@ -221,13 +225,6 @@ def read_flo5(path: Path, choose: Choose) -> Float32[np.ndarray, "h w 2"]:
             raise
         raise DamagedFile(path, f"can't be read as HDF5: {error}") from error
     return np.asarray(part, np.float32)
-
-
-def _channels_last(path: Path, array: np.ndarray) -> Float[np.ndarray, "H W 2"]:
-    """Flow stored as `H W 2` or `2 H W`, the latter turned round."""
-    if 2 not in (array.shape[0], array.shape[2]):
-        raise DamagedFile(path, f"has shape {array.shape}, expected floats of shape (H, W, 2) or (2, H, W)")
-    return array if array.shape[2] == 2 else np.moveaxis(array, 0, 2)
 
 
 def _read_flow_png(

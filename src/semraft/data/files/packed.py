@@ -20,6 +20,7 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 from semraft.data.datasets.pairs import SamplePart, new_listing, read_whole
 from semraft.data.files.packed_arrays import PackedFile, Stored, to_bytes
+from semraft.data.files.pictures import has_16_bits
 from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, Origin, Pair, Problem, Window
 from semraft.storage.atomic import write_bytes, write_text
 from semraft.storage.records import Count, DamagedFile, read_json, validate_schema
@@ -250,8 +251,9 @@ def _pack_pair(
                 continue
             is_of_frame = field[:-1] in _OF_A_FRAME
             name, role = (field[:-1], f"image{field[-1]}") if is_of_frame else (field, "flow")
-            as_file = name == "image" and images == "files"
-            contents[role][name] = pair.files[field].read_bytes() if as_file else array
+            file = pair.files[field].read_bytes() if name == "image" and images == "files" else b""
+            # A pack does not record how many bits a 16-bit frame uses, so it stores the decoded pixels.
+            contents[role][name] = file if file and not has_16_bits(file) else array
         height, width = sample.valid.shape
         for role, path in paths.items():
             if not (out / path).exists():

@@ -30,17 +30,20 @@ MAX_JPEG_PIXELS = 512
 """Pixels that a byte of a jpg can stand for: each 8x8 block of the first component takes a bit at least."""
 
 
-def read_image(path: Path | str, part: FramePart | None = None) -> UInt8[np.ndarray, "H W 3"]:
+def read_image(
+    path: Path | str, part: FramePart | None = None, bits: int | None = None
+) -> UInt8[np.ndarray, "H W 3"]:
     """Reads a picture (jpg, png, ppm, bmp) as RGB 0..255, whole or a part; grey is repeated, alpha dropped.
 
     The grid is the file's own: an EXIF orientation is not applied, as flow and labels have none.
+    `bits` is the number of bits that a 16-bit file uses. Such a file is rejected if `bits` is None.
 
     Raises:
         WrongSize: Not of the frame's size.
         DamagedFile: Undecodable, cut off, not 8 bits a channel, of another kind, or larger than MAX_PIXELS.
     """
     path = Path(path)
-    return decode_image(path, read_bytes(path), chosen(path, part))
+    return decode_image(path, read_bytes(path), chosen(path, part), bits)
 
 
 def whole(size: tuple[int, int]) -> Window:
@@ -53,12 +56,28 @@ def chosen(path: Path, part: FramePart | None) -> Choose:
     return whole if part is None else partial(part.within, path)
 
 
-def decode_image(path: Path, data: bytes, choose: Choose) -> UInt8[np.ndarray, "h w 3"]:
+def decode_image(
+    path: Path, data: bytes, choose: Choose, bits: int | None = None
+) -> UInt8[np.ndarray, "h w 3"]:
     """The window that `choose` takes of a picture in a file's bytes, as `read_image` reads it."""
     image = _decode_full_depth(path, data, choose)
-    if image.dtype != np.uint8:
-        raise DamagedFile(path, f"has {image.dtype} values, a picture must have 8 bits a channel")
-    return image
+    if image.dtype == np.uint8:
+        return image
+    if bits is None:
+        remedy = "convert it to 8 bits, or state the bits that it uses in the column `bits` of pairs.csv"
+        raise DamagedFile(path, f"has {image.dtype} values (16 bits per channel): {remedy}")
+    if (largest := int(image.max())) >> bits:
+        raise DamagedFile(path, f"holds values up to {largest}, which need more than the stated {bits} bits")
+    return to_8_bits(image.astype(np.uint16, copy=False), bits)
+
+
+def has_16_bits(data: bytes) -> bool:
+    """Return whether the bytes of a PNG, PPM or PGM file hold 16 bits per channel."""
+    if data.startswith(png.SIGNATURE):
+        return data[24:25] == b"\x10"
+    header = _PNM.match(data)
+    largest = header and re.match(rb"(?:\s|#[^\n]*)*(\d{1,9})", data[header.end() : header.end() + 1024])
+    return bool(largest and int(largest[1]) > 255)
 
 
 def read_full_depth(path: Path) -> UInt8[np.ndarray, "H W 3"] | UInt16[np.ndarray, "H W 3"]:

@@ -146,26 +146,26 @@ def test_masks_and_sparse_truth(tmp_path: Path, drive: Sequence) -> None:
 
 
 FAULTS = {
-    "unknown column": (
-        {"lables1": "x"},
-        r"pairs.csv line 2: no column is called 'lables1': there are image1",
-    ),
+    "a scale that is no number": ({"scale_u": "half"}, "line 2: scale_u is 'half'"),
+    "an ambiguous scale": ({"scale_v": "1,280"}, "line 2: scale_v is '1,280'.* 1.280 or 1280"),
+    "unknown channels": ({"instance_channels": "cyan"}, "line 2: instance_channels is 'cyan'"),
+    "dsec in a .flo file": ({"encoding": "DSEC"}, "line 2: .*dsec .*flow/0.flo"),
     "no second frame": ({"image2": ""}, r"line 2: has no image2, which every row needs"),
     "a pair twice": (
         {"image1": "frames/1.png", "image2": "frames/2.png"},
-        r"line 3: the pair frames/1.png frames/2.png is there before, in .*line 2",
+        r"line 3: the pair frames/1.png frames/2.png .* line 2",
     ),
     "a pair twice, by another name": (
         {"image1": "frames/../frames/1.png", "image2": "./frames/2.png"},
-        r"line 3: the pair frames/1.png frames/2.png is there before",
+        r"line 3: the pair frames/1.png frames/2.png",
     ),
     "one frame": ({"image2": "frames/0.png"}, "image1 and image2 are the same file"),
     "a strange split": (
-        {"split": "validation"},
-        "split is 'validation': expected train, val, test or nothing",
+        {"split": "holdout"},
+        "split is 'holdout': expected train, val, test or nothing",
     ),
     "a strange encoding": ({"encoding": "sintel"}, "encoding is 'sintel': expected kitti, virtual-kitti"),
-    "png without one": ({"flow": "flow/0.png"}, "flow/0.png is a png: its encoding must be kitti or virtual"),
+    "png without one": ({"flow": "flow/0.png"}, "flow/0.png .* encoding must be kitti"),
 }
 
 
@@ -247,16 +247,16 @@ def test_classes_of_ones_own(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("4,,lake,water,,", "line 6: 'lake' has the common class 'water': write one of road, sidewalk"),
+        ("4,,lake,water,,", "line 6: 'lake' .* 'water': write one of road, sidewalk"),
         ("4,,lake,,,", "line 6: 'lake' has no common class: write one of"),
-        ("4,,dog,vegetation,,yes", "'dog' can move, but is vegetation: losses take person"),
+        ("4,,dog,vegetation,,yes", "'dog' can move, but is vegetation"),
         ("4,,bus,car,,no", "'bus' cannot move, but is car"),
-        ("3,,lake,terrain,,", "3 is there before, in .* line 2"),
-        ("4,,lawn,terrain,,", "lawn is there before, in .* line 2"),
+        ("3,,lake,terrain,,", "line 6: 3 .* line 2"),
+        ("4,,lawn,terrain,,", "line 6: lawn .* line 2"),
         ("254,,lake,terrain,,", "id is '254': expected a number from 0 to 253, or 255"),
         ("4,,lake,terrain,perhaps,", "thing is 'perhaps': expected yes, no or nothing"),
         ("4,#12,lake,terrain,,", "color is '#12': expected red, green and blue"),
-        ("4,,lake,terrain,,,,", "has 8 cells, the header has 6 columns"),
+        ("4,,lake,terrain,,,,x", "line 6: has 8 cells.* 6 columns"),
     ],
 )
 def test_a_wrong_class_is_named(line: str, message: str, tmp_path: Path) -> None:
@@ -272,7 +272,7 @@ def test_label_files_have_up_to_255_colours(tmp_path: Path) -> None:
     write_image(tmp_path / "a.png", np.full((2, 3, 3), (0, 0, 254), np.uint8))
     assert (read_labels(tmp_path / "a.png", read_classes(tmp_path / "classes.csv")) == 7).all()
     (tmp_path / "classes.csv").write_text("\n".join(lines))
-    with pytest.raises(ValueError, match="has 256 colours"):
+    with pytest.raises(ValueError, match="has 256 colors"):
         read_classes(tmp_path / "classes.csv")
 
 

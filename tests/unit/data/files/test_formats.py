@@ -413,7 +413,7 @@ def test_an_array_is_flow_in_either_order(tmp_path: Path, rng: np.random.Generat
     np.save(tmp_path / "far.npy", np.full((5, 7, 2), 1e300))
     assert not read_flow(tmp_path / "far.npy")[1].any()
     np.save(tmp_path / "d.npy", flow[..., 0])
-    with pytest.raises(DamagedFile, match=r"float32\(5, 7\), expected float of shape"):
+    with pytest.raises(DamagedFile, match=r"float32\(5, 7\), expected floats of shape \(H, W, 2\)"):
         read_flow(tmp_path / "d.npy")
     content = (tmp_path / "a.npy").read_bytes()
     (tmp_path / "e.npy").write_bytes(content.replace(b"'<f4'", b"',f4'"))  # A SyntaxError of numpy's.

@@ -1,0 +1,111 @@
+"""The table of pairs, `pairs.csv` or `pairs.jsonl`, which names the files of a custom dataset."""
+
+import os
+from collections import Counter
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.data.files.channels import Channels, parse_channels
+from semraft.data.files.flow_units import FLOW_ENCODINGS, FlowUnits
+from semraft.data.files.locate import FileLocator, fold_name, unprotect_path
+from semraft.data.files.table_rows import Row, keyword, read_rows
+
+TABLES = ("pairs.csv", "pairs.jsonl")
+FILES = {
+    **{name: name for name in ("image1", "image2", "flow", "valid")},
+    **{name: name for name in ("labels1", "labels2", "instances1", "instances2")},
+    "occlusion": "occluded1",
+    "invalid": "invalid",
+}
+"""Column that holds a path -> the role of the file."""
+COLUMNS = (*FILES, "encoding", "scale_u", "scale_v", "sparse", "instance_channels", "bits", "scene", "split")
+SPLITS = {"train": "train", "training": "train", "val": "val", "validation": "val", "valid": "val"}
+SPLITS |= {"test": "test", "testing": "test"}
+"""Spelling of a split, in a cell or as a folder name -> the split."""
+_ENCODINGS = {keyword(name): name for name in FLOW_ENCODINGS}
+
+
+class Storage(NamedTuple):
+    """How the files of a pair store their values."""
+
+    units: FlowUnits
+    sparse: bool | None
+    instance_channels: Channels
+    bits: int | None
+    """Number of bits that 16-bit frames use."""
+
+    def stated(self) -> list[str]:
+        """Return the settings that the table states. They are part of the dataset's fingerprint."""
+        settings = (
+            self.units.encoding,
+            {True: "yes", False: "no", None: None}[self.sparse],
+            self.units.scale != (1, 1) and f"scale {self.units.scale}",
+            " ".join(self.instance_channels),
+            self.bits and f"{self.bits} bits",
+        )
+        return [text for text in settings if text]
+
+
+class PairRow(NamedTuple):
+    """A checked row of the table."""
+
+    paths: dict[str, str]
+    """Role -> path of the file, relative to the table."""
+    storage: Storage
+    scene: str
+    split: str
+
+
+def read_pair_table(path: Path) -> dict[str, PairRow]:
+    """Read a table of pairs, and return its rows by pair id.
+
+    The id is the path of the first frame without its suffix. Pairs that share a first frame have the paths of
+    both frames as their id. The scene defaults to the folder of the first frame, and the split to `train`.
+
+    Raises:
+        ValueError: If a row is invalid or repeats a pair. The message names the line.
+    """
+    locator, root = FileLocator(path.parent), str(path.parent)
+    rows, seen, spellings = [], dict[tuple[str, ...], str](), dict[str, str]()
+    for row in read_rows(path, COLUMNS, ("image1", "image2")):
+        paths = {role: locator.locate(text) for column, role in FILES.items() if (text := row.get(column))}
+        if absent := [name for name in ("image1", "image2") if name not in paths]:
+            raise row.fault(f"has no {absent[0]}, which every row needs")
+        pair = paths["image1"], paths["image2"]
+        files = tuple(os.path.normpath(os.path.join(root, name)) for name in pair)
+        if files in seen:
+            raise row.fault(f"the pair {' '.join(pair)} appears already in {seen[files]}")
+        if files[0] == files[1]:
+            raise row.fault(f"image1 and image2 are the same file, {pair[0]}")
+        seen[files] = row.place
+        storage = _read_storage(row)
+        if "flow" in paths and (mismatch := storage.units.mismatch(paths["flow"])):
+            raise row.fault(mismatch)
+        scene = unprotect_path(row.values.get("scene", ""))
+        if scene and "/" not in scene:  # `North` and `north` are one scene, but paths are case-sensitive.
+            scene = spellings.setdefault(fold_name(scene), scene)
+        split = row.choice("split", SPLITS) or "train"
+        rows.append(PairRow(paths, storage, scene or Path(pair[0]).parent.as_posix(), split))
+    stems = [Path(row.paths["image1"]).with_suffix("").as_posix() for row in rows]
+    uses = Counter(stems)
+    return {
+        stem
+        if uses[stem] == 1
+        else "+".join(unprotect_path(row.paths[name]) for name in ("image1", "image2")): row
+        for stem, row in zip(stems, rows, strict=True)
+    }
+
+
+def _read_storage(row: Row) -> Storage:
+    scale_u, scale_v = (row.number(column) for column in ("scale_u", "scale_v"))
+    if 0 in (scale_u, scale_v):
+        raise row.fault("scale_u or scale_v is 0: expected the number of pixels per stored unit")
+    bits = row.number("bits")
+    if bits is not None and bits not in range(8, 17):
+        raise row.fault(f"bits is {row.values['bits']!r}: expected a number from 8 to 16")
+    try:
+        channels = parse_channels(text) if (text := row.get("instance_channels")) else ()
+    except ValueError as error:
+        raise row.fault(f"instance_channels is {text!r}: {error}") from error
+    units = FlowUnits(row.choice("encoding", _ENCODINGS), (scale_u or 1.0, scale_v or 1.0))
+    return Storage(units, row.flag("sparse"), channels, None if bits is None else int(bits))

@@ -1,0 +1,56 @@
+"""Encodings of flow files that do not store pixels, and the conversion of their values to pixels."""
+
+from pathlib import Path
+from typing import Literal, NamedTuple, get_args
+
+import numpy as np
+from jaxtyping import Bool, Float32
+
+from semraft.data.files.formats import Encoding, read_flow
+from semraft.sample import FramePart
+
+FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "relative", "grid-sample"]
+FLOW_ENCODINGS: tuple[FlowEncoding, ...] = get_args(FlowEncoding)
+PNG_ENCODINGS: dict[FlowEncoding | None, Encoding] = {
+    "kitti": "kitti",
+    "virtual-kitti": "virtual-kitti",
+    "dsec": "kitti",
+}
+"""Encoding of a 16-bit PNG file -> the encoding that `read_flow` decodes it with."""
+RELATIVE_ENCODINGS = tuple(name for name in FLOW_ENCODINGS if name not in PNG_ENCODINGS)
+"""Encodings whose unit depends on the image size."""
+
+
+class FlowUnits(NamedTuple):
+    """How to turn the values of a flow file into pixels, with u to the right and v down."""
+
+    encoding: FlowEncoding | None = None
+    scale: tuple[float, float] = (1.0, 1.0)
+    """Factors for u and v, applied after the encoding."""
+
+    def mismatch(self, path: str) -> str:
+        """Return a message if the encoding cannot be that of this file, and otherwise an empty string."""
+        is_png = path.lower().endswith(".png")
+        if is_png and self.encoding not in PNG_ENCODINGS:
+            return f"the flow {path} is a PNG file: its encoding must be kitti, virtual-kitti or dsec"
+        if not is_png and self.encoding == "dsec":
+            return f"the encoding dsec is for PNG files, but the flow is {path}"
+        return ""
+
+    def read(
+        self, path: Path, part: FramePart | None = None, use_mask: bool = True
+    ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
+        """Read a flow file as `read_flow` does, and convert the flow to pixels."""
+        flow, valid = read_flow(path, PNG_ENCODINGS.get(self.encoding), part, use_mask=use_mask)
+        height, width = part.frame if part else valid.shape
+        pixels_per_unit: dict[FlowEncoding | None, tuple[float, float]] = {
+            "dsec": (0.5, 0.5),  # DSEC has 128 steps per pixel, and KITTI has 64.
+            "carla": (width / 2, -height / 2),
+            "shift": (width, width),
+            "relative": (width, height),
+            "grid-sample": (width / 2, height / 2),
+        }
+        if self.encoding == "shift":
+            flow = flow[..., ::-1]
+        factors = np.multiply(pixels_per_unit.get(self.encoding, (1, 1)), self.scale).astype(np.float32)
+        return (flow if (factors == 1).all() else flow * factors), valid

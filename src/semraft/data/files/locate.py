@@ -1,0 +1,70 @@
+"""Paths in a table as people write them on Windows and macOS, resolved to the files that exist."""
+
+import functools
+import os
+import unicodedata
+from pathlib import Path
+
+from semraft.storage.spreadsheet import looks_like_formula, unescape_formula
+
+
+def fold_name(text: str) -> str:
+    """Normalize a name or a path for comparison: letter case, Unicode form, backslashes and line endings."""
+    return unicodedata.normalize("NFC", text).casefold().replace("\\", "/").replace("\r\n", "\n")
+
+
+def protect_path(text: str) -> str:
+    """Put `./` before a path that would look like a formula or a comment, or lose a leading space."""
+    return f"./{text}" if _needs_protection(text) else text
+
+
+def unprotect_path(text: str) -> str:
+    """Undo `protect_path`."""
+    return text[2:] if text.startswith("./") and _needs_protection(text[2:]) else text
+
+
+def _needs_protection(text: str) -> bool:
+    return looks_like_formula(text) or text.startswith("#") or text[:1].isspace()
+
+
+class FileLocator:
+    """Resolves the paths of a table below a root folder. Each folder is listed once."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._names = functools.cache(self._list)
+        self._folded = functools.cache(self._fold)
+        self._folder = functools.cache(self._correct)
+
+    def locate(self, text: str) -> str:
+        """Return a path as the file system spells it.
+
+        A path that exists as written is returned unchanged. Otherwise backslashes separate folders, and a
+        name matches the one file that differs from it only in letter case or Unicode form.
+        """
+        folder, name = os.path.split(text)
+        if name in self._names(folder):
+            return text
+        return self._correct(unescape_formula(text).replace("\\", "/"))
+
+    def _correct(self, text: str) -> str:
+        folder, name = os.path.split(text)
+        if not name:
+            return text
+        folder = self._folder(folder)
+        if name not in self._names(folder):
+            name = self._folded(folder).get(fold_name(name)) or name
+        return os.path.join(folder, name)
+
+    def _list(self, folder: str) -> frozenset[str]:
+        try:
+            return frozenset(os.listdir(self._root / folder))
+        except OSError:
+            return frozenset()
+
+    def _fold(self, folder: str) -> dict[str, str]:
+        """Map each folded name to the actual name, or to an empty string if several names fold alike."""
+        found: dict[str, str] = {}
+        for name in self._names(folder):
+            found[fold_name(name)] = "" if fold_name(name) in found else name
+        return found

@@ -1,0 +1,183 @@
+"""A table that is written in any ordinary spreadsheet form reads back the same."""
+
+import csv
+import io
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from semraft.data.class_table import COMMON, read_classes, write_classes
+from semraft.data.datasets.pair_table import read_pair_table
+from semraft.data.held_out import part_of_split
+from semraft.sample import FlowDataset, Pair, SourceClass
+from semraft.storage.records import read_table
+from semraft.storage.spreadsheet import format_csv
+
+quick = settings(max_examples=60, deadline=None, derandomize=True)
+ONE_LINE = st.text("abcß é€ 7,;\"'=+-@.", min_size=1, max_size=8).map(str.strip).filter(bool)
+TEXT = ONE_LINE | st.builds("{}\n{}".format, ONE_LINE, st.text("abc", min_size=1, max_size=3))
+CASES = st.sampled_from([str, str.upper, str.title])
+FORMS = st.fixed_dictionaries(
+    {
+        "delimiter": st.sampled_from(",;\t"),
+        "encoding": st.sampled_from(["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "cp1252"]),
+        "line_end": st.sampled_from(["\n", "\r\n", "\r"]),
+        "quoting": st.sampled_from([csv.QUOTE_MINIMAL, csv.QUOTE_ALL]),
+        "header_case": CASES,
+        "value_case": CASES,
+        "titles": st.lists(st.sampled_from(["", "My drives", 'Drives; "north", 7" screen']), max_size=2),
+        "booleans": st.sampled_from([("no", "yes"), ("FALSE", "TRUE"), ("0", "1")]),
+        "remark": st.none() | TEXT,
+        "order": st.randoms(use_true_random=False),
+        **dict.fromkeys(
+            ["sep_line", "row_numbers", "empty_rows", "backslashes", "decimal_comma"], st.booleans()
+        ),
+    }
+)
+
+
+class Keyword(str):
+    """A cell whose letter case does not matter."""
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("tables")
+
+
+def save(path, rows, form):
+    """Write dicts as a spreadsheet with the settings in `form` would."""
+
+    def cell(value):
+        if isinstance(value, bool):
+            return form["booleans"][value]
+        if isinstance(value, float):
+            return str(value).replace(".", "," if form["decimal_comma"] else ".")
+        if isinstance(value, Path):
+            return str(value).replace("/", "\\" if form["backslashes"] else "/")
+        return form["value_case"](value) if isinstance(value, Keyword) else value
+
+    rows = [row | ({"remarks": form["remark"]} if form["remark"] else {}) for row in rows]
+    columns = form["order"].sample(list(rows[0]), len(rows[0]))
+    table = [
+        list(map(form["header_case"], columns)),
+        *([cell(row[name]) for name in columns] for row in rows),
+    ]
+    if form["row_numbers"]:
+        table = [[number - 1 if number else "", *cells] for number, cells in enumerate(table)]
+    if form["empty_rows"]:
+        table = [*table[:2], [], *table[2:], [""] * len(table[0])]
+    text = io.StringIO()
+    text.write(f"sep={form['delimiter']}{form['line_end']}" * form["sep_line"])
+    for cells in (*([title] for title in form["titles"]), *table):
+        line = io.StringIO()
+        csv.writer(line, delimiter=form["delimiter"], quoting=form["quoting"]).writerow(cells)
+        text.write(line.getvalue().removesuffix("\r\n") + form["line_end"])
+    path.write_bytes(text.getvalue().encode(form["encoding"]))
+    return path
+
+
+PAIRS = st.tuples(
+    TEXT, st.sampled_from(["train", "val", "test"]), st.booleans(), st.sampled_from([0.5, -32.25])
+)
+
+
+@quick
+@given(st.lists(PAIRS, min_size=1, max_size=4), FORMS)
+def test_pairs_read_back(folder, pairs, form):
+    rows = [
+        {
+            "image1": Path(f"a {scene}/{k}.png"),
+            "image2": Path(f"b/{k}.png"),
+            "scene": f"{k}{scene}",
+            "split": Keyword(split),
+            "sparse": sparse,
+            "scale_v": scale,
+            "encoding": Keyword("grid-sample"),
+        }
+        for k, (scene, split, sparse, scale) in enumerate(pairs)
+    ]
+    read = read_pair_table(save(folder / "pairs.csv", rows, form))
+    assert [
+        (row.paths, row.scene, row.split, row.storage.sparse, row.storage.units) for row in read.values()
+    ] == [
+        (
+            {name: str(row[name]) for name in ("image1", "image2")},
+            *(row[name] for name in ("scene", "split", "sparse")),
+            ("grid-sample", (1, row["scale_v"])),
+        )
+        for row in rows
+    ]
+
+
+COLORS = st.tuples(*[st.integers(0, 255)] * 3)
+COLOR_FORMS = st.sampled_from(["#{:02x}{:02x}{:02x}", "{} {} {}", "{},{},{}", "({}, {}, {})"])
+
+
+@quick
+@given(
+    st.lists(st.tuples(TEXT, COLORS, st.sampled_from([*COMMON]), st.booleans()), min_size=1, max_size=4),
+    COLOR_FORMS,
+    FORMS,
+)
+def test_classes_read_back(folder, classes, color_form, form):
+    rows = [
+        {
+            "id": float(3 * k),  # pandas writes ids as floats if a cell of the column is empty.
+            "color": Keyword(color_form.format(*color)),
+            "name": f"{k}{name}",
+            "common": Keyword(common),
+            "thing": thing,
+        }
+        for k, (name, color, common, thing) in enumerate(classes)
+    ]
+    table = read_classes(save(folder / "classes.csv", rows, form))
+    assert table.classes == tuple(
+        (3 * k, f"{k}{name}", color, COMMON[common]) for k, (name, color, common, _) in enumerate(classes)
+    )
+    assert table.stuff == tuple(row["id"] for row in rows if not row["thing"])
+
+
+SCENES = ["north", "old town", "a,b", "-1", "x/y"]
+DATASET = FlowDataset(
+    name="files",
+    split="train",
+    pairs=tuple(
+        Pair(id=f"{scene}/{k}", scene=f"files/{scene}", files={}) for scene in SCENES for k in (0, 1)
+    ),
+    read=lambda pair: None,
+    provides=frozenset(),
+)
+
+
+@quick
+@given(
+    st.lists(st.sampled_from(SCENES), min_size=1, max_size=3, unique=True),
+    st.sampled_from(["", "files/"]),
+    FORMS,
+)
+def test_held_out_lists_read_back(folder, scenes, prefix, form):
+    rows = [{"scene": Path(form["value_case"](prefix + scene))} for scene in scenes]
+    held_out = part_of_split(DATASET, str(save(folder / "list.csv", rows, form)), 0, "val")
+    assert {pair.scene for pair in held_out.pairs} == {f"files/{scene}" for scene in scenes}
+    assert len(held_out) == 2 * len(scenes)
+
+
+@quick
+@given(st.lists(TEXT, min_size=1, max_size=4, unique=True))
+def test_written_text_is_no_formula_and_reads_back(folder, names):
+    (folder / "scores.csv").write_text(
+        format_csv([["id", "epe"], *([name, -1.5] for name in names)]), "utf-8"
+    )
+    assert read_table(folder / "scores.csv") == [{"id": name, "epe": "-1.5"} for name in names]
+    write_classes(
+        folder / "written.csv", [SourceClass(k, name, (0, 0, 0), 0) for k, name in enumerate(names)], False
+    )
+    assert [entry.name for entry in read_classes(folder / "written.csv").classes] == names
+    for name in ("scores.csv", "written.csv"):
+        with (folder / name).open(encoding="utf-8", newline="") as file:
+            assert [
+                cell for row in csv.reader(file) for cell in row if cell[0] in "=+-@" and cell != "-1.5"
+            ] == []

@@ -1,0 +1,90 @@
+"""Tables with mistakes are rejected with their line, and harmless oddities are read."""
+
+import pytest
+
+from semraft.data.datasets.pair_table import read_pair_table
+from semraft.data.files.table_rows import read_rows
+from semraft.storage.records import read_table
+
+TABLE = """image1,image2,scene,split
+a/0.png,a/1.png,north,train
+a/1.png,a/2.png,town,val
+a/2.png,a/3.png,port,val
+"""
+
+
+def read(tmp_path, text):
+    (tmp_path / "pairs.csv").write_bytes(text if isinstance(text, bytes) else text.encode())
+    return read_pair_table(tmp_path / "pairs.csv")
+
+
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        (TABLE.replace("town", '"town'), 3),
+        (TABLE.replace("port,val\n", 'port,"val'), 4),
+        (TABLE.replace("north", '"north').replace("port", '"port'), 2),
+        (TABLE.replace("north", '"north').replace("port", 'port"'), 2),
+        (TABLE.replace("town,val", '"town,"val"'), 3),
+        ("Title\n\n" + TABLE.replace("town", '"town') + "a,b,c,d\n" * 20_000, 5),
+    ],
+    ids=["one", "at the end", "two open", "one closes the other", "in one line", "in a long table"],
+)
+def test_a_stray_quotation_mark_is_rejected_with_its_line(text, line, tmp_path):
+    with pytest.raises(ValueError, match=rf"pairs\.csv line {line}: .*quotation mark"):
+        read(tmp_path, text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        TABLE.replace("town", ' "town" '),
+        TABLE.replace("\n", ",,\n").replace("split,,", "split"),
+        TABLE.replace("image1,image2", "Image 1,image_2").replace(",val", ",Validation"),
+        TABLE.replace("a/1.png,a/2", '# a comment, with "one quote\nimage1,image2,scene,split\na/1.png,a/2'),
+        TABLE.replace("split", "split,flow").replace("train", "train,NA"),
+    ],
+    ids=["spaces", "trailing commas", "spellings", "comment and second header", "placeholder"],
+)
+def test_harmless_oddities_change_nothing(text, tmp_path):
+    assert read(tmp_path, text) == read(tmp_path, TABLE)
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (b"PK\x03\x04\0\0", "workbook"),
+        (b"\x89PNG\0\0\0", "not text"),
+        (b"frame1,image2\na,b\n", "image1.*frame1"),
+    ],
+)
+def test_what_is_not_a_table_is_rejected_with_the_cause(content, cause, tmp_path):
+    with pytest.raises(ValueError, match=rf"pairs\.csv: .*{cause}"):
+        read(tmp_path, content)
+
+
+def test_unknown_columns_are_reported_once(tmp_path, capsys):
+    (tmp_path / "a.csv").write_text(",name,lables1,remarks\n0,a,b,c\n1,d,e,f\n")
+    for _ in range(2):
+        assert [row.values for row in read_rows(tmp_path / "a.csv", ["name", "labels1"], ["name"])] == [
+            {"name": "a"},
+            {"name": "d"},
+        ]
+    (notice,) = capsys.readouterr().err.splitlines()
+    assert all(word in notice for word in ("a.csv", "lables1", "labels1", "remarks"))
+
+
+def test_paths_are_found_as_windows_finds_them_unless_they_exist_as_written(tmp_path):
+    (tmp_path / "Drive").mkdir()
+    for name in ("Drive/Cafe\u0301.png", "a\\b.png", "'=1.png", "=2.png"):
+        (tmp_path / name).touch()
+    rows = read(tmp_path, "image1,image2\nDRIVE\\café.PNG,a\\b.png\n'=1.png,'=2.png\n")
+    assert [[*row.paths.values()] for row in rows.values()] == [
+        ["Drive/Cafe\u0301.png", "a\\b.png"],
+        ["'=1.png", "=2.png"],
+    ]
+
+
+def test_an_apostrophe_in_scores_of_release_0_1_0_is_part_of_the_name(tmp_path):
+    (tmp_path / "per_sample.csv").write_bytes(b"split,id\r\nval,'=a\r\nval,=b\r\n")
+    assert [row["id"] for row in read_table(tmp_path / "per_sample.csv")] == ["'=a", "=b"]
