@@ -1,1 +1,1 @@
-"""Diagnosis of a training from its run directory alone, while it goes on and afterwards."""
+"""Diagnosis of a running or finished training run, based only on the files in its run directory."""

@@ -1,4 +1,4 @@
-"""The diagnosis of a run from its folder: `semraft diagnose`."""
+"""The complete diagnosis of a run directory, as shown by `semraft diagnose`."""
 
 import dataclasses
 from collections.abc import Iterator
@@ -21,40 +21,40 @@ from semraft.storage.records import read_json
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Diagnosis:
-    """A run's verdict, its ranked causes, and notes."""
+    """The verdict on a run, with its ranked causes and notes."""
 
     run: Path
     record: Record
-    """As written; a run without pulse.jsonl has the errors of metrics.jsonl there."""
+    """The run's record. If pulse.jsonl is missing, the training errors of metrics.jsonl replace it."""
     verdict: Verdict
     causes: tuple[RankedCause, ...]
     against: Comparison | None
     other: Record | None
     notes: tuple[str, ...]
-    """Sentences that belong before all else: rollbacks, pairs that are trained on, files that are missing."""
+    """Remarks that qualify the verdict, such as rollbacks, overlapping datasets and missing files."""
 
     @property
     def first_symptom(self) -> Finding | None:
-        """The earliest symptom."""
+        """The earliest symptom, if there is one."""
         return next(iter(self.verdict.symptoms), None)
 
     @property
     def likely(self) -> tuple[RankedCause, ...]:
-        """Causes with a fact for them."""
+        """The causes that have supporting evidence."""
         return tuple(cause for cause in self.causes if cause.evidence_for)
 
     @property
     def ruled_out(self) -> tuple[RankedCause, ...]:
-        """Causes with facts against them alone."""
+        """The causes that have only contradicting evidence."""
         return tuple(cause for cause in self.causes if cause.evidence_against and not cause.evidence_for)
 
     @property
     def not_judged(self) -> tuple[RankedCause, ...]:
-        """Causes that the run's files have no fact of."""
+        """The causes for which the run's files contain too little evidence."""
         return tuple(cause for cause in self.causes if not (cause.evidence_for or cause.evidence_against))
 
     def to_json(self) -> dict[str, Any]:
-        """The diagnosis for programs."""
+        """Return the diagnosis as a JSON-serializable dictionary."""
         first = self.first_symptom
         found = {
             "run": str(self.run),
@@ -74,18 +74,19 @@ class Diagnosis:
 
 
 def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
-    """The diagnosis of a run from its files, finished or not.
+    """Diagnose a finished or unfinished run from its files.
 
     Args:
-        against: A run that went well, to compare with.
+        run: The run directory.
+        against: A healthy run to compare with.
 
     Raises:
-        ValueError: One of the folders is no run.
+        ValueError: If one of the folders is not a run.
     """
     record, lacks = _read(run)
     other = _read(against)[0] if against else None
     compared = compare_records(record, other, against.resolve().name) if other and against else None
-    # That a training gave up stands in verdict.json alone.
+    # Only verdict.json records that training was stopped.
     given = run / VERDICT
     verdict = judge(record, given.is_file() and read_json(given, VerdictFile)["state"] == "stopped")
     return Diagnosis(
@@ -122,16 +123,16 @@ TAKEN = {
     "total_loss": "total_loss",
     "gradient_norm": "gradient_norm",
 }
-"""Name of a training metric in metrics.jsonl -> its name in pulse.jsonl."""
+"""The name in pulse.jsonl for each training metric of metrics.jsonl."""
 
 
 def _read(run: Path) -> tuple[Record, list[str]]:
-    """The record of a run, with the errors of metrics.jsonl where it has no pulse; and what it lacks."""
+    """Read the record of a run, and list what it lacks. metrics.jsonl replaces a missing pulse.jsonl."""
     record = read_record(run)
     lacks = []
     if not len(record.pulse.steps):
         lines = [line for line in read_whole_lines(run / METRICS, MetricsLine) if line["split"] == "train"]
-        unknown = {"true_length_px": 1.0, "length_px": 1.0}  # The motion of the batches.
+        unknown = {"true_length_px": 1.0, "length_px": 1.0}  # The motion of the batches was not recorded.
         pulse = series(
             {"step": line["step"], **unknown} | {new: line[old] for old, new in TAKEN.items() if old in line}
             for line in lines

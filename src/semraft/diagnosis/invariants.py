@@ -1,7 +1,7 @@
-"""Invariants of a training: two numbers that must agree and are found in different ways.
+"""Invariants of a training run: pairs of values that are computed independently and must agree.
 
-A symptom shows that a run is ill; a broken invariant names the cause. `causes.CAUSES` has each with its
-meaning and the experiment that would settle it.
+A symptom shows that a run is unhealthy, whereas a violated invariant identifies the cause. `causes.CAUSES`
+lists each invariant with an explanation and an experiment.
 """
 
 import math
@@ -18,26 +18,26 @@ from semraft.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumul
 
 RATE_RATIO = 1.5
 SWAPPED_FRACS, SWAPPED_ALARM = (1e-4, 0.01), 5.0
-"""Rates of samples that fit better with u and v exchanged: of a sound run, of one to be named; and how much
-likelier the second must be, in nats."""
+"""The fraction of samples that align better with u and v swapped, in a healthy and in a faulty run, and the
+log-likelihood ratio (in nats) that raises an alarm."""
 SCALED_FRACS, SCALED_ALARM = (0.01, 0.12), 12.0
-"""The same of samples that fit better at another length of flow (sound runs: up to 0.011)."""
+"""The same values for samples that align better with rescaled flow. Healthy runs reach 0.011."""
 STANDING_FRACS, STANDING_ALARM = (0.03, 0.3), 12.0
-"""The same of samples whose still pixels fit worse than their moving ones (standing cameras: up to 0.03)."""
+"""The same values for samples whose static pixels align worse. Static cameras reach 0.03."""
 BETWEEN_FRAC = 0.06
-"""Sound labels have up to 0.023 of their borders' pixels between both classes by chance, blended ones 0.1."""
+"""In valid labels, up to 0.023 of the boundary pixels have an intermediate id. Interpolation gives 0.1."""
 NORMALIZATION_FRAC = 0.01
-"""The loss and the mean are over the same pixels: they differ by rounding alone."""
+"""The loss and the mean distance use the same pixels, so they differ only by rounding."""
 HALF_RANGE = 65504.0
 SKIPPED_LINES, SKIPPED_FRAC = 20, 0.5
-"""A scaler looks for its scale by skipping: a few steps at the start, one in 2000 later."""
+"""A gradient scaler normally skips a few steps at the start, and one step in 2000 later."""
 EMPTY_LINES, EMPTY_AT_FIRST = 20, 5
-"""Lines in a row without flow truth, and without any since the start, that are no chance."""
+"""Number of consecutive lines without ground truth that count as a fault, later and at the start."""
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """The outcome of an invariant: its numbers in a sentence, and the first step that breaks it."""
+    """The result of checking an invariant: its values as text, and the first step that violates it."""
 
     text: str
     first_step: int | None = None
@@ -46,11 +46,11 @@ class Check:
 
 
 Invariant = Callable[[Record], Check | None]
-"""A check of a record; None where the record lacks the numbers."""
+"""A function that checks a record. It returns None if the record lacks the required values."""
 
 
 def half_overflow(record: Record) -> Check | None:
-    """The largest correlation is inside the range of float16."""
+    """Check that the largest correlation is within the range of float16."""
     steps, largest = record.pulse.known("correlation_abs_max")
     return _check(
         steps,
@@ -61,7 +61,7 @@ def half_overflow(record: Record) -> Check | None:
 
 
 def learning_rate(record: Record) -> Check | None:
-    """The rate that moves the weights is the schedule's."""
+    """Check that the optimizer uses the learning rate of the schedule."""
     steps, ratio = record.pulse.known("rate_ratio")
     return _check(
         steps,
@@ -72,7 +72,7 @@ def learning_rate(record: Record) -> Check | None:
 
 
 def optimizer_restart(record: Record) -> Check | None:
-    """AdamW's moments have seen no fewer steps than before."""
+    """Check that the step count of AdamW's moment estimates never decreases."""
     steps, missing = record.pulse.finite("optimizer_steps_missing")
     known = steps - missing
     return _check(
@@ -84,9 +84,9 @@ def optimizer_restart(record: Record) -> Check | None:
 
 
 def skipped_steps(record: Record) -> Check | None:
-    """A gradient scaler finds a scale to go on with."""
+    """Check that the gradient scaler finds a scale at which most steps are taken."""
     steps, missing = record.pulse.finite("optimizer_steps_missing")
-    often = np.zeros(1)  # Of the lines up to the first nothing was skipped.
+    often = np.zeros(1)  # No skipped step is counted before the first line.
     if len(steps) > SKIPPED_LINES:
         skipped = np.clip(np.diff(missing), 0, np.diff(steps)) / np.diff(steps)
         often = np.append(often, sliding_window_view(skipped, SKIPPED_LINES).mean(axis=1))
@@ -99,7 +99,7 @@ def skipped_steps(record: Record) -> Check | None:
 
 
 def no_clipping(record: Record) -> Check | None:
-    """The gradient that moves the weights is no longer than --optim.clip-norm."""
+    """Check that the norm of the applied gradient does not exceed --optim.clip-norm."""
     steps, ratio = record.pulse.known("clipped_ratio_max")
     return _check(
         steps,
@@ -110,7 +110,7 @@ def no_clipping(record: Record) -> Check | None:
 
 
 def batch_norm(record: Record) -> Check | None:
-    """Frozen statistics of batch norm stay as they are."""
+    """Check that frozen batch norm statistics stay constant."""
     steps, sums = record.pulse.known("batch_norm_sum")
     asked = record.config.model.batch_norm
     if asked != "freeze":
@@ -124,7 +124,7 @@ def batch_norm(record: Record) -> Check | None:
 
 
 def flow_truth(record: Record) -> Check | None:
-    """Batches have pixels with flow truth."""
+    """Check that the batches contain ground-truth flow, unless the run learns only from its loss terms."""
     steps, part = record.pulse.known("trusted_frac")
     data, optim = record.config.data, record.config.optim
     shares = dict(parse_mixture(data.train))
@@ -138,10 +138,10 @@ def flow_truth(record: Record) -> Check | None:
     gaps = np.diff(np.concatenate([[-1], found, [len(part)]])) - 1
     least = np.full(len(gaps), EMPTY_LINES)
     least[0] = EMPTY_AT_FIRST
-    if truth_frac < 1 and len(steps):  # Pairs without truth may follow each other by chance.
+    if truth_frac < 1 and len(steps):  # Pairs without ground truth can be consecutive by chance.
         samples = optim.batch * max(1, int(steps[0]))
         least = np.maximum(least, math.log(FALSE_ALARM) / math.log1p(-truth_frac) / samples)
-    if data.no_truth_in:  # The same, but only the run shows how many pairs have such a condition.
+    if data.no_truth_in:  # Here the fraction of such pairs must be estimated from the run itself.
         least[0] = max(least[0], EMPTY_LINES)
         if 0 < len(found) < len(part):
             least = np.maximum(least, math.log(FALSE_ALARM) / math.log1p(-len(found) / len(part)))
@@ -157,14 +157,14 @@ def flow_truth(record: Record) -> Check | None:
 
 
 def invalid_zeros(record: Record) -> Check | None:
-    """Pixels with a flow of exactly 0 fit their pictures as well as those that move."""
+    """Check that pixels with exactly zero flow align the images as well as moving pixels do."""
     how = "have zero-flow pixels that align the images worse than their moving pixels"
     why = "pixels without ground truth are marked as valid"
     return _samples(record, "false_still_samples", STANDING_FRACS, STANDING_ALARM, how, why)
 
 
 def swapped_flow(record: Record) -> Check | None:
-    """Samples fit their pictures as given, not with u and v exchanged."""
+    """Check that the ground truth aligns the images better as given than with u and v swapped."""
     how = "align their images better with u and v swapped"
     return _samples(
         record,
@@ -177,7 +177,7 @@ def swapped_flow(record: Record) -> Check | None:
 
 
 def flow_scale(record: Record) -> Check | None:
-    """Samples fit their pictures at the length of their flow."""
+    """Check that the ground truth aligns the images better at its given scale than at another scale."""
     how = "align their images better with rescaled flow"
     return _samples(
         record,
@@ -190,7 +190,7 @@ def flow_scale(record: Record) -> Check | None:
 
 
 def label_resize(record: Record) -> Check | None:
-    """Pixels at borders have the class of one of both sides."""
+    """Check that each pixel at a label boundary has the class of one of the two sides."""
     steps, part = record.pulse.known("between_classes_frac")
     how = "of the boundary pixels have a class id between the ids of their neighbors"
     return _check(
@@ -203,7 +203,7 @@ def label_resize(record: Record) -> Check | None:
 
 
 def normalization(record: Record) -> Check | None:
-    """The flow loss is the mean L1 distance over the pixels that --loss.normalize asks for."""
+    """Check that the flow loss equals the mean L1 distance over the pixels that --loss.normalize selects."""
     asked = record.config.loss.normalize
     steps, loss, distance_px = with_truth(record.pulse, "flow_loss", "l1_px")
     ratio = np.maximum(loss, 1e-9) / np.maximum(distance_px, 1e-9)
@@ -219,20 +219,20 @@ def normalization(record: Record) -> Check | None:
 
 PULLING_SHARE_PCT = 12.0
 PULL = 1.25
-"""A floor so many times the value is more than the difference that noise makes."""
+"""A term's value on the ground truth must exceed its value on the prediction by this factor to count."""
 RULED = 0.05
-"""A value below this part of the floor: the flow is the one that the term prefers."""
+"""If a term falls below this fraction of its value on the ground truth, it determines the flow."""
 LINES_PER_PULL, MAX_PULLS = 10, 10
-"""A long run has more batches that pull by chance. A bias takes one such batch for every LINES_PER_PULL lines
-that the run will have, at most MAX_PULLS, within twice as many lines."""
+"""A long run has more batches that look biased by chance. A bias therefore requires one such batch per
+LINES_PER_PULL lines of the planned run, at most MAX_PULLS, within twice that number of lines."""
 
 
 def heavy_term(record: Record) -> Iterator[Finding]:
-    """Terms that prefer another flow to the true one, with a large part of the gradient.
+    """Detect terms that pull the flow away from the ground truth with a large fraction of the gradient.
 
-    A term's value on the truth (its floor) above that on the prediction pulls away from the truth. With
-    PULLING_SHARE_PCT of the gradient it biases the flow, the more the less is left to learn; where its value
-    has all but vanished it rules.
+    A term pulls away if its value on the ground truth (its floor) is higher than its value on the
+    prediction. Above PULLING_SHARE_PCT of the gradient, it biases the flow, especially late in training. If
+    its value has almost vanished, it dominates the flow.
     """
     for term in (chosen.name for chosen in record.config.loss.terms):
         names = (f"{quantity}_{term}" for quantity in ("share_pct", "floor", "value"))
@@ -254,9 +254,9 @@ def heavy_term(record: Record) -> Iterator[Finding]:
 def _lasting_pull(
     record: Record, steps: Int64[np.ndarray, " N"], pulls: Bool[np.ndarray, " N"]
 ) -> int | None:
-    """The first line from which on more batches pull than by chance."""
+    """Return the first line from which more batches look biased than chance explains."""
     for at in np.flatnonzero(pulls):
-        # The end of its cycle, not of the run: an extension must not undo an earlier verdict.
+        # Use the end of the cycle, not of the run, so that an extension cannot change an earlier verdict.
         _, end, _ = record.config.optim.cycle_at(int(steps[at]) - 1)
         count = np.clip(end * (at + 1) // steps[at] // LINES_PER_PULL, 1, MAX_PULLS)
         if pulls[at : at + 2 * count].sum() >= count:
@@ -265,20 +265,20 @@ def _lasting_pull(
 
 
 def _weight_since(record: Record, term: str, seen: int) -> int:
-    """The step since which a term has had the weight it has at `seen`, if it jumped there; else `seen`."""
+    """Return the last step up to `seen` at which the weight of a term jumped, or `seen` if it never did."""
     steps, weight = record.pulse.between(0, seen).known(f"weight_{term}")
-    jumps = np.flatnonzero((weight[1:] > 2 * weight[:-1]) & (weight[:-1] > 0))  # Not where it begins.
+    jumps = np.flatnonzero((weight[1:] > 2 * weight[:-1]) & (weight[:-1] > 0))  # Ignore the term's start.
     return int(steps[jumps[-1] + 1]) if len(jumps) else seen
 
 
 def alarm(hits: Values, seen: Values, fracs: tuple[float, float], height: float) -> int | None:
-    """The line at which hits became as frequent as the second of `fracs`, by a cumulative sum.
+    """Find the line at which the rate of hits rises to the alarming rate, with a cumulative sum.
 
     Args:
-        hits: Of each line.
-        seen: The number of possible hits.
-        fracs: Usual and alarming rates.
-        height: Log likelihood ratio of an alarm.
+        hits: The number of hits in each line.
+        seen: The number of possible hits in each line.
+        fracs: The usual rate and the alarming rate.
+        height: The log-likelihood ratio that raises an alarm.
     """
     usual, alarming = fracs
     gains = hits * np.log(alarming / usual) + (seen - hits) * np.log((1 - alarming) / (1 - usual))
@@ -289,7 +289,7 @@ def alarm(hits: Values, seen: Values, fracs: tuple[float, float], height: float)
 def _samples(
     record: Record, quantity: str, fracs: tuple[float, float], height: float, how: str, why: str
 ) -> Check | None:
-    """The check of the rate of samples that are counted in `quantity`."""
+    """Check the fraction of samples that the statistic `quantity` counts as inconsistent."""
     steps, hits, seen = record.pulse.finite(quantity, "seen_samples")
     usual, alarming = fracs
     checked = float(with_truth(record.pulse, "seen_samples")[1].sum())
@@ -310,7 +310,7 @@ def _check(
     passed: Callable[[], str],
     is_conclusive: bool = True,
 ) -> Check | None:
-    """The check of lines at `steps`, broken from place `at` on or not at all; None without lines."""
+    """Build the result of a check that fails from index `at` on, or passes. Return None without lines."""
     if not len(steps):
         return None
     return Check(passed(), is_conclusive=is_conclusive) if at is None else Check(breach(at), int(steps[at]))

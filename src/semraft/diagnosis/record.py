@@ -1,4 +1,4 @@
-"""The record of a run: its .jsonl files as arrays over steps."""
+"""Loading of a run's .jsonl files as arrays indexed by step."""
 
 import math
 from collections import Counter
@@ -16,23 +16,23 @@ from semraft.runs.schema import MetricsLine, StepLine
 from semraft.storage.records import DamagedFile, lines_of
 
 Line = dict[str, Any]
-"""A line of a .jsonl file: `step`, and numbers by name."""
+"""One line of a .jsonl file, with the key `step` and named values."""
 Values = Float64[np.ndarray, " N"]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Series:
-    """Lines of one file as arrays: a number a line for each name, NaN where a line lacks it."""
+    """The lines of one file as arrays, with one value per line and NaN where a line lacks the value."""
 
     steps: Int64[np.ndarray, " N"]
     values: Mapping[str, Values]
 
     def get(self, name: str) -> Values:
-        """The values of a name; NaN everywhere if no line has it."""
+        """Return the values of a name, or only NaN if no line has it."""
         return self.values.get(name, np.full(len(self.steps), np.nan))
 
     def __add__(self, later: "Series") -> "Series":
-        """The lines of both."""
+        """Concatenate two series."""
         return Series(
             steps=np.concatenate([self.steps, later.steps]),
             values={
@@ -42,21 +42,21 @@ class Series:
         )
 
     def between(self, first: int, last: int) -> "Series":
-        """The lines of these steps."""
+        """Select the lines from step `first` to step `last`, inclusive."""
         return self.where((self.steps >= first) & (self.steps <= last))
 
     def where(self, there: Bool[np.ndarray, " N"]) -> "Series":
-        """The lines at these places."""
+        """Select lines with a boolean mask."""
         return Series(steps=self.steps[there], values={name: v[there] for name, v in self.values.items()})
 
     def known(self, *names: str) -> tuple[np.ndarray, ...]:
-        """The steps that have values of all these names, and the values of each."""
+        """Return the steps that have a value for every name, followed by the values of each name."""
         found = [self.get(name) for name in names]
         there = ~np.isnan(found).any(axis=0)
         return self.steps[there], *(values[there] for values in found)
 
     def finite(self, *names: str) -> tuple[np.ndarray, ...]:
-        """As `known`, without NaN and infinity."""
+        """Return the result of `known`, without the steps at which a value is infinite."""
         steps, *found = self.known(*names)
         there = np.isfinite(found).all(axis=0)
         return steps[there], *(values[there] for values in found)
@@ -64,21 +64,21 @@ class Series:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Record:
-    """The files of a run as far as it has come."""
+    """The configuration and the statistics that a run has written so far."""
 
     config: RunConfig
     pulse: Series
-    """Every few steps, cheap (pulse.jsonl)."""
+    """The cheap statistics that are recorded every few steps (pulse.jsonl)."""
     health: Series
-    """Rarely, with gradients (health.jsonl)."""
+    """The gradient statistics that are recorded less often (health.jsonl)."""
     validation: Mapping[str, Series] = field(default_factory=dict)
-    """Split -> its metrics."""
+    """The metrics of each validation set."""
     begin: int = 0
-    """The step that it begins after: later than 0 for a cycle of an extended run."""
+    """The step after which the record begins. It is above 0 for a later cycle of an extended run."""
 
     @property
     def last_step(self) -> int:
-        """The last step it has a line of."""
+        """The last step for which statistics were recorded."""
         return max((int(part.steps[-1]) for part in (self.pulse, self.health) if len(part.steps)), default=0)
 
     @property
@@ -89,10 +89,11 @@ class Record:
 
 
 def by_cycle(record: Record) -> Iterator[Record]:
-    """The record of each cycle of the learning rate, as of a run from the weights of the one before.
+    """Split a record into one record per learning-rate cycle.
 
-    A new cycle's high rate costs at first what the end of the last one had won: within a cycle that is no
-    worsening. The validation at a cycle's begin is that of the weights it starts from.
+    Each cycle is treated as a run that starts from the weights of the previous cycle, because the high rate
+    of a new cycle raises the error for a while, which is not a symptom. The validation at the start of a
+    cycle scores its initial weights.
     """
     optim = record.config.optim
     for number, (begin, end, _) in enumerate(optim.cycles):
@@ -107,19 +108,19 @@ def by_cycle(record: Record) -> Iterator[Record]:
 
 
 MIN_TRUTH_FRAC = 0.001
-"""Lines of batches with less flow truth are left out of series of errors."""
+"""Batches with a smaller fraction of ground-truth pixels are left out of the error curves."""
 
 
 def with_truth(pulse: Series, *names: str) -> tuple[np.ndarray, ...]:
-    """`Series.finite` of the lines that have flow truth; of all lines where it was not counted."""
+    """Apply `Series.finite` to the lines with ground truth, or to all lines if it was not counted."""
     return pulse.where(~(pulse.get("trusted_frac") < MIN_TRUTH_FRAC)).finite(*names)
 
 
 class RecordReader:
-    """Reads a run as far as it has come, and each time only what was written since.
+    """Reads the record of a run incrementally. Each call parses only the newly written lines.
 
     Raises:
-        ValueError: No run lies there, or its configuration can't be read.
+        ValueError: If the folder is not a run, or its configuration cannot be read.
     """
 
     def __init__(self, run: Path) -> None:
@@ -129,7 +130,7 @@ class RecordReader:
         self._record = Record(config=load_config(run / CONFIG), pulse=series(()), health=series(()))
 
     def read(self) -> Record:
-        """The record so far; files that are not there are empty."""
+        """Return the record so far. A missing file counts as empty."""
         known = self._record
         scored = [line for line in self._new(METRICS, MetricsLine) if line["split"] != "train"]
         validation = dict(known.validation)
@@ -151,16 +152,16 @@ class RecordReader:
 
 
 def read_record(run: Path) -> Record:
-    """The record of a run directory; files that are not there are empty.
+    """Read the record of a run directory. A missing file counts as empty.
 
     Raises:
-        ValueError: No run lies there, or its configuration can't be read.
+        ValueError: If the folder is not a run, or its configuration cannot be read.
     """
     return RecordReader(run).read()
 
 
 def series(lines: Iterable[Line]) -> Series:
-    """Lines as arrays. JSON null becomes infinite."""
+    """Convert lines to arrays. A JSON null becomes infinity."""
     lines = list(lines)
     names = dict.fromkeys(name for line in lines for name in line if name not in ("step", "split"))
     return Series(
@@ -177,16 +178,18 @@ def _number(value: Any) -> float:
 
 
 def read_whole_lines(path: Path, shape: type) -> list[Any]:
-    """The records of a .jsonl file in their order, without a last line that is torn; none without a file.
+    """Read the records of a .jsonl file in order, ignoring an incomplete last line.
+
+    A missing file gives an empty list.
 
     Raises:
-        DamagedFile: A whole line is no JSON, or of another shape.
+        DamagedFile: If a complete line is not valid JSON or does not match the schema.
     """
     return _whole_lines(path, shape)[0]
 
 
 def _whole_lines(path: Path, shape: type, begin: int = 0) -> tuple[list[Any], int]:
-    """As `read_whole_lines`, from a byte of the file on; and the number of bytes that the lines have."""
+    """Read the complete lines from a byte offset on, and return them with their size in bytes."""
     content = b""
     if path.exists():
         with path.open("rb") as file:

@@ -1,4 +1,4 @@
-"""Rollback of a run that went wrong: back to a sound checkpoint, and on from there with a change."""
+"""Rollback of a failing run to a healthy checkpoint, from which it resumes with a changed setting."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -11,12 +11,12 @@ from semraft.diagnosis.verdict import Verdict
 from semraft.runs.directory import CHECKPOINTS, ROLLBACKS
 
 GOES_BACK = ("lower-rate", "drop-term")
-"""The values of `when_worse` that need checkpoints to go back to."""
+"""The values of `when_worse` that need earlier checkpoints to roll back to."""
 LOWER_RATE_FRAC = 0.5
 MAX_ROLLBACKS = 3
-"""A run that goes wrong more often is stopped: rollbacks do not help it."""
+"""A run that fails more often than this is stopped, because rollbacks evidently do not help."""
 VALIDATED_STEPS = 180
-"""Length of the longest runs that symptoms were validated on (docs/reference/diagnosis.md)."""
+"""Longest run in which `when_worse` acts on statistical symptoms (docs/reference/diagnosis.md)."""
 OF_ANY_LENGTH = (
     "non-finite",
     "no-flow-truth",
@@ -28,28 +28,28 @@ OF_ANY_LENGTH = (
     "batch-norm",
     "normalization",
 )
-"""Causes that compare numbers of the same step: no chance grows with the length of a run."""
+"""Causes that compare values of one step, so their false-positive rate does not grow in long runs."""
 NOT_VALIDATED = ("worse-than-start", "refinements-undone", "inactive-context", "no-better-than-zero-flow")
-"""Symptoms whose false alarms were not counted yet: nothing is done about them."""
+"""Symptoms that `when_worse` ignores, because they were not measured on enough runs."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Rollback:
-    """A line of rollbacks.jsonl: a run went back to `step` and on from there, changed."""
+    """One line of rollbacks.jsonl: the run rolled back to `step` and resumed with a change."""
 
     step: int
     seen_at: int
-    """The step at which it was found to have gone wrong."""
+    """The step at which the failure was detected."""
     first_step: int
     cause: str
     evidence: str
     rate_frac: float = 1.0
-    """Factor of every later learning rate."""
+    """The factor that is applied to all later learning rates."""
     dropped: str = ""
-    """The loss term that was taken out."""
+    """The loss term that was removed."""
 
     def text(self) -> str:
-        """In words."""
+        """Describe the rollback in one sentence."""
         what = f"without {self.dropped}" if self.dropped else f"at {self.rate_frac:g} times the learning rate"
         return (
             f"rolled back from step {self.seen_at} to {self.step} and resumed {what}: {self.cause} since "
@@ -58,19 +58,19 @@ class Rollback:
 
 
 def is_acted_on(config: RunConfig, cause: Finding) -> bool:
-    """Whether `when_worse` acts on a cause: one validated over runs as long as this one."""
+    """Return whether `when_worse` acts on a cause, given the length of the run."""
     if cause.name in NOT_VALIDATED:
         return False
     return cause.name in OF_ANY_LENGTH or config.optim.steps <= VALIDATED_STEPS
 
 
 def acted_on(config: RunConfig, verdict: Verdict) -> Finding | None:
-    """The likeliest cause that `when_worse` acts on."""
+    """Return the most likely cause that `when_worse` acts on, if there is one."""
     return next((cause for cause in verdict.causes if is_acted_on(config, cause)), None)
 
 
 def plan(config: RunConfig, cause: Finding, seen_at: int, sound: Iterable[int]) -> Rollback | None:
-    """A rollback to one of the `sound` checkpoints' steps; None if none is from before the cause."""
+    """Plan a rollback to the last of the `sound` steps before the cause, or return None if there is none."""
     before = [step for step in sound if step < cause.first_step]
     if not before:
         return None
@@ -88,7 +88,7 @@ def plan(config: RunConfig, cause: Finding, seen_at: int, sound: Iterable[int]) 
 
 
 def apply_rollbacks(config: RunConfig, rollbacks: Sequence[Rollback]) -> RunConfig:
-    """The configuration that a run goes on with after its rollbacks."""
+    """Return the configuration with which a run continues after its rollbacks."""
     loss, optim = config.loss, config.optim
     for rollback in rollbacks:
         kept = tuple(chosen for chosen in loss.terms if chosen.name != rollback.dropped)
@@ -100,12 +100,12 @@ def apply_rollbacks(config: RunConfig, rollbacks: Sequence[Rollback]) -> RunConf
 
 
 def read_rollbacks(run: Path) -> list[Rollback]:
-    """Those of a run, the first one first."""
+    """Read the rollbacks of a run in chronological order."""
     return read_whole_lines(run / ROLLBACKS, Rollback)
 
 
 def sound_checkpoints(run: Path) -> dict[int, Path]:
-    """Step -> checkpoint, of those that keep their step's number."""
+    """Return the checkpoints that have a step number in their file name, by step."""
     return {
         int(path.stem.rsplit("-", 1)[1]): path
         for pattern in ("step-*.pt", "sound-*.pt")

@@ -1,4 +1,4 @@
-"""The differences of a run from one that went well: settings, quantities, the step where errors part."""
+"""Comparison of a run with a healthy run: settings, statistics, and the step at which errors diverge."""
 
 import dataclasses
 from collections.abc import Iterator, Mapping
@@ -13,25 +13,25 @@ from semraft.diagnosis.record import Record, Series
 from semraft.diagnosis.symptoms import FALSE_ALARM, MIN_LINES, first, relative_error, student_p, welch_p
 
 NOT_COMPARED = ("recipe", "output", "altered", "device", "tracker", "saved_pairs")
-"""Names, places and alterations: a diagnosis goes by symptoms."""
+"""Names, paths and injected faults are not compared, because a diagnosis relies on symptoms only."""
 SAME_BATCH = 1e-4
-"""Largest relative difference of the mean true motion of equal batches: it does not depend on the run."""
+"""Maximum relative difference between the mean ground-truth motions of two identical batches."""
 PARTED_FRAC = 0.05
-"""Least relative difference of errors that have parted."""
+"""Minimum relative difference at which two errors count as diverged."""
 APART_FRAC = 0.2
-"""Least relative difference that counts at a watched step, which is of one batch."""
+"""Minimum relative difference of a gradient statistic, which is measured on a single batch."""
 OF_DATA = ("true_length_px", "trusted_frac", "between_classes_frac")
-"""Quantities of batches alone: equal in two runs that see the same batches."""
+"""Statistics that depend only on the batch, so they are equal in runs that see the same batches."""
 FACTORS = ("rate_ratio", "optimizer_steps_missing", "clipped_ratio_max", "weight_")
-"""Quantities that settings fix: any difference counts."""
+"""Statistics that the configuration determines, so any difference counts."""
 
 OF_STEPS = ("share_pct_", "moved_", "shrinkage_", "gradient_norm_", "floor_")
-"""Quantities of watched steps that are compared."""
+"""The statistics from health.jsonl that are compared."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Parting:
-    """Where two errors part and stay apart, how sure that is, and by how much the one is above the other."""
+    """The step from which two errors diverge, its p-value, and the relative difference from there on."""
 
     step: int
     p: float
@@ -40,7 +40,7 @@ class Parting:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Difference:
-    """A quantity that is other than in the other run, from a step on."""
+    """A statistic that differs between the two runs from a given step on."""
 
     quantity: str
     step: int
@@ -51,22 +51,22 @@ class Difference:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Comparison:
-    """A run beside one that went well."""
+    """The result of comparing a run with a healthy run."""
 
     name: str
     settings: Mapping[str, tuple[str, str]]
-    """Field -> the run's value and the other's, where they differ."""
+    """The values of both runs for each configuration field that differs."""
     shared_lines: int
-    """Lines of pulse.jsonl of the same steps."""
+    """Number of steps that both runs recorded in pulse.jsonl."""
     other_batches_from: int | None
-    """The first step at which the two saw other batches; None: they saw the same."""
+    """The first step at which the runs saw different batches, or None if all batches were the same."""
     parted: Parting | None
     earlier: tuple[Difference, ...]
-    """Differences that came no later than the errors parted, the earliest first."""
+    """The differences that appeared no later than the divergence of the errors, in order of their steps."""
 
 
 def compare_records(record: Record, other: Record, name: str) -> Comparison:
-    """The comparison of a run with another one, which is called `name`."""
+    """Compare a run with another run, whose display name is `name`."""
     counts: list[int] = []
     others_at: list[int] = []
     for quantity in OF_DATA:
@@ -89,7 +89,7 @@ def compare_records(record: Record, other: Record, name: str) -> Comparison:
 
 
 def settings(own: RunConfig, other: RunConfig) -> dict[str, tuple[str, str]]:
-    """Fields that two configurations have otherwise, but those that only say what a run is called."""
+    """Return the fields in which two configurations differ, except for those in NOT_COMPARED."""
     mine, theirs = (
         flat(dataclasses.asdict(config)) | {"loss.terms": config.loss.terms} for config in (own, other)
     )
@@ -101,11 +101,11 @@ def settings(own: RunConfig, other: RunConfig) -> dict[str, tuple[str, str]]:
 
 
 def parting(record: Record, other: Record, paired: bool) -> Parting | None:
-    """The first step from which the run's error is above the other's and stays there.
+    """Find the first step from which the run's error stays above the other run's error.
 
-    The logarithms of both errors, over their batches' motion: by t over windows of MIN_LINES lines, at
-    FALSE_ALARM each, of their differences where batches are the same (motion and all cancel), else by
-    Welch's t. It counts where all that follows is above by PARTED_FRAC as well.
+    The log errors, relative to the motion, are compared in windows of MIN_LINES lines at the level
+    FALSE_ALARM. A paired t-test is used if both runs saw the same batches, and Welch's t-test otherwise. The
+    mean over all later steps must also be higher by PARTED_FRAC.
     """
     steps, *errors = _shared(relative_error(record), relative_error(other))
     if len(steps) < MIN_LINES:
@@ -123,14 +123,17 @@ def parting(record: Record, other: Record, paired: bool) -> Parting | None:
     place = first((p < FALSE_ALARM) & (np.minimum(means, lasting) > np.log1p(PARTED_FRAC)))
     if place is None:
         return None
-    # The window reaches back over lines that have not parted yet.
+    # The start of the window may contain lines from before the divergence.
     since = place + int((windows[place] > means[place] / 2).argmax())
     return Parting(step=int(steps[since]), p=float(p[place]), rise_frac=float(np.expm1(rises[since:].mean())))
 
 
 def _earlier(record: Record, other: Record, until: int, other_batches: int | None) -> Iterator[Difference]:
-    """Quantities that differ at a step up to `until`: of settings and data by any amount, of watched steps by
-    APART_FRAC, these where both saw the same batch."""
+    """Yield the statistics that differ at a step up to `until`.
+
+    For statistics of the settings and the data, any difference counts. Gradient statistics must differ by
+    APART_FRAC, and are compared only at steps at which both runs saw the same batch.
+    """
     if other_batches != 1:
         seen = [name for name in record.pulse.values if name in OF_DATA or name.endswith("_samples")]
         for name in seen:
@@ -145,7 +148,7 @@ def _earlier(record: Record, other: Record, until: int, other_batches: int | Non
 
 
 def _first(own: Series, other: Series, name: str, until: int, apart_frac: float) -> Iterator[Difference]:
-    """The first difference of a quantity; the weight of a term that the other run lacks is 0 there."""
+    """Yield the first difference of a statistic. A term that the other run lacks has weight 0 there."""
     found = other.known(name)
     if name.startswith("weight_") and name not in other.values:
         found = own.steps, 0.0 * own.steps
@@ -165,13 +168,13 @@ def _first(own: Series, other: Series, name: str, until: int, apart_frac: float)
 def _shared(
     own: tuple[np.ndarray, ...], other: tuple[np.ndarray, ...]
 ) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
-    """Steps that both have, and the values of each there, from the steps and values of one quantity."""
+    """Intersect two (steps, values) pairs, and return the common steps and both sets of values."""
     steps, mine, theirs = np.intersect1d(own[0], other[0], return_indices=True)
     return steps, own[1][mine], other[1][theirs]
 
 
 def _text(value: Any) -> str:
-    """A value as one types it."""
+    """Format a value as it is written on the command line."""
     if isinstance(value, tuple | list):
         return " ".join(_text(part) for part in value) or "none"
     return term_text(value) if isinstance(value, TermConfig) else str(value)

@@ -1,4 +1,4 @@
-"""Symptoms in the validations of a run: worse than its start, worse than its best, refinements undone."""
+"""Detectors of validation errors that rise during a run or over the flow update iterations."""
 
 from collections.abc import Iterator
 from itertools import product
@@ -16,12 +16,13 @@ MIN_CHANGE = 0.02
 MIN_VALIDATIONS = 4
 """Number of validations that are needed to detect a rise of the validation error."""
 VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
-"""Numbers of validations in a row, and the times of their usual difference that all are above the best."""
+"""Pairs (count, factor): `count` consecutive validations must all exceed the best level by `factor` times
+the usual difference between validations."""
 MAX_AVERAGED, MAX_LUCK = 8, 3.0
 WORSE_THAN_START_FRAC = 0.1
 UNDONE_FRAC = 0.15
 MIN_RISE_PX = 0.1
-"""A smaller rise of an error is no symptom, however large a part of a small error it is."""
+"""A smaller rise of the error is not a symptom, even if it is large relative to the error."""
 LOW, HIGH = SPEED_EDGES_PX
 SPEED_WORDS = dict(
     zip(SPEEDS, (f"below {LOW} px", f"of {LOW} to {HIGH} px", f"above {HIGH} px"), strict=True)
@@ -29,7 +30,7 @@ SPEED_WORDS = dict(
 
 
 def validation_worsening(record: Record) -> Iterator[Finding]:
-    """A validation error that left its best level in this training, by more than validations differ."""
+    """Detect a validation error that rises above its best level by more than the usual variation."""
     for split, found in record.validation.items():
         steps, epe_px = found.finite("epe")
         steps, epe_px = steps[steps > record.begin], epe_px[steps > record.begin]
@@ -74,11 +75,11 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
 
 
 def refinements_undone(record: Record) -> Iterator[Finding]:
-    """Validations whose last refinement is further from the truth than an earlier one.
+    """Detect validations in which the last iteration has a higher error than an earlier iteration.
 
-    Weights that a run began with and that undo as much are not this run's doing. A network from scratch is
-    held to as many refinements as it is trained with, once it has learnt some flow. An extension is held to
-    both.
+    The run is not flagged if its initial weights showed the same rise. A network that is trained from
+    scratch is checked only on as many iterations as it trains with, and only after it has learned some flow.
+    Both rules also apply to an extension.
     """
     learnt = learnt_at(record)
     for split, found in record.validation.items():
@@ -111,7 +112,7 @@ def main_metric(found: Series) -> str:
 
 
 def refinement_errors(found: Series) -> tuple[np.ndarray, Float64[np.ndarray, "N T"]]:
-    """Steps of the validations that have the error after each refinement, and these errors in px."""
+    """Return the validation steps that recorded the EPE of every iteration, and these errors in px."""
     names = sorted(name for name in found.values if name.startswith("epe_iter_"))
     if not names:
         return np.empty(0, np.int64), np.empty((0, 0))
@@ -120,10 +121,10 @@ def refinement_errors(found: Series) -> tuple[np.ndarray, Float64[np.ndarray, "N
 
 
 def _best_level(epe_px: Values) -> float:
-    """The lowest level of two or more validation errors: the best of many noisy ones is below it by luck.
+    """Estimate the best level of two or more validation errors. The minimum of noisy values is too low.
 
-    It is the least mean of consecutive errors: a third of all, at most MAX_AVERAGED. Such a mean lags behind
-    a falling error, so it is kept within MAX_LUCK times the noise above the best.
+    The level is the lowest moving average over a third of the errors, or at most MAX_AVERAGED of them. An
+    average lags behind a falling error, so the level is at most MAX_LUCK times the noise above the minimum.
     """
     averaged = min(max(len(epe_px) // 3, 1), MAX_AVERAGED)
     mean_px, best_px = sliding_window_view(epe_px, averaged).mean(axis=1).min(), epe_px.min()
@@ -133,11 +134,11 @@ def _best_level(epe_px: Values) -> float:
 
 
 def lasting_since(wrong: Bool[np.ndarray, " N"], record: Record) -> int | None:
-    """The first of the validations at the end that all are `wrong`.
+    """Return the index at which the final streak of `wrong` validations begins, or None.
 
-    One validation is not enough, unless it is the run's last: after the first steps an error may be high.
+    A single validation counts only at the end of the run, because the error may be high in early steps.
     """
-    since = int(np.flatnonzero(np.append(True, ~wrong))[-1])  # After the last that is not.
+    since = int(np.flatnonzero(np.append(True, ~wrong))[-1])  # Follows the last good validation.
     return since if len(wrong) - since >= (1 if _is_over(record) else 2) else None
 
 
@@ -146,7 +147,7 @@ def _is_over(record: Record) -> bool:
 
 
 def _by_speed(found: Series, begin: int) -> Iterator[str]:
-    """The speed of motion that adds most to a rise of the error, and the error at each speed."""
+    """Describe the change of the error in each speed range, starting with the largest contribution."""
     rises = []
     for speed, words in SPEED_WORDS.items():
         steps, epe_px, pixels = found.finite(f"epe_{speed}", f"valid_{speed}")
@@ -158,12 +159,12 @@ def _by_speed(found: Series, begin: int) -> Iterator[str]:
 
 
 def _by_refinement(found: Series, begin: int) -> Iterator[str]:
-    """The refinement from which on the error is above that of the start."""
+    """Describe the iteration from which the error is higher than with the initial weights."""
     steps, errors_px = refinement_errors(found)
     if len(steps) < 2 or steps[0] != begin:
         return
     is_better = errors_px[-1] <= errors_px[0]
-    last = int(np.flatnonzero([True, *is_better])[-1])  # Counted from 1; 0 where none is better.
+    last = int(np.flatnonzero([True, *is_better])[-1])  # Counted from 1, or 0 if none is better.
     if last == 0:
         yield "worse at every iteration"
     elif last < errors_px.shape[1]:

@@ -1,4 +1,4 @@
-"""From the record of a run to its verdict: verdict.json."""
+"""The verdict on a run, which is computed from its record and stored in verdict.json."""
 
 import json
 from collections.abc import Sequence
@@ -22,16 +22,16 @@ State = Literal["healthy", "worse", "diverged", "stopped"]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Verdict:
-    """The state of a run, its symptoms, and its causes: the invariants that it breaks."""
+    """The state of a run, its symptoms, and the invariants that it violates."""
 
     state: State
     first_step: int | None
     causes: tuple[Finding, ...]
-    """The likeliest first; without a broken invariant the symptoms."""
+    """The violated invariants, the most likely cause first. If there are none, the symptoms."""
     symptoms: tuple[Finding, ...]
 
     def to_json(self) -> dict[str, Any]:
-        """The content of verdict.json."""
+        """Return the content of verdict.json."""
         content = asdict(self)
         for found in (*content["causes"], *content["symptoms"]):
             if not found["term"]:
@@ -40,7 +40,7 @@ class Verdict:
 
 
 def judge(record: Record, stopped: bool = False) -> Verdict:
-    """The verdict on a run so far."""
+    """Run all detectors and invariants on a record, and return the verdict."""
     by_step = attrgetter("first_step")
     detectors = (*SYMPTOMS, *VALIDATION_SYMPTOMS)
     found = [symptom for cycle in by_cycle(record) for see in detectors for symptom in see(cycle)]
@@ -51,7 +51,7 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
         for name, cause in CAUSES.items()
         if cause.check and (check := cause.check(record)) and check.first_step is not None
     )
-    # A wrong rate also shrinks the flow, and then a term pulls: terms come last.
+    # Terms come last, because a wrong learning rate also shrinks the flow, which makes a term look biased.
     causes = (*sorted(broken, key=by_step), *sorted(heavy_term(record), key=by_step)) or symptoms
     state: State = "worse" if causes else "healthy"
     if any(symptom.name == "non-finite" for symptom in symptoms):
@@ -63,10 +63,10 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
 
 
 def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) -> None:
-    """Writes verdict.json, whole or not at all, and only where it changes: a disk is slow.
+    """Write verdict.json atomically. The write is skipped if nothing changed, because disks can be slow.
 
     Args:
-        rollbacks: The run's earlier rollbacks, in words.
+        rollbacks: Descriptions of the run's earlier rollbacks.
     """
     more = {"rollbacks": list(rollbacks), "notes": validation_notes(run)}
     content = verdict.to_json() | {name: texts for name, texts in more.items() if texts}
@@ -76,7 +76,7 @@ def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) ->
 
 
 def validation_notes(run: Path) -> tuple[str, ...]:
-    """A sentence for each validation set with pairs that the run trains on (environment.json)."""
+    """Return a warning for each validation set that overlaps with the training pairs."""
     file = run / ENVIRONMENT
     recorded = read_json(file, Environment) if file.is_file() else Environment()
     return tuple(

@@ -1,4 +1,4 @@
-"""The pages of a diagnosis: one for the terminal, and one of HTML with curves."""
+"""Presentation of a diagnosis as terminal text and as an HTML page with curves."""
 
 import textwrap
 from collections.abc import Iterator, Sequence
@@ -18,14 +18,14 @@ from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.quoting import shell_command
 
 WIDTH = 96
-"""Characters of a line of the terminal's page; commands are never broken."""
+"""Line width of the terminal text. Commands are never wrapped."""
 OWN, THIRD = 0, 2
-"""Colours: this run, and the first of what only this run has; 1 is the run beside it."""
+"""Color indices of this run and of the first additional curve. Index 1 is the run it is compared with."""
 LENGTHS, ERRORS = ("length_px", "true_length_px"), ("epe_px", "first_epe_px")
-"""Quantities of a pulse that are shown as quotients."""
+"""Pairs of statistics from pulse.jsonl that are plotted as ratios."""
 NOTHING = Series(steps=np.empty(0, np.int64), values={})
 MAX_DIFFERENCES = 8
-"""Of quantities that differed before errors parted, so many are listed."""
+"""Maximum number of differing statistics that are listed."""
 
 
 def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
@@ -74,14 +74,14 @@ def overview(folder: Path, diagnoses: Sequence[Diagnosis]) -> str:
 
 
 def state_of(diagnosis: Diagnosis) -> str:
-    """The run's state in one sentence."""
+    """Describe the state and the progress of a run in one line."""
     record, verdict = diagnosis.record, diagnosis.verdict
     since = f" since step {verdict.first_step}" if verdict.first_step is not None else ""
     return f"{verdict.state}{since} (step {record.last_step} of {record.config.optim.steps})"
 
 
 def beside(against: Comparison) -> Iterator[str]:
-    """Differences from the run that went well, a sentence each."""
+    """Yield a title, followed by one sentence for each difference from the healthy run."""
     yield f"Compared with {against.name}"
     if not against.shared_lines:
         yield "the runs have no recorded step in common, so they cannot be compared"
@@ -134,7 +134,7 @@ def _wrapped(text: str, indent: str = "") -> str:
 
 
 def write_page(diagnosis: Diagnosis, out: Path) -> None:
-    """Writes the page of HTML."""
+    """Write the diagnosis as an HTML page."""
     names = _names(diagnosis)
     values = {
         "title": f"diagnosis of {names[0]}",
@@ -149,18 +149,18 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
 
 
 def _names(diagnosis: Diagnosis) -> list[str]:
-    """The names of the run and of the one beside it."""
+    """Return the names of the run and of the run that it is compared with."""
     return [diagnosis.run.resolve().name, *([diagnosis.against.name] if diagnosis.against else [])]
 
 
 def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
-    """The curves that the diagnosis goes by, with the first symptom marked in each."""
+    """Yield the charts that the diagnosis is based on, with the first symptom marked in each."""
     record, names = diagnosis.record, _names(diagnosis)
     records = [record, *([diagnosis.other] if diagnosis.other else [])]
     pulses = [found.pulse for found in records]
     likeliest = next(iter(diagnosis.likely), None)
     quantity = CAUSES[likeliest.name].quantities[0] if likeliest and likeliest.is_broken else ""
-    # Without pulse.jsonl both lengths stand in as 1: nothing to draw.
+    # Without pulse.jsonl, both lengths are placeholders with the value 1 and are not plotted.
     known = [part if (part.get("length_px") != 1).any() else NOTHING for part in pulses]
     wanted = [
         (quantity.replace("_", " "), "", "", _by_run(names, pulses, quantity)),
@@ -192,7 +192,7 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
 
 
 def _by_run(names: Sequence[str], series: Sequence[Series], over: str, under: str = "") -> list[Curve]:
-    """A quantity of each run, or its quotient with another one."""
+    """Return one curve per run for a statistic, or for the ratio of two statistics."""
     curves = []
     for color, (name, part) in enumerate(zip(names, series, strict=True)):
         steps, values = part.known(over)
