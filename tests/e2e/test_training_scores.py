@@ -132,15 +132,6 @@ def test_frames_without_ground_truth_train(frames, tmp_path, recipe):
 
 @pytest.mark.parametrize("recipe", ["files-base", "files-semantic"])
 def test_supervised_recipes_name_the_unsupervised_ones(frames, tmp_path, recipe):
-    options = [
-        "--data.root",
-        frames,
-        "--model.arch",
-        "tiny",
-        "--optim.steps",
-        9,
-        "--output",
-        tmp_path / "run",
-    ]
-    _, err = run_command("train", recipe, *SMALL, *options, code=1)
+    options = ["--data.root", frames, *LABELS, "--model.arch", "tiny", "--optim.steps", 9]
+    _, err = run_command("train", recipe, *SMALL, *options, "--output", tmp_path / "run", code=1)
     assert {"files-frames", "files-unsupervised"} <= set(err.splitlines()[-1].split())
