@@ -17,6 +17,7 @@ from tyro.conf import Positional
 from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.listings import print_recipes
+from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.train_command import TRAIN_HELP as TRAIN_HELP
@@ -167,7 +168,12 @@ def run(arguments: Sequence[str]) -> int:
         with command_plugins(command, plugins, options):
             if command in ("train", "study run"):  # Their options depend on the recipe or study.
                 return COMMANDS[command](options) or 0
-            return tyro.cli(COMMANDS[command], args=options, prog=f"semraft {command}") or 0
+            return (
+                tyro.cli(
+                    COMMANDS[command], args=options, prog=f"semraft {command}", registry=plain_metavars()
+                )
+                or 0
+            )
     except KeyboardInterrupt:
         print("semraft: stopped", file=sys.stderr)
         return 1

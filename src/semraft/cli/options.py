@@ -11,9 +11,11 @@ from typing import Annotated, Any, Literal
 import tyro
 from tyro.conf import arg
 
+from semraft.cli.metavars import plain_metavars
 from semraft.compat.options import apply_retired_options, split_retired_options
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
+from semraft.runs.find import is_run, resolve_checkpoint
 
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
 DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.")]
@@ -21,7 +23,7 @@ LabelTable = Annotated[
     IdTable | None, arg(help="The table of the ids in label files, if not the data set's own.")
 ]
 Weights = Annotated[
-    str, arg(help="A name that `semraft weights` lists, or a file of semraft, RAFT or torchvision.")
+    str, arg(help="A name from `semraft weights`, a weights file, or a run folder (its last checkpoint).")
 ]
 NumUpdates = Annotated[
     int | None, arg(help="Refinements; those the weights were validated with, or 24, without it.")
@@ -57,7 +59,8 @@ def require_writable(path: Path, *read: str) -> None:
     require_writable_folder(path.parent)
     if path.exists() and not os.access(path, os.W_OK):
         raise ValueError(f"{path} can't be overwritten: it is read-only")
-    if path.exists() and any(name and Path(name).exists() and path.samefile(name) for name in read):
+    inputs = [resolve_checkpoint(Path(name)) if is_run(Path(name)) else Path(name) for name in read if name]
+    if path.exists() and any(file.exists() and path.samefile(file) for file in inputs):
         raise ValueError(f"{path} is read by this command too: give the output another name")
 
 
@@ -98,7 +101,7 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
         is_instance=lambda value: isinstance(value, TermConfig),
         str_from_instance=lambda term: [term_text(term)],
     )
-    registry = tyro.constructors.ConstructorRegistry()
+    registry = plain_metavars()
     registry.primitive_rule(lambda info: term if info.type is TermConfig else None)
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
     config = apply_retired_options(config, retired)

@@ -13,6 +13,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli.listings import print_groups
+from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.config.data import DataConfig, parse_mixture, parse_roots
 from semraft.config.purpose import purpose_of
@@ -46,7 +47,11 @@ class RunOptions:
 def run(arguments: Sequence[str]) -> int:
     """Run what is missing of a study: variants x seeds under one protocol, then a report."""
     options, overrides = tyro.cli(
-        RunOptions, args=list(arguments), prog="semraft study run", return_unknown_args=True
+        RunOptions,
+        args=list(arguments),
+        prog="semraft study run",
+        return_unknown_args=True,
+        registry=plain_metavars(),
     )
     from semraft.experiments.catalog import STUDIES
     from semraft.studies.study_plugins import resolve_plugins
