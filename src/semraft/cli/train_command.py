@@ -12,10 +12,11 @@ from semraft.cli import fast_imports
 from semraft.cli.options import run_config
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config
+from semraft.storage.quoting import shell_command
 
 
 def train(arguments: Sequence[str]) -> None:
-    """Train a recipe, repeat a run (--from RUN) or go on with one (--resume RUN)."""
+    """Train a recipe, repeat a run (--from RUN), or resume a run (--resume RUN)."""
     from semraft.config.recipes import RECIPES
     from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 
@@ -29,7 +30,7 @@ def train(arguments: Sequence[str]) -> None:
     if profiled:
         rest = [option for option in rest if option not in ("--profile", "--json")]
         if first == "--resume":
-            raise ValueError("--profile goes on with no run: take --from RUN instead of --resume RUN")
+            raise ValueError("--profile cannot resume a run: use --from RUN instead of --resume RUN")
     if first in ("--resume", "--from") and not rest:
         raise ValueError(f"{first} needs the folder of a run")
     if first == "--resume":
@@ -40,15 +41,14 @@ def train(arguments: Sequence[str]) -> None:
             peak = _take_number(further, "--peak", "a learning rate above 0", lambda n: 0 < n < math.inf)
             config = dataclasses.replace(config, optim=config.optim.extended(int(steps), peak))
             if not (resume or further):
-                raise ValueError(
-                    f"{run} has no checkpoint to extend: `semraft train --resume {run}` begins it"
-                )
+                start = shell_command("semraft", "train", "--resume", run)
+                raise ValueError(f"{run} has no checkpoint to extend: start it with `{start}`")
         if further:
-            raise ValueError(f"--resume goes on exactly as before: take out {' '.join(further)}")
+            raise ValueError(f"--resume cannot change the settings of a run: remove {' '.join(further)}")
         if not resume and leads:
-            print(f"! {run} has no checkpoint to go on from: it begins again", file=sys.stderr)
+            print(f"! {run} has no checkpoint to resume from, so it starts again", file=sys.stderr)
     elif "--extend" in rest:
-        raise ValueError("--extend is for a run that has begun (--resume RUN); a new one has --optim.steps")
+        raise ValueError("--extend requires --resume RUN; for a new run, set --optim.steps")
     else:
         named = first
         if first == "--from":
@@ -59,7 +59,7 @@ def train(arguments: Sequence[str]) -> None:
         elif recipe := (RECIPES | ALTERED_RECIPES).get(first):
             base = recipe.config
         else:
-            raise ValueError(f"no recipe is called {first!r}: `semraft recipes` lists them")
+            raise ValueError(f"unknown recipe {first!r}: `semraft recipes` lists all recipes")
         if {"-h", "--help", "--help-all"} & set(rest):
             print(train_help(named, base, "--help-all" in rest))
             return
@@ -74,7 +74,7 @@ def train(arguments: Sequence[str]) -> None:
     if profiled:
         _profile(config, as_json)
         return
-    # It is of this sitting, not of the run: a run is the same however often it was stopped and resumed.
+    # The time limit is not part of the configuration, because stopping and resuming does not change a run.
     max_minutes = math.inf if minutes is None else minutes
     with fast_imports():
         from semraft.training import loop
@@ -91,7 +91,7 @@ def train(arguments: Sequence[str]) -> None:
 
 
 def _take_number(options: list[str], name: str, expected: str, fits: Callable[[float], bool]) -> float | None:
-    """Takes `NAME NUMBER` out of the options of a training: None without it."""
+    """Remove `NAME NUMBER` from the options and return the number, or None if the option is absent."""
     if name not in options:
         return None
     place = options.index(name)
@@ -107,9 +107,9 @@ def _take_number(options: list[str], name: str, expected: str, fits: Callable[[f
 
 
 def _profile(config: RunConfig, as_json: bool) -> None:
-    """Prints what a step of a run costs; leaves nothing."""
+    """Print the time that each part of a training step takes, without writing a run."""
     if config.output:
-        raise ValueError(f"--profile writes no run: take out --output {config.output}")
+        raise ValueError(f"--profile does not write a run: remove --output {config.output}")
     if int(os.environ.get("WORLD_SIZE", "1")) > 1:
         raise ValueError("--profile measures one process: start it without torchrun")
     from semraft.training.profile import profile
@@ -119,23 +119,23 @@ def _profile(config: RunConfig, as_json: bool) -> None:
 
 
 TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--model.weights FILE] [--seed N] [OPTION ...]
-       semraft train --from RUN [OPTION ...]     repeat a run, as its config.json has it (or any such file)
-       semraft train --resume RUN                go on exactly where it stopped
-       semraft train --resume RUN --extend STEPS [--peak RATE]   train it for more steps than were planned
-       semraft train RECIPE --profile [--json] [OPTION ...]   what a step costs, part by part; trains nothing
-       ... --max-minutes M                       stop with a checkpoint after M minutes, with exit code 75
+       semraft train --from RUN [OPTION ...]     repeat a run from its folder or its config.json
+       semraft train --resume RUN                resume a run exactly where it stopped
+       semraft train --resume RUN --extend STEPS [--peak RATE]   train for more steps than planned
+       semraft train RECIPE --profile [--json] [OPTION ...]      time the parts of a step, without training
+       ... --max-minutes M                       save a checkpoint after M minutes and exit with code 75
 
-`semraft train RECIPE --help` lists the usual options with the recipe's values, --help-all the others
-too. Under torchrun the same command trains on several GPUs or machines (docs/slurm.md).
+`semraft train RECIPE --help` lists the common options with the recipe's values, and --help-all lists
+every option. Under torchrun, the same command trains on several GPUs or machines (docs/slurm.md).
 
---extend goes on with optimiser, sample order and step numbers. After the planned last step the learning
-rate, by then almost 0, has a new cycle: it rises again, to the peak of before or to RATE, and falls.
+--extend keeps the optimizer state, the sample order and the step count. After the planned last step,
+a new learning-rate cycle begins: the rate rises to the previous peak, or to RATE, and decays again.
 
-recipes (`semraft recipes` says what they are):
+recipes (`semraft recipes` describes them):
 {recipes}"""
 
 
 def _run_folder(run: Path) -> Path:
     if not (run / "config.json").exists():
-        raise ValueError(f"{run} is no run: it has no config.json")
+        raise ValueError(f"{run} is not a run: it has no config.json")
     return run

@@ -98,7 +98,7 @@ def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.Cap
         ("--extend 0", "--extend is '0': expected a number of steps"),
         ("--extend 2.5", "--extend is '2.5': expected a number of steps"),
         ("--extend 2 --peak 0", "--peak is '0': expected a learning rate above 0"),
-        ("--extend 2 --seed 3", "--resume goes on exactly as before: take out --seed 3"),
+        ("--extend 2 --seed 3", "remove --seed 3"),
         ("--extend 2", "has no checkpoint to extend"),
     ],
 )

@@ -139,8 +139,8 @@ def test_from_the_command_line(
     assert found["step_s"] > found["base_s"] > 0
     assert not list(tmp_path.iterdir())
     for arguments, says in (
-        (["--resume", "run", "--profile"], "--profile goes on with no run"),
-        (["world-base", "--profile", "--output", "run"], "--profile writes no run"),
+        (["--resume", "run", "--profile"], "use --from RUN"),
+        (["world-base", "--profile", "--output", "run"], "remove --output run"),
     ):
         assert main.run(["train", *arguments]) == 2
         assert says in capsys.readouterr().err

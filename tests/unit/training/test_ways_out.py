@@ -264,7 +264,7 @@ def test_a_run_without_a_checkpoint_begins_again(
     with pytest.raises(ValueError, match="of another configuration, without a checkpoint"):
         loop.train(other, run)
     assert main.run(["train", "--resume", str(run)]) == 0
-    assert "has no checkpoint to go on from: it begins again" in capsys.readouterr().err
+    assert "has no checkpoint" in capsys.readouterr().err
     assert_same(run, undisturbed)
     with pytest.raises(ValueError, match="go on with `semraft train --resume"):
         loop.train(CONFIG, run)
