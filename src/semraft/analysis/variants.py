@@ -15,7 +15,7 @@ DECIMALS = {"px": 3, "fraction": 4, "per cent": 2, "0..100": 2, "pixels": 0}
 """Unit -> digits after the point."""
 
 SAME_VARIANT_FIELDS = {"seed", "output", "device", "tracker", "saved_pairs", "data.root", "data.workers"}
-SAME_VARIANT_FIELDS |= {"log_every", "validate_every", "checkpoint_every", "health_every"}
+SAME_VARIANT_FIELDS |= {"log_every", "validate_every", "checkpoint_every", "health_every", "clearml_project"}
 """Configuration fields that may differ between runs of one variant: they do not change what is learnt."""
 
 

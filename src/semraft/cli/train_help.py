@@ -19,7 +19,7 @@ USUAL = {
     ),
     "run": (
         *("seed", "output", "device", "precision", "log-every", "validate-every", "checkpoint-every"),
-        *("when-worse", "kernels", "deterministic", "tracker"),
+        *("when-worse", "kernels", "deterministic", "tracker", "clearml-project"),
     ),
     "optimisation": (
         *("optim.steps", "optim.batch", "optim.learning-rate", "optim.weight-decay", "optim.warm-up-frac"),

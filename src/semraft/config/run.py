@@ -217,6 +217,8 @@ class RunConfig:
     """Arithmetic of the network: `auto` is bfloat16 where the hardware has it, else float32."""
     tracker: Literal["tensorboard", "clearml"] = "tensorboard"
     """Where curves go besides metrics.jsonl: TensorBoard, or ClearML as well."""
+    clearml_project: str = "semraft"
+    """The ClearML project of the run's task, with `--tracker clearml`. Use `/` for a subproject."""
     device: str = "auto"
     """`auto`, `cpu`, `cuda` or `cuda:1`. `auto` stops with an error if a GPU is present but unusable."""
     kernels: KernelChoice = "auto"
@@ -252,6 +254,7 @@ class RunConfig:
         adds_atomically = self.model.correlation == "on-demand" and self.device != "cpu"
         expected = "all-pairs or auto with --deterministic, except with --device cpu"
         require(not (self.deterministic and adds_atomically), "model.correlation", "on-demand", expected)
+        require(bool(self.clearml_project.strip()), "clearml-project", self.clearml_project, "a name")
         require(0 <= self.seed < 2**63, "seed", self.seed, "0 or more, below 2^63")
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.analysis.study_file import DEFAULT_METRIC, STUDY, VARIANT, read_study
-from semraft.config import RunConfig, flat, load_config, to_json
+from semraft.config import RunConfig, changed, flat, load_config, to_json
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
 from semraft.runs.directory import write_text
@@ -21,7 +21,7 @@ START = "start"
 """In a folder: the study that another one starts from. As `model.weights`: its run of the same seed."""
 NAMES = ("recipe", "seed", "output")
 """Fields that tell runs apart and change nothing else, but for the seed, which is the job's."""
-PLACES = ("data.root", "data.workers", "tracker")
+PLACES = ("data.root", "data.workers", "tracker", "clearml_project")
 """Fields that say where or how fast, not what: they may differ between the machines of one study. That the
 data are the same is told by their fingerprints."""
 
@@ -147,6 +147,8 @@ def differing_fields(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[str
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
     """The study with every variant's configuration changed in the same way."""
     variants = {variant: change(config) for variant, config in study.variants.items()}
+    if study.start:  # Other initial weights replace those of the start, from which the variants continue.
+        variants = {name: changed(config, model={"weights": START}) for name, config in variants.items()}
     for variant, config in study.variants.items():
         for field in NAMES:
             if getattr(config, field) != getattr(variants[variant], field):

@@ -30,7 +30,7 @@ from semraft.runs.schema import Environment
 from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
 from semraft.training import run_data
-from semraft.training.clearml_tracker import ClearMLSession
+from semraft.training.clearml_tracker import ClearMLSession, check_credentials
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.plugin_checks import record_plugin_changes, skipped_checks, try_plugin_parts
 from semraft.training.provenance import fingerprints
@@ -115,6 +115,8 @@ def _prepare(
         directory.require_new_run(run, to_json(config))
     if config.tracker == "clearml" and find_spec("clearml") is None:
         raise ValueError("--tracker clearml needs ClearML: pip install 'semraft[clearml]'")
+    if config.tracker == "clearml" and processes.is_main:
+        check_credentials()
     training, weights = run_data.checked_training_data(config)
     validation, left_out = run_data.checked_validation_data(config)
     if resume and processes.is_main and (run / directory.ENVIRONMENT).exists():
@@ -190,10 +192,13 @@ def _begin(
         state.truncate_records(run)
         record_plugin_changes(run, state, config)
         _record_extension(run, asked, device, processes)
-    tracker = None
+    tracker, clearml = None, None
     if processes.is_main:
-        sessions = [ClearMLSession(run, state.step + 1)] if config.tracker == "clearml" else []
-        tracker = held.enter_context(directory.Tracker(run, state.step + 1, sessions))
+        if config.tracker == "clearml":
+            clearml = ClearMLSession(run, state.step + 1, config.clearml_project)
+        tracker = held.enter_context(directory.Tracker(run, state.step + 1, [clearml] if clearml else []))
+    if clearml:  # This runs on exit, before the tracker closes the task.
+        held.push(lambda _, error, __: clearml.record_outcome(error, state.step == config.optim.steps))
     monitor = Monitor(
         run=run,
         config=config,
@@ -221,6 +226,7 @@ def _begin(
         is_late=is_late,
         is_asked=prepared.is_asked,
         saved_step=state.step,
+        clearml=clearml,
     )
 
 

@@ -22,6 +22,7 @@ from semraft.runs.scores import read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.quoting import shell_command
 from semraft.storage.user_code import PluginError, plugin_options
+from semraft.training.clearml_tracker import ClearMLSession
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.score_lines import progress_text, validation_line
@@ -60,6 +61,8 @@ class Session:
     """Steps up to the last logged one whose gradient was 0."""
     skipped: tuple[Any, ...] = ()
     """Damaged pairs that were passed over for the current batch."""
+    clearml: ClearMLSession | None = None
+    """The ClearML task, which receives flow images after each validation."""
 
     def batches(self) -> Iterator[FlowBatch]:
         """The batches of the steps to come."""
@@ -164,9 +167,9 @@ class Session:
     def _validate(self) -> None:
         """Scores the network; the checkpoint of the step becomes the last one, and perhaps the best."""
         state, config = self.state, self.config
-        is_last = state.step == config.optim.steps
+        keep_pairs = state.step == config.optim.steps or config.tracker == "clearml"
         scored = validate(
-            state.scored, self.validation, config, self.run, self.processes, is_last, self._end_if_asked
+            state.scored, self.validation, config, self.run, self.processes, keep_pairs, self._end_if_asked
         )
         with by_all(self.processes):
             if self.tracker is not None:
@@ -181,6 +184,8 @@ class Session:
                 if scored:
                     tqdm.write(validation_line(read_scores(self.run), state.step))
                     sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
+            if self.clearml is not None:
+                self.clearml.add_flow_images(state.step)
         state.model.train()
 
     def _save(self) -> None:

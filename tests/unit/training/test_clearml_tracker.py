@@ -1,135 +1,206 @@
-"""ClearML through its real SDK, without a server: what lies in the zip is what the run said."""
+"""Training runs tracked with the real ClearML SDK, offline and against a mock server on loopback."""
 
 import json
 import os
+import socket
 import subprocess
 import sys
 import zipfile
-from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
-import numpy as np
 import pytest
 
-from semraft.training import clearml_tracker
-from tests.helpers import PATIENCE_S, make_sample
+from semraft.training.clearml_layout import hyperparameters, plot_title
+from tests.helpers import PATIENCE_S
+from tests.unit.training.clearml_runs import DIVERGES, STEPS, STOP_STEP
 
-CODE = """
-import sys
-from pathlib import Path
-from semraft.training.clearml_tracker import ClearMLSession
-from semraft.runs.directory import Tracker
-
-run = Path(sys.argv[1])
-with Tracker(run, 1, [ClearMLSession(run, 1)]) as tracker:
-    tracker.log(5, "train", {"semantic_loss": 0.25, "1px": 0.5, "epe": float("nan")})
-    tracker.log(10, "kitti", {"epe_image_mean": 1.5, "fl": 7.5})
-"""
+pytest.importorskip("clearml", reason="needs the extra `clearml`")
+from tests.unit.training.clearml_server import Server
 
 
-@pytest.fixture(scope="module")
-def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A run with a kept pair, tracked with a server configured that refuses connections."""
-    pytest.importorskip("clearml", reason="needs the extra `clearml`")
-    run = tmp_path_factory.mktemp("runs") / "base-seed3"
-    (run / "pairs" / "kitti").mkdir(parents=True)
-    (run / "config.json").write_text('{"optim": {"batch": 6}}')
-    (run / "environment.json").write_text('{"torch": "2"}')
-    (run / "per_sample.csv").write_text("split,id,epe\nkitti,000010_10,1.5\n")
-    sample = make_sample(np.random.default_rng(1))
-    arrays = {
-        "id": np.str_("000010_10"),
-        "image1": sample.image1,
-        "image2": sample.image2,
-        "flow_gt": sample.flow.astype(np.float16),
-        "valid": sample.valid,
-        "flow": sample.flow.astype(np.float16),
-    }
-    np.savez(run / "pairs" / "kitti" / "000010_10.npz", **arrays)
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("CLEARML")}
-    environment |= {
-        "HOME": str(run.parent),
-        "CLEARML_API_HOST": "http://127.0.0.1:9",
-        "CLEARML_API_ACCESS_KEY": "key",
-        "CLEARML_API_SECRET_KEY": "secret",
-    }
-    done = subprocess.run(
-        [sys.executable, "-c", CODE, str(run)],
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=PATIENCE_S,
-    )
-    assert done.returncode == 0, done.stderr
-    assert "no ClearML server" in done.stderr
-    return run
+def run_scenario(name, folder, **variables):
+    """Run a function of clearml_runs.py. The mock is the proxy for every host, so no request leaves it."""
+    server = Server()
+    with socket.socket() as closed:  # Bound but not listening: only the proxy can answer for this address.
+        closed.bind(("127.0.0.1", 0))
+        host = f"127.0.0.1:{closed.getsockname()[1]}"
+        inherited = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(("CLEARML", "TRAINS")) and not name.lower().endswith("_proxy")
+        }
+        environment = {
+            **inherited,
+            **dict.fromkeys(("CLEARML_API_HOST", "CLEARML_WEB_HOST", "CLEARML_FILES_HOST"), f"http://{host}"),
+            **dict.fromkeys(("http_proxy", "https_proxy"), server.url),
+            "CLEARML_API_ACCESS_KEY": "key",
+            "CLEARML_API_SECRET_KEY": "secret",
+            "HOME": str(folder),
+            "OMP_NUM_THREADS": "1",
+            **variables,
+        }
+        command = [sys.executable, "-m", "tests.unit.training.clearml_runs", name, str(folder)]
+        try:
+            done = subprocess.run(
+                command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S, process_group=0
+            )
+        finally:
+            server.shutdown()
+            server.server_close()
+    output = done.stdout + done.stderr
+    (folder / "output.txt").write_text(output)
+    assert done.returncode == 0, output[-3000:]
+    assert "Traceback" not in output
+    assert "were not uploaded" not in output
+    codes = json.loads((folder / "codes.json").read_text())
+    return SimpleNamespace(folder=folder, server=server, host=host, codes=codes, stderr=done.stderr)
 
 
 @pytest.fixture(scope="module")
-def session(run: Path) -> zipfile.ZipFile:
-    (path,) = (run / "clearml").iterdir()
-    return zipfile.ZipFile(path)
+def online(tmp_path_factory):
+    return run_scenario("online", tmp_path_factory.mktemp("online"))
 
 
-def events(session: zipfile.ZipFile) -> list[dict[str, Any]]:
-    text = session.read("metrics.jsonl").decode()
-    return [event for line in text.splitlines() for event in json.loads(line)]
+@pytest.fixture(scope="module")
+def offline(tmp_path_factory):
+    return run_scenario("offline", tmp_path_factory.mktemp("offline"), CLEARML_OFFLINE_MODE="1")
 
 
-def test_scalars_have_the_names_of_the_study(session: zipfile.ZipFile) -> None:
-    """Old and new runs stand side by side. Red when: a name is prefixed, or NaN is reported as a number."""
-    found = {
-        (event["metric"], event["variant"], event["iter"], event["value"])
-        for event in events(session)
-        if event["type"] == "training_stats_scalar"
-    }
-    assert found == {
-        ("semantic_loss", "semantic_loss", 5, 0.25),
-        ("1px", "1px", 5, 0.5),
-        ("kitti-epe", "kitti-epe", 10, 1.5),
-        ("kitti-f1", "kitti-f1", 10, 7.5),
-    }
+def task_of(online, run):
+    return online.server.tables["tasks"][(online.folder / run / "clearml" / "task.txt").read_text()]
 
 
-def test_configuration_pictures_and_files_are_there(session: zipfile.ZipFile) -> None:
-    """Red when: the configuration is not the run's file, or an artifact or a kept pair is left out."""
-    task = json.loads(session.read("task.json"))
-    assert task["name"] == "base-seed3"
-    assert json.loads(task["configuration"]["config"]["value"]) == {"optim": {"batch": 6}}
-    assert json.loads(task["configuration"]["environment"]["value"]) == {"torch": "2"}
-    names = session.namelist()
+def events_of(online, run, kind):
+    task = task_of(online, run)["id"]
+    return [event for event in online.server.events if (event["task"], event["type"]) == (task, kind)]
+
+
+def session_of(run):
+    """Return the task and the events of the only offline session of a run."""
+    (path,) = (run / "clearml").glob("*.zip")
+    with zipfile.ZipFile(path) as session:
+        lines = session.read("metrics.jsonl").decode().splitlines()
+        return json.loads(session.read("task.json")), [event for line in lines for event in json.loads(line)]
+
+
+def test_the_status_follows_the_outcome(online):
+    """Fails if a task passes through Completed on its way to Stopped or Failed."""
+    assert [online.codes[name] for name in ("stopped", "resumed", "diverged")] == [1, 0, 1]
+    changes = [status for status in online.server.statuses if status != "in_progress"]
+    assert changes[:3] == ["stopped", "completed", "failed"]
+    assert "not finite" in task_of(online, DIVERGES)["status_message"]
+
+
+def test_a_resumed_run_continues_its_task_without_a_gap(online):
+    """SIGTERM went to the whole process group, as under SLURM."""
+    lines = [json.loads(line) for line in (online.folder / "a" / "metrics.jsonl").read_text().splitlines()]
+    scalars = events_of(online, "a", "training_stats_scalar")
+    for name, split, metric in (("1px", "train", "1px"), ("kitti-epe", "kitti", "epe_image_mean")):
+        reported = sorted((e["iter"], e["value"]) for e in scalars if e["metric"] == e["variant"] == name)
+        assert reported == [(line["step"], line[metric]) for line in lines if line["split"] == split]
+    assert [e["iter"] for e in scalars if e["metric"] == "kitti-f1"] == [2, 4, STEPS]
+
+
+def test_scalars_are_grouped_under_a_few_titles(online):
+    scalars = [e for e in events_of(online, "a", "training_stats_scalar") if e["metric"][0] != ":"]
+    assert len({event["variant"] for event in scalars}) > 100
+    assert len({event["metric"] for event in scalars}) <= 16
+
+
+def test_project_hyperparameters_and_console_are_recorded(online):
+    task = task_of(online, "a")
+    assert online.server.tables["projects"][task["project"]]["name"] == "my project"
+    assert task["hyperparams"]["optim"]["steps"]["value"] == str(STEPS)
+    assert task["hyperparams"]["loss"]["terms.matching.weight"]["value"] == "0.5"
+    assert task["hyperparams"]["General"]["seed"]["value"] == "0"
+    assert any("monitoring took" in event["msg"] for event in events_of(online, "a", "log"))
+
+
+def test_every_validation_has_flow_images(online):
+    images = events_of(online, "a", "training_debug_image")
+    expected = [(split, step) for split in ("kitti", "world-val") for step in (2, 4, STEPS)]
+    assert sorted((event["metric"], event["iter"]) for event in images) == expected
+    assert len({event["url"] for event in images}) == len(images)
+
+
+def test_the_best_checkpoint_is_the_only_output_model(online):
+    (output,) = task_of(online, "a")["models"]["output"]
+    models = [row for row in online.server.tables["models"].values() if row["name"] == "a"]
+    assert [row["id"] for row in models] == [output["model"]]
+    assert models[0]["uri"].endswith("/best.pt")
+    best = (online.folder / "a" / "checkpoints" / "best.pt").read_bytes()
+    assert any(best in body for body in online.server.uploads.values())
+
+
+def test_an_abort_in_the_web_interface_saves_the_run(online):
+    assert online.codes["aborted"] == 1
+    assert (online.folder / "aborted" / "checkpoints" / "last.pt").exists()
+    assert task_of(online, "aborted")["status"] == "stopped"
+
+
+def test_only_the_configured_host_is_contacted(online):
+    """Fails if the SDK checks for updates."""
+    assert online.server.hosts == {online.host}
+
+
+def test_without_a_reachable_server_the_session_is_stored(online):
+    assert online.codes["unreachable"] == 0
+    assert online.stderr.count("no ClearML server") == 1
+    assert session_of(online.folder / "unreachable")[0]["status"] == "completed"
+
+
+def test_offline_mode_is_respected_and_sigterm_loses_nothing(offline):
+    assert not offline.server.hosts
+    task, events = session_of(offline.folder / "a")
+    assert [event["iter"] for event in events if event["metric"] == "1px"] == [*range(1, STOP_STEP + 2)]
     artifacts = {artifact["key"] for artifact in task["execution"]["artifacts"]}
-    assert artifacts == {"config.json", "environment.json", "metrics.jsonl", "per_sample.csv"}
-    (table,) = (name for name in names if name.endswith("/per_sample.csv"))
-    assert session.read(table).startswith(b"split,id,epe")
-    (picture,) = (event for event in events(session) if event["type"] == "training_debug_image")
-    assert (picture["metric"], picture["variant"], picture["iter"]) == ("kitti", "000010_10", 10)
-    assert [name for name in names if name.endswith(".jpeg") and "000010_10" in name]
+    assert artifacts >= {"config.json", "environment.json", "metrics.jsonl", "per_sample.csv"}
+    (model,) = task["offline_output_models"]
+    assert model["weights"]["register_uri"] == (offline.folder / "a" / "checkpoints" / "best.pt").as_uri()
+    assert (task["status"], task["tags"]) == ("stopped", ["stopped"])
 
 
-def test_a_resumed_run_goes_on_in_its_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With a server, whose part the SDK plays here. Red when: it has two curves, or steps that are off."""
-    asked: list[dict[str, Any]] = []
-
-    class Task:
-        set_offline = staticmethod(lambda offline: None)
-
-        @staticmethod
-        def init(**options: Any) -> SimpleNamespace:
-            asked.append(options)
-            return SimpleNamespace(id=options["reuse_last_task_id"] or f"task-{len(asked)}")
-
-    monkeypatch.setitem(sys.modules, "clearml", SimpleNamespace(Task=Task))
-    monkeypatch.setattr(clearml_tracker, "server_answers", lambda: True)
-    for first_step in (1, 5, 9, 1):  # The last one begins again.
-        clearml_tracker.ClearMLSession(tmp_path, first_step)
-    assert [options["reuse_last_task_id"] for options in asked] == [False, "task-1", "task-1", False]
-    # For the SDK False is no number: it would add the last step to those of a resumed run.
-    assert all(options["continue_last_task"] == 0 for options in asked)
-    assert not any(isinstance(options["continue_last_task"], bool) for options in asked)
+def test_an_open_offline_session_is_in_the_run_directory(offline):
+    """A killed run must not leave its session in the home folder of some node."""
+    assert offline.codes["open sessions"] == 1
+    assert not list(offline.folder.rglob("offline-*/"))
 
 
-def test_nothing_is_left_in_the_home_folder(run: Path, session: zipfile.ZipFile) -> None:
-    """Red when: every run leaves a copy of its session in ~/.clearml."""
-    assert not list((run.parent / ".clearml").rglob("offline-*"))
+@pytest.mark.slow
+def test_an_offline_session_can_be_imported(offline, tmp_path):
+    (path,) = (offline.folder / "a" / "clearml").glob("*.zip")
+    server = run_scenario("upload", tmp_path, SESSION=str(path)).server
+    (task,) = server.tables["tasks"].values()
+    assert task["hyperparams"]["optim"]["steps"]["value"] == str(STEPS)
+    assert len([event for event in server.events if event.get("metric") == "1px"]) == STOP_STEP + 1
+    (model,) = server.tables["models"].values()
+    assert model["uri"].endswith("/best.pt")
+
+
+def test_rejected_credentials_are_one_line(online):
+    assert online.codes["rejected"] == 2
+    assert "clearml-init" in online.stderr
+    assert not (online.folder / "rejected").exists()
+
+
+@pytest.mark.parametrize(
+    ("scalar", "title"),
+    [
+        ("semantic_loss", "train loss"),
+        ("flow_loss_iter_003", "train details"),
+        ("kitti-epe-pooled", "kitti error"),
+        ("kitti-2012-f1", "kitti-2012 error"),
+        ("virtual-kitti-val-1px", "virtual-kitti-val accuracy"),
+        ("viper-train-epe", "viper-train error"),
+        ("health-share_pct_semantic-v1", "health"),
+    ],
+)
+def test_plot_titles(scalar, title):
+    assert plot_title(scalar) == title
+
+
+def test_a_term_has_the_same_hyperparameters_at_any_position():
+    v1, other = {"name": "semantic-v1", "weight": 0.5}, {"name": "census", "options": {"radius_px": 3}}
+    one, two = (hyperparameters({"loss": {"terms": terms}}) for terms in ([v1], [other, v1]))
+    assert one["loss/terms.semantic-v1.weight"] == two["loss/terms.semantic-v1.weight"] == 0.5
+    assert two["loss/terms.census.options.radius_px"] == 3

@@ -1,0 +1,71 @@
+"""The presentation of a run in ClearML: plot titles, hyperparameters and flow images."""
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from semraft.config import flat
+from semraft.ops.color import flow_to_color
+from semraft.runs.schema import PAIR_LAYOUT, PAIR_MAY_LACK
+from semraft.sample import Image
+from semraft.storage.npz import read_npz
+
+HEADLINE_SCALARS = ("1px", "kitti-epe", "kitti-f1")
+"""The curves that the original study compared. Each keeps its own plot, as in that study's tasks."""
+_PREFIXED = re.compile(r"(health|pulse|kitti-2012|kitti|[a-z0-9-]+?-(?:val|train))-(.+)")
+"""The name of a scalar that starts with a validation split or with a group of monitoring statistics."""
+_ERRORS = ("epe", "epe-pooled", "epe_image_mean", "fl", "f1", "outliers_3px_pct")
+_ACCURACIES = ("1px", "3px", "5px")
+
+
+def plot_title(scalar: str) -> str:
+    """Return the title of the plot that shows a scalar. Within the plot, the series keeps the scalar's name.
+
+    Example:
+        >>> [plot_title(name) for name in ("flow_loss", "viper-val-3px", "viper-val-epe_road", "kitti-f1")]
+        ['train loss', 'viper-val accuracy', 'viper-val details', 'kitti-f1']
+    """
+    if scalar in HEADLINE_SCALARS:
+        return scalar
+    prefixed = _PREFIXED.fullmatch(scalar)
+    group, metric = prefixed.groups() if prefixed else ("train", scalar)
+    if group in ("health", "pulse"):
+        return group
+    if metric in _ERRORS:
+        return f"{group} error"
+    if metric in _ACCURACIES:
+        return f"{group} accuracy"
+    if metric.endswith("_loss"):
+        return f"{group} loss"
+    return metric if metric == "learning_rate" else f"{group} details"
+
+
+def hyperparameters(config: Mapping[str, Any]) -> dict[str, Any]:
+    """Flatten the contents of config.json to ClearML's `section/name` keys.
+
+    The sections are the parts of the configuration (`optim/batch`), and top-level fields go to `General`.
+    Loss terms are listed by name (`loss/terms.semantic-v1.weight`), so that a term can be compared across
+    tasks whatever its position is.
+    """
+    fields = flat(config)
+    if terms := fields.get("loss.terms"):
+        fields["loss.terms"] = [term["name"] for term in terms]
+        for term in terms:
+            settings = {name: value for name, value in term.items() if name != "name"}
+            fields |= flat(settings, f"loss.terms.{term['name']}.")
+    return {
+        name.replace(".", "/", 1) if "." in name else f"General/{name}": value
+        for name, value in fields.items()
+    }
+
+
+def flow_image(path: Path) -> Image:
+    """Stack the first frame, the ground truth and the prediction of a saved pair, on one color scale."""
+    pair = read_npz(path, PAIR_LAYOUT, may_lack=PAIR_MAY_LACK)
+    truth, flow = pair["flow_gt"].astype(np.float32), pair["flow"].astype(np.float32)
+    max_px = float(np.linalg.norm(truth[pair["valid"]], axis=-1).max(initial=1.0))
+    parts = [pair["image1"], flow_to_color(truth, pair["valid"], max_px), flow_to_color(flow, max_px=max_px)]
+    return np.concatenate(parts)
