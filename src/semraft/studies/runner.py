@@ -231,8 +231,8 @@ def _state(job: Job) -> str:
         return "running"
     if last_step(job) > job.steps:
         return "extended"
-    if not job.log.exists():
-        return "missing"
+    if not job.log.exists():  # The first release kept its logs in another folder.
+        return "stopped" if job.last_checkpoint.exists() else "missing"
     said = complaint(job)
     return "failed" if said.startswith("semraft train:") and "stopped after step" not in said else "stopped"
 
