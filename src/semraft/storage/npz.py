@@ -1,7 +1,7 @@
-"""Arrays of .npz and .npy files: kinds and sizes are checked in the headers before anything is inflated.
+"""Readers for .npz and .npy files that check each array's dtype and size before decompressing it.
 
-Never through `numpy.load`: an array of objects is refused by its header. No archive, and an array that is
-missing, damaged, too large or of another layout, are a DamagedFile.
+They do not use `numpy.load`, and they reject object arrays from the header. They raise `DamagedFile` for an
+invalid archive, and for an array that is missing, corrupt, too large or of the wrong layout.
 """
 
 import io
@@ -20,36 +20,39 @@ import numpy as np
 from semraft.storage.records import DamagedFile, read_bytes
 
 MAX_PIXELS = 2**26
-"""Largest frame that is read from any file: 67 million pixels, twice those of 8K. Larger ones are refused by
-their header, before memory is taken for them."""
+"""Maximum size of an image in any file: 67 million pixels, twice as many as 8K. Larger images are rejected
+from their header, before any memory is allocated."""
 MAX_TEXT_BYTES = 4096
-"""Longest text that is read from an array."""
+"""Maximum size of a string in an array."""
 MAX_INFLATED = 1032
-"""Bytes that one byte of a deflated stream can stand for (zlib's own limit)."""
+"""The maximum compression ratio of a deflate stream, as documented by zlib."""
 
 Layout = tuple[str, str]
-"""Type, as `numpy.dtype.name` begins, and dimensions: ("float16", "H W 2"). A letter is one number in all."""
+"""An array's dtype (a prefix of `numpy.dtype.name`) and shape, such as ("float16", "H W 2"). A letter must
+have the same value in all arrays of a file."""
 ANY_SHAPE = "..."
 """The dimensions of a layout that accepts every shape. The caller checks the shape."""
 
 
 def require_size(path: Path, height: int, width: int, most: int = MAX_PIXELS) -> None:
-    """Refuses a frame without pixels, or with more than MAX_PIXELS or than its file can hold."""
+    """Raise `DamagedFile` if an image is empty, exceeds `MAX_PIXELS`, or exceeds the `most` its file can
+    hold."""
     if min(height, width) < 1 or height * width > MAX_PIXELS:
-        limits = f"pictures of 1 to {MAX_PIXELS:,} pixels are read"
+        limits = f"an image must have 1 to {MAX_PIXELS:,} pixels"
         raise DamagedFile(path, f"says {width}x{height} (width x height): {limits}")
     if height * width > most:
         raise DamagedFile(path, f"says {width}x{height} (width x height), which it is too short for")
 
 
 def npz_keys(path: Path) -> list[str]:
-    """The names of the arrays in a .npz file."""
+    """Return the names of the arrays in a .npz file."""
     with _readable(path), zipfile.ZipFile(io.BytesIO(read_bytes(path))) as archive:
         return [name.removesuffix(".npy") for name in archive.namelist()]
 
 
 def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] = ()) -> dict[str, Any]:
-    """The arrays of these names, each of its layout; others are passed over."""
+    """Read and validate the arrays that `layout` names. Those in `may_lack` are optional; others are
+    ignored."""
     sizes: dict[str, int] = {}
     found: dict[str, Any] = {}
     with _readable(path), zipfile.ZipFile(io.BytesIO(read_bytes(path))) as archive:
@@ -66,7 +69,7 @@ def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] =
 
 
 def read_npy(path: Path, layout: Layout) -> Any:
-    """The array of a .npy file."""
+    """Read the array in a .npy file and validate it against `layout`."""
     content = read_bytes(path)
     with _readable(path):
         return _array(path, "the array", io.BytesIO(content), len(content), layout, {})
@@ -74,17 +77,18 @@ def read_npy(path: Path, layout: Layout) -> Any:
 
 @contextmanager
 def _readable(path: Path) -> Iterator[None]:
-    """Turns what numpy, zipfile and zlib raise of bad content into a DamagedFile."""
+    """Convert the errors that NumPy, zipfile and zlib raise on corrupt content to `DamagedFile`."""
     try:
         yield
     except DamagedFile:
         raise
     except (
         *(zipfile.BadZipFile, zlib.error, EOFError, OSError, ValueError, RuntimeError, KeyError),
-        *(TypeError, OverflowError, struct.error, SyntaxError, tokenize.TokenError),  # Their parsers' own.
+        # Raised by their parsers.
+        *(TypeError, OverflowError, struct.error, SyntaxError, tokenize.TokenError),
     ) as error:
         if isinstance(error, OSError) and error.filename is not None:
-            raise  # The file can't be opened: nothing is known of its content.
+            raise  # The file cannot be opened, which says nothing about its content.
         raise DamagedFile(path, f"its arrays can't be read: {error}") from error
 
 
@@ -96,7 +100,7 @@ def _array(
     layout: Layout,
     sizes: dict[str, int],
 ) -> np.ndarray:
-    """An array of `size` bytes with its header; `sizes` has the numbers that letters of layouts stand for."""
+    """Read one array of `size` bytes, header included. `sizes` records the values of the layout's letters."""
     version = np.lib.format.read_magic(member)
     readers = {(1, 0): np.lib.format.read_array_header_1_0, (2, 0): np.lib.format.read_array_header_2_0}
     shape, is_fortran, dtype = readers[version](member)
@@ -116,7 +120,7 @@ def _array(
     if dtype.itemsize > (MAX_TEXT_BYTES if dtype.kind == "U" else 8):
         raise DamagedFile(path, f"{name} has values of {dtype.itemsize} bytes each")
     if size != member.tell() + count * dtype.itemsize:
-        raise DamagedFile(path, f"{name} is longer or shorter than its header says")
+        raise DamagedFile(path, f"{name} is longer or shorter than its header declares")
     values = np.frombuffer(member.read(count * dtype.itemsize), dtype, count)
     return values.reshape(shape, order="F" if is_fortran else "C")
 

@@ -1,7 +1,7 @@
-"""Records that outlive a process: JSON, lines of JSON, tables and text, each read and checked here alone.
+"""Validating readers for JSON, JSON Lines, CSV and text files.
 
-Whoever reads a file gives the shape that its content must have, as a type: a dataclass, a TypedDict. Content
-of another shape is a DamagedFile, whose message has the file and the place in it. Imports no numpy.
+The caller passes the expected schema as a type, such as a dataclass or a TypedDict. Content that does not
+match raises `DamagedFile`, with the path and the location of the mismatch. This module does not import NumPy.
 """
 
 import csv
@@ -20,13 +20,13 @@ from semraft.storage.spreadsheet import unescape_formula
 
 T = TypeVar("T")
 Count = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
-"""A whole number that is not negative; larger ones have no float of their own."""
+"""A non-negative integer that a float can represent exactly."""
 _LONE_SURROGATE = re.compile(rb"\\u[dD][89a-fA-F]")
-"""Half of a character, which no text can be written with; a whole pair of them matches too."""
+"""Matches an escaped UTF-16 surrogate, paired or not. An unpaired surrogate cannot be encoded as text."""
 
 
 class DamagedFile(ValueError):
-    """A file that does not hold what it should (truncated, wrong type, wrong size) or can't be read."""
+    """A file that is corrupt (truncated, or of the wrong type or size) or cannot be read."""
 
     def __init__(self, path: Path | str, reason: str) -> None:
         super().__init__(f"{path}: {reason}")
@@ -34,7 +34,7 @@ class DamagedFile(ValueError):
         self.reason = reason
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (self.path, self.reason)  # Raised in loader workers: must survive pickling.
+        return type(self), (self.path, self.reason)  # Loader workers pickle this exception.
 
 
 class Lines(NamedTuple):
@@ -42,11 +42,11 @@ class Lines(NamedTuple):
 
     records: list[Any]
     torn: tuple[int, ...]
-    """Numbers, from 1, of lines that are no JSON: a killed process leaves one."""
+    """The 1-based numbers of the lines that are not valid JSON. A killed process can leave such a line."""
 
 
 def read_bytes(path: Path) -> bytes:
-    """A file's bytes; an empty file is a DamagedFile."""
+    """Return the bytes of a file. Raise `DamagedFile` if it is empty."""
     content = path.read_bytes()
     if not content:
         raise DamagedFile(path, "is empty (0 bytes)")
@@ -54,25 +54,26 @@ def read_bytes(path: Path) -> bytes:
 
 
 def read_text(path: Path) -> str:
-    """A text in UTF-8."""
+    """Read a UTF-8 text file. Raise `DamagedFile` if it has another encoding."""
     try:
         return path.read_text(encoding="utf-8")
     except UnicodeDecodeError as error:
-        raise DamagedFile(path, f"is no text in UTF-8: {error.reason} at byte {error.start}") from error
+        raise DamagedFile(path, f"is not UTF-8 text: {error.reason} at byte {error.start}") from error
 
 
 def read_json(path: Path, shape: type[T]) -> T:
-    """The content of a JSON file, of this shape."""
+    """Read a JSON file and validate it against the type `shape`."""
     return validate_schema(path, parse_json(path, path.read_bytes()), shape)
 
 
 def read_lines(path: Path, shape: type) -> Lines:
-    """The records of a .jsonl file, each of this shape; none without a file."""
+    """Read a .jsonl file and validate each record against `shape`. A missing file has no records."""
     return lines_of(path, path.read_bytes() if path.exists() else b"", shape)
 
 
 def lines_of(path: Path, content: bytes, shape: type) -> Lines:
-    """The records in a part of a .jsonl file that begins and ends with whole lines; as `read_lines`."""
+    """Parse and validate whole lines from a part of a .jsonl file, as `read_lines` does for the entire
+    file."""
     records: list[Any] = []
     torn: list[int] = []
     for number, line in enumerate(content.splitlines(), start=1):
@@ -88,44 +89,45 @@ def lines_of(path: Path, content: bytes, shape: type) -> Lines:
 
 
 def read_table(path: Path) -> list[dict[str, str]]:
-    """The rows of a .csv file by the names in its first row, which differ. All rows have one length."""
+    """Read a CSV file as one dictionary per row. The column names must be unique and the rows equally
+    long."""
     text = read_text(path)
     rows = csv.reader(io.StringIO(text, newline=""), strict=True)
     try:
         names, *values = [row for row in rows if row] or [[]]
     except csv.Error as error:
-        raise DamagedFile(path, f"is no table: {error} in line {rows.line_num}") from error
+        raise DamagedFile(path, f"is not a valid table: {error} in line {rows.line_num}") from error
     if len(set(names)) != len(names):
-        raise DamagedFile(path, "is no table: a column's name stands twice in its first row")
+        raise DamagedFile(path, "is not a valid table: its header has a duplicate column name")
     for number, row in enumerate(values, start=1):
         if len(row) != len(names):
-            raise DamagedFile(path, f"row {number} has {len(row)} values, the first row {len(names)} names")
+            raise DamagedFile(path, f"row {number} has {len(row)} values, but the header has {len(names)}")
     if text.startswith('"'):  # `format_csv` quotes every cell of a table that has escaped cells.
         names, *values = ([unescape_formula(cell) for cell in row] for row in (names, *values))
     return [dict(zip(names, row, strict=True)) for row in values]
 
 
 def parse_json(path: Path, content: bytes) -> Any:
-    """The value of a JSON text without numbers of more than 64 bits and halves of characters."""
+    """Parse JSON text, and reject integers that exceed 64 bits and strings with unpaired surrogates."""
     try:
         value = json.loads(content, parse_int=_whole_number)
         if _LONE_SURROGATE.search(content):
             json.dumps(value, ensure_ascii=False).encode()
     except (ValueError, RecursionError) as error:
-        raise DamagedFile(path, f"is no JSON: {error}") from error
+        raise DamagedFile(path, f"is not valid JSON: {error}") from error
     return value
 
 
 def validate_schema(path: Path, value: Any, shape: type[T], where: str = "") -> T:
-    """A value as this type; of a TypedDict the value itself, which may have more keys than the type names."""
+    """Convert a value to the type `shape`. A TypedDict is only validated, and it keeps any extra keys."""
     try:
         made = msgspec.convert(value, shape)
     except (msgspec.ValidationError, RecursionError) as error:
         raise DamagedFile(path, f"{where}{error}") from error
     if dataclasses.is_dataclass(made):
-        # msgspec passes over names that a dataclass lacks.
+        # msgspec silently ignores keys that a dataclass does not define.
         for name in _unknown(value, dataclasses.asdict(made)):  # type: ignore[arg-type]
-            raise DamagedFile(path, f"{where}{name.lstrip('.')} is unknown to this semraft")
+            raise DamagedFile(path, f"{where}{name.lstrip('.')} is unknown to this version of semraft")
     return typing.cast(T, value) if typing.is_typeddict(shape) else made
 
 
@@ -136,7 +138,7 @@ def _whole_number(text: str) -> int:
 
 
 def _unknown(given: Any, known: Any, path: str = "") -> Iterator[str]:
-    """Paths of names that only the first of two trees has."""
+    """Yield the paths of the keys that `given` has and `known` does not."""
     if isinstance(given, dict) and isinstance(known, dict):
         for name, part in given.items():
             if name not in known:
