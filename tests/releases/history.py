@@ -1,0 +1,42 @@
+"""Run a script with the source code of an earlier commit, taken from the git history."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.helpers import PATIENCE_S
+
+ROOT = Path(__file__).parents[2]
+FIRST, RELEASE = "77f29d0", "60f3d2a"
+"""The two published commits. Both call themselves 0.1.0."""
+SOURCES = ROOT / "build" / "releases"
+"""Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
+
+
+def has_commit(commit: str) -> bool:
+    """Return whether git is installed and this checkout contains the commit."""
+    try:
+        command = ["git", "cat-file", "-e", f"{commit}^{{commit}}"]
+        return subprocess.run(command, cwd=ROOT, capture_output=True).returncode == 0
+    except FileNotFoundError:
+        return False
+
+
+def run_at_commit(commit: str, script: str, folder: Path) -> None:
+    """Run a script of this directory in `folder`, with the semraft package of an earlier commit."""
+    source = SOURCES / commit
+    source.mkdir(parents=True, exist_ok=True)
+    archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True, check=True)
+    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
+    # At these sizes, optimizing the Numba kernels takes longer than it saves.
+    variables = {"PYTHONPATH": str(source / "src"), "OMP_NUM_THREADS": "1", "NUMBA_OPT": "0"}
+    done = subprocess.run(
+        [sys.executable, str(Path(__file__).with_name(script))],
+        cwd=folder,
+        env=os.environ | variables,
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE_S,
+    )
+    assert done.returncode == 0, done.stderr

@@ -1,0 +1,127 @@
+"""Runs, studies, packs and tables that the published commits write are opened by today's code."""
+
+import json
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.config import WorldConfig
+from semraft.data import open_dataset
+from tests.releases.history import FIRST, RELEASE, has_commit, run_at_commit
+from tests.releases.write_files import STEPS, made_up_images, prepare_built_in_studies, run
+
+
+@pytest.fixture(scope="module", params=[FIRST, RELEASE])
+def written(request, tmp_path_factory):
+    """The folder that `write_files.py` filled at one commit."""
+    if not has_commit(request.param):
+        pytest.skip(f"commit {request.param} is not in this checkout's git history")
+    folder = tmp_path_factory.getbasetemp() / request.param
+    if not folder.exists():  # pytest sets the fixture up again for a test with its own parameters.
+        folder.mkdir()
+        run_at_commit(request.param, "write_files.py", folder)
+    return folder
+
+
+@pytest.fixture(autouse=True)
+def in_a_copy(written, tmp_path, monkeypatch):
+    monkeypatch.chdir(shutil.copytree(written, tmp_path / "copy"))
+
+
+def last_checkpoint(folder):
+    return torch.load(f"{folder}/checkpoints/last.pt")
+
+
+def training_lines(folder):
+    lines = map(json.loads, Path(folder, "metrics.jsonl").read_text().splitlines())
+    return [line for line in lines if line["split"] == "train"]
+
+
+def test_a_checkpoint_predicts_the_same_flow():
+    flow = semraft.predict(semraft.load("finished/checkpoints/last.pt"), *made_up_images(), 1)
+    np.testing.assert_allclose(flow, np.load("flow.npy"), atol=1e-3)
+
+
+def test_a_stopped_run_ends_as_the_uninterrupted_one():
+    """The losses agree up to rounding only if weights, optimizer state and sample order are all restored."""
+    assert 0 < last_checkpoint("stopped")["step"] < STEPS - 1
+    run("train --resume stopped")
+    assert last_checkpoint("stopped")["step"] == STEPS
+    resumed, uninterrupted = (
+        [line["flow_loss"] for line in training_lines(folder)] for folder in ("stopped", "finished")
+    )
+    assert resumed == pytest.approx(uninterrupted, rel=1e-2)
+
+
+def test_a_finished_run_is_extended():
+    before = training_lines("finished")
+    run("train --resume finished --extend 1")
+    *kept, added = training_lines("finished")
+    assert kept == before
+    assert added["step"] == last_checkpoint("finished")["step"] == STEPS + 1
+
+
+def test_a_run_is_repeated_from_its_configuration():
+    run("train --from finished --output again --optim.steps 1")
+    first, again = training_lines("finished")[0], training_lines("again")[0]
+    assert again["flow_loss"] == pytest.approx(first["flow_loss"], rel=1e-2)
+
+
+def test_runs_are_diagnosed_and_reported():
+    found = json.loads(run("diagnose stopped --against finished --json"))
+    assert Path(found["page"]).is_file()
+    run("report finished on-pack --out report.html")
+    assert "viper-semantic-v1" in Path("report.html").read_text()
+
+
+def test_a_study_finishes_its_stopped_run_and_repeats_none():
+    def states():
+        return [row["state"] for row in json.loads(run("study status study --json"))["study"].values()]
+
+    done = {file: file.read_bytes() for file in Path("study/runs").glob("*-seed0/metrics.jsonl")}
+    assert states() == ["done", "done", "done", "stopped"]
+    run("study run mine.py --out study")
+    assert states() == ["done"] * 4
+    assert len(done) == 2
+    assert all(file.read_bytes() == content for file, content in done.items())
+    summary = json.loads(Path("study/summary.json").read_text())
+    assert (len(summary["runs"]), summary["missing"]) == (4, [])
+
+
+@pytest.mark.parametrize("written", [RELEASE], indirect=True)
+def test_the_built_in_studies_have_the_same_protocols():
+    """A study refuses a folder whose variants have other settings, so an old one could not be resumed."""
+    started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
+    assert {"smoke", "answer", "movers-start"} <= started
+    prepare_built_in_studies()
+
+
+def assert_same_pairs(name, root, split):
+    """Check that a dataset has the samples of the files that it was made from."""
+    dataset, source = (
+        open_dataset(*where, split, WorldConfig()) for where in ((name, Path(root)), ("viper", Path("viper")))
+    )
+    assert (len(dataset), dataset.problems) == (len(source), ())
+    for pair, source_pair in zip(dataset.pairs, source.pairs, strict=True):
+        sample, expected = dataset.read(pair), source.read(source_pair)
+        for field in ("image1", "image2", "flow", "valid", "labels1", "labels2"):
+            np.testing.assert_array_equal(getattr(sample, field), getattr(expected, field), field)
+
+
+def test_a_pack_is_read_whole_and_its_run_resumes():
+    for split in ("train", "val"):
+        assert_same_pairs("viper", "pack", split)
+    run("train --resume on-pack")
+    assert [line["step"] for line in training_lines("on-pack")] == [1, 2, 3]
+
+
+@pytest.mark.parametrize("written", [RELEASE], indirect=True)
+def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
+    for split in ("train", "val"):
+        assert_same_pairs("files", "viper", split)
+    run("train --resume on-files")
+    assert [line["step"] for line in training_lines("on-files")] == [1, 2, 3]

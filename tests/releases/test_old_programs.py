@@ -1,0 +1,124 @@
+"""Programs and command lines written for the two published commits keep working."""
+
+import importlib.resources
+import pickle
+import subprocess
+import sys
+from importlib import import_module
+
+import pytest
+
+from semraft.cli.options import run_config
+from semraft.compat.modules import MOVED_MODULES
+from semraft.config.recipes import RECIPES
+from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+from tests.e2e.test_training import semraft
+from tests.helpers import PATIENCE_S
+
+
+def python(*arguments):
+    done = subprocess.run([sys.executable, *arguments], capture_output=True, text=True, timeout=PATIENCE_S)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.mark.parametrize(
+    "launch",
+    [
+        ["-m", "semraft.cli"],
+        ["-m", "semraft.cli.main"],
+        ["-c", "import sys; from semraft.cli import main; sys.exit(main())"],
+        ["-c", "from importlib.metadata import EntryPoint as E; E('', 'semraft.cli:main', '').load()()"],
+        ["-c", "import sys, semraft.cli as cli; cli.run(sys.argv[1:])"],
+    ],
+    ids=["package", "module", "console script", "entry point", "run"],
+)
+def test_every_way_to_start_the_command(launch):
+    assert python(*launch, "--version") == semraft("--version").stdout
+
+
+@pytest.mark.slow
+def test_torchrun_starts_the_package_cli():
+    torchrun = ["-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2"]
+    assert python(*torchrun, "-m", "semraft.cli", "--version").count("semraft") == 2
+
+
+def test_the_first_recipes_module_has_all_recipes():
+    from semraft.recipes import RECIPES as OLD
+
+    assert OLD == RECIPES | ALTERED_RECIPES
+
+
+@pytest.mark.parametrize("old", MOVED_MODULES)
+def test_an_old_path_is_the_current_module(old):
+    module = import_module(old)
+    assert module is import_module(MOVED_MODULES[old])
+    assert module.__spec__.name == MOVED_MODULES[old]
+
+
+def test_resources_of_a_moved_package():
+    assert importlib.resources.files("semraft.faults").joinpath("fault_config.py").is_file()
+
+
+def test_a_pickle_that_names_an_old_path():
+    from semraft.distributed import StopReason
+
+    assert pickle.loads(b"csemraft.agreement\nEnding\n.") is StopReason
+
+
+def test_old_paths_in_a_spawned_worker(tmp_path):
+    """The worker is a new interpreter, which imports the script and unpickles the argument again."""
+    script = tmp_path / "program.py"
+    script.write_text(
+        "import multiprocessing\n"
+        "import semraft.faults.fault_config\n"
+        "def text(fault): return fault.text\n"
+        "if __name__ == '__main__':\n"
+        "    fault = semraft.faults.fault_config.FaultConfig(kind='flow-scale', step=3)\n"
+        "    with multiprocessing.get_context('spawn').Pool(1) as pool:\n"
+        "        print(pool.apply(text, [fault]))\n"
+    )
+    assert python(str(script)) == "flow-scale@3\n"
+
+
+def test_the_types_of_inference_are_importable_from_it():
+    from semraft import inference, sample
+
+    assert (inference.Estimate, inference.Prediction) == (sample.Estimate, sample.Prediction)
+
+
+@pytest.mark.parametrize(
+    ("recipe", "options", "altered"),
+    [
+        ("world-base", "--fault.kind learning-rate --fault.step 7", "learning-rate@7"),
+        ("world-base", "--fault.kind=flow-scale", "flow-scale@1"),
+        ("fault-optimizer-restart", "--fault.step 11", "optimizer-restart@11"),
+        ("fault-optimizer-restart", "--fault.kind none", ""),
+        ("world-base", "--data.augment.invalid_targets as-65504 --data.draws fixed", "fixed-draws as-65504"),
+        ("world-base", "--data.augment.labels grey-blended", "grey-labels"),
+        ("world-base", "--loss.normalize valid-broadcast", "broadcast-flow-mask"),
+        ("world-base", "--loss.terms semantic-v1:1,masked-by=broadcast,mean=mask", "v1-broadcast-mask"),
+        ("world-as-it-was", "--data.draws by-seed", "as-zero v1-mean-all v1-broadcast-mask"),
+    ],
+)
+def test_retired_options_become_alterations(recipe, options, altered):
+    config = run_config(
+        (RECIPES | ALTERED_RECIPES)[recipe].config, [*options.split(), "--seed", "5"], "train"
+    )
+    assert config.altered == tuple(altered.split())
+    assert config.seed == 5
+    assert not any(term.options for term in config.loss.terms)
+
+
+@pytest.mark.parametrize("options", ["--fault.kind x", "--fault.step 0", "--fault.step", "--data.draws x"])
+def test_a_wrong_value_of_a_retired_option(options):
+    done = semraft("train", "world-base", *options.split(), check=False)
+    assert done.returncode == 2
+    assert options.split()[0] in done.stderr
+
+
+def test_retired_options_are_not_in_the_help():
+    text = semraft("train", "world-base", "--help-all").stdout
+    assert [
+        word for word in ("--fault.", "--data.draws", "invalid-targets", "valid-broadcast") if word in text
+    ] == []

@@ -1,0 +1,125 @@
+"""Write runs, a study and a pack into the working directory, with whichever semraft is importable.
+
+`history.run_at_commit` runs this script with an earlier commit, so it uses only what every commit offers.
+"""
+
+import functools
+import io
+import os
+import signal
+from contextlib import redirect_stdout
+from dataclasses import replace
+from importlib import import_module
+from pathlib import Path
+from types import ModuleType
+
+import numpy as np
+from torch.optim.optimizer import register_optimizer_step_post_hook
+
+import semraft
+from semraft import cli
+from semraft.studies import runner
+from semraft.studies.study import load_study
+
+IS_FIRST_COMMIT = not hasattr(cli, "__path__")
+STEPS = 5
+TINY = (
+    "--data.crop 64 64 --data.validation-pairs 2 --data.workers 0 --optim.batch 1 --num-updates 1 "
+    "--validation-updates 1 --log-every 1 --checkpoint-every 1 --saved-pairs 1 "
+    "--device cpu --precision float32"
+)
+WORLD = f"{TINY} --data.world.size 64 72 --data.world.scenes 4 --optim.steps {STEPS} --health-every {STEPS}"
+STUDY_FILE = """\
+from dataclasses import replace
+from semraft.config import LossConfig, TermConfig
+from {recipes} import RECIPES
+from semraft.studies import Study
+
+base = RECIPES["world-base"].config
+world = replace(base.data.world, size=(64, 72), scenes=4)
+base = replace(
+    base,
+    data=replace(base.data, crop=(64, 64), validation_pairs=2, workers=0, world=world),
+    optim=replace(base.optim, steps=3, batch=1),
+    num_updates=1, validation_updates=1, log_every=1, saved_pairs=1, device="cpu", precision="float32",
+)
+v1 = replace(base, loss=LossConfig(terms=(TermConfig(name="semantic-v1", weight=0.1),)))
+study = Study(name="mine", about="a weaker V1", variants=dict(base=base, v1=v1), base="base", seeds=(0, 1))
+"""
+
+
+def command_module() -> ModuleType:
+    """Return the module that defines `run` and `COMMANDS`."""
+    return cli if IS_FIRST_COMMIT else import_module("semraft.cli.main")
+
+
+def run(command: str, exit_code: int = 0) -> str:
+    """Run a command in this process, check its exit code and return its standard output."""
+    with redirect_stdout(io.StringIO()) as printed:
+        assert command_module().run(command.split()) == exit_code, command
+    return printed.getvalue()
+
+
+def run_and_stop(command: str) -> None:
+    """Run a training command and send it SIGTERM during its first step."""
+    with register_optimizer_step_post_hook(lambda *_: os.kill(os.getpid(), signal.SIGTERM)):
+        run(command, exit_code=1)
+
+
+def made_up_images() -> np.ndarray:
+    """Return two images of 64 x 72 pixels."""
+    return np.random.default_rng(0).integers(0, 256, (2, 64, 72, 3), dtype=np.uint8)
+
+
+def write_study(stop_last_run: bool) -> None:
+    """Write the study `mine.py` into `study/`. Its runs train in this process, to save the imports."""
+    recipes = "semraft.recipes" if IS_FIRST_COMMIT else "semraft.config.recipes"
+    Path("mine.py").write_text(STUDY_FILE.format(recipes=recipes))
+    jobs = runner.prepare(load_study(Path("mine.py")), Path("study"))
+    for job in jobs:
+        train = run_and_stop if stop_last_run and job is jobs[-1] else run
+        train(f"train --from {os.path.relpath(job.config)} --output {os.path.relpath(job.run)}")
+        job.log.touch()  # As the runner would.
+    run("report study --out study/report.html")
+
+
+def prepare_built_in_studies() -> None:
+    """Write each built-in study's study.json and the configurations of its first seed, or check them."""
+    for study in import_module("semraft.studies.catalog").STUDIES.values():
+        for part in filter(None, (study, study.start)):
+            runner.prepare(replace(part, seeds=part.seeds[:1]), Path("built-in", part.name))
+
+
+def write_data() -> None:
+    """Write a dataset in VIPER's layout, its pack and, if the commit can, its pairs.csv and classes.csv."""
+    run("data synthesize viper --layout viper --train 2 --val 2 --size 64 72")
+    run("data pack viper --dataset viper --out pack --workers 1")
+    if not IS_FIRST_COMMIT:
+        run("data describe viper")
+
+
+def use_old_source() -> None:
+    """Check that the earlier commit was imported, and avoid compiling the kernels that it can do without."""
+    assert Path(semraft.__file__).is_relative_to(os.environ["PYTHONPATH"]), f"imported {semraft.__file__}"
+    if not IS_FIRST_COMMIT:
+        compiled = import_module("semraft.kernels.compiled")
+        compiled.has_cpu_kernel = functools.wraps(compiled.has_cpu_kernel)(lambda *_, **__: False)
+
+
+def main() -> None:
+    """Write everything that `test_old_files.py` reads."""
+    use_old_source()
+    run(f"train world-semantic-v1 {WORLD} --output finished")
+    run_and_stop(f"train world-semantic-v1 {WORLD} --output stopped")
+    np.save("flow.npy", semraft.predict(semraft.load("finished/checkpoints/last.pt"), *made_up_images(), 1))
+    write_study(stop_last_run=True)
+    write_data()
+    on_data = f"{TINY} --model.arch tiny --optim.steps 3"
+    run_and_stop(f"train viper-semantic-v1 {on_data} --data.root viper=pack --output on-pack")
+    if not IS_FIRST_COMMIT:
+        run_and_stop(f"train files-semantic {on_data} --data.root viper --output on-files")
+        prepare_built_in_studies()
+
+
+if __name__ == "__main__":
+    main()
