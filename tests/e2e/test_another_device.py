@@ -1,6 +1,5 @@
 """Training, resuming and scoring on a device that is not the CPU: `tests.stand_in`, for want of a GPU."""
 
-import importlib.util
 import json
 import shutil
 import subprocess
@@ -20,11 +19,10 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import write_image
 from semraft.models.memory import KEPT_BYTES_PX
 from semraft.models.weights import build_model
+from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
 
-pytestmark = pytest.mark.skipif(
-    importlib.util.find_spec("triton") is None, reason="triton is not installed: it exists for Linux alone"
-)
+pytestmark = needs_stand_in
 SMALL = (
     *("--data.world.size", "64", "96", "--data.world.scenes", "12", "--data.crop", "64", "64"),
     *("--data.validation-pairs", "1", "--validation-updates", "2"),
@@ -128,6 +126,40 @@ def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: 
     assert there == pytest.approx(here, rel=0.01)
     assert there != here
     assert list((tmp_path / "flow").iterdir())
+
+
+def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) -> None:
+    """In half precision, convolutions return channels_last gradients for contiguous weights."""
+    options = (*SMALL, "--optim.steps", "1", "--precision", "bfloat16", "--device", "standin")
+    commands = [
+        ("train", "world-semantic-v1", *options, *limit, "--output", str(tmp_path / limit[0]))
+        for limit in (("--loss.share-cap", "0.5"), ("--loss.combine", "gate"))
+    ]
+    semraft_there(told, *commands)
+    refusal = told(
+        """
+        weight = torch.ones(2, 3, 4, 5, device="standin", requires_grad=True)
+        weight.grad = torch.ones_like(weight, memory_format=torch.channels_last)
+        try:
+            torch.optim.AdamW([weight], fused=True).step()
+        except RuntimeError as error:
+            print(json.dumps(str(error)))
+        """
+    )
+    assert "layout" in refusal
+
+
+def test_a_step_and_a_prediction_on_fake_cuda_tensors() -> None:
+    """The recipe viper-semantic-v1 at full size, and a 1080p pair on a 16 GB card, with two iterations."""
+    done = subprocess.run([sys.executable, "-m", "tests.fake_cuda"], env=ONE_THREAD, capture_output=True)
+    assert done.returncode == 0, done.stderr.decode()[-3000:]
+    found = json.loads(done.stdout)
+    for case, precision in (("bfloat16", "bfloat16"), ("float16", "float16"), ("prediction", "bfloat16")):
+        assert found[case]["results"] == ["cuda:0 torch.float32"]
+        assert [name for name in found[case] if "convolution" in name] == [f"convolution torch.{precision}"]
+    assert found["bfloat16"]["_fused_adamw_"] == found["float16"]["_fused_adamw_"] == 1
+    assert found["float16"]["look_up_kernel"] == found["float16"]["look_up_backward_kernel"] == 2
+    assert found["prediction"]["correlate_kernel"] == 2
 
 
 def test_flow_by_the_kernels_of_a_gpu(tmp_path: Path) -> None:

@@ -253,15 +253,15 @@ def test_errors(run: Run) -> None:
 
 
 COMPILE = """
-import torch, triton
+import itertools, torch, triton
 from triton.backends.compiler import GPUTarget
 from triton.runtime.jit import KernelInterface
 from semraft.kernels.gpu import correlation_triton as kernels
 
 class NoGPU:
-    def get_current_device(self): return 0
+    def get_current_device(self): return capability
     def get_current_stream(self, device): return 0
-    def get_current_target(self): return GPUTarget("cuda", 80, 32)
+    def get_current_target(self): return GPUTarget("cuda", capability, 32)
 
 def compile_alone(kernel, grid):
     return lambda *args, **options: compiled.append(kernel.run(*args, grid=grid, warmup=True, **options))
@@ -269,25 +269,27 @@ def compile_alone(kernel, grid):
 compiled = []
 triton.runtime.driver.set_active(NoGPU())
 KernelInterface.__getitem__ = compile_alone
-for height, width in ((9, 21), (16, 32)):
+targets = (75, 4), (80, 3), (90, 4)
+for (capability, radius), (height, width) in itertools.product(targets, ((9, 21), (16, 32))):
     cells = height * width
     points, features1 = torch.zeros(1, cells, 2), torch.zeros(1, cells, 32)
     maps = [torch.zeros(1, height >> level, width >> level, 32) for level in range(4)]
     volumes = [torch.zeros(cells, height >> level, width >> level) for level in range(4)]
-    samples = kernels.look_up(volumes, points[0], 4)
-    kernels.look_up_backward(samples, points[0], 4, volumes)
-    samples = kernels.correlate(features1, maps, points, 4)
-    kernels.correlate_backward(samples, features1, maps, points, 4, features1, maps)
+    samples = kernels.look_up(volumes, points[0], radius)
+    kernels.look_up_backward(samples, points[0], radius, volumes)
+    samples = kernels.correlate(features1, maps, points, radius)
+    kernels.correlate_backward(samples, features1, maps, points, radius, features1, maps)
 print(len({id(kernel) for kernel in compiled}), all(len(kernel.asm["cubin"]) > 0 for kernel in compiled))
+print(*sorted({kernel.metadata.target.arch for kernel in compiled}))
 """
 
 
 def test_the_kernels_compile_once_for_all_sizes(tmp_path: Path) -> None:
-    """To machine code for Ampere, as launched but for the launch: that takes no GPU.
+    """The kernels compile to machine code for Turing, Ampere and Hopper, which needs no GPU.
 
     Red when: a kernel uses what the interpreter, which is Python, takes and the compiler does not (a global
     variable, an annotation's name, a type that changes in a branch), or its variants depend on the image.
     """
     environment = {**os.environ, "TRITON_INTERPRET": "0", "TRITON_CACHE_DIR": str(tmp_path)}
     done = subprocess.run([sys.executable, "-c", COMPILE], env=environment, capture_output=True, text=True)
-    assert (done.returncode, done.stdout) == (0, "4 True\n"), done.stderr
+    assert (done.returncode, done.stdout) == (0, "12 True\n75 80 90\n"), done.stderr
