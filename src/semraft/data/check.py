@@ -1,4 +1,4 @@
-"""Check of a data set: usable and damaged files, statistics of flow and classes, and the alignment test."""
+"""Check a dataset: find unusable files, compute flow and class statistics, and run the alignment test."""
 
 import dataclasses
 import hashlib
@@ -23,18 +23,18 @@ from semraft.data.taxonomy import CLASSES, classes_of, read_source_ids, table_na
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, spread
 
 LABEL_FILES = 50
-"""Label files, spread evenly, that tell label tables apart."""
+"""Number of evenly spaced label files that are read to identify the label table."""
 MAX_MOVING_FRAC = 0.8
-"""Moving objects that cover more than this of a frame are a mask that is inverted."""
+"""A mask of moving objects is considered inverted if it covers more than this fraction of a frame."""
 MAX_NAMED = 20
-"""Problems that the text of a report names."""
+"""Maximum number of problems that the text report lists."""
 _BINS_PER_PX = 32
 _BINS = 2048 * _BINS_PER_PX
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowStatistics:
-    """Over all valid pixels of all pairs read; median and percentiles to 1/64 px."""
+    """Statistics over the valid pixels of all pairs that were read. Percentiles are accurate to 1/64 px."""
 
     valid_frac: float
     u_mean_px: float
@@ -48,7 +48,7 @@ class FlowStatistics:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Report:
-    """Result of `check_dataset`. None: no pair, or none with labels, could be read."""
+    """The result of `check_dataset`. A field is None if no pair with the data for it could be read."""
 
     dataset: str
     split: str
@@ -59,53 +59,53 @@ class Report:
     image_sizes: dict[str, int]
     class_frac: dict[str, float] | None
     source_class_frac: dict[str, float] | None
-    """Shares by the names of the data set's own label table; None of a pack, which holds common classes."""
+    """Pixel fraction of each class in the label table. None for a pack, which has common classes."""
     label_table: AnyTable | None
-    """The table by which label files were read."""
+    """The table that was used to read the label files."""
     doubtful_table: str
-    """A line where label files clearly hold the ids of another table; else empty."""
+    """A message if the label files clearly hold the ids of another table, and empty otherwise."""
     flow: FlowStatistics | None
     alignment: Alignment | None
 
     @property
     def sound(self) -> bool:
-        """Every file is usable, some flow is valid, and neither flow nor labels contradict the images."""
+        """Whether every file is usable, some flow is valid, and the ground truth fits the images."""
         return not self.contradictions
 
     @property
     def contradictions(self) -> tuple[str, ...]:
-        """A line for each reason why the data is not sound; of several unusable files the first by name."""
+        """One message for each reason why the check failed. Only the first unusable file is named."""
         found = [self.doubtful_table] if self.doubtful_table else []
         if self.problems:
             first = self.problems[0]
             found.append(f"{len(self.problems)} unusable files, the first {first.path}: {first.detail}")
         if not self.pairs:
-            found.append("nothing found: no pair with all its files")
+            found.append("nothing found: no pair has all its files")
         elif self.flow is None:
-            found.append("no valid pixel: no pair that could be read has flow truth")
+            found.append("no valid pixel: no readable pair has ground-truth flow")
         return (*found, *(self.alignment.contradictions if self.alignment is not None else ()))
 
     @property
     def bad_ids(self) -> tuple[str, ...]:
-        """The ids of the pairs that can't be used, each once."""
+        """The ids of the unusable pairs, without repetitions."""
         return tuple(dict.fromkeys(problem.pair_id for problem in self.problems))
 
     def to_json(self) -> dict[str, Any]:
-        """The report as values that `json` can write; `sound`, `bad_ids` and the criterion with it."""
+        """Convert the report to JSON-compatible values, including `sound`, `bad_ids` and the criterion."""
         found = dataclasses.asdict(dataclasses.replace(self, problems=()))
         found["problems"] = [bad._asdict() | {"path": str(bad.path)} for bad in self.problems]
         return found | {"bad_ids": self.bad_ids, "sound": self.sound, "criterion": alignment.CRITERION}
 
 
 class _Measured(NamedTuple):
-    """Statistics of a pair, which is all that is kept of it."""
+    """The statistics of one pair. The arrays of the pair are not kept."""
 
     size: str
     magnitude_max_px: float
     frames: bytes
-    """Digest of both frames; empty where nothing moves."""
+    """A digest of both frames, or empty if nothing moves."""
     sums: Sums
-    """Those of the alignment test, and further ones; numbers of pixels by length, label and own id."""
+    """The sums of the alignment test, and pixel counts by flow magnitude, common class and source id."""
 
 
 def check_dataset(
@@ -115,15 +115,19 @@ def check_dataset(
     read_pairs: int | None = None,
     progress: Callable[..., Iterable[Any]] = lambda results, total: results,
 ) -> Report:
-    """Reads all pairs (or `read_pairs` of them, evenly spread) and tests alignment on some of these.
+    """Read the pairs of a dataset, collect their statistics, and test the alignment of some of them.
 
-    `progress(results, total=n)` passes the results on as they come, as tqdm does.
+    Args:
+        dataset: The dataset to check.
+        alignment_pairs: Number of evenly spaced pairs for the alignment test.
+        read_pairs: Number of evenly spaced pairs to read. Default: all pairs.
+        progress: A wrapper such as tqdm. It is called as `progress(results, total=n)` and yields the results.
     """
     numbers = spread(range(len(dataset)), len(dataset) if read_pairs is None else read_pairs)
     tested = set(spread(numbers, alignment_pairs))
     problems, misfits = list(dataset.problems), list[Problem]()
     sums, sizes, longest_px, moving = Sums(), Counter[str](), 0.0, dict[bytes, Pair]()
-    pool = ThreadPoolExecutor(min(8, os.cpu_count() or 1))  # Decoding releases the interpreter's lock.
+    pool = ThreadPoolExecutor(min(8, os.cpu_count() or 1))  # Decoding releases the GIL.
     try:
         results = pool.map(lambda number: _measure(dataset, number, number in tested), numbers)
         for number, result in zip(numbers, progress(results, total=len(numbers)), strict=True):
@@ -136,14 +140,15 @@ def check_dataset(
             longest_px = max(longest_px, result.magnitude_max_px)
             if result.frames:
                 original, path = moving.setdefault(result.frames, pair), pair.files["image1"]
-                if original.files["image1"] != path:  # The same files listed twice are meant.
+                if original.files["image1"] != path:  # Listing the same files twice is intentional.
                     problems.append(Problem(pair.id, path, "copied", f"frames of pair {original.id}"))
             if reason := alignment.misfit(result.sums):
                 path = pair.files.get("flow", Path(pair.id))
                 misfits.append(Problem(pair.id, path, "misfit", f"does not fit the frames: {reason}"))
     finally:
-        pool.shutdown(cancel_futures=True)  # An interrupted check does not read on to the end.
-    if 2 * len(misfits) < len(tested):  # Of more the whole set is misread, which its alignment says.
+        pool.shutdown(cancel_futures=True)  # Stop reading if the check is interrupted.
+    # If half of the pairs do not fit, the whole dataset is misread, and the alignment test reports that.
+    if 2 * len(misfits) < len(tested):
         problems += misfits
     table = dataset.label_table
     source_names = {entry.name: entry.id for entry in classes_of(table)} if table else {}
@@ -165,6 +170,7 @@ def check_dataset(
 
 
 def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measured | Problem:
+    """Read one pair and return its statistics, or the problem that makes it unusable."""
     pair = dataset.pairs[number]
     try:
         sample = dataset[number]
@@ -210,7 +216,7 @@ def _counts(values: Integer[np.ndarray, "..."], most: int = 256) -> Int64[np.nda
 
 
 def _shares(counts: Int64[np.ndarray, " 256"] | None, names: Mapping[str, int]) -> dict[str, float] | None:
-    """The share of each named id; None without any pixel."""
+    """Return the fraction of the pixels that have each named id, or None if there are no counts."""
     if counts is None:
         return None
     return {name: int(counts[label]) / int(counts.sum()) for name, label in names.items()}
@@ -234,9 +240,9 @@ def _flow_statistics(sums: Sums, longest_px: float) -> FlowStatistics | None:
 
 
 def as_text(report: Report) -> str:
-    """The report for a person to read, with the first MAX_NAMED problems by name.
+    """Format the report as text, and list the first `MAX_NAMED` problems.
 
-    Shares of the classes are by the data set's own names, each with its common class; else by common names.
+    Classes are listed by the dataset's names, each with its common class. A pack has only common classes.
     """
     return "\n".join(_lines(report))
 

@@ -1,5 +1,6 @@
 """Wrong readings planted in sound data: `data check` names each of them, and accuses no sound data."""
 
+import dataclasses
 import re
 import shutil
 from collections.abc import Callable
@@ -11,7 +12,7 @@ import numpy as np
 import pytest
 
 from semraft.config import WorldConfig
-from semraft.data import open_dataset
+from semraft.data import alignment, open_dataset
 from semraft.data.check import Report, as_text, check_dataset
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import (
@@ -33,6 +34,7 @@ from tests.unit.data.moving_trees import (
     WRITERS,
     make_sequence,
 )
+from tests.unit.data.weather import WEATHER, with_weather
 
 Files = Callable[[str], list[Path]]
 """Pattern -> the files of a tree that fit, sorted."""
@@ -76,6 +78,27 @@ def test_real_kitti_is_sound(folder: str) -> None:
     report = checked("kitti", REAL_DATA / folder)
     assert report.sound, as_text(report)
     assert report.alignment.verdict == "aligned"
+
+
+@needs_real_data
+def test_real_sintel_with_haze_is_sound() -> None:
+    """In ambush_2 the haze moves differently from the scene, and estimated motion follows the haze."""
+    report = checked("sintel-final", REAL_DATA / "sintel_pairs")
+    assert report.sound, as_text(report)
+    assert (report.pairs_read, report.alignment.verdict) == (2, "aligned")
+
+
+@pytest.mark.parametrize("weather", WEATHER)
+def test_weather_neither_raises_an_alarm_nor_hides_a_wrong_sign(weather: str, sound: Path) -> None:
+    dataset = open_dataset("flying-chairs", sound / "flying-chairs", "train", WorldConfig())
+    for number in (1, 4):
+        sample = with_weather(dataset[number], weather, seed=number)
+        assert alignment.judge(alignment.measure(sample, False, {})).verdict == "aligned"
+        wrong = dataclasses.replace(sample, flow=sample.flow * np.float32([-1, 1]))
+        assert "sign of u flipped" in alignment.judge(alignment.measure(wrong, False, {})).reason
+        standing = dataclasses.replace(dataset[number], image2=dataset[number].image1, flow=0 * sample.flow)
+        sums = alignment.measure(with_weather(standing, weather, seed=number), False, {})
+        assert alignment.judge(sums).verdict == "undecided"
 
 
 # ---- what is planted ---------------------------------------------------------------------------------------
