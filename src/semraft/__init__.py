@@ -27,6 +27,7 @@ _HOMES = {
     "raft_small": "semraft.models.raft",
     "raft_tiny": "semraft.models.raft",
     "read_flow": "semraft.data.files.formats",
+    "read_image": "semraft.data.files.pictures",
     "train": "semraft.api",
     "warp": "semraft.ops.user_arrays",
     "write_flow": "semraft.data.files.formats",

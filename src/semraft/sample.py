@@ -376,7 +376,7 @@ class FlowDataset:
     pairs: tuple[Pair, ...]
     read: Callable[[Pair], FlowSample]
     """Raises DamagedFile for a file that does not hold what it should."""
-    provides: frozenset[str]
+    provides: frozenset[str] = frozenset()
     """The optional fields (OPTIONAL_FIELDS) that every one of its samples has."""
     sparse: bool = False
     problems: tuple[Problem, ...] = ()

@@ -10,7 +10,7 @@ PLUGIN_HELP = (
     "                  datasets or networks. The option can be repeated."
 )
 PLUGIN_COMMANDS = (
-    *("train", "study run", "evaluate", "predict", "submit", "export"),
+    *("train", "study run", "evaluate", "predict", "submit", "convert"),
     *("data check", "data pack", "losses", "datasets", "architectures"),
 )
 """The commands on which a plugin has an effect. `report` and `diagnose` read files and need no plugin."""

@@ -9,6 +9,7 @@ from semraft.diagnosis.commands import check_command, evaluate_command, training
 from semraft.diagnosis.invariants import Invariant
 from semraft.diagnosis.record import Record
 from semraft.diagnosis.zero_flow import OVERSIZED_UPDATE, USUAL_UPDATE, largest_update
+from semraft.plugins.records import plugin_options_of
 from semraft.storage.quoting import shell_command
 
 
@@ -164,7 +165,7 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
             settles = "If the new run is healthy, augmentation was the cause. If not, check the stored data."
         case "no-flow-truth" | "invalid-zeros" | "swapped-flow" | "flow-scale" | "label-resize":
             settles = "If it finds a problem, the stored data is the cause. If not, the data loading is."
-            return check_command(data), settles
+            return check_command(data, plugin_options_of(run)), settles
         case "half-overflow" | "skipped-steps" | "half-precision" if config.precision != "float32":
             suffix, options = "float32", ["--precision", "float32"]
             if cause == "skipped-steps":
@@ -226,7 +227,14 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
             return evaluate_command(data, name, "val", *files), settles
     folder = run if run.name else run.resolve()
     return shell_command(
-        "semraft", "train", "--from", folder, *options, "--output", f"{folder}-{suffix}"
+        "semraft",
+        "train",
+        "--from",
+        folder,
+        *options,
+        "--output",
+        f"{folder}-{suffix}",
+        *plugin_options_of(run),
     ), settles
 
 

@@ -1,10 +1,12 @@
 """Commands that check or evaluate the data of a run, built from its configuration."""
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Literal
 
 from semraft.config import DataConfig
 from semraft.config.data import by_name, is_by_name, parse_mixture, parse_roots
+from semraft.plugins.records import plugin_options_of
 from semraft.storage.quoting import shell_command
 
 
@@ -13,10 +15,10 @@ def training_sets(data: DataConfig) -> list[str]:
     return [name for name, _ in parse_mixture(data.train)]
 
 
-def check_command(data: DataConfig) -> str:
+def check_command(data: DataConfig, plugins: Sequence[str] = ()) -> str:
     """Return the command that runs `semraft data check` on every training dataset."""
     return " && ".join(
-        shell_command("semraft", "data", "check", *([root] if root else []), "--dataset", name)
+        shell_command("semraft", "data", "check", *([root] if root else []), "--dataset", name, *plugins)
         for name, root in parse_roots(data.root, training_sets(data)).items()
     )
 
@@ -37,4 +39,6 @@ def evaluate_command(data: DataConfig, name: str, split: Literal["train", "val"]
         options += ["--size", *synthetic_sizes[name]]
     if name == "world" and data.world.photographs:
         options.append("--photographs")
-    return shell_command("semraft", "evaluate", *weights, *options)
+    # The first weights are a run's folder, or a file in its folder of checkpoints.
+    run = weights[0].parent.parent if weights[0].suffix == ".pt" else weights[0]
+    return shell_command("semraft", "evaluate", *weights, *options, *plugin_options_of(run))

@@ -193,10 +193,13 @@ def floor(record: Record, term: str) -> Iterator[Fact]:
 
 def agreement(record: Record, term: str) -> Iterator[Fact]:
     """Whether a term's gradient works with that of the flow loss, where flow is made."""
-    cosine = record.health.known(f"cosine_{term}_update")[1]
-    if len(cosine) and abs(cosine[-1]) > COSINE:
-        works = f"{'opposes' if cosine[-1] < 0 else 'agrees with'} the flow loss (cosine {cosine[-1]:.2f})"
-        yield Fact(f"in the update block, the gradient of {term} {works}", bool(cosine[-1] < 0))
+    for module, place in (("update", "update block"), ("network", "whole network")):
+        cosine = record.health.known(f"cosine_{term}_{module}")[1]
+        if len(cosine) and abs(cosine[-1]) > COSINE:
+            works = (
+                f"{'opposes' if cosine[-1] < 0 else 'agrees with'} the flow loss (cosine {cosine[-1]:.2f})"
+            )
+            yield Fact(f"in the {place}, the gradient of {term} {works}", bool(cosine[-1] < 0))
 
 
 def lengths(record: Record, onset: int | None) -> Iterator[Fact]:

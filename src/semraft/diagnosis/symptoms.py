@@ -155,7 +155,9 @@ def conflict(record: Record) -> Iterator[Finding]:
     """
     without_truth = ("unsupervised", "things") if record.config.data.truth == "static" else ("unsupervised",)
     for term in (chosen.name for chosen in record.config.loss.terms if chosen.where not in without_truth):
-        steps, cosine, share = record.health.finite(f"cosine_{term}_update", f"share_pct_{term}")
+        # A custom network has no update block. Its cosine is over all of its parameters.
+        module = "network" if f"cosine_{term}_network" in record.health.values else "update"
+        steps, cosine, share = record.health.finite(f"cosine_{term}_{module}", f"share_pct_{term}")
         gains = CONFLICT_COSINE - np.where(share > CONFLICT_SHARE_PCT, cosine, 0)
         if lines := cumulative_sum_alarm(gains, CONFLICT_SUM):
             evidence = (

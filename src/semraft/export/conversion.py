@@ -2,6 +2,7 @@
 
 import copy
 import io
+import json
 from pathlib import Path
 
 import cv2
@@ -12,7 +13,8 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from semraft.inference.api import load, predict
-from semraft.models.raft import RAFT
+from semraft.models.custom import CustomNetwork
+from semraft.models.network import FlowNetwork
 from semraft.models.weights import CHECKPOINT_VERSION, Layout, revert
 from semraft.storage.atomic import write_bytes
 
@@ -21,7 +23,7 @@ PARITY_PX = 1e-3
 """Largest difference of flow, anywhere, between a network and its copy."""
 
 
-def mixed(model: RAFT, other: RAFT, other_frac: float) -> RAFT:
+def mixed(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> FlowNetwork:
     """A network with the mean of two networks' weights, each with its share (Wortsman et al., CVPR 2022).
 
     Refuses networks that differ in architecture or heads, and a share that is not within 0 and 1.
@@ -44,7 +46,7 @@ def mixed(model: RAFT, other: RAFT, other_frac: float) -> RAFT:
     return model
 
 
-def convert_weights(model: RAFT, out: Path, layout: Layout) -> tuple[float, str]:
+def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[float, str]:
     """Writes a network in a layout, by the file's ending with torch or as .safetensors, and reads it back.
 
     Returns:
@@ -66,7 +68,7 @@ def convert_weights(model: RAFT, out: Path, layout: Layout) -> tuple[float, str]
         raise ValueError(
             "the network's flow is NaN or infinite: these weights have diverged, take earlier ones"
         )
-    notes = {
+    notes: dict[str, object] = {
         "semraft": CHECKPOINT_VERSION,
         "arch": model.arch,
         "validation_updates": model.validation_updates,
@@ -74,6 +76,8 @@ def convert_weights(model: RAFT, out: Path, layout: Layout) -> tuple[float, str]
         "start": model.validation_start,
         "finish": model.validation_finish,
     }
+    if isinstance(model, CustomNetwork) and model.plugin:
+        notes["plugins"] = json.dumps([model.plugin]) if out.suffix == ".safetensors" else [model.plugin]
     if out.suffix == ".safetensors":
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else None
         write_bytes(out, safetensors.torch.save(tensors, metadata=metadata))
@@ -96,7 +100,7 @@ def convert_weights(model: RAFT, out: Path, layout: Layout) -> tuple[float, str]
     return difference_px, told if lost else ""
 
 
-def in_layout(model: RAFT, layout: Layout) -> dict[str, Tensor]:
+def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
     """The tensors of a network by the names of a layout, as its own code writes them.
 
     Refuses an architecture, a head or a conditioning that only semraft has.
@@ -107,6 +111,7 @@ def in_layout(model: RAFT, layout: Layout) -> dict[str, Tensor]:
     parts = [f"the head {head}" for head in model.heads]
     parts += [] if model.conditioning == "none" else [f"conditioning on classes of {model.conditioning}"]
     parts += ["RAFT tiny"] if model.arch == "tiny" else []
+    parts += [f"the custom network {model.arch}"] if isinstance(model, CustomNetwork) else []
     if parts:
         raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: take --layout semraft")
     # RAFT's own files are saved from a data-parallel wrapper, and its code loads no others.

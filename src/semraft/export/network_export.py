@@ -14,6 +14,7 @@ from torch import Tensor, nn
 from semraft.export.conversion import made_pair
 from semraft.inference.api import run_model
 from semraft.models.encoder import STRIDE
+from semraft.models.network import FlowNetwork
 from semraft.models.raft import RAFT
 from semraft.storage.atomic import write_bytes
 
@@ -36,7 +37,7 @@ class FlowOfFrames(nn.Module):
         return flow.permute(0, 2, 3, 1)
 
 
-def export_network(model: RAFT, out: Path, kind: ExportFormat, num_updates: int) -> float | None:
+def export_network(model: FlowNetwork, out: Path, kind: ExportFormat, num_updates: int) -> float | None:
     """Writes the network as a graph with a fixed number of refinements, for frames of any size.
 
     Inputs `image1` and `image2` are uint8 1 H W 3, RGB; H and W are multiples of 8, at least 128 (RAFT tiny:
@@ -49,6 +50,10 @@ def export_network(model: RAFT, out: Path, kind: ExportFormat, num_updates: int)
     Raises:
         ValueError: A network that is conditioned on true labels, or ONNX without the extra `export`.
     """
+    if not isinstance(model, RAFT):
+        raise ValueError(
+            f"only RAFT can be exported, not the custom network {model.arch!r}: use torch.export"
+        )
     if model.conditioning == "truth":
         raise ValueError("the network is conditioned on true labels, which an exported one has no input for")
     # The coarsest correlations have two rows and columns at least: torch makes a graph of its own for one.

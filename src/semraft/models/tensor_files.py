@@ -2,6 +2,7 @@
 
 import argparse
 import hashlib
+import json
 import pickle
 import zipfile
 from collections.abc import Mapping
@@ -67,7 +68,11 @@ def _read_safetensors(path: Path) -> dict[str, Any]:
     if "semraft" not in notes:
         return tensors
     values = {name: int(text) if text.isdecimal() else text for name, text in notes.items()}
-    return {**values, "model": tensors}
+    try:
+        plugins = {"plugins": json.loads(notes["plugins"])} if "plugins" in notes else {}
+    except (ValueError, RecursionError) as error:
+        raise DamagedFile(path, f"its list of plugins is not JSON: {error}") from error
+    return {**values, **plugins, "model": tensors}
 
 
 def digest_of(tensors: Mapping[str, Tensor]) -> str:

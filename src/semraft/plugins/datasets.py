@@ -95,7 +95,7 @@ class _DatasetFunction:
             return result
         if fault := find_sample_fault(result, self.dataset.provides):
             raise PluginError(f"{where}: {what}: {fault}")
-        return _normalize(result, arguments[0], self.index.name)
+        return _normalize(result, arguments[0], self.index.name, self.dataset.sparse)
 
     def __reduce__(self) -> tuple[Any, ...]:
         # A spawned loader worker has not imported the plugin, and closures cannot be pickled. The worker
@@ -108,7 +108,7 @@ def _reopen(source: str, name: str, root: Path | None, split: str, field: str) -
     return getattr(PluginIndex(plugin, name, plugin.parts["DATASETS"][name])(root, split), field)
 
 
-def _normalize(sample: FlowSample, pair: Pair, dataset: str) -> FlowSample:
+def _normalize(sample: FlowSample, pair: Pair, dataset: str, sparse: bool) -> FlowSample:
     """Apply the conventions of built-in readers: contiguous arrays, and zero flow at invalid pixels."""
     arrays: dict[str, Any] = {
         name: np.require(array, requirements="CW")
@@ -118,4 +118,6 @@ def _normalize(sample: FlowSample, pair: Pair, dataset: str) -> FlowSample:
     for flow, valid in (("flow", "valid"), ("backward_flow", "backward_valid")):
         if flow in arrays and valid in arrays:
             arrays[flow] = np.where(arrays[valid][..., None], arrays[flow], np.float32(0))
-    return replace(sample, id=pair.id, scene=pair.scene, dataset=dataset, **arrays)
+    return replace(
+        sample, id=pair.id, scene=pair.scene, dataset=dataset, sparse=sparse or sample.sparse, **arrays
+    )

@@ -13,7 +13,7 @@ from semraft.plugins.registry import active_plugins
 from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment
 from semraft.storage.records import read_json
-from semraft.storage.user_code import PluginRecord, describe_change, describe_missing
+from semraft.storage.user_code import PluginRecord, describe_change, describe_missing, plugin_options
 
 
 def parts_of(config: RunConfig) -> list[tuple[str, str]]:
@@ -43,6 +43,11 @@ def recorded_plugins(run: Path) -> list[PluginRecord]:
     """Read the plugins of a run from its environment.json. The list is empty if there is no such file."""
     path = run / ENVIRONMENT
     return read_json(path, Environment).get("plugins", []) if path.exists() else []
+
+
+def plugin_options_of(run: Path) -> list[str]:
+    """Return the `--plugin` options that a printed command needs to work with a run."""
+    return plugin_options(recorded_plugins(run))
 
 
 def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> None:

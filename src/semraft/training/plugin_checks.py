@@ -57,7 +57,7 @@ def _require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> No
         if missing := [name for name in needed if getattr(prediction, name) is None]:
             raise ValueError(
                 f"loss term {chosen.name!r} needs {' and '.join(missing)}, which network {arch!r} does not "
-                "return: remove the term, or return a Prediction with these fields"
+                "return: set --loss.terms without it, or return a Prediction with these fields"
             )
 
 

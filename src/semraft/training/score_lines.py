@@ -6,6 +6,7 @@ from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.diagnosis.commands import evaluate_command
+from semraft.plugins.records import plugin_options_of
 from semraft.runs.directory import CHECKPOINTS, VERDICT
 from semraft.runs.schema import VerdictFile
 from semraft.runs.scores import EPE, ValidationScore, best_score, error_text, read_scores
@@ -59,4 +60,6 @@ def _next_command(run: Path, config: RunConfig, best: ValidationScore | None) ->
         return shell_command("semraft", "diagnose", run)
     if best is not None and best.metric == EPE:
         return evaluate_command(config.data, best.split.removesuffix("-val"), "val", run)
-    return shell_command("semraft", "predict", "FRAMES", "--weights", run, "--out", "flow")
+    return shell_command(
+        "semraft", "predict", "FRAMES", "--weights", run, "--out", "flow", *plugin_options_of(run)
+    )

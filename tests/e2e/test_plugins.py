@@ -1,0 +1,324 @@
+"""Plugins from the command line: training, resuming, studies, broken plugins, and the files in examples/."""
+
+import json
+import multiprocessing
+import pickle
+import shlex
+import signal
+import subprocess
+import sys
+import time
+from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
+
+import benchmarks.torchvision_here  # noqa: F401
+import cv2
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.cli import main
+from semraft.data import DATASETS
+from semraft.losses.terms import TERMS
+from semraft.models.custom import CUSTOM_ARCHITECTURES
+from tests.helpers import PATIENCE_S
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+SHORT = (
+    "--data.world.size 64 96 --data.crop 64 64 --optim.batch 2 --num-updates 2 --validation-updates 2 "
+    "--data.workers 0 --data.validation-pairs 1 --saved-pairs 1"
+)
+PLUGIN = '''\
+import numpy as np
+import torch
+from torch import nn
+
+import semraft
+
+
+class Net(nn.Module):
+    """A network with dropout, batch norm and an unused layer."""
+
+    def __init__(self):
+        super().__init__()
+        self.body = nn.Sequential(nn.Conv2d(8, 4, 3, padding=1), nn.BatchNorm2d(4), nn.Dropout(0.2))
+        self.decoder, self.unused = nn.Conv2d(4, 2, 3, padding=1), nn.Linear(2, 2)
+
+    def forward(self, image1, image2, num_updates):
+        flows = [torch.zeros_like(image1[:, :2])]
+        for _ in range(num_updates):
+            features = self.body(torch.cat([image1 / 255, image2 / 255, flows[-1].detach()], dim=1))
+            flows.append(flows[-1] + self.decoder(features))
+        return flows[1:]
+
+
+def length(inputs, *, scale=1.0, squared=False):
+    return scale * (inputs.flows[-1] - 9).abs().pow(1 + squared).mean()
+
+
+def shifted(root, split):
+    """Noise that moves to the right."""
+
+    def read(pair):
+        image = np.random.default_rng(int(pair.id)).integers(0, 256, (64, 80, 3), np.uint8)
+        flow, valid = np.broadcast_to(np.float32([2, 0]), (64, 80, 2)), np.ones((64, 80), bool)
+        frames = {"image1": image, "image2": np.roll(image, 2, axis=1)}
+        return semraft.FlowSample(id="", scene="", dataset="", **frames, flow=flow, valid=valid)
+
+    pairs = [semraft.Pair(id=str(number), scene=str(number), files={}) for number in range(4)]
+    return semraft.FlowDataset(name="any", split=split, pairs=tuple(pairs), read=read)
+
+
+TERMS = {"length": semraft.Term(values=length)}
+DATASETS = {"shifted": shifted}
+ARCHITECTURES = {"mynet": Net}
+'''
+TRAIN = (
+    f"train world-semantic-v1 {SHORT} --model.arch mynet --loss.terms semantic-v1:0.5 length:0.1,scale=2 "
+    "zero-forcing:0.1 --optim.steps 4 --optim.ema 0.9 --health-every 2 --plugin mine.py"
+)
+
+
+@pytest.fixture
+def call(tmp_path, monkeypatch, capsys):
+    """Return a function that runs a command in a folder with mine.py, and gives its exit code and output."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    Path("mine.py").write_text(PLUGIN)
+
+    def call(command, code=0):
+        capsys.readouterr()
+        found = main.run(shlex.split(command))
+        output = "".join(capsys.readouterr())
+        assert found == code, output
+        return output
+
+    return call
+
+
+def assert_same_weights(one, two):
+    first, second = (torch.load(f"{run}/checkpoints/last.pt") for run in (one, two))
+    for key in ("model", "unaveraged"):
+        torch.testing.assert_close(first[key], second[key], rtol=0, atol=0)
+
+
+def test_a_custom_network_is_trained_resumed_evaluated_and_reported(call):
+    assert "correlation_abs_max" in call(f"{TRAIN} --output whole")
+    assert "--resume parts --plugin" in call(f"{TRAIN} --output parts --max-minutes 0", 75)
+    torch.rand(3)  # The resumed run must not depend on the state of the global generator.
+    assert f"--plugin {Path('mine.py').resolve()}" in call("train --resume parts", 2)
+    assert "has changed" not in call("train --resume parts --plugin mine.py")
+    assert_same_weights("whole", "parts")
+
+    call("evaluate parts --dataset world --pairs 1 --size 64 96 --json e.json --plugin=mine.py")
+    last = json.loads(Path("parts/metrics.jsonl").read_text().splitlines()[-1])
+    assert json.loads(Path("e.json").read_text())["metrics"]["epe"] == pytest.approx(last["epe"])
+    health = json.loads(Path("parts/health.jsonl").read_text().splitlines()[-1])
+    assert health["share_pct_length"] > 0
+    assert -1 <= health["cosine_length_network"] <= 1
+    assert health["floor_length"] != health["value_length"]
+    call("report parts --plugin mine.py")
+    assert "length_loss" in Path("report.html").read_text()
+    assert "parts" in call("diagnose parts")
+
+    for number in (1, 2):
+        cv2.imwrite(f"{number}.png", np.random.default_rng(number).integers(0, 256, (66, 70, 3), np.uint8))
+    call("convert parts/checkpoints/last.pt mine.safetensors --plugin mine.py")
+    assert "mine.py" in call("predict 1.png 2.png --weights mine.safetensors --out flow", 2)
+    call("predict 1.png 2.png --weights mine.safetensors --out flow --plugin mine.py")
+    model = semraft.load("parts/checkpoints/last.pt", plugins="mine.py")
+    np.testing.assert_array_equal(
+        semraft.read_flow("flow/1.flo")[0], semraft.predict(model, "1.png", "2.png")
+    )
+    model.module.load_state_dict(torch.load("parts/checkpoints/last.pt")["model"])
+    assert "custom network" in call("export mine.safetensors mine.onnx --plugin mine.py", 2)
+
+    torch.save(model.module.state_dict(), "plain.pth")
+    call(f"{TRAIN} --model.weights plain.pth --output tuned --max-minutes 0", 75)
+    Path("mine.py").write_text(PLUGIN.replace("- 9", "- 8"))
+    assert "mine.py has changed" in call("train --resume tuned --plugin mine.py")
+    assert "has changed" in call("report tuned")
+    assert not {"length", "shifted", "mynet"} & {*TERMS, *DATASETS, *CUSTOM_ARCHITECTURES}
+
+
+def test_a_checkpoint_or_run_that_names_a_plugin_imports_nothing(call):
+    call(f"{TRAIN} --output run --max-minutes 0", 75)
+    Path("mine.py").write_text("open('imported', 'w')\n" + PLUGIN)
+    for command in (
+        "train --resume run",
+        "train --from run --output again",
+        f"train world-base {SHORT} --model.arch auto --model.weights run/checkpoints/last.pt",
+        "evaluate run/checkpoints/last.pt --dataset world --pairs 1",
+    ):
+        output = call(command, 2)
+        assert f"--plugin {Path('mine.py').resolve()}" in output
+        assert output.count("\n") == 1
+    call("diagnose run")
+    with pytest.raises(ValueError, match="--plugin"):
+        semraft.load("run/checkpoints/last.pt")
+    assert not Path("imported").exists()
+
+
+def test_the_listings_show_the_parts_of_a_plugin_named_as_a_module(call, monkeypatch):
+    Path("mine.py").rename("listed_parts.py")
+    monkeypatch.setitem(sys.modules, "listed_parts", None)
+    monkeypatch.delitem(sys.modules, "listed_parts")
+    listed = json.loads(call("losses --json --plugin listed_parts"))["length"]
+    assert (listed["scalar"], listed["defaults"]) == ("length_loss", {"scale": 1.0, "squared": False})
+    assert "Noise that moves" in call("datasets --plugin listed_parts")
+    assert "an unused layer" in call("architectures --plugin listed_parts --plugin listed_parts.py")
+    assert "--plugin" in call("train world-base --help")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "named"),
+    [
+        ("import semraft\n", "import no_such_module\n", "no_such_module"),
+        ("def length(inputs,", "def length(inputs,,", "SyntaxError"),
+        ('{"length":', '{"census":', "'census' is already defined by semraft"),
+        ('{"mynet":', '{"small":', "'small' is already defined"),
+        ("semraft.Term(values=length)", "length", "semraft.Term"),
+        ("(values=length)", "(values=length, needs=('label',))", "labels1"),
+        ("(values=length)", "(values=length, scalar='flow_loss')", "scalar"),
+        ('"mynet": Net}', '"mynet": Net()}', "instance"),
+        ('{"shifted": shifted}', "[shifted]", "must be a dict"),
+        ("self.decoder(features))", "self.decoder(features[:, :3]))", "network 'mynet' failed: RuntimeError"),
+        ("(inputs.flows[-1] - 9)", "(inputs.labels1 - 9)", "`needs`"),
+        ("int(pair.id)", "int(pair.name)", "of dataset 'shifted' failed: AttributeError"),
+    ],
+)
+def test_a_broken_plugin_gets_one_line_with_its_file_and_line(call, old, new, named):
+    line = PLUGIN[: PLUGIN.index(old)].count("\n") + 1
+    assert_reported(call, PLUGIN.replace(old, new, 1), line, named)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "definition", "named"),
+    [
+        ("return flows[1:]", "return [flows[-1][..., ::2]]", "def forward", "(2, 2, 64, 32)"),
+        ("return flows[1:]", "return {'flow': flows[-1]}", "def forward", "a dict"),
+        ("return flows[1:]", "return [flows[-1].detach()]", "def forward", "no gradient"),
+        (".pow(1 + squared).mean()", "", "def length", "(2, 2, 64, 64)"),
+        ("np.float32([2, 0])", "np.float32([np.nan, 0])", "def read", "flow is NaN"),
+    ],
+)
+def test_a_wrong_result_is_reported_with_the_line_of_its_function(call, old, new, definition, named):
+    line = PLUGIN[: PLUGIN.index(definition)].count("\n") + 1
+    assert_reported(call, PLUGIN.replace(old, new, 1), line, named)
+
+
+def assert_reported(call, plugin, line, named):
+    Path("mine.py").write_text(plugin)
+    parts = "--model.arch mynet --loss.terms length:1 --data.train shifted --data.validation shifted"
+    output = call(f"train world-base {SHORT} {parts} --output run --plugin mine.py", 2)
+    assert output.count("\n") == 1
+    assert f"mine.py:{line}: " in output
+    assert named in output
+    assert not Path("run").exists()
+    assert "length" not in TERMS
+
+
+@pytest.mark.parametrize(
+    ("options", "named"),
+    [
+        ("--loss.terms matching:1", "'matching' needs features1"),
+        ("--loss.terms segmentation:1", "'segmentation' needs segmentation1"),
+        ("--model.heads occlusion", "--model.heads"),
+        ("--loss.terms length:1,squared=maybe", "true or false"),
+        ("--plugin missing.py", "missing.py: no such file"),
+        ("--plugin missing", "missing: no such module"),
+    ],
+)
+def test_what_a_custom_network_lacks_is_rejected_before_the_first_step(call, options, named):
+    assert named in call(f"{TRAIN} {options} --output run", 2)
+    assert not Path("run").exists()
+
+
+def test_a_dataset_reaches_loader_workers(call):
+    options = f"{SHORT} --model.arch mynet --data.train shifted --data.validation shifted --optim.steps 2"
+    for workers in (0, 1):
+        command = f"train world-base {options} --optim.ema 0.5 --loss.terms --data.workers {workers}"
+        assert "trained on too" not in call(f"{command} --output run{workers} --plugin mine.py")
+    assert_same_weights("run0", "run1")
+    # Its `read` is a closure in a module that a spawned process has not imported.
+    dataset = semraft.open_dataset("shifted", plugins=[Path("mine.py")])
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+        sample = pool.submit(dataset.read, dataset.pairs[3]).result(PATIENCE_S)
+    assert (sample.id, sample.dataset) == ("3", "shifted")
+    assert np.array_equal(sample.image2, pickle.loads(pickle.dumps(dataset))[3].image2)
+
+
+def test_a_term_written_into_semrafts_own_dict_counts_as_the_plugins(call):
+    direct = 'from semraft.losses.terms import TERMS\nTERMS["length"] = semraft.Term(values=length)'
+    Path("mine.py").write_text(PLUGIN.replace('TERMS = {"length": semraft.Term(values=length)}', direct))
+    assert "length" in call("losses --plugin mine.py")
+    assert "length" not in TERMS
+
+
+def test_the_example_loss_reaches_the_runs_of_its_study(call):
+    text = (EXAMPLES / "edge_loss.py").read_text()
+    assert text.count("\n") <= 30
+    Path("study.py").write_text(text.replace("(0, 1, 2)", "(0,)").replace('"edge:', '"egde:'))
+    assert "variant edge: unknown loss term 'egde'" in call("study run study.py", 2)
+    assert not Path("studies").exists()
+    Path("folder").mkdir()
+    Path("mine.py").rename("folder/network.py")
+    Path("folder/study.py").write_text(text.replace("(0, 1, 2),", "(0,), plugins=['network.py'],"))
+    call(f"study run folder/study.py {SHORT} --model.arch mynet --optim.steps 2 --jobs 1 --only edge")
+    lines = Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text().splitlines()
+    assert json.loads(lines[0])["edge_loss"] > 0
+
+
+def test_the_example_dataset(call, rng):
+    for split in ("train", "val"):
+        Path(f"drives/{split}/{split}-drive").mkdir(parents=True)
+        stem = f"drives/{split}/{split}-drive/000001"
+        frame = cv2.GaussianBlur(rng.integers(0, 256, (64, 80, 3), dtype=np.uint8), (0, 0), 1.5)
+        for name, shift in (("a", 0), ("b", 2)):
+            cv2.imwrite(f"{stem}_{name}.png", np.roll(frame, shift, axis=1))
+        semraft.write_flow(f"{stem}_flow.png", np.full((64, 80, 2), (2, 0), np.float32), encoding="kitti")
+    plugin = f"--plugin {shlex.quote(str(EXAMPLES / 'my_drive.py'))}"
+    call(f"data check drives --dataset my-drive {plugin}")
+    call(f"data pack drives --out packed --dataset my-drive {plugin}")
+    data = "--data.train my-drive --data.validation my-drive --data.root packed"
+    call(f"train world-base {SHORT} {data} --optim.steps 1 --output run {plugin}")
+    result = semraft.evaluate("zero", "my-drive", root="drives", plugins=EXAMPLES / "my_drive.py")
+    assert result.metrics["epe"] == 2
+
+
+@pytest.mark.parametrize(("file", "arch"), [("torchvision_raft.py", "tv-raft"), ("sea_raft.py", "sea-raft")])
+def test_the_example_networks(call, file, arch):
+    if arch == "sea-raft":
+        pytest.importorskip("ptlflow")
+    sizes = "--data.world.size 128 128 --data.crop 128 128 --optim.batch 1 --optim.steps 1"
+    plugin = f"--plugin {shlex.quote(str(EXAMPLES / file))}"
+    output = call(f"train world-semantic-v1 {SHORT} {sizes} --model.arch {arch} --output run {plugin}")
+    assert "'matching' needs RAFT's features: skipped" in output
+    call(f"evaluate run/checkpoints/last.pt --dataset world --pairs 1 --size 128 128 {plugin}")
+    assert torch.load("run/checkpoints/last.pt")["arch"] == arch
+
+
+@pytest.mark.slow
+def test_a_killed_run_resumes_bit_identically(call):
+    command = f"{TRAIN} --optim.steps 60 --checkpoint-every 5"
+    semraft_command = [sys.executable, "-m", "semraft"]
+    subprocess.run(
+        [*semraft_command, *shlex.split(f"{command} --output whole")], check=True, timeout=PATIENCE_S
+    )
+    with subprocess.Popen([*semraft_command, *shlex.split(f"{command} --output killed")]) as process:
+        while not Path("killed/checkpoints/last.pt").exists() and process.poll() is None:
+            time.sleep(0.02)
+        process.kill()
+    assert process.returncode == -signal.SIGKILL
+    resume = ["train", "--resume", "killed", "--plugin", "mine.py"]
+    subprocess.run([*semraft_command, *resume], check=True, timeout=PATIENCE_S)
+    assert_same_weights("whole", "killed")
+
+
+@pytest.mark.slow
+def test_two_processes_train_a_network_with_unused_parameters(call):
+    torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2"]
+    command = [*torchrun, "-m", "semraft", *shlex.split(f"{TRAIN} --output run")]
+    subprocess.run(command, check=True, timeout=PATIENCE_S)
+    assert torch.load("run/checkpoints/last.pt")["step"] == 4
