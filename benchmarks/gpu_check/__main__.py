@@ -3,7 +3,7 @@
     python -m benchmarks.gpu_check --out FOLDER [--minutes 8] [--parts NAME ...] [--device cuda]
                                    [--weights FILE] [--pairs FOLDER] [--workers N] [--small]
 
-From the checkout's root, with semraft installed or PYTHONPATH=src; torch 2.11 or later. Every part is a
+From the checkout's root, with semraft installed or PYTHONPATH=src; torch 2.7 or later. Every part is a
 process of its own: an error, or its time, costs only that part. FOLDER gets results.json and results.md, both
 written anew after each part, each part's rows while it runs (PART.jsonl) and what it printed (PART.log).
 `--pairs` holds real pairs in KITTI 2015's layout, `--weights` RAFT weights. Exit code 1: a part failed.

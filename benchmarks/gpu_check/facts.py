@@ -1,6 +1,5 @@
 """The device, and whether it computes at all."""
 
-import os
 import platform
 from collections.abc import Iterator
 from importlib.metadata import PackageNotFoundError, version
@@ -9,6 +8,7 @@ import torch
 from benchmarks.gpu_check.setting import Row, Setting, in_turn
 
 from semraft import runtime
+from semraft.models.kernel_choice import prefers_plain
 
 PACKAGES = ("torch", "torchvision", "triton", "localcorr", "numpy", "numba", "opencv-python-headless", "isal")
 
@@ -22,7 +22,7 @@ def measure(setting: Setting) -> Iterator[Row]:
         yield {"fact": "compute capability", "value": f"{properties.major}.{properties.minor}"}
         yield {"fact": "CUDA of torch", "value": torch.version.cuda}
         yield {"fact": "cuDNN", "value": torch.backends.cudnn.version()}
-    yield {"fact": "processor cores", "value": len(os.sched_getaffinity(0))}
+    yield {"fact": "processor cores", "value": runtime.own_cores()}
     yield {"fact": "Python", "value": platform.python_version()}
     for package in PACKAGES:
         yield {"fact": package, "value": found(package)}
@@ -30,6 +30,10 @@ def measure(setting: Setting) -> Iterator[Row]:
         "fact": "what a small network finds wrong with it",
         "value": runtime.misfit(setting.device) or "nothing",
     }
+    lookup: Row = {"fact": "correlation lookup", "value": "the device's kernels"}
+    if prefers_plain(setting.device):  # The small network has tried the kernels.
+        lookup |= {"value": "plain PyTorch", "error": "the kernels failed their trial: see facts.log"}
+    yield lookup
     yield from self_check(setting)
 
 

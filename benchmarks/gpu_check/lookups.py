@@ -96,6 +96,7 @@ def measure(setting: Setting) -> Iterator[Row]:
         yield {"shape": "all", "skipped": "triton is not installed"}
         return
     full_float32()
+    correlation.kernels_work = lambda *_: True  # A fallback would hide the faults that this part looks for.
     if not setting.is_cuda:  # In Triton's interpreter: the kernels run, if slowly.
         from semraft.kernels.gpu import correlation_triton
 

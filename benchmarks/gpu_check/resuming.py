@@ -1,10 +1,9 @@
 """A run that is killed and resumed against the same run left alone: are the weights the same, bit for bit?
 
 Two runs are left alone, so that one sees whether the device repeats itself at all. All three run beside each
-other, with torch's deterministic algorithms; the operations that have none are named.
+other, with --deterministic; the operations that have none are named.
 """
 
-import os
 import re
 import shutil
 import signal
@@ -17,24 +16,12 @@ from pathlib import Path
 import torch
 from benchmarks.gpu_check.setting import Row, Setting, guarded, precisions
 
-LAUNCH = {
-    "standin": """
+ON_STAND_IN = """
 import sys
 from tests import stand_in
-from semraft import cli
-from semraft.kernels.cpu import correlation_numba
-with stand_in.pretended(correlation_numba):
-    sys.exit(cli.run(sys.argv[1:]))
-""",
-    "other": """
-import sys, torch
-from semraft import cli
-torch.use_deterministic_algorithms(True, warn_only=True)
-sys.exit(cli.run(sys.argv[1:]))
-""",
-}
-
-
+with stand_in.pretended(stand_in.correlation_numba):
+    sys.exit(stand_in.main.run(sys.argv[1:]))
+"""
 RUNS = {
     "semantic-v1": ("world-semantic-v1",),
     "census, signed-distance": ("world-base", "--loss.terms", "census:0.1", "signed-distance:0.1"),
@@ -87,6 +74,7 @@ def options_of(setting: Setting) -> list[str]:
         *("--optim.batch", batch, "--optim.steps", str(steps_of(setting)), "--num-updates", updates),
         *("--validate-every", str(steps_of(setting)), "--log-every", "1", "--checkpoint-every", "1"),
         *("--health-every", "3", "--device", str(setting.device), "--precision", precisions(setting)[0]),
+        "--deterministic",
     ]
 
 
@@ -103,13 +91,11 @@ def log_of(folder: Path) -> Path:
 
 
 def started(arguments: list[str], folder: Path, setting: Setting) -> subprocess.Popen[bytes]:
-    """A command of semraft's with deterministic algorithms, its output in a file beside the run."""
+    """Start a command of semraft, with its output in a file beside the run."""
     folder.parent.mkdir(parents=True, exist_ok=True)
-    launch = LAUNCH.get(setting.device.type, LAUNCH["other"])
-    environment = {**os.environ, "CUBLAS_WORKSPACE_CONFIG": ":4096:8"}
+    launch = ["-c", ON_STAND_IN] if setting.device.type == "standin" else ["-m", "semraft"]
     with open(log_of(folder), "ab") as log:
-        command = [sys.executable, "-c", launch, *arguments]
-        return subprocess.Popen(command, env=environment, stdout=log, stderr=subprocess.STDOUT)
+        return subprocess.Popen([sys.executable, *launch, *arguments], stdout=log, stderr=subprocess.STDOUT)
 
 
 def kill_after(process: subprocess.Popen[bytes], folder: Path, step: int) -> int:

@@ -1,7 +1,6 @@
 """`make gpu-check` whole on the pretended device with tiny sizes: it must work when there is a GPU."""
 
 import importlib
-import importlib.util
 import json
 import os
 import subprocess
@@ -10,14 +9,14 @@ from pathlib import Path
 
 import pytest
 import torch
+from benchmarks.gpu_check import resuming
 from benchmarks.gpu_check.__main__ import PARTS, environment_of, main, outcome, parsed
+from benchmarks.gpu_check.setting import Setting
 from benchmarks.gpu_check.table import table
 
+from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD
 
-pytestmark = pytest.mark.skipif(
-    importlib.util.find_spec("triton") is None, reason="triton is not installed: it exists for Linux alone"
-)
 ONLY_ON_A_GPU = ("tests", "compiled")
 """Parts that a stand-in can't show; torch.compile on a CPU takes minutes."""
 SLOW = ("lookups", "resume", "compiled", "speed", "feeding")
@@ -31,7 +30,30 @@ def test_every_part_is_found(part: str) -> None:
     assert callable(module.measure)
 
 
+def small_setting(folder: Path) -> Setting:
+    options = ["--out", str(folder), "--device", "cpu", "--small", "--workers", "0", "--seconds", "1e6"]
+    return Setting.of(parsed(options))
+
+
+@pytest.mark.parametrize("part", ["facts", "tests", "agreement", "steps", "feeding", "speed"])
+def test_a_part_runs_in_miniature(part: str, tmp_path: Path) -> None:
+    module = importlib.import_module(f"benchmarks.gpu_check.{PARTS[part].module}")
+    rows = json.loads(json.dumps(list(module.measure(small_setting(tmp_path)))))
+    assert rows
+    assert not [row for row in rows if "error" in row]
+
+
+def test_the_command_of_the_part_resume_trains(tmp_path: Path) -> None:
+    """The whole part starts four runs, so only the slow test runs it."""
+    setting, run = small_setting(tmp_path), tmp_path / "run"
+    arguments = ["train", *resuming.RUNS["semantic-v1"], *resuming.options_of(setting), "--output", str(run)]
+    assert resuming.started(arguments, run, setting).wait() == 0, resuming.log_of(run).read_text()
+    assert resuming.step_of(run / "checkpoints" / "last.pt") == resuming.steps_of(setting)
+    assert resuming.difference(resuming.weights(run), resuming.weights(run)) == "yes"
+
+
 @pytest.mark.slow
+@needs_stand_in
 @pytest.mark.parametrize("device", ["cpu", "standin"])
 def test_every_part_runs_or_says_why_not(device: str, tmp_path: Path) -> None:
     """Red when: a part meets a function that was renamed, leaves its rows out, or, on the stand-in, a tensor

@@ -5,7 +5,7 @@ seen under both names. Nothing is imported until an old path is requested.
 """
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable
 from importlib import import_module
 from importlib.abc import InspectLoader, Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
@@ -57,7 +57,7 @@ class MovedModuleFinder(MetaPathFinder, Loader):
     """Import hook that resolves the paths in `MOVED_MODULES`."""
 
     def find_spec(
-        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+        self, fullname: str, path: Iterable[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Return a spec for an old path whose current module exists."""
         current = current_path(fullname)
