@@ -21,6 +21,7 @@ from semraft.evaluation import evaluate as scoring
 from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.evaluation.evaluate_command import draw_seeds_of, score_network
+from semraft.evaluation.training_overlap import training_overlap
 from semraft.experiments.faults import altered_training
 from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.inference.api import Finish, NamedStart, load, require_one_of
@@ -75,6 +76,8 @@ def train(
         'tiny'
     """
     config, source = _base_config(recipe_or_config)
+    if isinstance(model := options.get("model"), Mapping) and model.get("weights"):
+        options["model"] = {"arch": "auto", **model}  # The recipe's architecture applies to random weights.
     config = _apply_options(config, options)
     if output is None and resume and source is not None:
         output = source
@@ -254,8 +257,12 @@ def evaluate(
 
     if isinstance(model, str) and model in BASELINES:
         return score(baseline(model, opened, indices, damaged))
+    overlap = ""
     if isinstance(model, str | os.PathLike):
-        model = load(os.fspath(model), plugins=plugins).to(runtime.choose_device("auto"))
+        weights = os.fspath(model)
+        model = load(weights, plugins=plugins).to(runtime.choose_device("auto"))
+        overlap = training_overlap(weights, opened, None if root is None else Path(root))
     network = as_network(model)
     require_labels(network.conditioning, [opened])
-    return score_network(network, score, num_updates, precision, start, finish)
+    result = score_network(network, score, num_updates, precision, start, finish)
+    return dataclasses.replace(result, training_overlap=overlap)

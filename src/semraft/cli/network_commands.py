@@ -15,6 +15,7 @@ from semraft.cli.options import (
     Device,
     Finish,
     Json,
+    Kernels,
     LabelTable,
     NumUpdates,
     PrecisionName,
@@ -22,6 +23,7 @@ from semraft.cli.options import (
     print_table,
     require_writable,
     require_writable_folder,
+    selects_kernels,
 )
 from semraft.config import ShapesConfig, WorldConfig
 from semraft.runs.find import is_run
@@ -30,6 +32,7 @@ MAX_LINES = 10
 """Frames that form no pair and are named; the others are counted."""
 
 
+@selects_kernels
 def evaluate(
     checkpoints: Positional[tuple[str, ...]],
     /,
@@ -51,6 +54,8 @@ def evaluate(
     size: tuple[int, int] | None = None,
     photographs: bool = False,
     flow: Path | None = None,
+    *,
+    kernels: Kernels = "auto",
 ) -> None:
     """Score checkpoints, or flow files that exist, on a data set.
 
@@ -109,6 +114,7 @@ def evaluate(
         write_per_sample(Path(per_sample), evaluations)
 
 
+@selects_kernels
 def predict(
     inputs: Positional[tuple[Path, ...]],
     /,
@@ -124,6 +130,8 @@ def predict(
     finish: Finish = "as-validated",
     device: Device = "auto",
     precision: PrecisionName = "as-validated",
+    *,
+    kernels: Kernels = "auto",
 ) -> int:
     """Flow for two images, a folder of frames, or a video; classes of each frame with --formats labels.
 

@@ -1,12 +1,13 @@
 """Shared parts of commands: options that several have, checks of output files, and tables."""
 
+import functools
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from json import dumps
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, ParamSpec, TypeVar
 
 import tyro
 from tyro.conf import arg
@@ -16,6 +17,9 @@ from semraft.compat.options import apply_retired_options, split_retired_options
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
 from semraft.runs.find import is_run, resolve_checkpoint
+
+Arguments = ParamSpec("Arguments")
+Result = TypeVar("Result")
 
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
 DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.")]
@@ -47,6 +51,21 @@ PrecisionName = Annotated[
         "computes in that at speed, else float32."
     ),
 ]
+
+
+def selects_kernels(command: Callable[Arguments, Result]) -> Callable[Arguments, Result]:
+    """Run a command with the correlation lookup that its argument `kernels` selects."""
+
+    @functools.wraps(command)
+    def run(*arguments: Arguments.args, **options: Arguments.kwargs) -> Result:
+        if options.get("kernels") != "plain":
+            return command(*arguments, **options)
+        from semraft.models.kernel_choice import use_kernels
+
+        with use_kernels("plain"):
+            return command(*arguments, **options)
+
+    return run
 
 
 def require_writable(path: Path, *read: str) -> None:

@@ -36,6 +36,8 @@ def train(arguments: Sequence[str]) -> None:
     if first == "--resume":
         run, further = _run_folder(Path(rest[0])), rest[1:]
         config, resume = load_config(run / "config.json"), (run / "checkpoints" / "last.pt").exists()
+        if of_machine := _take_machine_options(further):
+            config = run_config(config, of_machine, "train --resume")
         steps = _take_number(further, "--extend", "a number of steps", lambda n: n >= 1 and n.is_integer())
         if steps is not None:
             peak = _take_number(further, "--peak", "a learning rate above 0", lambda n: 0 < n < math.inf)
@@ -90,6 +92,17 @@ def train(arguments: Sequence[str]) -> None:
         print(*summary_lines(run, config), f"run: {run}", sep="\n")
 
 
+def _take_machine_options(options: list[str]) -> list[str]:
+    """Remove and return --device and --kernels, which a resumed run may change to suit another machine."""
+    taken: list[str] = []
+    for name in ("--device", "--kernels"):
+        if name in options:
+            place = options.index(name)
+            taken += options[place : place + 2]
+            del options[place : place + 2]
+    return taken
+
+
 def _take_number(options: list[str], name: str, expected: str, fits: Callable[[float], bool]) -> float | None:
     """Remove `NAME NUMBER` from the options and return the number, or None if the option is absent."""
     if name not in options:
@@ -118,15 +131,17 @@ def _profile(config: RunConfig, as_json: bool) -> None:
     print(dumps(found.to_json(), indent=2) if as_json else found.table())
 
 
-TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--model.weights FILE] [--seed N] [OPTION ...]
+TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--model.weights NAME] [--seed N] [OPTION ...]
        semraft train --from RUN [OPTION ...]     repeat a run from its folder or its config.json
-       semraft train --resume RUN                resume a run exactly where it stopped
+       semraft train --resume RUN [--device D] [--kernels K]     resume a run where it stopped
        semraft train --resume RUN --extend STEPS [--peak RATE]   train for more steps than planned
        semraft train RECIPE --profile [--json] [OPTION ...]      time the parts of a step, without training
        ... --max-minutes M                       save a checkpoint after M minutes and exit with code 75
 
 `semraft train RECIPE --help` lists the common options with the recipe's values, and --help-all lists
 every option. Under torchrun, the same command trains on several GPUs or machines (docs/slurm.md).
+
+A resumed run is bit-identical to an uninterrupted one on a CPU, and on a GPU with --deterministic.
 
 --extend keeps the optimizer state, the sample order and the step count. After the planned last step,
 a new learning-rate cycle begins: the rate rises to the previous peak, or to RATE, and decays again.

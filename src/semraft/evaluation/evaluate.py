@@ -76,6 +76,8 @@ class Evaluation:
     """`fused` if the last flow is the network's fused with a classical one; None: as for `precision`."""
     unlike_validation: str = ""
     """Difference from the way that the checkpoint's own run validates: a line, or empty."""
+    training_overlap: str = ""
+    """A warning if the weights were trained on the scored data. Empty if no overlap is known."""
     derived: tuple[str, ...]
     """Strata that no data set gave: found by the forward-backward check of its two ground-truth flows."""
     zero_flow_epe: float = math.nan
@@ -93,6 +95,7 @@ class Evaluation:
             "num_updates": self.num_updates,
             "finish": self.finish,
             "unlike_validation": self.unlike_validation,
+            "training_overlap": self.training_overlap,
             "metrics": json_ready(self.metrics),
             "skipped": [{**problem._asdict(), "path": str(problem.path)} for problem in self.skipped],
             "derived": list(self.derived),

@@ -16,6 +16,7 @@ from semraft.data.requirements import refuse_doubtful_table, refuse_problems, re
 from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files
+from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import network_predictor
 from semraft.inference.api import Finish, NamedStart, precision_of
 from semraft.metrics import METRICS, OF_HEADS
@@ -86,7 +87,8 @@ def score(
             continue
         model = load_model(checkpoint).to(where)
         require_labels(model.conditioning, [dataset])
-        evaluations[checkpoint] = score_network(model, scored, num_updates, precision, start, finish)
+        found = score_network(model, scored, num_updates, precision, start, finish)
+        evaluations[checkpoint] = replace(found, training_overlap=training_overlap(checkpoint, dataset, root))
     if of_files is not None:  # Its folder may have the name of a baseline.
         evaluations[f"{flow}/" if str(flow) in evaluations else str(flow)] = scored(of_files)
     return evaluations
@@ -157,6 +159,8 @@ def table(evaluations: dict[str, Evaluation]) -> str:
         row = "".join(f"{of.metrics[metric]:15.4f}" for metric in SHOWN)
         lines.append(f"{name:{width}}{row}{of.precision or '-':>15}")
     for name, of in evaluations.items():
+        if of.training_overlap:
+            lines.append(f"! {name}: {of.training_overlap}")
         if of.unlike_validation:
             lines.append(f"! {name}: {of.unlike_validation}")
         if missing := int(of.metrics["non_finite"]):

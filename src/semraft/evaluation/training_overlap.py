@@ -22,7 +22,7 @@ def training_overlap(weights: str, dataset: FlowDataset, root: Path | None = Non
     training data and the weights that it started from are checked too.
 
     Args:
-        weights: The name or the file of the weights.
+        weights: The name or the file of the weights, or a run directory.
         dataset: The dataset that is scored.
         root: The dataset's folder. If None, only the training data of public weights is checked.
     """
@@ -33,11 +33,12 @@ def training_overlap(weights: str, dataset: FlowDataset, root: Path | None = Non
         warning = f"{subject} on {dataset.name}, so scores on it are training errors, not test errors"
         if public := identify(weights):
             return warning if dataset.name in public.trained_on else ""
-        if not Path(weights).is_file():
+        path = Path(weights).absolute()
+        if not weights or not path.exists():
             break
         try:
-            config = load_config(Path(weights).absolute().parent.parent / CONFIG)
-        except (DamagedFile, OSError):  # The file is not part of a run.
+            config = load_config((path if path.is_dir() else path.parent.parent) / CONFIG)
+        except (DamagedFile, OSError, ValueError):  # The file is not part of a readable run.
             break
         if root is not None and _trains_on_all_of(config.data, dataset.name, root):
             return warning

@@ -4,7 +4,6 @@ A lock, held by the training's process itself, keeps two from writing into one f
 another machine left running is found and waited for.
 """
 
-import fcntl
 import os
 import shlex
 import shutil
@@ -21,8 +20,8 @@ from typing import IO
 
 from semraft.analysis.study_file import RUNS
 from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
-from semraft.runs.lock import NO_LOCKS
 from semraft.runs.schema import MetricsLine
+from semraft.storage.locks import NO_LOCKS, lock_file
 from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS
 
@@ -186,7 +185,7 @@ def run_job(
 def _take(lock: IO[str]) -> bool:
     """Takes a file's lock, unless another process has it."""
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        lock_file(lock, wait=False)
     except BlockingIOError:
         return False
     except OSError as error:

@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 import torch
 
+import semraft
 from semraft.cli import main
 from semraft.cli.options import run_config
-from semraft.config import DataConfig, ModelConfig, changed, load_config, to_json
+from semraft.config import DataConfig, ModelConfig, RunConfig, changed, load_config, to_json
 from semraft.config.recipes import RECIPES
 from semraft.data import shared_memory
 from semraft.distributed import Processes
@@ -42,8 +43,8 @@ def test_the_architecture_is_read_from_the_weights(recipe: str) -> None:
 def test_a_run_records_the_architecture_of_its_weights(tmp_path: Path) -> None:
     assert build_model(ModelConfig(weights="small"), 0).arch == "small"
     assert ModelConfig().arch == "large"
-    config = changed(CONFIG, model=ModelConfig(weights="small"), optim={"steps": 1}, validate_start=False)
-    assert load_config(loop.train(config, tmp_path) / "config.json").model.arch == "small"
+    semraft.train(CONFIG, tmp_path, model={"weights": "small"}, optim={"steps": 1}, validate_start=False)
+    assert load_config(tmp_path / "config.json").model.arch == "small"
 
 
 def test_a_fine_tuning_recipe_reports_random_weights(
@@ -126,6 +127,22 @@ def test_the_device_is_printed_and_the_options_of_the_arithmetic_act(
     assert [*seen, state()] == [(False, False), (True, True), (False, False)]
     with pytest.raises(ValueError, match=r"model\.correlation"):
         changed(CONFIG, deterministic=True, device="cuda", model={"correlation": "on-demand"})
+
+
+def test_a_resumed_run_may_change_its_device_and_kernels(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Started(Exception):
+        pass
+
+    def train(config: RunConfig, *_: Any) -> None:
+        raise Started(config)
+
+    (tmp_path / "config.json").write_text(to_json(changed(CONFIG, device="cuda")))
+    monkeypatch.setattr(loop, "train", train)
+    with pytest.raises(Started) as started:
+        main.run(["train", "--resume", str(tmp_path), "--kernels", "plain", "--device", "cpu"])
+    assert started.value.args == (changed(CONFIG, kernels="plain"),)
 
 
 def test_an_earlier_run_without_a_checkpoint_starts_again(tmp_path: Path) -> None:
