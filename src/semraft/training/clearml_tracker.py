@@ -175,8 +175,8 @@ class ClearMLSession:
         best = (self._run / CHECKPOINTS / "best.pt").resolve()
         if not best.exists():
             return
-        outputs = getattr(self._task.data.models, "output", None) or ()
-        earlier = next((entry.model for entry in outputs if entry.name == best.stem), None)
+        models = self._task.data.to_dict().get("models") or {}
+        earlier = {entry["name"]: entry["model"] for entry in models.get("output") or ()}.get(best.stem)
         name = self._run.resolve().name
         model = OutputModel(self._task, name=name, framework="PyTorch", base_model_id=earlier)
         if self._offline:
@@ -191,7 +191,7 @@ class ClearMLSession:
         """Make `Task.close` set the status of the run."""
         task = self._task
         if self._offline:
-            task.data.status, task.data.status_message = self._status, self._reason
+            task._edit(status=self._status, status_message=self._reason)  # `mark_*` only sends requests.
             if self._status != "completed":  # Importing a session always marks it as completed.
                 task.add_tags([self._status])
         elif self._status != "completed":

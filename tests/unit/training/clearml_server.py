@@ -21,7 +21,7 @@ class Server(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.tables = {"projects": {}, "tasks": {}, "models": {}}
-        self.events, self.statuses, self.uploads, self.hosts = [], [], {}, set()
+        self.events, self.statuses, self.uploads, self.hosts = [], [], [], set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def answer(self, service, action, request):
@@ -71,7 +71,7 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         service, _, action = urlsplit(self.path).path.rpartition("/")[2].partition(".")
         if self.headers.get("Content-Type", "").startswith("multipart/"):
-            self.server.uploads[re.search(rb'name="([^"]+)"', body)[1].decode()] = body
+            self.server.uploads.append(body)
             data = {}
         elif action == "login" and self.headers["Authorization"] != LOGIN:
             data = None

@@ -129,7 +129,9 @@ def test_the_best_checkpoint_is_the_only_output_model(online):
     assert [row["id"] for row in models] == [output["model"]]
     assert models[0]["uri"].endswith("/best.pt")
     best = (online.folder / "a" / "checkpoints" / "best.pt").read_bytes()
-    assert any(best in body for body in online.server.uploads.values())
+    uploads = [body for body in online.server.uploads if b"/best.pt" in body[:1000]]
+    assert len(uploads) == 2  # When the run was stopped, and when it was finished.
+    assert best in uploads[-1]
 
 
 def test_an_abort_in_the_web_interface_saves_the_run(online):
