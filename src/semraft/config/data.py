@@ -21,6 +21,8 @@ IdTable = Literal[
 ]
 ID_TABLES: tuple[IdTable, ...] = get_args(IdTable)
 """Names of the public tables of label ids. `semraft.data.taxonomy` holds their classes."""
+FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "relative", "grid-sample"]
+"""Names of the encodings of flow files. `semraft.data.files.flow_units` converts them to pixels."""
 
 CORES = "SEMRAFT_CORES"
 """Environment variable with the number of cores that a study gives to a run (`data.workers`)."""

@@ -66,10 +66,14 @@ class Report:
     """A message if the label files clearly hold the ids of another table, and empty otherwise."""
     flow: FlowStatistics | None
     alignment: Alignment | None
+    has_flow_files: bool = True
+    """False for frames without ground-truth flow, which are suitable for unsupervised training."""
+    split_overlaps: tuple[str, ...] = ()
+    """Warnings about scenes and ground truth that occur in both splits. They do not fail the check."""
 
     @property
     def sound(self) -> bool:
-        """Whether every file is usable, some flow is valid, and the ground truth fits the images."""
+        """Whether every file is usable, and any ground truth has valid pixels and fits the images."""
         return not self.contradictions
 
     @property
@@ -81,7 +85,7 @@ class Report:
             found.append(f"{len(self.problems)} unusable files, the first {first.path}: {first.detail}")
         if not self.pairs:
             found.append("nothing found: no pair has all its files")
-        elif self.flow is None:
+        elif self.flow is None and self.has_flow_files:
             found.append("no valid pixel: no readable pair has ground-truth flow")
         return (*found, *(self.alignment.contradictions if self.alignment is not None else ()))
 
@@ -166,7 +170,14 @@ def check_dataset(
         doubtful_table=contradiction(count_ids(label_files(dataset, LABEL_FILES)), table),
         flow=_flow_statistics(sums, longest_px),
         alignment=alignment.judge(sums),
+        has_flow_files=_has_flow_files(dataset),
     )
+
+
+def _has_flow_files(dataset: FlowDataset) -> bool:
+    """Return whether any pair has a flow file. A synthetic pair has no files, but it always has flow."""
+    roles = (dataset.origin(pair).sizes if dataset.origin else pair.files for pair in dataset.pairs)
+    return not dataset.pairs or any("flow" in some or not some for some in roles)
 
 
 def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measured | Problem:
@@ -250,13 +261,15 @@ def as_text(report: Report) -> str:
 def _lines(report: Report) -> Iterator[str]:
     kinds = Counter(problem.kind for problem in report.problems)
     yield f"{report.dataset} {report.split}: {report.pairs} pairs found, {report.pairs_read} read and sound"
-    yield f"provides: {', '.join(report.provides) or 'flow only'}"
+    yield f"provides: {', '.join(report.provides) or ('flow only' if report.has_flow_files else 'frames only')}"
     yield "sizes: " + (", ".join(f"{size} ({count})" for size, count in report.image_sizes.items()) or "none")
     yield f"problems: {', '.join(f'{count} {kind}' for kind, count in kinds.items()) or 'none'}"
     for problem in report.problems[:MAX_NAMED]:
         yield f"  {problem.kind:8} {problem.pair_id}: {problem.path}: {problem.detail}"
     if len(report.problems) > MAX_NAMED:
         yield f"  and {len(report.problems) - MAX_NAMED} more"
+    if not report.has_flow_files:
+        yield "flow: no ground truth, so the alignment test is skipped"
     if (flow := report.flow) is not None:
         yield f"flow: valid {flow.valid_frac:.1%}, mean u {flow.u_mean_px:.2f} px, v {flow.v_mean_px:.2f} px"
         yield (
@@ -284,6 +297,7 @@ def _lines(report: Report) -> Iterator[str]:
         by_error = sorted(test.readings.items(), key=lambda reading: reading[1])
         yield from (f"    {error:7.2f}  {name}" for name, error in by_error)
         yield f"  ({alignment.CRITERION})"
+    yield from (f"warning: {line}" for line in report.split_overlaps)
     yield f"NOT SOUND: {'; '.join(report.contradictions)}" if report.contradictions else "sound"
 
 

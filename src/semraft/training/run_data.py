@@ -14,6 +14,7 @@ from semraft.data import MADE, needs_root, open_dataset
 from semraft.data.held_out import part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, limit_pairs, validation_draw
+from semraft.data.overlap import split_overlaps
 from semraft.data.requirements import (
     doubtful_table,
     refuse_doubtful_table,
@@ -184,6 +185,11 @@ def data_record(
                 "numbers are those of training pairs (--data.split holds some out)"
                 for split, count in trained_on.items()
                 if count
+            ),
+            *(
+                f"{split}: {line}"
+                for split, (dataset, indices) in validation.items()
+                for line in split_overlaps(training, dataset, indices)
             ),
             *filter(None, map(doubtful_table, every)),
         ],

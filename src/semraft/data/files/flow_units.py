@@ -1,15 +1,15 @@
 """Encodings of flow files that do not store pixels, and the conversion of their values to pixels."""
 
 from pathlib import Path
-from typing import Literal, NamedTuple, get_args
+from typing import NamedTuple, get_args
 
 import numpy as np
 from jaxtyping import Bool, Float32
 
+from semraft.config.data import FlowEncoding
 from semraft.data.files.formats import Encoding, read_flow
 from semraft.sample import FramePart
 
-FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "relative", "grid-sample"]
 FLOW_ENCODINGS: tuple[FlowEncoding, ...] = get_args(FlowEncoding)
 PNG_ENCODINGS: dict[FlowEncoding | None, Encoding] = {
     "kitti": "kitti",

@@ -1,0 +1,147 @@
+"""Detection of validation pairs that show what a network is trained on."""
+
+import functools
+import hashlib
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import cv2
+import numpy as np
+from jaxtyping import Bool, Float32
+
+from semraft.data.files.locate import fold_name
+from semraft.data.files.pictures import read_full_depth
+from semraft.sample import DamagedFile, FlowDataset, Pair, spread
+
+THUMBNAIL_SIZE = (64, 48)
+"""Width and height at which frames are compared."""
+MIN_CORRELATION = 0.7
+"""Two frames show the same view if the details of their thumbnails correlate at least this much."""
+MAX_COMPARED = 200
+"""Maximum number of training frames that are compared with a validation frame."""
+_BLOCK_BYTES = 4096
+
+
+def split_overlaps(
+    training: Sequence[FlowDataset], validation: FlowDataset, indices: Sequence[int]
+) -> list[str]:
+    """Return a warning for scenes, and one for ground truth, that occur in both training and validation.
+
+    Pairs that are training pairs themselves are not counted. Ground truth is compared only for the `files`
+    dataset, because the splits of public datasets are known to be disjoint.
+
+    Args:
+        training: The training datasets.
+        validation: The validation dataset.
+        indices: The validation pairs that are used.
+    """
+    training = [dataset for dataset in training if dataset.pairs and dataset.pairs[0].files]
+    trained = {(dataset.name, pair.id): pair.scene for dataset in training for pair in dataset.pairs}
+    indices = [
+        k
+        for k in indices
+        if trained.get((validation.name, validation.pairs[k].id)) != validation.pairs[k].scene
+    ]
+    trained_scenes = set(map(fold_name, set(trained.values())))
+    warnings = []
+    if shared := [
+        validation.pairs[k].scene for k in indices if fold_name(validation.pairs[k].scene) in trained_scenes
+    ]:
+        scenes = list(dict.fromkeys(shared))
+        more = f" and {len(scenes) - 3} more" if len(scenes) > 3 else ""
+        warnings.append(
+            f"{len(shared)} of {len(indices)} validation pairs belong to a scene that is in both splits "
+            f"({', '.join(scenes[:3])}{more}), so the validation error is optimistic: hold out whole scenes"
+        )
+    own = [
+        pair
+        for dataset in training
+        if dataset.name == "files" and not dataset.origin
+        for pair in dataset.pairs
+    ]
+    if own and not validation.origin and (twins := list(_twins(own, validation, indices))):
+        pair, twin = twins[0]
+        warnings.append(
+            f"{len(twins)} of {len(indices)} validation pairs have ground truth identical to a training "
+            f"pair's, such as {pair.id} and {twin.id}: give all variants of a drive one scene and one split"
+        )
+    return warnings
+
+
+def appearance(path: Path) -> Float32[np.ndarray, " N"]:
+    """Return a unit vector that describes a frame regardless of its brightness and contrast.
+
+    The dot product of two vectors is the correlation of the frames' details. A frame that is blank or cannot
+    be read gives the zero vector.
+    """
+    try:
+        gray = cv2.cvtColor(read_full_depth(path), cv2.COLOR_RGB2GRAY).astype(np.float32)
+    except (DamagedFile, OSError):
+        return np.zeros(np.prod(THUMBNAIL_SIZE), np.float32)
+    thumbnail = cv2.resize(gray, THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA)
+    # All streets have a bright sky above a dark road, so only the details tell them apart.
+    details = (thumbnail - cv2.blur(thumbnail, (5, 5))).ravel()
+    unit: Float32[np.ndarray, " N"] = details / np.float32(max(1.0, float(np.linalg.norm(details))))
+    return unit
+
+
+def flow_varies(flow: Float32[np.ndarray, "H W 2"], valid: Bool[np.ndarray, "H W"]) -> bool:
+    """Return whether the valid flow differs between pixels. Uniform flow is identical by chance too."""
+    return bool(valid.any() and np.ptp(flow[valid], axis=0).any())
+
+
+def file_digest(path: Path) -> bytes:
+    """Return the SHA-256 hash of a file."""
+    return hashlib.sha256(path.read_bytes()).digest()
+
+
+def _twins(
+    training: Sequence[Pair], validation: FlowDataset, indices: Sequence[int]
+) -> Iterator[tuple[Pair, Pair]]:
+    """Yield each validation pair whose ground truth equals that of a training pair, with that pair."""
+    by_block: dict[tuple[int, bytes], list[tuple[Pair, Path]]] = defaultdict(list)
+    for pair in training:
+        with suppress(OSError):
+            if path := _ground_truth(pair):
+                by_block[_middle_block(path)].append((pair, path))
+
+    @functools.cache
+    def by_digest(block: tuple[int, bytes]) -> dict[bytes, list[Pair]]:
+        found = defaultdict(list)
+        for pair, path in by_block.get(block, ()):
+            found[file_digest(path)].append(pair)
+        return found
+
+    look = functools.lru_cache(2 * MAX_COMPARED)(appearance)
+    for index in indices:
+        pair = validation.pairs[index]
+        with suppress(DamagedFile, OSError):
+            path = _ground_truth(pair)
+            if path is None or not (similar := by_digest(_middle_block(path))):
+                continue
+            if not (twins := similar.get(file_digest(path))):
+                continue
+            sample = validation[index]
+            if not flow_varies(sample.flow, sample.valid):
+                own_look = look(pair.files["image1"])
+                twins = [
+                    twin
+                    for twin in spread(twins, MAX_COMPARED)
+                    if own_look @ look(twin.files["image1"]) >= MIN_CORRELATION
+                ]
+            if twins:
+                yield pair, twins[0]
+
+
+def _ground_truth(pair: Pair) -> Path | None:
+    return pair.files.get("flow") or pair.files.get("labels1")
+
+
+def _middle_block(path: Path) -> tuple[int, bytes]:
+    """Return the size of a file and a hash of a block in its middle, which rule out most files cheaply."""
+    with path.open("rb", buffering=0) as file:
+        size = file.seek(0, 2)
+        file.seek(size // 2)
+        return size, hashlib.sha256(file.read(_BLOCK_BYTES)).digest()
