@@ -1,6 +1,11 @@
-"""Loss functions by name: plain functions on tensors.
+"""Loss functions for optical flow, as plain functions on tensors.
 
-Those that act at every refinement give one number, or with `gamma=None` the value after each refinement.
+Flows are in pixels. `flows` is one flow (B, 2, H, W), or one flow per iteration as a list or as a stack (T,
+B, 2, H, W). Masks are (B, H, W) and may be bool or float. Labels are integers (B, H, W), and 255 is ignored.
+A wrong shape or type raises a ValueError that names the argument.
+
+A loss with a `gamma` parameter returns the sum over iterations t of gamma^(N-t) times the masked mean at
+iteration t. With `gamma=None` it returns the mean of each iteration.
 """
 
 from semraft.losses.boundary import boundary_weight

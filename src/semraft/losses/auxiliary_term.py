@@ -1,4 +1,4 @@
-"""Definition of an auxiliary loss term: its function, its options, and the inputs that it needs."""
+"""The definition of an auxiliary loss term: its function, its options and the inputs that it needs."""
 
 import inspect
 import typing
@@ -17,104 +17,105 @@ from semraft.ops.labels import segment_ids
 from semraft.sample import FlowBatch, Prediction, required
 
 DECODED = ("segmentation1", "segmentation2")
-"""Fields of a prediction that the segmentation decoder fills."""
+"""The fields of a prediction that the segmentation decoder fills."""
 PASSES = frozenset({"backward_flow", "still", "viewed"})
-"""Fields of a prediction that an auxiliary pass of the network fills (`training.auxiliary_passes`)."""
+"""The fields of a prediction that an additional forward pass fills (`training.auxiliary_passes`)."""
 PLACE = ("where", "mask", "labels")
-"""Options of a term that acts on chosen pixels."""
+"""The shared options of a term that acts on selected pixels."""
 SEGMENTS = (*PLACE, "boundary")
-"""Options of a term that acts inside segments."""
+"""The shared options of a term that acts inside segments."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TermInputs:
-    """Inputs of a term at one step. `check_terms` has made sure of the optional fields that a term needs."""
+    """The inputs of a term in one step. The optional fields that the term declares are present."""
 
     prediction: Prediction
     batch: FlowBatch
     term: "Term"
     config: TermConfig
     trusted: Bool[Tensor, "B H W"]
-    """V: pixels with trusted flow truth."""
+    """The pixels whose ground truth is valid, finite and shorter than `--loss.max-flow-px`."""
     flows: Flows
-    """The prediction's; on a GPU all terms share one stack of them."""
+    """The predicted flow of each iteration: a list on a CPU, and a stack shared by all terms on a GPU."""
 
     @property
     def mask(self) -> str:
-        """The method that finds occluded pixels, a name of TermConfig.mask other than `auto`."""
+        """The name of the method that finds occluded pixels, with `auto` resolved."""
         return self.term.mask_of(self.config)
 
     @property
     def region(self) -> Bool[Tensor, "B H W"]:
-        """The pixels chosen by the option `where`."""
+        """The pixels that the option `where` selects."""
         return region(self.config.where, self.batch.labels1, self.trusted)
 
     @property
     def acting(self) -> Bool[Tensor, "B H W"]:
-        """The region without the pixels that `mask` finds occluded."""
+        """The pixels of `region` that are not occluded according to the option `mask`."""
         hidden = occluded_pixels(self.mask, self.prediction, self.batch)
         return self.region if hidden is None else self.region & ~hidden
 
     @property
     def labels1(self) -> Int64[Tensor, "B H W"]:
-        """Classes of frame 1."""
+        """The class ids of frame 1."""
         return required(self.batch.labels1)
 
     @property
     def labels2(self) -> Int64[Tensor, "B H W"]:
-        """Classes of frame 2."""
+        """The class ids of frame 2."""
         return required(self.batch.labels2)
 
     @property
     def segments1(self) -> Int64[Tensor, "B H W"]:
-        """Segment ids of frame 1, by class or by instance (option `boundary`)."""
+        """The segment ids of frame 1, by class or by instance according to the option `boundary`."""
         by_instance = self.config.boundary == "instance"
         return segment_ids(self.labels1, required(self.batch.instances1) if by_instance else None)
 
     @property
     def segments2(self) -> Int64[Tensor, "B H W"]:
-        """Segment ids of frame 2."""
+        """The segment ids of frame 2."""
         by_instance = self.config.boundary == "instance"
         return segment_ids(self.labels2, required(self.batch.instances2) if by_instance else None)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Term:
-    """An auxiliary loss term."""
+    """An auxiliary loss term that `--loss.terms` can add to the flow loss."""
 
     values: Callable[..., Float[Tensor, " N"]]
-    """Function of TermInputs: one value for each refinement, or a single one. Its keyword-only parameters are
-    the term's own options, with their types and defaults."""
+    """A function of `TermInputs` that returns one value per iteration, or a single value. Its keyword-only
+    parameters are the options of the term, and need defaults."""
     scalar: str = ""
-    """The name of its value in metrics."""
+    """The name of the term in metrics. For a plugin's term the default is NAME_loss."""
     about: str = ""
     source: str = ""
-    """The publication or notes that define it."""
+    """The publication or study that defines the term."""
     needs: tuple[str, ...] = ()
-    """Optional fields of a batch; options add to them (`needed_fields`)."""
+    """The optional batch fields that the term reads, such as "labels1". Options can add further fields."""
     heads: tuple[str, ...] = ()
-    """Optional fields of a prediction; options add to them (`needed_heads`)."""
+    """The optional prediction fields that the term reads, such as "occlusion". Options can add further
+    fields."""
     place: tuple[str, ...] = ()
-    """The options of TermConfig that choose its pixels, of those it has: PLACE, SEGMENTS, or some."""
+    """The shared options that the term supports: PLACE, SEGMENTS or a subset of them."""
     mask: str = "none"
-    """The meaning of `mask=auto`."""
+    """The method that `mask=auto` stands for."""
     refused_masks: tuple[str, ...] = ()
-    """Values of `mask` that make no sense for it."""
+    """The values of the option `mask` that the term rejects."""
     acts_on: Literal["flow", "features", "heads", "further pass"] = "flow"
-    """The output of the network that it evaluates: only a term on the flow has a value on the true flow, and
-    one for each refinement."""
+    """The network output that the term evaluates. Only a term on the flow is also evaluated on the ground
+    truth."""
 
     @property
     def options(self) -> tuple[str, ...]:
-        """Names of its options, beside those of every term (COMMON_OPTIONS)."""
+        """The names of the term's options, except those that every term has (COMMON_OPTIONS)."""
         return (*self.place, *own_options(self))
 
     def mask_of(self, config: TermConfig) -> str:
-        """The method that finds occluded pixels, `auto` resolved."""
+        """Return the method that finds occluded pixels, with `auto` resolved."""
         return self.mask if config.mask == "auto" else config.mask
 
     def needed_fields(self, config: TermConfig) -> tuple[str, ...]:
-        """The optional fields of a batch that it reads with these options."""
+        """Return the optional batch fields that the term reads with these options."""
         needs = [*self.needs]
         if config.boundary == "instance":
             needs += [name.replace("labels", "instances") for name in self.needs if name.startswith("labels")]
@@ -126,33 +127,33 @@ class Term:
         return tuple(dict.fromkeys(needs))
 
     def needed_heads(self, config: TermConfig) -> tuple[str, ...]:
-        """The optional fields of a prediction that it reads with these options."""
+        """Return the optional prediction fields that the term reads with these options."""
         of_mask = {"forward-backward": ["backward_flow"], "predicted": ["occlusion"]}
         heads = [*self.heads, *of_mask.get(self.mask_of(config), [])]
         return tuple(dict.fromkeys([*heads, *(DECODED if config.labels == "decoder" else ())]))
 
     def taught_heads(self, config: TermConfig) -> tuple[str, ...]:
-        """The optional fields of a prediction whose heads learn from it with these options."""
+        """Return the prediction fields whose heads receive gradients from the term with these options."""
         return () if config.options.get("gradient") == "flow" else self.heads
 
 
 COMMON_OPTIONS = frozenset(
     {"name", "weight", "share", "measure_after", "measure_again", "ramp", "schedule", "modulation", "options"}
 )
-"""The fields of TermConfig that every term has."""
+"""The fields of TermConfig that apply to every term."""
 
 
 def own_options(term: Term) -> Mapping[str, inspect.Parameter]:
-    """The keyword-only parameters of a term's function."""
+    """Return the term-specific options, which are the keyword-only parameters of the term's function."""
     parameters = inspect.signature(term.values).parameters
     return {name: entry for name, entry in parameters.items() if entry.kind is entry.KEYWORD_ONLY}
 
 
 def option_values(term: Term, config: TermConfig) -> dict[str, Any]:
-    """The values of a term's own options, defaults included.
+    """Return the values of all term-specific options, including the defaults.
 
     Raises:
-        ValueError: An option that the term does not have, or a value that the option does not take.
+        ValueError: An option is unknown or has an invalid value.
     """
     own, hints = own_options(term), typing.get_type_hints(term.values)
     values = {name: parameter.default for name, parameter in own.items()}
@@ -165,10 +166,10 @@ def option_values(term: Term, config: TermConfig) -> dict[str, Any]:
 
 
 def check_options(term: Term, config: TermConfig) -> None:
-    """Checks the options of a term.
+    """Check the options of a term.
 
     Raises:
-        ValueError: An option or a value that the term does not have, or two options that exclude each other.
+        ValueError: An option is unknown or has an invalid value, or two options exclude each other.
     """
     for field in fields(TermConfig):
         if field.name in COMMON_OPTIONS or field.name in term.place:
@@ -177,7 +178,7 @@ def check_options(term: Term, config: TermConfig) -> None:
             raise _no_such_option(term, config.name, field.name)
     option_values(term, config)
     nothing = torch.zeros(1, 1, 1, dtype=torch.int64)
-    region(config.where, nothing, nothing == 0)  # Refuses a class that does not exist.
+    region(config.where, nothing, nothing == 0)  # Raises an error for an unknown class.
     if config.labels == "decoder" and config.boundary == "instance":
         raise ValueError(f"loss term {config.name!r}: labels=decoder has no instances: choose boundary=class")
     if config.mask in term.refused_masks:
@@ -190,7 +191,7 @@ def _no_such_option(term: Term, name: str, option: str) -> ValueError:
 
 
 def _of_type(kind: Any, value: object, what: str) -> Any:
-    """A value as an option's type; `kind` is a Literal, int, float or str."""
+    """Convert a value to the type of an option, which is a Literal, bool, int, float or str."""
     if typing.get_origin(kind) is Literal:
         if value not in typing.get_args(kind):
             known = ", ".join(map(str, typing.get_args(kind)))

@@ -1,4 +1,4 @@
-"""Boundary weight: the sequence loss, weighted towards segment boundaries."""
+"""The sequence loss with a higher weight near segment boundaries."""
 
 import math
 
@@ -12,9 +12,9 @@ from semraft.losses.reduction import Flows, Loss, distance_from, over_refinement
 from semraft.ops.distance import MAX_RADIUS_PX, boundary_distance
 
 BOUNDARY_GAIN = 2.0
-"""k: additional weight of an error at a boundary."""
+"""The additional weight of an error at a boundary."""
 BOUNDARY_FALLOFF_PX = 8.0
-"""s: distance over which the additional weight falls to 1/e."""
+"""The distance over which the additional weight falls to 1/e, in pixels."""
 
 
 @checked_loss
@@ -27,11 +27,26 @@ def boundary_weight(
     falloff_px: float = BOUNDARY_FALLOFF_PX,
     gamma: float | None = 0.8,
 ) -> Loss:
-    """The sequence loss with weights: sum_t gamma^(N-t) mean_V (1 + k exp(-d/s)) |F_t - F|_1, in pixels.
+    """Compute the L1 flow error in pixels, weighted by 1 + gain * exp(-d / falloff_px).
 
-    d is the distance to the nearest segment boundary, with both sides of it at 0. It is cut at 8 s, 127 px at
-    most: for the default s the weight beyond is within 0.0004 k of the definition. `valid` is V
-    (`trusted_pixels`).
+    d is the distance to the nearest segment boundary, and is 0 on both sides of the boundary. It is truncated
+    at 8 * falloff_px, or at 127 px if that is smaller. With the default falloff, the truncation changes the
+    weight by less than 0.0004 * gain.
+
+    Args:
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        flow_gt: The ground-truth flow (B, 2, H, W).
+        segments1: Class or instance ids of frame 1.
+        valid: The pixels that have finite ground truth.
+        gain: The additional weight at a boundary.
+        falloff_px: The distance over which the additional weight falls to 1/e.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Example:
+        >>> segments = torch.tensor([[[0, 1], [0, 1]]])  # Every pixel is at the boundary.
+        >>> flow, flow_gt = torch.ones(1, 2, 2, 2), torch.zeros(1, 2, 2, 2)
+        >>> semraft.losses.boundary_weight(flow, flow_gt, segments, torch.ones(1, 2, 2)).item()
+        6.0
     """
     boundary_px = boundary_distance(segments1, min(math.ceil(8 * falloff_px), MAX_RADIUS_PX))
     weight = 1 + gain * torch.exp(-boundary_px / falloff_px)

@@ -1,10 +1,11 @@
-"""Gradient surgery: gradients of auxiliary terms, limited so that none undoes that of the flow loss.
+"""Gradient surgery, which limits the gradients of auxiliary terms so that they cannot undo the flow loss.
 
-A term can do harm only on the parameters that it shares with the flow loss (encoders, update block,
-upsampler): there its gradient is cut, by one number for all of them. Those that it alone reaches (its head, a
-decoder) learn in full. The gradient of the flow loss never changes, nor does one term's depend on another's.
+A term can only do harm on the parameters that it shares with the flow loss (encoders, update block and
+upsampler). These are treated as one vector. Parameters that only the term depends on, such as its head,
+receive the full gradient. The gradient of the flow loss is never changed, and terms do not affect each other.
 
-`--loss.combine sum` without `--loss.share-cap` needs no surgery: one backward pass of the total.
+`--loss.combine sum` without `--loss.share-cap` needs no surgery, and takes one backward pass of the total
+loss.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,50 +24,52 @@ from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 
 Gradients = Sequence[Tensor | None]
-"""The gradient of a loss in each parameter, None where it does not reach."""
+"""The gradient of a loss for each parameter, or None for a parameter that the loss does not depend on."""
 TINY = torch.finfo(torch.float32).tiny
-"""The smallest denominator: a norm of 0 divides nothing."""
+"""The lower bound on denominators, which avoids a division by a norm of 0."""
 SEPARABLE = 1e-4
-"""A difference of gradients is off by up to 8e-6 of the minuend's length in float32 (1.4e-2 in bfloat16)."""
+"""The relative size below which a difference of two gradients counts as rounding error. That error is up to
+8e-6 of the first gradient's norm in float32, and 1.4e-2 in bfloat16."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StepGradients:
-    """The parts of a step's gradient; those of losses are times the loss scale."""
+    """The components of a step's gradient. The gradients of the losses include the loss scale."""
 
     flow: Gradients = ()
-    """Of the flow loss, in each trained parameter; empty where losses were not separated."""
+    """The gradient of the flow loss for each trained parameter. It is empty if the losses were not
+    separated."""
     terms: Mapping[str, Gradients] = field(default_factory=dict)
-    """Term name -> its weighted gradient before surgery, of each that weighs something."""
+    """The weighted gradient before surgery of each term with a nonzero weight."""
     kept_frac: Mapping[str, Float[Tensor, ""]] = field(default_factory=dict)
-    """Term name -> the norm left by surgery of its gradient on shared parameters, as a fraction; 0 if it is
-    not finite. Empty without surgery."""
+    """The fraction of each term's gradient norm on the shared parameters that surgery kept, or 0 if the
+    gradient is not finite. It is empty without surgery."""
     loss_scale: Float[Tensor, ""] | None = None
-    """The gradient scaler's factor; None where losses were not separated."""
+    """The factor of the gradient scaler, or None if the losses were not separated."""
     separation_s: float = 0.0
-    """Seconds that separating the losses took beside the step's own backward pass."""
+    """The time in seconds that separating the losses added to the step."""
     norm: Float[Tensor, ""]
-    """Of the whole gradient before clipping, without the loss scale."""
+    """The norm of the total gradient before clipping, without the loss scale."""
 
 
 def constrain(
     flow: Float[Tensor, " N"], term: Float[Tensor, " N"], config: LossConfig
 ) -> Float[Tensor, " N"]:
-    """A term's gradient on shared parameters after surgery, as configured.
+    """Apply the configured surgery to a term's gradient on the shared parameters.
 
-    `combine="gate"`: all of it if its cosine with the flow loss's is not negative, else 0 (Du et al.,
-    Adapting Auxiliary Losses Using Gradient Similarity, arXiv 1812.02224, 2018, the unweighted version).
-    Differs from the source at a cosine of 0, where all counts instead of half.
+    `combine="gate"` keeps the gradient if its cosine with the flow gradient is not negative, and otherwise
+    sets it to 0. This is the unweighted version of Du et al., "Adapting Auxiliary Losses Using Gradient
+    Similarity", arXiv 1812.02224, 2018, except that a cosine of 0 keeps the whole gradient instead of half.
 
-    `combine="project"`: without what goes against the flow loss's (Yu et al., Gradient Surgery for Multi-Task
-    Learning (PCGrad), NeurIPS 2020). Differs from the source: only the auxiliary gradient is projected, and
-    on that of the flow loss alone.
+    `combine="project"` removes the component that opposes the flow gradient, as in PCGrad (Yu et al.,
+    "Gradient Surgery for Multi-Task Learning", NeurIPS 2020). Unlike in the paper, only the auxiliary
+    gradient is projected, and only onto the flow gradient.
 
-    `share_cap`: then shortened to at most so many times the norm of the flow loss's. Where a batch has no
-    flow truth at all, the flow loss has no gradient and the term none either.
+    `share_cap` then limits the norm to that multiple of the flow gradient's norm. In a batch without ground
+    truth the flow gradient is 0, so the term's gradient becomes 0 too.
     """
     if config.combine == "gate":
-        # Multiply instead of `where`: NaN propagates, and stops the run or lowers the loss scale.
+        # Multiply instead of using `where`, so that a NaN stops the run or lowers the loss scale.
         term = term * (torch.dot(flow, term) >= 0)
     if config.combine == "project":
         direction: Tensor = flow / vector_norm(flow).clamp(min=TINY)
@@ -80,9 +83,9 @@ def constrain(
 def combine(
     flow: Gradients, terms: Mapping[str, Gradients], config: LossConfig
 ) -> tuple[list[Tensor | None], dict[str, Float[Tensor, ""]]]:
-    """The sum of the flow loss's gradient and of each term's after surgery; and `StepGradients.kept_frac`.
+    """Add each term's gradient after surgery to the flow gradient. Also return `StepGradients.kept_frac`.
 
-    No tensor is twice in the sum, nor one of the arguments.
+    The returned tensors share no memory with each other or with the arguments.
     """
     total = [None if gradient is None else gradient.clone() for gradient in flow]
     kept_frac = {}
@@ -105,16 +108,17 @@ def combine(
 
 
 def flow_gradient(total: Gradients, terms: Mapping[str, Gradients]) -> Gradients:
-    """The gradient of the flow loss in a plain sum: the total minus the terms', copied.
+    """Recover the flow gradient of a plain sum by subtracting the terms' gradients from a copy of the total.
 
-    Below SEPARABLE of the total it is 0: a batch without flow truth has no flow gradient.
+    A result below SEPARABLE times the total is set to 0, so that a batch without ground truth has no flow
+    gradient.
     """
     flow = [None if gradient is None else gradient.clone() for gradient in total]
     for term in terms.values():
         both = zip(flow, term, strict=True)
         flow = [rest if rest is None or part is None else rest - part for rest, part in both]
     if terms:
-        is_rounding = _length(flow) < SEPARABLE * _length(total)  # Not read here: that waits for the device.
+        is_rounding = _length(flow) < SEPARABLE * _length(total)  # Kept as a tensor to avoid a device sync.
         flow = [None if rest is None else torch.where(is_rounding, 0, rest) for rest in flow]
     return flow
 
@@ -126,10 +130,10 @@ def term_gradients(
     config: LossConfig,
     scale: Callable[[Tensor], Tensor],
 ) -> dict[str, Gradients]:
-    """Term name -> its weighted gradient, of each that weighs something, of the whole batch; the graph stays.
+    """Compute the weighted gradient of each term with a nonzero weight. The autograd graph is retained.
 
     Args:
-        scale: The gradient scaler's multiplication of a loss; gradients come out multiplied likewise.
+        scale: The `scale` method of the gradient scaler. The returned gradients include its factor.
     """
     found = {}
     for name in (chosen.name for chosen in config.terms if weights[chosen.name] != 0):
@@ -139,14 +143,15 @@ def term_gradients(
 
 
 def batch_gradients(loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter]) -> Gradients:
-    """`gradients_of` the whole batch: the mean over the processes, each of which has that of its part.
+    """Compute the gradients of a loss for the global batch, by averaging `gradients_of` over all processes.
 
-    All is averaged before anything is decided, so that processes decide alike, and as one would.
+    Averaging comes before any surgery, so all processes make the decision that a single process would make.
     """
     found = gradients_of(loss, parameters)
     if process_count() == 1:
         return found
-    # A term may find nothing to act on in one process's part: all send the same, and what they reach.
+    # A term may be unused in one process. Every process therefore sends tensors of the same shapes, and a
+    # flag for each parameter that has a gradient.
     reached = torch.tensor([float(gradient is not None) for gradient in found], device=loss.device)
     sent = [
         torch.zeros_like(parameter).flatten() if gradient is None else gradient.flatten()

@@ -1,4 +1,4 @@
-"""Label consistency: the flow should lead a pixel to its own label in frame 2."""
+"""Label consistency losses: the flow should move each pixel to a pixel with the same label in frame 2."""
 
 from typing import Literal
 
@@ -15,7 +15,7 @@ from semraft.ops.warp import warp, warp_channel
 from semraft.sample import IGNORE_LABEL
 
 RADIUS_PX = 16
-"""R: truncation of distances to a class or its border."""
+"""The distance at which distances to a class or to its boundary are truncated, in pixels."""
 
 
 @checked_loss
@@ -26,10 +26,23 @@ def label_warp(
     mask: Bool[Tensor, "B H W"],
     gamma: float | None = 0.8,
 ) -> Loss:
-    """1 - the probability of S1(p) at p + F_t(p), in one-hot labels of frame 2 sampled bilinearly; 0 to 1.
+    """Penalize flow that moves a pixel onto a different label in frame 2.
 
-    Labels may be classes or segment ids (`ops.labels`). A pixel counts if `mask` holds (it is visible), it is
-    not ignored, and its match is in frame and touches no ignored pixel.
+    The one-hot labels of frame 2 are sampled bilinearly at p + F(p). The loss is 1 minus the probability of
+    the label that p has in frame 1, and ranges from 0 to 1. A pixel counts if it is in `mask` and not
+    ignored, and its target lies inside the image and touches no ignored pixel.
+
+    Args:
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        labels1: Class or instance ids (B, H, W) of frame 1.
+        labels2: The corresponding ids of frame 2.
+        mask: The pixels that count, usually those that are not occluded.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Example:
+        >>> labels1, labels2 = ((torch.arange(8) >= edge).long().expand(1, 6, 8) for edge in (3, 5))
+        >>> semraft.losses.label_warp(torch.zeros(1, 2, 6, 8), labels1, labels2, torch.ones(1, 6, 8)).item()
+        0.25
     """
     return _loss("mismatch", flows, labels1, labels2, mask, RADIUS_PX, gamma)
 
@@ -43,9 +56,17 @@ def label_distance(
     radius_px: int = RADIUS_PX,
     gamma: float | None = 0.8,
 ) -> Loss:
-    """Distance of p + F_t(p) from the nearest pixel of S1(p) in frame 2, cut at R and divided by R; 0 to 1.
+    """Penalize the distance from a pixel's target to the nearest pixel with its label in frame 2.
 
-    `label_warp` with a slope that reaches R pixels far; the same pixels count.
+    The distance is truncated at `radius_px` and divided by it, so the loss ranges from 0 to 1. Unlike
+    `label_warp`, the loss has a gradient up to `radius_px` away from the label. The other arguments and the
+    pixels that count are as for `label_warp`.
+
+    Example:
+        >>> labels1, labels2 = ((torch.arange(8) >= edge).long().expand(1, 6, 8) for edge in (3, 5))
+        >>> flow, mask = torch.zeros(1, 2, 6, 8), torch.ones(1, 6, 8)
+        >>> semraft.losses.label_distance(flow, labels1, labels2, mask, radius_px=4).item()  # (2 + 1) / 4 / 8
+        0.09375
     """
     return _loss("distance", flows, labels1, labels2, mask, radius_px, gamma)
 
@@ -59,10 +80,17 @@ def signed_distance(
     radius_px: int = RADIUS_PX,
     gamma: float | None = 0.8,
 ) -> Loss:
-    """Change of the signed distance to the class border: |phi2_c(p + F_t(p)) - phi1_c(p)| / R, c = S1(p).
+    """Penalize the change of a pixel's signed distance to its class boundary along the flow.
 
-    phi_c is the signed distance to the border of class c, positive inside, cut at R; the loss is 0 to 2. It
-    acts inside an object as well as at its border. The same pixels count as in `label_warp`.
+    The signed distance is positive inside the class. It is truncated at `radius_px` and divided by it, so the
+    loss ranges from 0 to 2. The loss acts inside an object as well as at its boundary. The other arguments
+    and the pixels that count are as for `label_warp`.
+
+    Example:
+        >>> labels1, labels2 = ((torch.arange(8) >= edge).long().expand(1, 6, 8) for edge in (3, 5))
+        >>> flow = torch.tensor([2.0, 0.0]).view(1, 2, 1, 1).expand(1, 2, 6, 8)  # The true motion.
+        >>> semraft.losses.signed_distance(flow, labels1, labels2, torch.ones(1, 6, 8)).item()
+        0.0
     """
     return _loss("signed distance", flows, labels1, labels2, mask, radius_px, gamma)
 
@@ -117,7 +145,7 @@ def _loss(
     radius_px: int,
     gamma: float | None,
 ) -> Loss:
-    """The measure of a pixel's own class at its match; of signed distances, its change from frame 1."""
+    """Sample a per-class map of frame 2 at each pixel's target. Signed distances are compared with frame 1."""
     classes, own = present(labels1)
     before: Tensor | None = None
     if measure == "mismatch":
@@ -126,10 +154,10 @@ def _loss(
         maps2 = distances_by_class(labels2, classes, radius_px) / radius_px
     else:
         maps2 = signed_distances_by_class(labels2, classes, radius_px) / radius_px
-        # A pixel lies inside its own class: the distance to other classes is all that is read in frame 1.
+        # In frame 1 every pixel lies inside its class, so only the distance to other classes is needed.
         depth1 = distances_to_others(labels1, classes, radius_px) / radius_px
         before = (depth1.gather(1, own[:, None]) if len(classes) else depth1).sum(dim=1)
-    if not len(classes):  # Every pixel is ignored: nothing counts, and the gradient is zero.
+    if not len(classes):  # All pixels are ignored, so the loss and its gradient are zero.
         maps2 = maps2.new_zeros(len(maps2), 1, *maps2.shape[2:])
     counted = mask & (labels1 != IGNORE_LABEL)
     ignored2 = (labels2 == IGNORE_LABEL)[:, None]

@@ -1,4 +1,4 @@
-"""Masks of the pixels that a term acts on: a region by class or truth, without occluded pixels."""
+"""Masks that select the pixels of a term: a region, and the occluded pixels."""
 
 import torch
 from jaxtyping import Bool, Int64
@@ -12,10 +12,10 @@ from semraft.sample import IGNORE_LABEL, FlowBatch, Prediction, required
 def region(
     where: str, labels1: Int64[Tensor, "B H W"] | None, trusted: Bool[Tensor, "B H W"]
 ) -> Bool[Tensor, "B H W"]:
-    """The mask of all pixels, of those without trusted flow truth, or of some classes of frame 1.
+    """Return the mask for the option `where`: all pixels, pixels without ground truth, or some classes.
 
     Raises:
-        ValueError: A class that does not exist.
+        ValueError: `where` names an unknown class.
     """
     if where == "all":
         return torch.ones_like(trusted)
@@ -31,7 +31,7 @@ def region(
 
 
 def occluded_pixels(mask: str, prediction: Prediction, batch: FlowBatch) -> Bool[Tensor, "B H W"] | None:
-    """The pixels not visible in frame 2, covered or out of frame, by a method that TermConfig.mask names."""
+    """Find the pixels that are covered or outside the image in frame 2, by the method of `TermConfig.mask`."""
     if mask == "exact":
         return required(batch.occluded1)
     if mask == "forward-backward":

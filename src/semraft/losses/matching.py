@@ -1,4 +1,4 @@
-"""Matching: cross-entropy of the correlation against the true match of each 1/8 cell."""
+"""The matching loss: cross-entropy of the correlation volume against the ground-truth match."""
 
 import torch
 from jaxtyping import Bool, Float
@@ -18,14 +18,25 @@ def matching(
     flow_gt: Float[Tensor, "B 2 H W"],
     mask: Bool[Tensor, "B H W"],
 ) -> Float[Tensor, ""]:
-    """Cross-entropy of the softmax over a cell's row of the all-pairs correlation against its true target.
+    """Compute the cross-entropy between the softmax of the all-pairs correlation and the true match.
 
-    The correlation is the network's own, f1 . f2 / sqrt(C). A cell's truth is the flow at its centre pixel,
-    its target the bilinear weights of the four cells around the match. `mask` selects valid and visible
-    pixels; cells with a match outside the grid do not count. Once, not per refinement.
+    The correlation is f1 . f2 / sqrt(C), as in RAFT. Each feature-map location uses the ground truth at its
+    center pixel, and its target distribution is the bilinear weights of the four locations around the match.
+    Locations whose match lies outside the feature map do not count.
+
+    Args:
+        features1: Features (B, C, H / 8, W / 8) of frame 1.
+        features2: Features of frame 2.
+        flow_gt: The ground-truth flow (B, 2, H, W) in pixels.
+        mask: The pixels that are valid and not occluded.
 
     Raises:
-        ValueError: H W are not eight times h w (training crops are multiples of 8, so nothing is padded).
+        ValueError: The flow is not exactly eight times as large as the feature maps.
+
+    Example:
+        >>> features, flow_gt = torch.zeros(1, 8, 2, 2), torch.zeros(1, 2, 16, 16)
+        >>> round(semraft.losses.matching(features, features, flow_gt, torch.ones(1, 16, 16)).item(), 3)  # log(4)
+        1.386
     """
     batch, channels, rows, columns = features1.shape
     if flow_gt.shape[-2:] != (8 * rows, 8 * columns):

@@ -1,4 +1,4 @@
-"""Motion model: the residual of a parametric motion fitted to each segment, a plane or a rigid thing."""
+"""The motion model loss: the residual of a parametric motion that is fitted to each segment."""
 
 from typing import Literal
 
@@ -13,9 +13,10 @@ from semraft.ops.classes import PLANAR, RIGID
 from semraft.ops.motion_models import RIDGE, PlaneModel, model_residuals, model_segments
 
 MIN_PIXELS = 64
-"""Pixels of the smallest segment with a model: 128 equations for the eight parameters of a homography."""
+"""The smallest segment that gets a model. 64 pixels give 128 equations for the 8 parameters of a
+homography."""
 MAX_SEGMENTS = 32
-"""Segments with a model in one image, the largest first."""
+"""The largest number of segments per image that get a model. Larger segments are preferred."""
 
 FitGradient = Literal["through", "stopped"]
 
@@ -32,15 +33,29 @@ def motion_model(
     ridge: float = RIDGE,
     gamma: float | None = 0.8,
 ) -> Loss:
-    """L1 norm of a pixel's flow minus the best motion of its segment, in pixels.
+    """Compute the L1 distance in pixels between the flow and a motion model fitted to each segment.
 
-    Planes (road, sidewalk, terrain, building, barrier) get `plane_model`, things and street objects affine
-    motion, vegetation and sky none. Fitted by least squares to the prediction over the whole segment, which
-    is known everywhere; a pixel counts where `mask` holds. Residual of a homography: `ops.motion_models`.
+    Planar classes (road, sidewalk, terrain, building, barrier) use `plane_model`. People, vehicles and street
+    objects use an affine model. Vegetation and sky have no model. Each model is fitted by least squares to
+    the predicted flow of the whole segment. `ops.motion_models` defines the residual of a homography.
 
     Args:
-        segments1: Ids of `ops.labels.segment_ids`; pixels of one id are one segment only if connected.
-        gradient: Through the fit, or with the fitted motion held fixed ("stopped").
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        segments1: semraft's class ids of frame 1, or ids from `ops.labels.segment_ids`. A segment is a
+            connected region with one id.
+        mask: The pixels that count in the loss. The fit uses all pixels.
+        plane_model: The model of planar classes.
+        gradient: "through" differentiates through the fit, and "stopped" holds the fitted motion fixed.
+        min_pixels: The size of the smallest segment that gets a model.
+        max_segments: The largest number of segments per image that get a model.
+        ridge: The regularization of the least-squares fit.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Example:
+        >>> cars, mask = torch.full((1, 16, 16), 10), torch.ones(1, 16, 16)
+        >>> affine = torch.arange(16.0).expand(1, 2, 16, 16) / 4
+        >>> semraft.losses.motion_model(affine, cars, mask).item() < 0.01
+        True
     """
     pixels = model_segments(segments1, min_pixels, max_segments)
     counted = mask.flatten()[pixels.pixel] & pixels.counts
@@ -74,9 +89,9 @@ def motion_model_by_class(
     mask: Bool[Tensor, "B H W"],
     plane_model: PlaneModel = "homography",
 ) -> dict[int, float]:
-    """The mean residual of one flow in each class that has a segment with a model, in pixels.
+    """Compute the mean residual of one flow, in pixels, for each class that has a segment with a model.
 
-    Over all processes, each of which must call this function.
+    The mean is over all processes, so every process must call this function.
     """
     pixels = model_segments(segments1, MIN_PIXELS, MAX_SEGMENTS)
     left = model_residuals(at_least_float32(flow)[None], pixels, plane_model)[0].abs().sum(dim=1)

@@ -1,4 +1,4 @@
-"""The training objective: the sequence loss plus weighted auxiliary terms, and their weights at each step."""
+"""The training objective: the sequence loss plus weighted auxiliary terms, and the schedule of the weights."""
 
 import math
 from collections.abc import Mapping
@@ -28,21 +28,21 @@ from semraft.sample import MAX_FLOW_PX, FlowBatch, Prediction, required, trusted
 
 Normalize = Literal["valid", "all"]
 MEASURED_STEPS = 8
-"""Batches of the window that a share is measured over, and of the mean of the flow loss at the start."""
+"""The number of batches over which a gradient-norm ratio (`share`) and the initial flow loss are measured."""
 FOLLOWED_STEPS = 50
-"""Time constant of the flow loss's running mean, in batches."""
+"""The time constant of the running mean of the flow loss, in batches."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Objective:
-    """The total to minimise, and each loss with its value per refinement, before weights."""
+    """The total loss, and the unweighted value of each loss at each iteration."""
 
     total: Float[Tensor, ""]
     values: dict[str, Float[Tensor, " T"]]
-    """Scalar name (`flow_loss`, `semantic_loss`, ...) -> values; one value for a term that acts once."""
+    """The values by metric name, such as `flow_loss`. A term that is evaluated once has a single value."""
 
     def detached(self) -> "Objective":
-        """The same numbers without the graph behind them."""
+        """Return a copy that is detached from the autograd graph."""
         values = {name: value.detach() for name, value in self.values.items()}
         return Objective(total=self.total.detach(), values=values)
 
@@ -56,10 +56,24 @@ def sequence_loss(
     normalize: Normalize = "valid",
     max_flow_px: float = MAX_FLOW_PX,
 ) -> Loss:
-    """sum_t gamma^(N-t) mean_V |F_t - F|_1, in pixels (Teed and Deng, ECCV 2020, equation 7).
+    """Compute RAFT's supervised loss: the L1 flow error in pixels, summed over iterations.
 
-    `normalize="all"` divides by B H W instead of by the number of valid pixels. RAFT's own code also divides
-    by the two components: half of that.
+    This is equation 7 of Teed and Deng, ECCV 2020. The original code also averages over the two flow
+    components, so it gives half of the value with `normalize="all"`.
+
+    Args:
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        flow_gt: The ground-truth flow (B, 2, H, W).
+        valid: The pixels that have ground truth.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+        normalize: Divide by the number of valid pixels, or by the number of all pixels.
+        max_flow_px: Ground truth that is at least this long, or not finite, is ignored.
+
+    Example:
+        >>> flow_gt, valid = torch.ones(1, 2, 4, 6), torch.ones(1, 4, 6)
+        >>> flows = [torch.zeros(1, 2, 4, 6), flow_gt / 2]
+        >>> semraft.losses.sequence_loss(flows, flow_gt, valid, gamma=0.5).item()  # 0.5 * 2 + 1
+        2.0
     """
     trusted = trusted_pixels(flow_gt, valid, max_flow_px)
     values = sequence_values(flows, flow_gt, trusted, normalize)
@@ -72,7 +86,7 @@ def sequence_values(
     trusted: Bool[Tensor, "B H W"],
     normalize: Normalize = "valid",
 ) -> Float[Tensor, " T"]:
-    """The sequence loss at each refinement, before the weights; `trusted` is V (`trusted_pixels`)."""
+    """Compute the unweighted sequence loss of each iteration on the `trusted` pixels."""
     distance = distance_from(flow_gt, trusted)
 
     def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
@@ -85,22 +99,22 @@ def sequence_values(
 
 
 def supervised_pixels(batch: FlowBatch, config: LossConfig) -> Bool[Tensor, "B H W"]:
-    """The trusted pixels that the flow loss reads: all, or those visible in frame 2 (`occluded`)."""
+    """Return the pixels of the flow loss: all trusted pixels, or only those that are visible in frame 2."""
     trusted = batch.trusted(config.max_flow_px)
     if config.occluded == "keep":
         return trusted
-    return trusted & ~required(batch.occluded1)  # `check_terms` refuses other data before the first step.
+    return trusted & ~required(batch.occluded1)  # `check_terms` has checked that the field exists.
 
 
 def objective(
     prediction: Prediction, batch: FlowBatch, config: LossConfig, weights: Mapping[str, float] | None = None
 ) -> Objective:
-    """L_flow + sum of weight x term, each summed over refinements with the gamma weights.
+    """Compute the flow loss plus the weighted terms, each summed over iterations with the gamma weights.
 
-    A term of weight 0 is computed and reported, and changes nothing.
+    A term with weight 0 is computed and reported, but does not affect training.
 
     Args:
-        weights: Term name -> its weight at this step (`TermWeights.at`); without, that of the configuration.
+        weights: The weight of each term in this step (`TermWeights.at`). Default: the configured weights.
     """
     trusted = batch.trusted(config.max_flow_px)
     flows = stack_unless_cpu(prediction.flows)
@@ -112,7 +126,7 @@ def objective(
     for chosen in config.terms:
         term = TERMS[chosen.name]
         weight = chosen.weight if weights is None else weights[chosen.name]
-        # A share is measured by the term's gradient, which it must have before it has a weight.
+        # A term with a `share` needs a gradient while its weight is still 0, to measure that weight.
         has_gradient = torch.is_grad_enabled() and (weight != 0 or chosen.share is not None)
         with record_function(chosen.name), torch.set_grad_enabled(has_gradient):
             values[term.scalar] = term_values(chosen, prediction, batch, trusted, flows)
@@ -128,7 +142,7 @@ def term_values(
     trusted: Bool[Tensor, "B H W"],
     flows: Flows | None = None,
 ) -> Float[Tensor, " N"]:
-    """The values of a term before its weight, one for each refinement or a single one; see `term_inputs`."""
+    """Compute the unweighted values of a term, one per iteration or a single one. See `term_inputs`."""
     inputs = term_inputs(config, prediction, batch, trusted, flows)
     options = option_values(inputs.term, config) if config.options else {}
     return inputs.term.values(inputs, **options)
@@ -141,12 +155,12 @@ def term_inputs(
     trusted: Bool[Tensor, "B H W"],
     flows: Flows | None = None,
 ) -> TermInputs:
-    """The inputs of a term, with labels of the data or of the network's decoder (option `labels`).
+    """Collect the inputs of a term, with labels from the data or from the decoder (option `labels`).
 
     Args:
-        flows: `quickest(prediction.flows)`, if it is known already.
+        flows: The result of `stack_unless_cpu(prediction.flows)`, if it has already been computed.
     """
-    if config.labels == "decoder":  # No gradient reaches it.
+    if config.labels == "decoder":  # The decoder receives no gradient from this.
         logits = required(prediction.segmentation1), required(prediction.segmentation2)
         labels1, labels2 = (of_frame.detach().argmax(dim=1) for of_frame in logits)
         batch = replace(batch, labels1=labels1, labels2=labels2, instances1=None, instances2=None)
@@ -162,35 +176,35 @@ def term_inputs(
 
 @dataclass(kw_only=True, slots=True)
 class TermWeights:
-    """Weights of the terms of a run, and the state that they depend on; all tensors are on the CPU.
+    """The weights of a run's terms, and the state that they depend on. All tensors are on the CPU.
 
-    A schedule is a pure function of the step, except one that follows the flow loss. A share is measured as a
-    part of the flow loss's gradient norm over a window of batches, then fixed (`losses.shares`). A log
-    variance is learnt.
+    A schedule depends only on the step, except for the schedule that follows the flow loss. The weight for a
+    `share` is measured over several batches and then fixed (`losses.shares`). A log variance is learned.
 
-    Source of the log variances: Kendall, Gal, Cipolla, Multi-Task Learning Using Uncertainty to Weigh Losses,
-    CVPR 2018, with s = log sigma^2: a loss L counts as exp(-s) L + s/2, which s minimises at exp(-s) = 1 / (2
-    L). Differs from it: only auxiliary terms have an s, so that the flow loss can't be weighted down. With
-    the weight w of a term: w (exp(-s) L + s/2), so that w = 0 leaves s unchanged and a term ends near w / (2
-    L). A loss of nearly 0 gets a large weight in time: `--loss.share-cap` limits its effect.
+    The log variances follow Kendall, Gal and Cipolla, "Multi-Task Learning Using Uncertainty to Weigh
+    Losses", CVPR 2018. With s = log sigma^2, a term L of weight w contributes w (exp(-s) L + s/2), which is
+    minimal at exp(-s) = 1 / (2 L). The effective weight therefore approaches w / (2 L), and w = 0 leaves s
+    unchanged. Unlike in the paper, only auxiliary terms have an s, so the flow loss cannot be weighted down.
+    A term that is nearly 0 eventually gets a large weight, whose effect `--loss.share-cap` limits.
     """
 
     shares: dict[str, Float[Tensor, "4"]] = field(default_factory=dict)
-    """Term name -> sums of the flow's and of the term's gradient norms, number of batches in the running
-    window, and the weight of the last whole window (0: none yet)."""
+    """Four numbers per term: the summed gradient norms of the flow loss and of the term, the number of
+    batches in the current window, and the weight from the last complete window (0 before the first)."""
     flow_level: Float[Tensor, "3"] = field(default_factory=lambda: torch.zeros(3, dtype=torch.float64))
-    """The flow loss's mean over the first batches, its running mean since, number of first batches."""
+    """The mean flow loss of the first batches, its running mean since then, and the number of first
+    batches."""
     log_variances: dict[str, nn.Parameter] = field(default_factory=dict)
-    """Term name -> s, of the terms with `modulation=uncertainty`."""
+    """The log variance s of each term with `modulation=uncertainty`."""
 
     @classmethod
     def initial(cls, config: LossConfig) -> "TermWeights":
-        """Weights before the first step; every s is 0, so that a learnt weight starts at the given one."""
+        """Create the initial state. Every s is 0, so a learned weight starts at the configured weight."""
         learnt = [chosen.name for chosen in config.terms if chosen.modulation == "uncertainty"]
         return cls(log_variances={name: nn.Parameter(torch.zeros(())) for name in learnt})
 
     def at(self, step: int, config: RunConfig) -> dict[str, float]:
-        """Term name -> its weight at optimiser step `step` (from 1); 0 for a share that is not known yet."""
+        """Return each term's weight at optimizer step `step` (from 1). An unmeasured share has weight 0."""
         begin, end, peak = config.optim.cycle_at(step - 1)
         rate_frac, left_frac = config.optim.rate_at(step - 1) / peak, (end - step) / (end - begin)
         start, now, _ = self.flow_level.tolist()
@@ -207,18 +221,19 @@ class TermWeights:
         return weights
 
     def known_log_variances(self) -> dict[str, float]:
-        """Term name -> s now."""
+        """Return the current log variance of each term that has one."""
         return {name: value.item() for name, value in self.log_variances.items()}
 
     def learn(self, losses: Objective, weights: Mapping[str, float], config: LossConfig) -> None:
-        """Gives each s its gradient w (1/2 - exp(-s) L), and follows the flow loss where a schedule does.
+        """Set the gradient of each log variance, and update the running mean of the flow loss if it is used.
 
-        L and the flow loss are of the whole batch of all processes. Over the first MEASURED_STEPS batches
-        both numbers of the flow loss are the mean so far; later the first stands, and the second goes on with
-        1 / FOLLOWED_STEPS of each batch.
+        The gradient of s is w (1/2 - exp(-s) L). L and the flow loss are averaged over all processes. During
+        the first MEASURED_STEPS batches, both the initial and the running flow loss are the mean so far.
+        Afterwards the initial value is fixed, and the running mean moves by 1 / FOLLOWED_STEPS toward each
+        batch.
 
         Args:
-            weights: The weights of this step, w exp(-s).
+            weights: The effective weights w exp(-s) of this step.
         """
         for name, log_variance in self.log_variances.items():
             if weights[name] != 0:
@@ -239,12 +254,12 @@ class TermWeights:
 def scheduled_frac(
     chosen: TermConfig, step: int, left_frac: float, learning_rate_frac: float, flow_loss_frac: float
 ) -> float:
-    """The part of its weight that a term has at optimiser step `step` (from 1).
+    """Return the fraction of its full weight that a term has at optimizer step `step` (from 1).
 
     Args:
-        left_frac: The part of the learning rate's cycle that is left after the step.
-        learning_rate_frac: The step's learning rate over its peak.
-        flow_loss_frac: The flow loss over that at the start, at most 1.
+        left_frac: The fraction of the learning rate cycle that remains after the step.
+        learning_rate_frac: The learning rate of the step divided by the peak learning rate.
+        flow_loss_frac: The current flow loss divided by the initial flow loss, at most 1.
     """
     start = chosen.measure_after + MEASURED_STEPS if chosen.share is not None else 0
     ramp = 1.0 if chosen.ramp == 0 else min(max(step - start, 0) / chosen.ramp, 1.0)
@@ -253,7 +268,7 @@ def scheduled_frac(
 
 
 def changing_weights(config: LossConfig, weights: Mapping[str, float]) -> dict[str, float]:
-    """The weights for the metrics, under the name of the term's value: only those that can change."""
+    """Return the weights that can change during training, by their names in the metrics."""
     return {
         f"{TERMS[chosen.name].scalar}_weight": weights[chosen.name]
         for chosen in config.terms
@@ -265,7 +280,7 @@ def changing_weights(config: LossConfig, weights: Mapping[str, float]) -> dict[s
 
 
 def is_measured(chosen: TermConfig, step: int) -> bool:
-    """Whether a term's share is measured at this step."""
+    """Return whether the gradient-norm ratio of a term is measured in this step."""
     again = chosen.measure_again or chosen.measure_after
     starts = (chosen.measure_after, again)
     return chosen.share is not None and any(start < step <= start + MEASURED_STEPS for start in starts)

@@ -1,4 +1,4 @@
-"""Loss of the occlusion head against known occlusion."""
+"""The loss of the occlusion head."""
 
 import torch
 from jaxtyping import Bool, Float
@@ -12,7 +12,7 @@ from semraft.losses.reduction import at_least_float32, masked_mean
 from semraft.sample import required
 
 OCCLUSION_PRIOR = 0.05
-"""Cost of a pixel classified as occluded, in nats: it keeps the head from finding occlusion everywhere."""
+"""The cost of predicting a pixel as occluded, in nats. It keeps the head from marking every pixel."""
 
 
 @checked_loss
@@ -22,11 +22,22 @@ def occlusion(
     mask: Bool[Tensor, "B H W"],
     prior: float = OCCLUSION_PRIOR,
 ) -> Float[Tensor, ""]:
-    """Binary cross-entropy of the occlusion logits, plus the prior times the predicted probability.
+    """Compute the binary cross-entropy of occlusion logits, plus `prior` times the predicted probability.
 
-    `occluded` is the exact occlusion where the data has it, else the forward-backward check, without
-    gradient. The check can find occlusion everywhere while flow is bad; the prior acts against that (as in
-    UnFlow, Meister et al., AAAI 2018). Once, not per refinement.
+    The target is the ground-truth occlusion or the result of a forward-backward check. That check marks most
+    pixels as occluded while the flow is poor, and the prior counteracts this, as in UnFlow (Meister et al.,
+    AAAI 2018).
+
+    Args:
+        logits: Occlusion logits (B, H, W). Positive means occluded.
+        occluded: The target mask.
+        mask: The pixels that count.
+        prior: The cost of predicting a pixel as occluded, in nats.
+
+    Example:
+        >>> logits, ones = torch.zeros(1, 4, 6), torch.ones(1, 4, 6)
+        >>> round(semraft.losses.occlusion(logits, ones, ones).item(), 3)  # log(2) + 0.05 / 2
+        0.718
     """
     full = at_least_float32(logits)
     entropy = F.binary_cross_entropy_with_logits(full, occluded.to(full.dtype), reduction="none")
@@ -34,7 +45,7 @@ def occlusion(
 
 
 def _occlusion(inputs: TermInputs, *, prior: float = OCCLUSION_PRIOR) -> Float[Tensor, " 1"]:
-    """The pixels that `mask` finds occluded are the target here, and not left out."""
+    """Compute the term. Here the option `mask` selects the target, and does not exclude pixels."""
     occluded = required(occluded_pixels(inputs.mask, inputs.prediction, inputs.batch))
     return occlusion(required(inputs.prediction.occlusion), occluded, inputs.region, prior)[None]
 

@@ -1,4 +1,4 @@
-"""Census: difference of the two images along the flow."""
+"""The census loss, a photometric difference between frame 1 and the warped frame 2."""
 
 from jaxtyping import Bool, Float
 from torch import Tensor
@@ -19,10 +19,26 @@ def census(
     mask: Bool[Tensor, "B H W"],
     gamma: float | None = 0.8,
 ) -> Loss:
-    """Soft census difference (7 x 7) of frame 1 and frame 2 warped by the flow; 0 to 1.
+    """Compute the soft 7 x 7 census difference between frame 1 and frame 2 warped by the flow.
 
-    A pixel counts where `mask` holds and its whole patch lies in frame 1 and, along the flow, in frame 2.
-    Images are RGB, 0..255.
+    The loss ranges from 0 to 1 and needs no ground truth (UnFlow, Meister et al., AAAI 2018). A pixel counts
+    if it is in `mask` and its whole patch lies inside frame 1 and, after warping, inside frame 2.
+
+    Args:
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        image1: Frame 1 as RGB values in 0..255, (B, 3, H, W).
+        image2: Frame 2.
+        mask: The pixels that count, usually those that are not occluded.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Raises:
+        ValueError: An image seems to be normalized to -1..1 or 0..1.
+
+    Example:
+        >>> image1 = torch.randint(256, (1, 3, 16, 24), dtype=torch.uint8)
+        >>> flow = torch.tensor([2.0, 0.0]).view(1, 2, 1, 1).expand(1, 2, 16, 24)
+        >>> semraft.losses.census(flow, image1, image1.roll(2, dims=3), torch.ones(1, 16, 24)).item() < 1e-4
+        True
     """
     for name, image in (("image1", image1), ("image2", image2)):
         if found := normalized_range(image):

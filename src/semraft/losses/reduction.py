@@ -1,8 +1,8 @@
-"""Reduction of every loss: the masked mean at each refinement, and the weighted sum over refinements.
+"""Reductions shared by all losses: the masked mean at each iteration, and the weighted sum over iterations.
 
-On a CPU the flows of the refinements come as a list and are reduced one after another: the tensors made from
-one flow are still in the cache when they are read, and freed before the next. On a GPU the flows come
-stacked, for a twelfth of the launches. `stack_unless_cpu` chooses.
+On a CPU the flows are a list and are reduced one at a time, so that intermediate tensors stay in the cache
+and are freed before the next flow. On a GPU the flows are stacked, which needs a twelfth of the kernel
+launches for 12 iterations. `stack_unless_cpu` chooses between the two.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -15,31 +15,36 @@ from semraft import distributed
 from semraft.distributed import mean_over_processes, process_count
 
 Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
-"""The flow after each refinement, in pixels."""
+"""The flow after each iteration, in pixels, as a sequence or a stack. A single flow counts as one
+iteration."""
 Loss = Float[Tensor, ""] | Float[Tensor, " T"]
-"""The sum over refinements, weighted by gamma; without a gamma (None) the value after each refinement."""
+"""The gamma-weighted sum over iterations, or one value per iteration if gamma is None."""
 PixelValues = tuple[Float[Tensor, " t *pixels"], Bool[Tensor, "*pixels"] | Bool[Tensor, " t *pixels"]]
-"""The loss of every pixel at some refinements, and the mask of the pixels that count: one for all of these
-refinements, or one for each."""
+"""The loss of every pixel for some iterations, and the mask of the pixels that count. The mask is either
+shared by these iterations or given for each of them."""
 PixelLoss = Callable[[Float[Tensor, "t B 2 H W"]], PixelValues]
-"""A loss before its reduction, as a function of the flow at some refinements, at least in float32."""
+"""A function from the flows of some iterations, in float32 or float64, to their unreduced loss."""
 
 
 def stack_unless_cpu(flows: Sequence[Float[Tensor, "B 2 H W"]]) -> Flows:
-    """The flows as a list on the CPU, else stacked: see the module's description."""
+    """Return the flows unchanged on a CPU, and stack them on any other device."""
     return flows if flows[0].device.type == "cpu" else torch.stack(list(flows))
 
 
 def iterate_flows(flows: Flows) -> Iterator[Float[Tensor, "t B 2 H W"]]:
-    """Stacked flows at once, flows of a list one by one; at least in float32."""
-    if isinstance(flows, Tensor) and flows.ndim == 4:  # A single flow, not a stack.
+    """Yield a stack of flows as a whole and a list one flow at a time, converted to at least float32."""
+    if isinstance(flows, Tensor) and flows.ndim == 4:  # This is a single flow, not a stack.
         flows = [flows]
     together = [flows] if isinstance(flows, Tensor) else (flow[None] for flow in flows)
     return (at_least_float32(some) for some in together)
 
 
 def refinement_means(pixel_loss: PixelLoss, flows: Flows) -> Float[Tensor, " T"]:
-    """`masked_mean` of a loss at each refinement; processes exchange all counts at once."""
+    """Compute the masked mean of a per-pixel loss at each iteration.
+
+    In distributed training the mean is over all processes, which exchange the pixel counts of all iterations
+    at once.
+    """
     sums, counts = [], []
     for some in iterate_flows(flows):
         values, mask = pixel_loss(some)
@@ -52,7 +57,7 @@ def refinement_means(pixel_loss: PixelLoss, flows: Flows) -> Float[Tensor, " T"]
 
 
 def over_refinements(pixel_loss: PixelLoss, flows: Flows, gamma: float | None) -> Loss:
-    """sum_t gamma^(N-t) of the masked mean of a loss at refinement t."""
+    """Sum the masked means of a per-pixel loss over iterations t with the weights gamma^(N-t)."""
     means = refinement_means(pixel_loss, flows)
     return means if gamma is None else refinement_sum(means, gamma)
 
@@ -60,17 +65,20 @@ def over_refinements(pixel_loss: PixelLoss, flows: Flows, gamma: float | None) -
 def distance_from(
     target: Float[Tensor, "B 2 H W"], known: Bool[Tensor, "B H W"]
 ) -> Callable[[Float[Tensor, "t B 2 H W"]], Float[Tensor, "t B H W"]]:
-    """A function that gives |F_t - F|_1 in pixels; what is not `known` of the target F is not read."""
+    """Return a function that computes the L1 distance of flows from `target`, in pixels.
+
+    Values of `target` outside the mask `known` are not read.
+    """
     read = at_least_float32(torch.where(known[:, None], target, 0))
     return lambda flows: (flows - read).abs().sum(dim=2)
 
 
 def masked_mean(values: Float[Tensor, "*shape"], mask: Bool[Tensor, "*shape"]) -> Float[Tensor, ""]:
-    """Mean of `values` where `mask` is True, over the whole batch and over all processes.
+    """Compute the mean of `values` where `mask` is true, over the whole batch and all processes.
 
-    An empty mask gives 0 with a zero gradient; values outside the mask, NaN included, change nothing. Each
-    process returns its own sum divided by the mean count per process: the average over processes, which DDP
-    makes of gradients, is then the masked mean of the global batch.
+    An empty mask gives 0 with a zero gradient. Values outside the mask have no effect, even if they are NaN.
+    Each process returns its local sum divided by the mean count per process. DDP averages gradients over
+    processes, so the result is the gradient of the masked mean of the global batch.
     """
     return over_counts(torch.where(mask, values, 0).sum(), mask.sum())
 
@@ -78,17 +86,17 @@ def masked_mean(values: Float[Tensor, "*shape"], mask: Bool[Tensor, "*shape"]) -
 def over_counts(
     sums: Float[Tensor, "*shape"], counts: Int64[Tensor, "*shape"] | Int64[Tensor, "1"]
 ) -> Float[Tensor, "*shape"]:
-    """Sums divided by the mean of the counts over all processes."""
+    """Divide sums by their pixel counts, averaged over all processes."""
     return sums / mean_over_processes(counts.to(sums.dtype)).clamp(min=1 / process_count())
 
 
 def at_least_float32(values: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape"]:
-    """Values as float32, the precision of every loss, whatever that of the network; float64 stays."""
+    """Convert values to float32 unless they are float64. Losses are never computed in half precision."""
     return values if values.dtype == torch.float64 else values.float()
 
 
 def refinement_sum(values: Float[Tensor, " T"], gamma: float) -> Float[Tensor, ""]:
-    """Sum of one value per refinement, weighted by gamma^(N-t): the last has weight 1 (RAFT, equation 7)."""
+    """Sum one value per iteration with the weights gamma^(N-t), as in equation 7 of the RAFT paper."""
     weights = gamma ** torch.arange(len(values) - 1, -1, -1, dtype=torch.float32, device=values.device)
     return (values * weights).sum()
 

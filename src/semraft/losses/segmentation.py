@@ -1,4 +1,4 @@
-"""Losses of the segmentation decoder: against the labels, and between the frames along the flow."""
+"""Losses of the segmentation decoder: cross-entropy, and consistency between the frames along the flow."""
 
 from collections.abc import Callable
 from typing import Any, Literal
@@ -16,7 +16,7 @@ from semraft.ops.warp import warp
 from semraft.sample import IGNORE_LABEL, required
 
 SMALLEST_SHARE = 1e-12
-"""Least probability of a class in `temporal_consistency`."""
+"""The lower bound on class probabilities in `temporal_consistency`."""
 
 ConsistencyGradient = Literal["both", "segmentation", "flow"]
 
@@ -28,9 +28,14 @@ def segmentation(
     labels1: Int64[Tensor, "B H W"],
     labels2: Int64[Tensor, "B H W"],
 ) -> Float[Tensor, ""]:
-    """Cross-entropy of the class logits against the labels, in nats, over all pixels of both frames.
+    """Compute the cross-entropy of class logits (B, K, H, W) over both frames, in nats.
 
-    Ignored labels do not count. Once, not per refinement.
+    Pixels with the label 255 are ignored.
+
+    Example:
+        >>> logits, labels = torch.zeros(1, 12, 4, 6), torch.zeros(1, 4, 6, dtype=torch.int64)
+        >>> round(semraft.losses.segmentation(logits, logits, labels, labels).item(), 3)  # log(12)
+        2.485
     """
     logits, labels = at_least_float32(torch.cat([logits1, logits2])), torch.cat([labels1, labels2])
     known = labels != IGNORE_LABEL
@@ -47,16 +52,27 @@ def temporal_consistency(
     gradient: ConsistencyGradient = "both",
     gamma: float | None = 0.8,
 ) -> Loss:
-    """Jensen-Shannon divergence of the class probabilities of frame 1 and of frame 2 warped by the flow.
+    """Compute the Jensen-Shannon divergence between the classes of frame 1 and of the warped frame 2.
 
-    In nats, 0 to log 2. A pixel counts where `mask` holds - where it is visible - and its target is in frame.
+    The loss is in nats and ranges from 0 to log 2. A pixel counts if it is in `mask` and its target lies
+    inside the image.
 
     Args:
-        gradient: Whether the segmentation, the flow, or both learn.
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        logits1: Class logits (B, K, H, W) of frame 1.
+        logits2: Class logits of frame 2.
+        mask: The pixels that count, usually those that are not occluded.
+        gradient: Whether the segmentation, the flow or both receive gradients.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Example:
+        >>> logits, flow, mask = torch.randn(1, 12, 4, 6), torch.zeros(1, 2, 4, 6), torch.ones(1, 4, 6)
+        >>> semraft.losses.temporal_consistency(flow, logits, logits, mask).item() < 1e-6
+        True
     """
     if gradient == "flow":
         logits1, logits2 = logits1.detach(), logits2.detach()
-    # A certain head's probabilities underflow to 0, where the slope of the entropy is infinite.
+    # The probabilities of a confident head underflow to 0, where the entropy has an infinite derivative.
     share1, share2 = (
         at_least_float32(logits).softmax(dim=1).clamp(min=SMALLEST_SHARE) for logits in (logits1, logits2)
     )
@@ -64,7 +80,7 @@ def temporal_consistency(
     def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
         field = (flows.detach() if gradient == "segmentation" else flows).to(share2.dtype)
         warped, seen = warp(share2, field)
-        # Out of frame the mask hides the divergence, which any probability above 0 keeps finite.
+        # Targets outside the image are masked, but need a positive probability to stay finite.
         return _divergence(share1, warped.masked_fill(~seen[:, :, None], 1)), mask & seen
 
     return over_refinements(pixel_loss, flows, gamma)
@@ -101,10 +117,10 @@ TEMPORAL_CONSISTENCY = Term(
 
 
 class _JensenShannon(torch.autograd.Function):
-    """Jensen-Shannon divergence of probabilities above 0.
+    """The Jensen-Shannon divergence of positive probabilities, with a backward pass that saves memory.
 
-    Its derivatives are the logarithms of the forward pass, computed again in the backward pass: kept, they
-    would take two volumes of memory for each refinement, and autograd's own tensors a dozen.
+    The derivatives are the logarithms of the forward pass, and are recomputed in the backward pass. Storing
+    them would take two (B, K, H, W) tensors per iteration, and plain autograd would store about twelve.
     """
 
     @staticmethod
@@ -131,6 +147,6 @@ _divergence: Callable[..., Tensor] = _JensenShannon.apply
 def _from_mean(
     share1: Float[Tensor, "B K H W"], share2: Float[Tensor, "t B K H W"]
 ) -> tuple[Float[Tensor, "t B K H W"], Float[Tensor, "t B K H W"]]:
-    """log(probability / mean of both probabilities), for each of the two."""
+    """Compute log(probability / mean of both probabilities) for each of the two distributions."""
     log_mean = (share1 + share2).mul_(0.5).log_()
     return share1.log() - log_mean, share2.log().sub_(log_mean)

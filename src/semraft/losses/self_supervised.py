@@ -1,6 +1,6 @@
-"""Self-supervised losses: zero flow of identical frames, and flow of a transformed pair.
+"""Self-supervised losses: zero flow for identical frames, and consistency under a transformation.
 
-After Jeong et al., "Imposing Consistency for Optical Flow Estimation", CVPR 2022.
+Both follow Jeong et al., "Imposing Consistency for Optical Flow Estimation", CVPR 2022.
 """
 
 import torch
@@ -28,11 +28,19 @@ from semraft.sample import required
 def zero_forcing(
     flows: Flows, occlusion: Float[Tensor, "B H W"] | None = None, gamma: float | None = 0.8
 ) -> Loss:
-    """|F_t|_1 of an identical pair plus the cross-entropy of "visible": its flow and occlusion are zero.
+    """Penalize any flow and any occlusion that are predicted for a pair of identical frames.
+
+    The loss is the mean L1 norm of the flow. The cross-entropy against "not occluded" is added to the last
+    iteration.
 
     Args:
-        flows: The predictions for a frame and itself, in pixels.
-        occlusion: The occlusion logits for that pair after the last refinement; None without such a head.
+        flows: The flow or flows that were predicted from a frame to itself, in pixels.
+        occlusion: The occlusion logits (B, H, W) for that pair, if the network has an occlusion head.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Example:
+        >>> semraft.losses.zero_forcing(torch.full((1, 2, 4, 6), 0.5)).item()
+        1.0
     """
     values = torch.cat([some.abs().sum(dim=2).mean(dim=(1, 2, 3)) for some in iterate_flows(flows)])
     if occlusion is not None:
@@ -48,12 +56,19 @@ def transform_consistency(
     mask: Bool[Tensor, "B H W"],
     gamma: float | None = 0.8,
 ) -> Loss:
-    """The flow of a transformed pair is the transformed flow: mean_M |F_t - T(F)|_1, T(F) held fixed.
+    """Penalize the L1 distance between the flow of a transformed pair and the transformed flow.
 
     Args:
-        flows: The predictions for the transformed pair, in its pixels.
-        transformed_flow: The prediction for the plain pair, transformed; no gradient passes.
-        mask: Pixels of the transformed flow to learn from.
+        flows: The flow or flows that were predicted for the transformed pair, in its pixels.
+        transformed_flow: The prediction for the original pair after the same transformation. It receives no
+            gradient.
+        mask: The pixels of the transformed flow that count.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Example:
+        >>> flow = torch.ones(1, 2, 4, 6)
+        >>> semraft.losses.transform_consistency(flow, 2 * flow, torch.ones(1, 4, 6)).item()
+        2.0
     """
     distance = distance_from(transformed_flow.detach(), mask)
     return over_refinements(lambda flows: (distance(flows), mask), flows, gamma)

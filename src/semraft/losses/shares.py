@@ -1,4 +1,4 @@
-"""Measurement of the weight that gives a term its share of the flow loss's gradient norm."""
+"""Measurement of the weight that gives a term a chosen gradient-norm ratio (`share`) to the flow loss."""
 
 from collections.abc import Sequence
 
@@ -14,7 +14,7 @@ from semraft.losses.terms import TERMS
 
 
 class NoGradient(ValueError):
-    """A share can't be measured because the term has no gradient; the message gives the way out."""
+    """A `share` cannot be measured because the term or the flow loss has no gradient."""
 
 
 def measure_shares(
@@ -25,20 +25,20 @@ def measure_shares(
     step: int,
     loss_scale: float,
 ) -> dict[str, float]:
-    """Measures the shares that are due at `step`; no gradient is kept, and the graph stays.
+    """Measure the gradient norms of the terms that are due at `step`. The autograd graph is retained.
 
-    The weight is share x sum |flow gradient| / sum |term gradient| over MEASURED_STEPS batches, norms
-    over the parameters that both act on, of the gradients of the whole batch of all processes.
+    The weight is share * sum |flow gradient| / sum |term gradient| over MEASURED_STEPS batches. The gradients
+    are averaged over all processes, and the norms cover the parameters that both losses depend on.
 
     Args:
-        loss_scale: The gradient scaler's factor: half-precision gradients of a term do not vanish. It
-            cancels out.
+        loss_scale: The factor of the gradient scaler, which keeps half-precision gradients from underflowing.
+            It cancels out in the ratio.
 
     Returns:
-        Term name -> weight, of the terms whose window is complete with this step.
+        The weight of each term whose measurement ends with this step.
 
     Raises:
-        NoGradient: After a whole window no finite gradient of the term was seen.
+        NoGradient: The term had no finite, nonzero gradient during the whole measurement.
     """
     known_now = {}
     for chosen in config.terms:
@@ -60,13 +60,13 @@ def measure_shares(
 
 
 def never_acting(config: LossConfig, steps: int) -> list[str]:
-    """The terms that a run of so many steps ends before: their weight is a share that is measured first."""
+    """Return the terms that never get a weight, because the run ends before their share is measured."""
     shares = (chosen for chosen in config.terms if chosen.share is not None)
     return [chosen.name for chosen in shares if steps <= chosen.measure_after + MEASURED_STEPS]
 
 
 def _completed(chosen: TermConfig, step: int, known: Float[Tensor, "4"]) -> Float[Tensor, "4"]:
-    """The state after a whole window: an empty window, and the weight."""
+    """Return the state after a complete measurement: zeroed sums and the resulting weight."""
     flow_norm, term_norm, batches, _ = known.tolist()
     if batches and not flow_norm:
         raise NoGradient(
@@ -88,10 +88,10 @@ def _completed(chosen: TermConfig, step: int, known: Float[Tensor, "4"]) -> Floa
 def _gradient_norms(
     flow_loss: Float[Tensor, ""], term_loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter]
 ) -> Float[Tensor, "2"]:
-    """Gradient norms of both losses over the parameters that both depend on."""
+    """Compute the gradient norms of two losses over the parameters that both depend on."""
     pairs = zip(*(gradients_of(loss, parameters) for loss in (flow_loss, term_loss)), strict=True)
     shared = [(flow, term) for flow, term in pairs if flow is not None and term is not None]
-    # Each process has the gradient of its part: the mean of those is the batch's, the mean of norms is not.
+    # Average the gradients over processes first: the mean of the local norms is not the norm for the batch.
     squares = [
         torch.stack([mean_over_processes(gradient).square().sum() for gradient in pair]) for pair in shared
     ]
@@ -99,7 +99,7 @@ def _gradient_norms(
 
 
 def gradients_of(loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter]) -> Sequence[Tensor | None]:
-    """The gradient of a loss in each parameter, None where it does not depend on it. The graph stays."""
+    """Compute a loss's gradient for each parameter, or None for an unused one. The graph is retained."""
     if not loss.requires_grad:
         return [None] * len(parameters)
     return torch.autograd.grad(loss, list(parameters), retain_graph=True, allow_unused=True)

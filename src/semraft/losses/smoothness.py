@@ -1,4 +1,4 @@
-"""Losses on differences of the flow inside segments: smoothness, and agreement with the true differences."""
+"""Losses on spatial differences of the flow inside segments: smoothness and gradient matching."""
 
 from typing import Literal
 
@@ -13,7 +13,7 @@ from semraft.ops.occlusion import label_mismatch
 from semraft.sample import IGNORE_LABEL
 
 CHARBONNIER_EPSILON = 1e-3
-"""Size at which the Charbonnier penalty sqrt(x^2 + epsilon^2) turns from a parabola to a line, in pixels."""
+"""The epsilon of the Charbonnier penalty sqrt(x^2 + epsilon^2), in pixels."""
 
 Order = Literal[1, 2]
 Penalty = Literal["l1", "charbonnier"]
@@ -28,16 +28,26 @@ def smoothness(
     gamma: float | None = 0.8,
     penalty: Penalty = "l1",
 ) -> Loss:
-    """Smoothness of the flow inside segments: sum_t gamma^(N-t) mean_M a(F_t).
+    """Penalize first or second differences of the flow inside segments.
 
-    a(p) adds the penalties of both components' differences along the row and the column of p: first backward
-    ones, F(p) - F(p - e), or second ones, F(p - e) - 2 F(p) + F(p + e) (UFlow, Jonschkowski et al., ECCV
-    2020). A difference counts if all its pixels lie in one segment. Pixels without a difference along both
-    axes - the first row and column, in order 2 the last too - are left out, as are ignored ones.
+    The loss of a pixel p sums the penalties of both flow components along the row and the column. Order 1
+    uses the backward difference F(p) - F(p - e). Order 2 uses F(p - e) - 2 F(p) + F(p + e), as in UFlow
+    (Jonschkowski et al., ECCV 2020). A difference counts only if all of its pixels lie in one segment.
+    Ignored pixels and the first row and column are excluded, and with order 2 also the last row and column.
 
     Args:
-        segments1: Ids of frame 1, equal and not 255 where neighbours are in one segment (`ops.labels`).
-        mask: M, before the pixels that are left out.
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        segments1: Class or instance ids of frame 1. Neighbors with the same id are in one segment.
+        mask: The pixels that count.
+        order: The order of the differences.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+        penalty: The function that is applied to each difference.
+
+    Example:
+        >>> flow = torch.arange(8.0).expand(1, 2, 6, 8)  # A linear ramp.
+        >>> segments, mask = torch.zeros(1, 6, 8, dtype=torch.int64), torch.ones(1, 6, 8)
+        >>> [semraft.losses.smoothness(flow, segments, mask, order).item() for order in (1, 2)]
+        [2.0, 0.0]
     """
     return over_refinements(_roughness(segments1, mask, order, penalty), flows, gamma)
 
@@ -50,11 +60,24 @@ def semantic_smoothness_v1(
     valid: Bool[Tensor, "B H W"],
     gamma: float | None = 0.8,
 ) -> Loss:
-    """First-order smoothness inside classes, the study's version 1: sum_t gamma^(N-t) mean_M a(F_t).
+    """Penalize first differences of the flow inside classes. This is the original study's loss, V1.
 
-    a(p) is that of `smoothness` of order 1 with L1. M is where the ground truth is valid (V,
-    `trusted_pixels`) and both frames have the same class at the same coordinates: the study's substitute for
-    an occlusion mask, which it is not. Kept exactly so, that the study's divergence can be reproduced.
+    The loss equals `smoothness` with order 1 and the L1 penalty, on the valid pixels that have the same class
+    in both frames at the same coordinates. The study used that condition in place of an occlusion mask,
+    although it does not detect occlusion. It is kept so that the study's divergence can be reproduced.
+
+    Args:
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        labels1: Class ids (B, H, W) of frame 1.
+        labels2: Class ids (B, H, W) of frame 2.
+        valid: The pixels that have ground truth.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Example:
+        >>> labels = (torch.arange(8) // 4).expand(1, 6, 8)
+        >>> flow = 5.0 * labels.expand(1, 2, 6, 8)  # The flow jumps only at the class boundary.
+        >>> semraft.losses.semantic_smoothness_v1(flow, labels, labels, torch.ones(1, 6, 8)).item()
+        0.0
     """
     return smoothness(flows, labels1, valid & ~label_mismatch(labels1, labels2), 1, gamma)
 
@@ -67,13 +90,26 @@ def gradient_matching(
     valid: Bool[Tensor, "B H W"],
     gamma: float | None = 0.8,
 ) -> Loss:
-    """Backward differences of the flow against those of the truth: sum_t gamma^(N-t) mean_V |d F_t - d F|_1.
+    """Penalize the L1 distance between the first differences of the flow and of the ground truth.
 
-    Summed over both axes, inside segments, where both pixels are valid: without the bias of first-order
-    smoothness towards constant flow. `valid` is V (`trusted_pixels`).
+    Differences are taken along both axes, and count where both pixels are valid and in one segment. Unlike
+    first-order smoothness, this loss has no bias toward constant flow.
+
+    Args:
+        flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
+        flow_gt: The ground-truth flow (B, 2, H, W).
+        segments1: Class or instance ids of frame 1.
+        valid: The pixels that have finite ground truth.
+        gamma: The decay of the iteration weights. With None, one value per iteration is returned.
+
+    Example:
+        >>> flow_gt = torch.arange(8.0).expand(1, 2, 6, 8)
+        >>> segments, valid = torch.zeros(1, 6, 8, dtype=torch.int64), torch.ones(1, 6, 8)
+        >>> semraft.losses.gradient_matching(flow_gt + 3, flow_gt, segments, valid).item()
+        0.0
     """
     target = at_least_float32(torch.where(valid[:, None], flow_gt, 0))
-    # Differences are linear: the difference of two of them is that of the error.
+    # Differences are linear, so the error of the differences equals the difference of the error.
     roughness = _roughness(torch.where(valid, segments1, IGNORE_LABEL), valid, 1, "l1")
     return over_refinements(lambda flows: roughness(flows - target), flows, gamma)
 
@@ -121,7 +157,7 @@ GRADIENT_MATCHING = Term(
 def _roughness(
     segments1: Int64[Tensor, "B H W"], mask: Bool[Tensor, "B H W"], order: Order, penalty: Penalty
 ) -> PixelLoss:
-    """a(p) of `smoothness`."""
+    """Return the per-pixel loss of `smoothness`."""
     counted = _inner(mask & (segments1 != IGNORE_LABEL), order)
     segment, together = _inner(segments1, order), []
     for axis in (0, 1):
@@ -147,7 +183,7 @@ def _roughness(
 def _inner(
     field: Shaped[Tensor, "*N H W"], order: Order, axis: int = 0, shift: int = 0
 ) -> Shaped[Tensor, "*N h w"]:
-    """The pixels with a difference along both axes, moved by `shift` rows (axis 0) or columns (axis 1)."""
+    """Crop to the pixels that have a difference along both axes, moved by `shift` along `axis`."""
     height, width = field.shape[-2:]
     down, right = (shift, 0) if axis == 0 else (0, shift)
     return field[..., 1 + down : height + 1 - order + down, 1 + right : width + 1 - order + right]

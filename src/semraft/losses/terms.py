@@ -1,4 +1,4 @@
-"""The auxiliary loss terms by name, and their checks before the first step."""
+"""The auxiliary loss terms by name, and the checks that run before the first step."""
 
 from semraft.config import LossConfig
 from semraft.losses.auxiliary_term import PASSES, Term, check_options
@@ -32,7 +32,7 @@ TERMS: dict[str, Term] = {
 
 
 def needed_passes(config: LossConfig) -> frozenset[str]:
-    """The fields of a prediction that terms read and a further pass of the network must give."""
+    """Return the fields of a prediction that the terms read and that need an additional forward pass."""
     return PASSES.intersection(
         field for chosen in config.terms for field in TERMS[chosen.name].needed_heads(chosen)
     )
@@ -41,13 +41,14 @@ def needed_passes(config: LossConfig) -> frozenset[str]:
 def check_terms(
     config: LossConfig, provides: dict[str, frozenset[str]], heads: frozenset[str] = frozenset()
 ) -> None:
-    """Refuses, before the first step, losses that are unknown, doubled, or need what is not there.
+    """Check that each loss term exists, is listed once, and has the inputs that it needs.
 
-    `provides` has the optional fields of each data set's samples, `heads` those of a prediction that the
-    network gives.
+    Args:
+        provides: The optional sample fields of each dataset.
+        heads: The optional fields of a prediction that the network returns.
 
     Raises:
-        ValueError: One line: which term, what it needs, what does not have it.
+        ValueError: A check failed. The message names the term, the missing input and its source.
     """
     for dataset, given in provides.items():
         if config.occluded == "leave-out" and "occluded1" not in given:
