@@ -66,8 +66,8 @@ def _boundary_weight(
 BOUNDARY_WEIGHT = Term(
     values=_boundary_weight,
     scalar="boundary_weight_loss",
-    about="the flow loss once more, heavier near segment boundaries",
-    source="the study's notes",
+    about="the flow loss with a higher weight near segment boundaries",
+    source="the original study",
     needs=("labels1",),
     place=SEGMENTS,
 )

@@ -110,8 +110,8 @@ def _signed_distance(inputs: TermInputs, *, radius_px: int = RADIUS_PX) -> Loss:
 LABEL_WARP = Term(
     values=_label_warp,
     scalar="label_warp_loss",
-    about="1 - probability of a pixel's own class at its match",
-    source="the study's notes",
+    about="1 minus the probability of a pixel's class at its flow target",
+    source="the original study",
     needs=("labels1", "labels2"),
     place=SEGMENTS,
     mask="exact",
@@ -119,8 +119,8 @@ LABEL_WARP = Term(
 LABEL_DISTANCE = Term(
     values=_label_distance,
     scalar="label_distance_loss",
-    about="distance of the flow's target from the nearest pixel of the own class",
-    source="label-warp with a slope that reaches further",
+    about="distance from a pixel's flow target to the nearest pixel of its class",
+    source="label-warp with a gradient of longer range",
     needs=("labels1", "labels2"),
     place=SEGMENTS,
     mask="exact",
@@ -128,8 +128,8 @@ LABEL_DISTANCE = Term(
 SIGNED_DISTANCE = Term(
     values=_signed_distance,
     scalar="signed_distance_loss",
-    about="change along the flow of a pixel's signed distance to the border of its class",
-    source="label-distance that acts inside a class too",
+    about="change of a pixel's signed distance to its class boundary along the flow",
+    source="label-distance extended to the inside of a class",
     needs=("labels1", "labels2"),
     place=SEGMENTS,
     mask="exact",
@@ -145,7 +145,7 @@ def _loss(
     radius_px: int,
     gamma: float | None,
 ) -> Loss:
-    """Sample a per-class map of frame 2 at each pixel's target. Signed distances are compared with frame 1."""
+    """Sample a per-class map of frame 2 at each target, and for signed distances subtract frame 1's."""
     classes, own = present(labels1)
     before: Tensor | None = None
     if measure == "mismatch":

@@ -31,7 +31,7 @@ def region(
 
 
 def occluded_pixels(mask: str, prediction: Prediction, batch: FlowBatch) -> Bool[Tensor, "B H W"] | None:
-    """Find the pixels that are covered or outside the image in frame 2, by the method of `TermConfig.mask`."""
+    """Find the pixels that are not visible in frame 2, by a method that `TermConfig.mask` names."""
     if mask == "exact":
         return required(batch.occluded1)
     if mask == "forward-backward":

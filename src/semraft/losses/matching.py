@@ -35,7 +35,8 @@ def matching(
 
     Example:
         >>> features, flow_gt = torch.zeros(1, 8, 2, 2), torch.zeros(1, 2, 16, 16)
-        >>> round(semraft.losses.matching(features, features, flow_gt, torch.ones(1, 16, 16)).item(), 3)  # log(4)
+        >>> loss = semraft.losses.matching(features, features, flow_gt, torch.ones(1, 16, 16))
+        >>> round(loss.item(), 3)  # log(4)
         1.386
     """
     batch, channels, rows, columns = features1.shape
@@ -76,7 +77,7 @@ def _matching(inputs: TermInputs) -> Float[Tensor, " 1"]:
 MATCHING = Term(
     values=_matching,
     scalar="matching_loss",
-    about="cross-entropy of the correlation against the true target cell: features learn sooner",
+    about="cross-entropy of the correlation volume against the true match; speeds up feature learning",
     source="GMFlow, Xu et al., CVPR 2022, as an auxiliary loss",
     acts_on="features",
 )

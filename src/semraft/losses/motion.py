@@ -76,7 +76,7 @@ def _motion_model(
 MOTION_MODEL = Term(
     values=_motion_model,
     scalar="motion_model_loss",
-    about="residual of a motion model fitted to each segment: homographies for planes, affine for things",
+    about="residual of a motion model fitted to each segment: homographies for planes, affine for objects",
     source="Sevilla-Lara et al., CVPR 2016; Longuet-Higgins and Prazdny, 1980",
     needs=("labels1",),
     place=SEGMENTS,

@@ -1,4 +1,4 @@
-"""The training objective: the sequence loss plus weighted auxiliary terms, and the schedule of the weights."""
+"""The training objective: the sequence loss plus weighted auxiliary terms, and their weight schedules."""
 
 import math
 from collections.abc import Mapping

@@ -72,7 +72,7 @@ def _census(inputs: TermInputs) -> Loss:
 CENSUS = Term(
     values=_census,
     scalar="census_loss",
-    about="soft 7 x 7 census difference of the images along the flow, in regions chosen by labels",
+    about="soft 7 x 7 census difference between frame 1 and the warped frame 2",
     source="UnFlow, Meister et al., AAAI 2018",
     place=PLACE,
     mask="exact",

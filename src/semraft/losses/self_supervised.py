@@ -88,7 +88,7 @@ def _transform_consistency(inputs: TermInputs) -> Loss:
 ZERO_FORCING = Term(
     values=_zero_forcing,
     scalar="zero_forcing_loss",
-    about="zero flow, and with an occlusion head zero occlusion, for an identical pair",
+    about="penalty on flow and occlusion that are predicted for two identical frames",
     source="Jeong et al., CVPR 2022",
     heads=("still",),
     acts_on="further pass",
@@ -96,7 +96,7 @@ ZERO_FORCING = Term(
 TRANSFORM_CONSISTENCY = Term(
     values=_transform_consistency,
     scalar="transform_consistency_loss",
-    about="the flow of a mirrored, scaled crop of the pair against the pair's flow, mirrored and scaled",
+    about="consistency between the flow of a pair and the flow of a flipped and scaled crop",
     source="Jeong et al., CVPR 2022",
     heads=("viewed",),
     place=PLACE,

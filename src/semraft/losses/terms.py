@@ -53,13 +53,13 @@ def check_terms(
     for dataset, given in provides.items():
         if config.occluded == "leave-out" and "occluded1" not in given:
             raise ValueError(
-                f"--loss.occluded leave-out needs occluded1, which data set {dataset!r} does not have: take "
+                f"--loss.occluded leave-out needs occluded1, which dataset {dataset!r} does not have: use "
                 f"--loss.occluded keep, or train on other data"
             )
     names = [chosen.name for chosen in config.terms]
     for chosen in config.terms:
         if chosen.name not in TERMS:
-            raise ValueError(f"no loss term is called {chosen.name!r}: choose from {', '.join(TERMS)}")
+            raise ValueError(f"unknown loss term {chosen.name!r}: choose from {', '.join(TERMS)}")
         if names.count(chosen.name) > 1:
             raise ValueError(f"loss term {chosen.name!r} is given twice")
         term = TERMS[chosen.name]
@@ -69,12 +69,12 @@ def check_terms(
             if missing:
                 way_out = "choose mask=forward-backward, " if "occluded1" in missing else ""
                 raise ValueError(
-                    f"loss term {chosen.name!r} needs {' and '.join(missing)}, which data set {dataset!r} "
-                    f"does not have: take the term out, {way_out}or train on other data"
+                    f"loss term {chosen.name!r} needs {' and '.join(missing)}, which dataset {dataset!r} "
+                    f"does not have: remove the term, {way_out}or train on other data"
                 )
         lacking = [need for need in term.needed_heads(chosen) if need not in heads | PASSES]
         if lacking:
             raise ValueError(
                 f"loss term {chosen.name!r} needs {' and '.join(lacking)}, which the network does not give: "
-                f"take the term out, or choose a network with that head"
+                f"remove the term, or add the head with --model.heads"
             )

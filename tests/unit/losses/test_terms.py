@@ -115,7 +115,7 @@ def test_needs_follow_the_options() -> None:
         check_terms(config, {"some": EVERYTHING}, HEADS)
         assert needed_passes(config) == PASSES.intersection(heads)
         for field in fields:
-            with pytest.raises(ValueError, match=f"needs {field}, which data set 'some' does not have"):
+            with pytest.raises(ValueError, match=f"needs {field}, which dataset 'some' does not have"):
                 check_terms(config, {"some": EVERYTHING - {field}}, HEADS)
         for head in set(heads) - PASSES:
             with pytest.raises(ValueError, match=f"needs {head}, which the network does not give"):
@@ -167,7 +167,7 @@ def test_occluded_pixels_can_be_left_out_of_the_flow_loss() -> None:
     kept = objective(prediction, batch, LossConfig())
     assert kept.total.item() > 10
     check_terms(config, {"world": EVERYTHING})
-    with pytest.raises(ValueError, match=r"leave-out needs occluded1, which data set 'kitti' does not have"):
+    with pytest.raises(ValueError, match=r"leave-out needs occluded1, which dataset 'kitti' does not have"):
         check_terms(config, {"world": EVERYTHING, "kitti": EVERYTHING - {"occluded1"}})
 
 

@@ -172,5 +172,5 @@ def test_v1_needs_what_its_mask_reads() -> None:
     """Red when: V1 with mask=exact is refused for lack of frame 2's labels, or taken without occlusion."""
     exact = LossConfig(terms=(parse_term("semantic-v1:5,mask=exact"),))
     check_terms(exact, {"some": frozenset({"labels1", "occluded1"})})
-    with pytest.raises(ValueError, match="needs occluded1, which data set 'viper' does not have"):
+    with pytest.raises(ValueError, match="needs occluded1, which dataset 'viper' does not have"):
         check_terms(exact, {"viper": frozenset({"labels1", "labels2"})})
