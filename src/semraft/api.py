@@ -26,7 +26,9 @@ from semraft.experiments.faults import altered_training
 from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.inference.api import Finish, NamedStart, load, require_one_of
 from semraft.models.custom import as_network
+from semraft.models.weights import resolve_arch
 from semraft.plugins.loading import Plugins
+from semraft.plugins.recipe_terms import skip_raft_terms
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import CHECKPOINTS, CONFIG
@@ -75,16 +77,19 @@ def train(
         >>> semraft.load(run / "checkpoints" / "last.pt").arch
         'tiny'
     """
-    config, source = _base_config(recipe_or_config)
+    base, source = _base_config(recipe_or_config)
     if isinstance(model := options.get("model"), Mapping) and model.get("weights"):
         options["model"] = {"arch": "auto", **model}  # The recipe's architecture applies to random weights.
-    config = _apply_options(config, options)
+    config = _apply_options(base, options)
     if output is None and resume and source is not None:
         output = source
     run = Path(output or config.output or f"runs/{config.recipe}-seed{config.seed}").expanduser()
-    if resume and (run / CONFIG).exists():
-        config = _recorded_config(run, config)
     with use_plugins(plugins):
+        config = dataclasses.replace(config, model=resolve_arch(config.model))
+        if isinstance(loss := options.get("loss", {}), Mapping) and "terms" not in loss:
+            config = skip_raft_terms(base, config)
+        if resume and (run / CONFIG).exists():
+            config = _recorded_config(run, config)
         require_parts(config, recorded_plugins(source or run))
         train_run = altered_training.train if config.altered else loop.train
         train_run(config, run, resume and (run / CHECKPOINTS / "last.pt").exists(), max_minutes)

@@ -16,6 +16,7 @@ from semraft.cli.metavars import plain_metavars
 from semraft.compat.options import apply_retired_options, split_retired_options
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
+from semraft.plugins.recipe_terms import skip_raft_terms
 from semraft.runs.find import is_run, resolve_checkpoint
 
 Arguments = ParamSpec("Arguments")
@@ -125,9 +126,12 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
     config = apply_retired_options(config, retired)
     names_arch = any(word.partition("=")[0] == "--model.arch" for word in options)
-    if config.model.weights in ("", default.model.weights) or (names_arch and config.model.arch != "auto"):
-        return config
-    from semraft.models.weights import resolve_arch
+    if config.model.weights not in ("", default.model.weights) and not (
+        names_arch and config.model.arch != "auto"
+    ):
+        from semraft.models.weights import resolve_arch
 
-    # The recipe's architecture applies to random weights. Given weights bring their own.
-    return replace(config, model=resolve_arch(replace(config.model, arch="auto")))
+        # The recipe's architecture applies to random weights. Given weights bring their own.
+        config = replace(config, model=resolve_arch(replace(config.model, arch="auto")))
+    names_terms = any(word.partition("=")[0] == "--loss.terms" for word in options)
+    return config if names_terms else skip_raft_terms(default, config)

@@ -78,8 +78,8 @@ def _completed(chosen: TermConfig, step: int, known: Float[Tensor, "4"]) -> Floa
     if not batches or not term_norm:
         raise NoGradient(
             f"loss term {chosen.name!r} has no share of the gradient: its gradient norm is {term_norm:g} and "
-            f"the flow loss's is {flow_norm:g} over {int(batches)} batches up to step {step}; give it a fixed "
-            f"weight, or measure later (measure-after=N)"
+            f"the flow loss's is {flow_norm:g} over {int(batches)} batches up to step {step}; give it a "
+            f"fixed weight, or measure later (measure-after=N)"
         )
     assert chosen.share is not None
     return torch.tensor([0, 0, 0, chosen.share * flow_norm / term_norm], dtype=torch.float64)

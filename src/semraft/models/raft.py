@@ -315,7 +315,12 @@ def cell_positions(features: Float[Tensor, "B C h w"]) -> Float[Tensor, "B 2 h w
 
 
 def raft_large(correlation: CorrelationKind = "auto") -> RAFT:
-    """RAFT as published, 5.3 million parameters."""
+    """Build RAFT as published, with 5.3 million parameters and random weights.
+
+    Example:
+        >>> sum(parameter.numel() for parameter in semraft.raft_large().parameters())
+        5257536
+    """
     hidden, context = 128, 128
     levels, radius = 4, 4
     return RAFT(
@@ -337,7 +342,12 @@ def raft_large(correlation: CorrelationKind = "auto") -> RAFT:
 
 
 def raft_small(correlation: CorrelationKind = "auto") -> RAFT:
-    """RAFT small as published, 1.0 million parameters."""
+    """Build RAFT small as published, with 1.0 million parameters and random weights.
+
+    Example:
+        >>> sum(parameter.numel() for parameter in semraft.raft_small().parameters())
+        990162
+    """
     hidden, context = 96, 64
     levels, radius = 4, 3
     return RAFT(
@@ -359,10 +369,15 @@ def raft_small(correlation: CorrelationKind = "auto") -> RAFT:
 
 
 def raft_tiny(correlation: CorrelationKind = "auto") -> RAFT:
-    """A RAFT for studies on a CPU, 0.55 million parameters; no norm that depends on the batch.
+    """Build a RAFT for studies on a CPU, with 0.55 million parameters and random weights.
 
-    Only the stem works at 1/2 of the size, where the published networks spend most of their time: half the
-    time of a step for the same error (docs/experiments.md).
+    It has no batch norm. Only the stem runs at half resolution, where the published networks spend most of
+    their time. This halves the time of a step at the same error.
+
+    Example:
+        >>> images = 255 * torch.rand(2, 1, 3, 64, 96)
+        >>> semraft.raft_tiny()(*images, num_updates=3).flow.shape
+        torch.Size([1, 2, 64, 96])
     """
     hidden, context = 48, 48
     levels, radius = 3, 3
