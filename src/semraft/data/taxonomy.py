@@ -259,7 +259,10 @@ def _ids_by_code(table: AnyTable, by_color: bool) -> UInt8[np.ndarray, " N"]:
 
 
 def viper_instances(path: Path | str, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:
-    """Instances of a VIPER `inst` png: 256 G + B, 0 where there is none; R is the class.
+    """Read a VIPER `inst` PNG as ids that are unique across classes: 65536 R + 256 G + B, or 0 for none.
+
+    R is the class, and 256 G + B numbers the instances within it. Number 0 is an instance only for people and
+    vehicles. Class 0 has no instances.
 
     Raises:
         DamagedFile: Not a png of colours, or R is above 31 and so no class (channels in the wrong order).
@@ -267,7 +270,8 @@ def viper_instances(path: Path | str, part: FramePart | None = None) -> Int32[np
     colors = packed_colors(Path(path), part)
     if (red := int(colors.max()) >> 16) >= len(VIPER_CLASSES):
         raise DamagedFile(path, f"class {red} in the red channel, VIPER has 0..31")
-    return colors & 0xFFFF
+    numbered = np.isin(common_ids(VIPER_CLASSES), THINGS).take(colors >> 16) | (colors & 0xFFFF > 0)
+    return np.where(numbered & (colors > 0xFFFF), colors, np.int32(0))
 
 
 def virtual_kitti_instances(path: Path | str, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:

@@ -28,6 +28,7 @@ from tests.unit.data.fake_trees import (
 
 def test_names() -> None:
     assert set(DATASETS) == {
+        "virtual-kitti-all",
         "viper",
         "virtual-kitti",
         "kitti",
@@ -62,7 +63,7 @@ def test_the_world_needs_no_root() -> None:
 @pytest.mark.parametrize(
     ("name", "split", "message"),
     [
-        ("vipers", "train", "no data set is called 'vipers'; there are viper, virtual-kitti, "),
+        ("vipers", "train", "'vipers'.* viper, virtual-kitti, "),
         ("viper", "test", "expected 'train' or 'val', got 'test'"),
         ("viper", "val", r"viper: no folder .*/val/flow or .*/flow"),
         ("kitti", "val", r"kitti: no folder .*/training/flow_occ or "),

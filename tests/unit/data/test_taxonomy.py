@@ -241,15 +241,15 @@ def test_a_colour_picture_is_no_cityscapes_label(tmp_path: Path) -> None:
         cityscapes_labels(tmp_path / "a.png")
 
 
-def test_viper_instances_are_green_and_blue(tmp_path: Path) -> None:
-    """Red when: the class is part of the number; G and B change places; 256 * G overflows 8 bits."""
+def test_viper_instances_are_unique_across_classes(tmp_path: Path) -> None:
+    """Red when: car 9 and van 9 merge; person 0 is lost; G and B change places; 256 * G overflows 8 bits."""
     colors = np.array(
-        [[(24, 1, 2), (24, 0, 9), (3, 0, 0)], [(20, 255, 255), (25, 200, 0), (2, 0, 0)]], np.uint8
+        [[(24, 1, 2), (24, 0, 9), (3, 0, 0)], [(20, 255, 255), (25, 0, 9), (20, 0, 0)]], np.uint8
     )
     write_image(tmp_path / "a.png", colors)
     instances = viper_instances(tmp_path / "a.png")
     assert instances.dtype == np.int32
-    np.testing.assert_array_equal(instances, [[258, 9, 0], [65535, 51200, 0]])
+    np.testing.assert_array_equal(instances, [[0x180102, 0x180009, 0], [0x14FFFF, 0x190009, 0x140000]])
     write_image(tmp_path / "b.png", colors[..., ::-1])
     with pytest.raises(DamagedFile, match=r"class 255 in the red channel, VIPER has 0\.\.31"):
         viper_instances(tmp_path / "b.png")

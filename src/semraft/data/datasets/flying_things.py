@@ -8,6 +8,8 @@ from semraft.sample import FlowDataset, Pair
 
 STEPS = {"future": 1, "past": -1}
 """Direction of time -> from frame i to frame i + step."""
+SUBSET_FOLDER = "FlyingThings3D_subset"
+"""The folder that the archives of the FlowNet 2.0 subset unpack to."""
 
 
 def index(
@@ -26,11 +28,12 @@ def index(
     Raises:
         ValueError: No optical_flow there, or neither rendering; the subset's layout.
     """
-    if (root / "train" / "flow").is_dir():
+    subsets = (root,) if (root / "optical_flow").is_dir() else (root, root / SUBSET_FOLDER)
+    if any((folder / "train" / "flow").is_dir() for folder in subsets):
         raise ValueError(f"flying-things: {root} holds the subset: its data set is flying-things-subset")
     part = {"train": "TRAIN", "val": "TEST"}[split]
     flow_folder = find_folder("flying-things", root / "optical_flow" / part)
-    images = {rendering: root / f"frames_{rendering}pass" / part for rendering in renderings}
+    images = {rendering: _image_folder(root, rendering, part) for rendering in renderings}
     find_folder("flying-things", *images.values())
     sequences = [path for subset in subfolders(flow_folder, "[ABC]") for path in subfolders(subset, r"\d{4}")]
     listing, pairs = new_listing(), []
@@ -40,14 +43,25 @@ def index(
         place, step = f"{sequence.parent.name}/{sequence.name}", STEPS[direction]
         frames, flows = images[rendering] / place / camera, sequence / f"into_{direction}" / camera
         prefix, suffix = f"OpticalFlowInto{direction.capitalize()}_", f"_{camera[0].upper()}.pfm"
-        numbers = frame_numbers(listing, frames, r"(\d{4})\.png")
+        numbers = frame_numbers(listing, frames, r"(\d{4})\.(?:png|webp)")
+        kind = (
+            "webp"
+            if {Path(name).suffix for name in listing(frames)} & {".png", ".webp"} == {".webp"}
+            else "png"
+        )
         numbers |= frame_numbers(listing, flows, rf"{prefix}(\d{{4}}){suffix}")
         for frame in sorted(numbers)[:-1] if step > 0 else sorted(numbers)[1:]:
             files = {
-                "image1": frames / f"{frame:04d}.png",
-                "image2": frames / f"{frame + step:04d}.png",
+                "image1": frames / f"{frame:04d}.{kind}",
+                "image2": frames / f"{frame + step:04d}.{kind}",
                 "flow": flows / f"{prefix}{frame:04d}{suffix}",
             }
             name = f"{rendering}/{place}/{camera}/{direction}/{frame:04d}"
             pairs.append(Pair(id=name, scene=f"flying-things/{part}/{place}", files=files))
     return make_dataset("flying-things", split, pairs, listing)
+
+
+def _image_folder(root: Path, rendering: str, part: str) -> Path:
+    """Return the folder of the PNG frames, or the folder of the WebP frames if only that exists."""
+    png, webp = (root / f"frames_{rendering}pass{suffix}" / part for suffix in ("", "_webp"))
+    return webp if webp.is_dir() and not png.is_dir() else png

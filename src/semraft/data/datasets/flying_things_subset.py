@@ -8,7 +8,7 @@ from itertools import product
 from pathlib import Path
 
 from semraft.data.datasets import pairs
-from semraft.data.datasets.flying_things import STEPS
+from semraft.data.datasets.flying_things import STEPS, SUBSET_FOLDER
 from semraft.data.files.pictures import read_mask
 from semraft.sample import Choose, FlowDataset, Pair
 
@@ -30,7 +30,9 @@ def index(
     Raises:
         ValueError: No flow folder there, or neither rendering.
     """
-    folder = pairs.find_folder("flying-things-subset", root / split / "flow").parent
+    folder = pairs.find_folder(
+        "flying-things-subset", root / split / "flow", root / SUBSET_FOLDER / split / "flow"
+    ).parent
     images = {rendering: folder / f"image_{rendering}" for rendering in renderings}
     pairs.find_folder("flying-things-subset", *images.values())
     listing = pairs.new_listing()

@@ -5,13 +5,14 @@ labels and instances, where the semantics archive was unpacked into the same fol
 """
 
 import functools
+import warnings
 from pathlib import Path
 
 import numpy as np
 
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import read_mask
+from semraft.data.files.pictures import holds_ids, read_mask
 from semraft.data.taxonomy import LabelTable, kitti_instances, read_labels
 from semraft.sample import Choose, DamagedFile, FlowDataset, Pair
 
@@ -24,7 +25,9 @@ OPTIONAL_FOLDERS = {
 }
 """Field of a sample -> its folder. Where the folder is there every pair must have its file."""
 MAX_NOC_DIFFERENCE_PX = 1.0
-"""flow_noc and flow_occ hold the same values where both are valid, up to rounding."""
+MAX_NOC_DIFFERING_FRAC = 0.1
+"""flow_noc belongs to another pair if more than this fraction of it differs from flow_occ by more than
+`MAX_NOC_DIFFERENCE_PX`. In KITTI 2012, intact files differ near the pixels that leave the frame."""
 PATTERN = r"(\d{6})_10\.png"
 """First frames. The multi-view extension puts frames 00 to 20 beside them."""
 
@@ -43,6 +46,10 @@ def index(root: Path, split: str, label_table: LabelTable = "label-ids", name: s
     folder = pairs.find_folder(name, root / "training" / "flow_occ", root / "flow_occ").parent
     images = folder / IMAGES[name]
     optional = {role: folder / kind for role, kind in OPTIONAL_FOLDERS.items() if (folder / kind).is_dir()}
+    if name == "kitti-2012" and _holds_colors(folder / "semantic"):
+        warnings.warn(
+            f"{name}: {optional.pop('labels1')} holds colors, not ids, and is ignored", stacklevel=2
+        )
     listing, candidates = pairs.new_listing(), []
     numbers = (pairs.frame_numbers(listing, place, PATTERN) for place in (folder / "flow_occ", images))
     for number in sorted(set().union(*numbers)):
@@ -69,6 +76,15 @@ def index_2012(root: Path, split: str, label_table: LabelTable = "label-ids") ->
     return index(root, split, label_table, name="kitti-2012")
 
 
+def _holds_colors(folder: Path) -> bool:
+    """Return whether a folder has color labels, as third parties distribute them for KITTI 2012."""
+    first = min(folder.glob("[0-9]*.png"), default=None)
+    try:
+        return first is not None and not holds_ids(first)
+    except DamagedFile:  # The file is reported when its pair is read.
+        return False
+
+
 def _read(pair: Pair, choose: Choose, label_table: LabelTable) -> pairs.Fields:
     """The window of a pair; `valid_noc` is from flow_noc, which must hold a part of flow_occ."""
     labels = functools.partial(read_labels, table=label_table)
@@ -79,9 +95,9 @@ def _read(pair: Pair, choose: Choose, label_table: LabelTable) -> pairs.Fields:
         if alone := int((valid & ~arrays["valid"]).sum()):
             reason = f"{alone} pixels are valid here and not in flow_occ, of which flow_noc is a part"
             raise DamagedFile(path, f"{reason}: files exchanged, or of another download")
-        difference_px = float(np.abs(flow - arrays["flow"])[valid].max(initial=0))
-        if difference_px > MAX_NOC_DIFFERENCE_PX:
-            reason = f"differs from flow_occ by up to {difference_px:.1f} px where both are valid"
+        differences_px = np.abs(flow[valid] - arrays["flow"][valid]).max(axis=-1)
+        if (differences_px > MAX_NOC_DIFFERENCE_PX).sum() > MAX_NOC_DIFFERING_FRAC * len(differences_px):
+            reason = f"differs from flow_occ by up to {differences_px.max():.1f} px where both are valid"
             raise DamagedFile(path, f"{reason}: of another pair, or of another download")
         arrays["valid_noc"] = valid
     return arrays, part

@@ -5,6 +5,7 @@ full one for every frame. The second frame of a pair is always frame + 1. There 
 an occlusion map.
 """
 
+import warnings
 from functools import partial
 from pathlib import Path
 
@@ -12,14 +13,23 @@ from semraft.data.datasets import pairs
 from semraft.data.taxonomy import LabelTable, read_labels, viper_instances
 from semraft.sample import FlowDataset, Pair
 
+WITHOUT_SECOND_FRAME = {
+    *("train/006_00950", "train/008_01320", "train/014_02520", "train/026_00850"),
+    *("train/029_01620", "train/043_00370", "train/058_01970", "train/062_02080"),
+}
+"""Flow files whose second frame is absent from the official archives, apart from the ends of sequences."""
+ARCHIVE_SEQUENCES = {"train": "00-77", "val": "00-47"}
+"""The range of sequences in the archive names of each split."""
+
 
 def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> FlowDataset:
     """VIPER: rendered driving in a game, labels and instances of both frames.
 
     Root is the folder that holds train/ and val/, or the split's own folder. Ids are `train/001_00010`:
-    sequence numbers repeat between the splits. Images are jpg or png, whichever is there. With a folder
-    `cls`, labels of both frames are required, and so are instance maps once a pair has both of its own: a
-    missing file costs its pair. `label_table` is the table of the ids in `cls`.
+    sequence numbers repeat between the splits. Images are jpg or png, whichever is there. Labels and
+    instance maps are required for both frames as soon as one pair has both. If only the archive with the
+    labels of the first frames is unpacked, samples have no `labels2`, and a warning names the other archive.
+    `label_table` is the table of the ids in `cls`.
 
     Raises:
         ValueError: No flow folder there, or root is the folder of another split.
@@ -33,26 +43,53 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
         for flows in pairs.subfolders(folder / "flow", r"\d{3}")
         for frame in sorted(pairs.frame_numbers(listing, flows, rf"{flows.name}_(\d{{5}})\.npz"))
     ]
-    kinds = {"labels": "cls"} if (folder / "cls").is_dir() else {}
-    if any(
-        {f"{flows.name}_{frame + step:05d}.png" for step in (0, 1)}
-        <= listing(folder / "inst" / flows.name).keys()
-        for flows, frame in frames
-    ):
-        kinds["instances"] = "inst"
+
+    def exists(kind: str, flows: Path, frame: int) -> bool:
+        names = listing(folder / kind / flows.name)
+        return any(f"{flows.name}_{frame:05d}.{suffix}" in names for suffix in ("png", "jpg"))
+
+    def has_both_frames(kind: str) -> bool:
+        return any(exists(kind, flows, frame) and exists(kind, flows, frame + 1) for flows, frame in frames)
+
+    optional: dict[str, tuple[str, int]] = {}  # The folder of each field, and the offset of its frame.
+    for role, kind in (("labels", "cls"), ("instances", "inst")):
+        if has_both_frames(kind):
+            optional |= {f"{role}1": (kind, 0), f"{role}2": (kind, 1)}
+    for kind in ("img", "cls"):
+        if frames and (folder / kind).is_dir() and not has_both_frames(kind):
+            has_first = 2 * sum(exists(kind, flows, frame) for flows, frame in frames) > len(frames)
+            if kind == "cls" and has_first:
+                optional["labels1"] = (kind, 0)
+            warnings.warn(_describe_missing_archive(folder / kind, split, has_first), stacklevel=2)
+    last_frames = dict(frames)
     for flows, frame in frames:
         sequence, images = flows.name, folder / "img" / flows.name
-        stems = {"1": f"{sequence}_{frame:05d}", "2": f"{sequence}_{frame + 1:05d}"}
-        files = {"flow": flows / f"{stems['1']}.npz"}
-        for number, stem in stems.items():
+        stems = [f"{sequence}_{frame + offset:05d}" for offset in (0, 1)]
+        name = f"{split}/{stems[0]}"
+        may_lack_partner = frame == last_frames[flows] or name in WITHOUT_SECOND_FRAME
+        if may_lack_partner and not any(exists(kind, flows, frame + 1) for kind in ("img", "cls", "inst")):
+            continue  # An intact download has these flow files without a second frame.
+        files = {"flow": flows / f"{stems[0]}.npz"}
+        for offset, stem in enumerate(stems):
             suffix = "png" if f"{stem}.png" in listing(images) else "jpg"
-            files[f"image{number}"] = images / f"{stem}.{suffix}"
-            for kind, place in kinds.items():
-                files[f"{kind}{number}"] = folder / place / sequence / f"{stem}.png"
-        candidates.append(Pair(id=f"{split}/{stems['1']}", scene=f"viper/{split}/{sequence}", files=files))
+            files[f"image{offset + 1}"] = images / f"{stem}.{suffix}"
+            for role, (kind, its_offset) in optional.items():
+                if its_offset == offset:
+                    files[role] = folder / kind / sequence / f"{stem}.png"
+        candidates.append(Pair(id=name, scene=f"viper/{split}/{sequence}", files=files))
     fields: pairs.Readers = {
         **dict.fromkeys(("labels1", "labels2"), partial(read_labels, table=label_table)),
         **dict.fromkeys(("instances1", "instances2"), viper_instances),
     }
     reads = partial(pairs.read_frames, fields=fields)
     return pairs.make_dataset("viper", split, candidates, listing, reads, label_table=label_table)
+
+
+def _describe_missing_archive(folder: Path, split: str, has_first: bool) -> str:
+    """Return the warning for a folder of images or labels that lacks the first or the second frames."""
+    is_images, digit = folder.name == "img", int(has_first)
+    archive = f"{split}_{folder.name}_{ARCHIVE_SEQUENCES[split]}_{digit}{'_jpg' if is_images else ''}.zip"
+    lacks = f"{'images' if is_images else 'labels'} of the {'second' if has_first else 'first'} frames"
+    effect = "" if is_images else " Until then, losses that need these labels are not available."
+    remedy = f"Frames whose number ends in {digit} are in {archive}: unpack it too."
+    return f"viper: {folder} has no {lacks}. {remedy}{effect}"

@@ -42,7 +42,7 @@ READERS: pairs.Readers = {
 }
 
 
-def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDataset:
+def index(root: Path, split: str, cameras: tuple[int, ...] = (0,), all_scenes: bool = False) -> FlowDataset:
     """Virtual KITTI 2: rendered driving in ten variants, everything known for both frames.
 
     `val` is VALIDATION_SCENES, `train` the other scenes, in all variants. Root holds Scene01, Scene02, ...,
@@ -68,7 +68,7 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
         (scene.name, variant.name)
         for home in (homes["rgb"], homes["forwardFlow"])
         for scene in pairs.subfolders(home, r"Scene\d\d")
-        if (scene.name in VALIDATION_SCENES) == (split == "val")
+        if (scene.name in VALIDATION_SCENES) == (split == "val") or (all_scenes and split == "train")
         for variant in pairs.subfolders(scene)
     }
     listing, candidates = pairs.new_listing(), []
@@ -89,12 +89,21 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
                 files["moving1"] = boxes / scene / variant / "bbox.txt"
             name = f"{scene}/{variant}/Camera_{camera}/{frame:05d}"
             candidates.append(Pair(id=name, scene=f"virtual-kitti/{scene}", files=files))
-    return pairs.make_dataset("virtual-kitti", split, candidates, listing, _read, label_table=LABEL_TABLE)
+    dataset = "virtual-kitti-all" if all_scenes else "virtual-kitti"
+    return pairs.make_dataset(dataset, split, candidates, listing, _read, label_table=LABEL_TABLE)
+
+
+def index_all(root: Path, split: str) -> FlowDataset:
+    """Virtual KITTI 2 with all five scenes for training, as in the original study.
+
+    The `val` split is then part of `train`, so validate on another dataset.
+    """
+    return index(root, split, all_scenes=True)
 
 
 def _home(root: Path, content: str, archive: str) -> Path | None:
     """The folder of the SceneXX that have this content: root, the archive's own folder, or None."""
-    homes = (root / f"vkitti_2.0.3_{archive}", root)
+    homes = (root / f"vkitti_2.0.3_{archive}", root / f"vkitti_2.0.3_{archive}.tar", root)
     return next((home for home in homes if any(home.glob(f"Scene??/*/{content}"))), None)
 
 
@@ -127,7 +136,7 @@ def read_moving_tracks(path: Path) -> dict[tuple[int, int], frozenset[int]]:
         for row in rows:
             values = row.split()
             frame, camera, track, is_moving = (values[place] for place in places)
-            if {"True": True, "False": False}[is_moving]:
+            if {"True": True, "False": False, "1": True, "0": False}[is_moving]:
                 moving.setdefault((int(frame), int(camera)), set()).add(int(track))
     except (ValueError, IndexError, KeyError) as error:
         raise DamagedFile(path, f"is not a bounding box table with isMoving: {error}") from error

@@ -29,8 +29,6 @@ ENCODINGS: tuple[Encoding, ...] = get_args(Encoding)
 
 UNKNOWN_FLOW_PX = 1e9
 """Middlebury's rule for .flo and .pfm: a larger component, and NaN, means that the flow is unknown."""
-VIPER_LIMIT_PX = 512.0
-"""A VIPER component this large or larger is invalid, as is NaN or Inf (the rule of its benchmark)."""
 
 _VIPER = {"u": ("float", "H W"), "v": ("float", "H W")}
 _PFM_HEADER = re.compile(rb"(PF|Pf)\s+(\d{1,9})\s+(\d{1,9})\s+(-?)[\d.]\S*\s")
@@ -42,8 +40,8 @@ def read_flow(
     """Reads flow and its validity from a .flo, .flo5, .pfm, .png, .npz or .npy file.
 
     Pixels, u right and v down; invalid flow is 0, never NaN. Invalid is: in .flo, .flo5 and .pfm a component
-    beyond 1e9 or not finite; in .png a third channel of 0; in .npz (VIPER: float16 `u`, `v`) a component not
-    finite or of 512 px and more. A .npy file, or a .npz file with a single array, holds `H W 2` or `2 H W`
+    beyond 1e9 or not finite; in .png a third channel of 0; in .npz (VIPER: float16 `u`, `v`) a component that
+    is not finite. A .npy file, or a .npz file with a single array, holds `H W 2` or `2 H W`
     and follows the rule of .flo. It may have a batch axis of size 1. A .npz file may also hold an array
     `flow` beside others. If `use_mask` is set, its array `valid` or `mask` marks the valid pixels.
 
@@ -71,7 +69,7 @@ def read_flow(
         case ".npz" if _VIPER.keys() & npz_keys(path):
             arrays = read_npz(path, _VIPER)
             flow = np.stack([_part(path, arrays[name], part) for name in _VIPER], axis=-1)
-            valid = _largest_component(flow) < VIPER_LIMIT_PX
+            valid = np.isfinite(_largest_component(flow))
         case ".npy" | ".npz":
             flow = _part(path, read_flow_array(path), part)
         case _:
@@ -98,11 +96,11 @@ def write_flow(
     """Writes flow `H W 2` as `read_flow` reads it, and returns the number of pixels written as valid.
 
     Reading gives back .flo, .flo5 and .pfm exactly, in float32; KITTI png within 1/128 px; Virtual KITTI png
-    within (W - 1) / 65535 px in u and (H - 1) / 65535 px in v; VIPER npz within half a float16 step, 1/8 px
-    at most.
+    within (W - 1) / 65535 px in u and (H - 1) / 65535 px in v; VIPER npz within half a float16 step, which is
+    1/8 px below 512 px.
 
     A valid pixel that the encoding can't hold (KITTI beyond -512..511.984 px, Virtual KITTI beyond W - 1 or
-    H - 1, VIPER from 512 px) is written as invalid, since clipping would falsify it, and is not counted.
+    H - 1, float16 beyond 65504) is written as invalid, since clipping would falsify it, and is not counted.
     Without `valid`, whatever is finite is valid. Invalid pixels get the sign of the format: 1e10 in .flo,
     NaN in .flo5, .pfm and .npz, third channel 0 in .png.
 
@@ -136,10 +134,8 @@ def write_flow(
             flag = np.where(valid, 1 if encoding == "kitti" else 65535, 0)
             write_bytes(path, encode(".png", np.dstack([flag, raw[..., 1], raw[..., 0]]).astype(np.uint16)))
         case ".npz":
-            valid &= _largest_component(flow) < VIPER_LIMIT_PX
+            valid &= _largest_component(flow) <= np.finfo(np.float16).max
             half = np.where(valid[..., None], flow, np.float32(np.nan)).astype(np.float16)
-            valid &= _largest_component(half) < VIPER_LIMIT_PX  # 511.9 rounds to 512.
-            half[~valid] = np.nan
             with atomic_write(path) as file:
                 np.savez_compressed(file, u=half[..., 0], v=half[..., 1])
         case _:
@@ -290,3 +286,7 @@ def _check_size(path: Path, width: int, height: int, size: int, expected: int) -
     require_size(path, height, width)
     if size != expected:
         raise DamagedFile(path, f"says {width}x{height}, which takes {expected} bytes; the file has {size}")
+
+
+# Names of release 0.1.0.
+VIPER_LIMIT_PX = 512.0  # The limit of a KITTI PNG. VIPER itself has no limit.

@@ -33,7 +33,7 @@ MAX_JPEG_PIXELS = 512
 def read_image(
     path: Path | str, part: FramePart | None = None, bits: int | None = None
 ) -> UInt8[np.ndarray, "H W 3"]:
-    """Reads a picture (jpg, png, ppm, bmp) as RGB 0..255, whole or a part; grey is repeated, alpha dropped.
+    """Reads a picture (jpg, png, ppm, bmp, webp) as RGB, whole or a part; grey is repeated, alpha dropped.
 
     The grid is the file's own: an EXIF orientation is not applied, as flow and labels have none.
     `bits` is the number of bits that a 16-bit file uses. Such a file is rejected if `bits` is None.
@@ -120,11 +120,24 @@ def _require_possible_size(path: Path, data: bytes) -> None:
         is_old = data[14:18] == b"\x0c\0\0\0"
         width, height = struct.unpack_from("<hh" if is_old else "<ii", data, 18)
         size, most = (abs(height), width), MAX_PIXELS  # Run lengths may stand for anything.
+    elif data[:4] + data[8:12] == b"RIFFWEBP" and len(data) >= 30:
+        size, most = _webp_size(data), MAX_PIXELS
     else:
-        raise DamagedFile(path, f"starts with {data[:8]!r}, which is no png, jpg, ppm, pgm or bmp")
+        raise DamagedFile(path, f"starts with {data[:8]!r}, which is no png, jpg, ppm, pgm, bmp or webp")
     if size is None:
         raise DamagedFile(path, "can't be decoded: the JPEG data has no frame header")
     require_size(path, *size, most)
+
+
+def _webp_size(data: bytes) -> tuple[int, int]:
+    """Return the height and width in the first chunk of a WebP file (RFC 9649)."""
+    if data[12:16] == b"VP8L":  # Lossless: two 14-bit fields.
+        fields = int.from_bytes(data[21:25], "little")
+        return (fields >> 14 & 0x3FFF) + 1, (fields & 0x3FFF) + 1
+    if data[12:16] == b"VP8X":  # Extended: two 24-bit fields.
+        return int.from_bytes(data[27:30], "little") + 1, int.from_bytes(data[24:27], "little") + 1
+    width, height = struct.unpack_from("<HH", data, 26)
+    return height & 0x3FFF, width & 0x3FFF
 
 
 def _jpeg_size(data: bytes) -> tuple[int, int] | None:

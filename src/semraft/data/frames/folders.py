@@ -13,7 +13,7 @@ from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames.sequences import series_of, stems_without_hashes
 from semraft.sample import DamagedFile
 
-IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp")
+IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp", ".webp")
 OUTPUT_ENDINGS = ("_flow", "_kitti", "_labels", "_occlusion", "_sheet", "_untrusted")
 """Suffixes that `semraft predict` appends to the name of a pair for the images that it writes."""
 TRUTH_FOLDERS = {

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 
@@ -85,3 +86,18 @@ def test_wrong_root(tmp_path: Path) -> None:
     (tmp_path / "optical_flow/TEST").mkdir(parents=True)
     with pytest.raises(ValueError, match=r"no folder .*frames_cleanpass/TEST or .*frames_finalpass/TEST"):
         flying_things.index(tmp_path, "val")
+
+
+@pytest.mark.parametrize("quality", [101, 95], ids=["lossless", "lossy"])
+def test_webp_frames(tmp_path: Path, quality: int) -> None:
+    write_flying_things(tmp_path, "TRAIN", "B/0001", [6, 7])
+    expected = list(flying_things.index(tmp_path, "train"))
+    for folder in list(tmp_path.glob("frames_*pass")):
+        for path in list(folder.rename(f"{folder}_webp").rglob("*.png")):
+            cv2.imwrite(
+                str(path.with_suffix(".webp")), cv2.imread(str(path)), [cv2.IMWRITE_WEBP_QUALITY, quality]
+            )
+            path.unlink()
+    found = list(flying_things.index(tmp_path, "train"))
+    assert [sample.id for sample in found] == [sample.id for sample in expected] != []
+    assert np.abs(found[0].image2.astype(int) - expected[0].image2).mean() <= (0 if quality > 100 else 6)

@@ -81,3 +81,9 @@ def test_wrong_root(root: Path) -> None:
         flying_things_subset.index(root / "nowhere", "train")
     with pytest.raises(ValueError, match=r"flying-things: .* holds the subset: .* flying-things-subset"):
         flying_things.index(root, "train")
+
+
+def test_root_may_be_the_folder_that_the_archives_were_unpacked_in(tmp_path: Path) -> None:
+    write_flying_things_subset(tmp_path / "FlyingThings3D_subset" / "train", 0, frames=3)
+    inner = flying_things_subset.index(tmp_path / "FlyingThings3D_subset", "train")
+    assert flying_things_subset.index(tmp_path, "train").pairs == inner.pairs != ()

@@ -141,3 +141,22 @@ def test_the_real_pair() -> None:
     assert (int(sample.valid.sum()), int((sample.valid & sample.valid_noc).sum())) == (111664, 109063)
     assert not (sample.valid_noc & ~sample.valid).any()
     np.testing.assert_allclose(sample.flow[sample.valid].mean(0), [1.34118, 1.62289], atol=1e-5)
+
+
+def test_a_few_pixels_of_flow_noc_may_differ(tmp_path: Path) -> None:
+    write_kitti(tmp_path / "training", [1], image_folder="colored_0")
+    flow = flow_field()
+    flow[3, 4] += 1.5
+    write_flow(tmp_path / "training/flow_noc/000001_10.png", flow, valid_mask(), "kitti")
+    sample = kitti.index_2012(tmp_path, "val")[0]
+    assert sample.valid_noc[3, 4]
+    np.testing.assert_array_equal(sample.flow[3, 4], flow_field()[3, 4])
+
+
+def test_color_labels_do_not_make_kitti_2012_unusable(tmp_path: Path) -> None:
+    training = tmp_path / "training"
+    write_kitti(training, [1], image_folder="colored_0")
+    (training / "semantic").mkdir(exist_ok=True)
+    (training / "semantic/000001_10.png").write_bytes((training / "colored_0/000001_10.png").read_bytes())
+    with pytest.warns(UserWarning, match="semantic"):
+        assert kitti.index_2012(tmp_path, "val")[0].labels1 is None

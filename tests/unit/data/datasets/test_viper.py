@@ -76,8 +76,8 @@ def test_values(root: Path) -> None:
     assert sample.labels1[3, [0, 8]].tolist() == [0, 10]
     assert sample.labels2[3, [0, 8]].tolist() == [0, 8]
     assert sample.labels1[0, 0] == sample.labels2[0, 8] == 7
-    assert sample.instances1[3, [0, 8]].tolist() == [0, 256 * 3 + 20]
-    assert sample.instances2[3, [0, 8]].tolist() == [0, 256 * 3 + 21]
+    assert sample.instances1[3, [0, 8]].tolist() == [0, (25 << 16) + 256 * 3 + 20]
+    assert sample.instances2[3, [0, 8]].tolist() == [0, (20 << 16) + 256 * 3 + 21]
     assert sample.moving1 is None
     assert sample.backward_flow is None
 
@@ -193,7 +193,32 @@ def test_the_real_ids(tmp_path: Path) -> None:
     dataset = viper.index(tmp_path, "train")
     assert ids(dataset.pairs) == [f"train/{name}" for name in sorted(usable)]
     assert len({pair.scene for pair in dataset.pairs}) == 77
-    assert {bad.kind for bad in dataset.problems} == {"missing"}
-    assert {bad.pair_id[6:] for bad in dataset.problems} == {*with_flow} - {*usable}
-    without_partner = {"006_00950", "008_01320", "014_02520", "026_00850", "029_01620", "043_00370"}
-    assert without_partner <= {bad.pair_id[6:] for bad in dataset.problems}
+    assert dataset.problems == ()
+
+
+@pytest.mark.parametrize(("absent", "provided"), [("1", {"labels1"}), ("0", set())])
+def test_one_label_archive_gives_all_pairs_and_names_the_other(
+    root: Path, absent: str, provided: set
+) -> None:
+    for path in (root / "train/cls").rglob(f"*{absent}.png"):
+        path.unlink()
+    with pytest.warns(UserWarning, match=rf"train_cls_00-77_{absent}\.zip"):
+        dataset = viper.index(root, "train")
+    assert (len(dataset), dataset.problems) == (3, ())
+    assert dataset.provides == {"instances1", "instances2"} | provided
+    assert (dataset[0].labels1 is not None, dataset[0].labels2) == (bool(provided), None)
+
+
+def test_a_missing_image_archive_is_named(root: Path) -> None:
+    for path in (root / "val/img").rglob("*1.jpg"):
+        path.unlink()
+    with pytest.warns(UserWarning, match=r"val_img_00-47_1_jpg\.zip"):
+        assert len(viper.index(root, "val")) == 0
+
+
+def test_flow_beyond_512_px_is_ground_truth(root: Path) -> None:
+    u = np.full(valid_mask().shape, 600, np.float16)
+    np.savez_compressed(root / "train/flow/001/001_00010.npz", u=u, v=-u)
+    sample = viper.index(root, "train")[0]
+    assert sample.valid.all()
+    assert (sample.flow == (600, -600)).all()

@@ -171,3 +171,18 @@ def test_damaged_box_tables_are_named(tmp_path: Path, text: str) -> None:
 def test_wrong_root(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match=r"vkitti_2\.0\.3_rgb/SceneXX"):
         virtual_kitti.index(tmp_path, "train")
+
+
+def test_all_scenes_can_be_trained_on(tmp_path: Path) -> None:
+    write_tree(one_root(tmp_path))
+    splits = [*virtual_kitti.index(tmp_path, "train").pairs, *virtual_kitti.index(tmp_path, "val").pairs]
+    assert ids(virtual_kitti.index_all(tmp_path, "train")) == sorted(pair.id for pair in splits)
+
+
+def test_boxes_with_0_and_1_in_a_folder_named_after_the_archive(tmp_path: Path) -> None:
+    write_tree(root_for_each(tmp_path))
+    expected = [sample.moving1.tolist() for sample in virtual_kitti.index(tmp_path, "train")]
+    folder = (tmp_path / "vkitti_2.0.3_textgt").rename(tmp_path / "vkitti_2.0.3_textgt.tar")
+    for path in folder.rglob("bbox.txt"):
+        path.write_text(path.read_text().replace("True", "1").replace("False", "0"))
+    assert [sample.moving1.tolist() for sample in virtual_kitti.index(tmp_path, "train")] == expected

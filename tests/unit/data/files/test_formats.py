@@ -111,7 +111,7 @@ def test_viper_is_within_half_a_float16_step(tmp_path: Path, rng: np.random.Gene
     [
         ("a.png", "kitti", -512, 65535 / 64 - 512, -512.01, 512.0),
         ("a.png", "virtual-kitti", 1 - WIDTH, WIDTH - 1, -WIDTH, WIDTH),
-        ("a.npz", None, -511.75, 511.75, -512, 511.9),
+        ("a.npz", None, -65504, 65504, -65520, 65520),
         ("a.flo", None, -1e9, 1e9, -1.1e9, 1.1e9),
         ("a.pfm", None, -1e9, 1e9, -1.1e9, 1.1e9),
     ],
@@ -126,7 +126,7 @@ def test_what_an_encoding_can_not_hold_is_written_as_invalid(
     too_high: float,
 ) -> None:
     """Red when: out-of-range flow is clipped to a wrong value called valid, or wraps around (RAFT's writer);
-    only u is tested; 511.9, which float16 rounds to 512, is called written."""
+    only u is tested."""
     flow = np.ones((HEIGHT, WIDTH, 2), np.float32)
     flow[0, 1, 0], flow[0, 2, 0] = lowest, highest
     flow[1, 3, 0], flow[2, 4, 1], flow[3, 5, 0], flow[4, 6, 1] = too_low, too_low, too_high, too_high
@@ -257,18 +257,19 @@ def test_png_validity_is_a_third_channel_that_is_not_zero(
     assert (flow == 0).all() == (not expected)
 
 
-def test_viper_npz_validity_needs_both_components_finite_and_below_512(tmp_path: Path) -> None:
-    """Red when: only u is tested; Inf becomes 65504; 512 is let through; NaN is zero and valid."""
-    u, v = np.full((2, 3, 5), 2.5, np.float16)
+def test_viper_npz_validity_needs_both_components_finite(tmp_path: Path) -> None:
+    """Red when: only u is tested; Inf becomes 65504; fast flow is dropped; NaN is zero and valid."""
+    u, v = np.full((2, 3, 3), 2.5, np.float16)
     v[:] = -7.5
-    u[0] = np.nan, np.inf, -np.inf, 512, -512
-    v[1] = np.nan, np.inf, -np.inf, 512, -512
+    u[0] = np.nan, np.inf, -np.inf
+    v[1] = np.nan, np.inf, -np.inf
+    u[2, 0], v[2, 1] = 600, -512
     np.savez_compressed(tmp_path / "a.npz", u=u, v=v)
     flow, valid = read_flow(tmp_path / "a.npz")
-    np.testing.assert_array_equal(valid, np.arange(3)[:, None] == np.full(5, 2))
+    np.testing.assert_array_equal(valid, np.arange(3)[:, None] == np.full(3, 2))
     assert flow.dtype == np.float32
     assert (flow[:2] == 0).all()
-    assert (flow[2] == (2.5, -7.5)).all()
+    assert flow[2].tolist() == [[600, -7.5], [2.5, -512], [2.5, -7.5]]
 
 
 def test_reading_one_png_encoding_as_the_other_goes_wrong(tmp_path: Path, flow: np.ndarray) -> None:

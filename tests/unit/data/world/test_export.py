@@ -131,7 +131,7 @@ def test_both_frames_come_back(roots: dict[str, Path], layout: str, split: drivi
                 labels[np.isin(labels, (PERSON, TWO_WHEELER))] = 255
             np.testing.assert_array_equal(getattr(sample, f"labels{step}"), labels)
             np.testing.assert_array_equal(
-                getattr(sample, f"instances{step}"), getattr(real, f"instances{step}")
+                getattr(sample, f"instances{step}") & 0xFFFF, getattr(real, f"instances{step}")
             )
         if layout == "virtual-kitti":
             np.testing.assert_array_equal(sample.moving1, real.moving1)
