@@ -1,4 +1,4 @@
-"""Classical predictors of flow, scored as networks are: what any network must beat."""
+"""Classical flow predictors, which are scored like networks and which any network should beat."""
 
 from collections.abc import Iterable, Sequence
 from typing import Literal
@@ -11,9 +11,9 @@ from semraft.inference.classical import opencv_flow
 from semraft.sample import FlowDataset, FlowSample
 
 BASELINES = ("zero", "constant", "farneback", "dis")
-"""Predictors without a network."""
+"""The names of the predictors that use no network."""
 
-_CONSTANT_STEP = 97  # Every so many valid pixels; prime, so that no column of the image is preferred.
+_CONSTANT_STEP = 97  # The sampling stride. It is prime, so that no image column is favored.
 
 
 def baseline(
@@ -22,14 +22,15 @@ def baseline(
     indices: Sequence[int] | None = None,
     damaged: Literal["refuse", "skip"] = "refuse",
 ) -> Predict:
-    """A classical predictor by its name in BASELINES: what any network must beat.
+    """Return the baseline predictor with this name.
 
-    `zero` is no motion. `constant` is the one vector that is best for this data set's pooled EPE; it is found
-    from the ground truth it is then scored on, and so flattered. `farneback` and `dis` are OpenCV's.
+    `zero` predicts no motion. `constant` predicts the one vector that minimizes the pooled EPE on this
+    dataset. It is fitted to the ground truth that it is scored on, so its score is optimistic. `farneback`
+    and `dis` are OpenCV's methods.
 
     Raises:
-        ValueError: Unknown name, or for `constant` no valid pixel at all.
-        DamagedFile: As in `evaluate`, for `constant`.
+        ValueError: The name is unknown, or `constant` finds no valid pixel.
+        DamagedFile: `constant` cannot read a pair and `damaged` is "refuse".
     """
     if name == "zero":
         return lambda sample: [np.zeros_like(sample.flow)]
@@ -45,9 +46,10 @@ def baseline(
 
 
 def best_constant(samples: Iterable[FlowSample]) -> Float32[np.ndarray, " 2"]:
-    """The vector with the least mean distance to the ground truth: its geometric median, on a subset.
+    """Estimate the geometric median of the ground truth, which is the constant flow with the lowest EPE.
 
-    One valid pixel in 97 is looked at. Weiszfeld's iteration with distances softened at 0.01 px, to 1e-4 px.
+    One valid pixel in 97 is used. Weiszfeld's algorithm runs with distances smoothed by 0.01 px, until the
+    estimate changes by less than 1e-4 px.
 
     Raises:
         ValueError: No sample has a valid pixel.

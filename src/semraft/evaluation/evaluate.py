@@ -1,7 +1,7 @@
-"""Scores anything that predicts flow on a data set: pooled and stratified metrics, one row a pair.
+"""Evaluation of any flow predictor on a dataset: pooled metrics, metrics by stratum, and one row per pair.
 
-A network, or a classical baseline, is a function from a sample to its flows; reading runs ahead of it and
-scoring behind it, in threads. Metrics themselves are in semraft.metrics.
+A predictor is a function from a sample to its flows, such as a network or a classical baseline. Samples are
+read ahead and predictions are scored in background threads. The metrics are defined in `semraft.metrics`.
 """
 
 import csv
@@ -45,48 +45,52 @@ from semraft.sample import DamagedFile, Estimate, FlowDataset, FlowSample, Probl
 from semraft.storage.atomic import json_ready, write_text
 
 Predict = Callable[[FlowSample], Sequence[Float32[np.ndarray, "H W 2"]] | Estimate]
-"""A sample -> the flow after each refinement, the last one being the prediction, and often only that one; an
-Estimate where heads are to be scored too."""
+"""A function from a sample to its flows. The last flow is the prediction, and earlier iterations are
+optional. It returns an `Estimate` if the outputs of heads are to be scored too."""
 
 BOUNDARY_PX = 5
-"""Largest distance from a label boundary in the stratum `boundary`, in pixels."""
+"""The largest distance from a label boundary that belongs to the stratum `boundary`, in pixels."""
 
 _CLASS_NAMES = tuple(entry.name for entry in CLASSES)
 MAX_THREADS = 8
-"""Threads that read, and that score: a 1080p pair with all its maps is some 100 MB."""
+"""The largest number of reader threads and of scorer threads. A 1080p pair with all maps takes about 100
+MB."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Evaluation:
-    """Scores of a predictor on a data set. Names are those of semraft.metrics; nothing in it needs torch."""
+    """The scores of a predictor on a dataset. The metric names are defined in `semraft.metrics`."""
 
     dataset: str
     split: str
     metrics: dict[str, float]
-    """Pooled over pixels, but where the name says `_image_mean`; `epe_iter_000` is after refinement 0."""
+    """Metrics pooled over all pixels, except for names with `_image_mean`. `epe_iter_000` is the EPE after
+    the first iteration."""
     per_sample: list[dict[str, Any]]
-    """One row a pair: `id`, `scene`, then its metrics; a name is missing where the pair has no such pixel."""
+    """One row per pair with its `id`, `scene` and metrics. A stratum without pixels in the pair is
+    omitted."""
     skipped: list[Problem]
-    """Pairs that could not be read, and so are in no number."""
+    """The pairs that could not be read. They are not included in any metric."""
     precision: str | None = None
-    """Arithmetic of the network; None: the predictor was none, or its arithmetic was not given."""
+    """The precision of the network, or None if the predictor is not a network or it was not recorded."""
     num_updates: int | None = None
-    """Refinements of the network; None: as for `precision`."""
+    """The number of iterations of the network, or None as for `precision`."""
     finish: str | None = None
-    """`fused` if the last flow is the network's fused with a classical one; None: as for `precision`."""
+    """The post-processing of the network's last flow, such as `fused`, or None as for `precision`."""
     unlike_validation: str = ""
-    """Difference from the way that the checkpoint's own run validates: a line, or empty."""
+    """A warning if the settings differ from those of the checkpoint's validation. It is empty otherwise."""
     training_overlap: str = ""
     """A warning if the weights were trained on the scored data. Empty if no overlap is known."""
     derived: tuple[str, ...]
-    """Strata that no data set gave: found by the forward-backward check of its two ground-truth flows."""
+    """The strata that the dataset lacks and that were derived by a forward-backward check of its ground
+    truth."""
     zero_flow_epe: float = math.nan
     """EPE of a flow that is zero everywhere, on the same pixels, in px; NaN without ground truth."""
     photometric_errors: tuple[float, float] | None = None
     """Mean photometric error of the prediction and of zero flow. It is None if any pair has ground truth."""
 
     def to_json(self) -> dict[str, Any]:
-        """All but the rows, as values that `json` can write. NaN and Inf are null; see `non_finite`."""
+        """Convert everything except the rows to JSON values. NaN and Inf become null; see `non_finite`."""
         return {
             "dataset": self.dataset,
             "split": self.split,
@@ -103,14 +107,14 @@ class Evaluation:
 
 
 def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
-    """Writes per_sample.csv, whole or not at all: one row a pair, `split` being its evaluation's key.
+    """Write per_sample.csv atomically, with one row per pair. The column `split` holds the evaluation's key.
 
-    Columns go split, id, scene, the metrics of all pixels, then stratum by stratum, then how many pixels the
-    scores of heads are of; a pair without such a pixel has an empty cell.
+    The columns are split, id, scene, the metrics over all pixels, the metrics of each stratum, and the pixel
+    counts behind the scores of heads. A cell is empty if the pair has no pixel in that stratum.
     """
     rows = [{"split": split, **row} for split, scored in evaluations.items() for row in scored.per_sample]
     found = {name for row in rows for name in row}
-    # The pooled metrics have every name that a row has, in an order that does not depend on the pairs.
+    # The pooled metrics contain every name of the rows, in an order that does not depend on the pairs.
     ordered = dict.fromkeys(name for scored in evaluations.values() for name in scored.metrics)
     columns = ["split", "id", "scene", *(name for name in ordered if name in found)]
     columns += sorted(found.difference(columns))
@@ -122,7 +126,7 @@ def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
 
 
 class Scores(NamedTuple):
-    """Scores of some pairs of a data set, in their order."""
+    """The scores of a subset of a dataset's pairs, in order."""
 
     pairs: list["_Score"]
     skipped: list[Problem]
@@ -136,11 +140,11 @@ def evaluate(
     damaged: Literal["refuse", "skip"] = "refuse",
     progress: bool = False,
 ) -> Evaluation:
-    """Scores a predictor on the pairs at `indices`, or on all of them: `score_pairs`, pooled.
+    """Score a predictor on the pairs at `indices`, or on all pairs, and pool the results.
 
     Raises:
-        DamagedFile: A pair can't be read, and `damaged` is "refuse".
-        ValueError: No pair to score, or a prediction of the wrong shape.
+        DamagedFile: A pair cannot be read and `damaged` is "refuse".
+        ValueError: There is no pair to score, or a prediction has the wrong shape.
     """
     indices = range(len(dataset)) if indices is None else indices
     return pooled(dataset, [score_pairs(predict, dataset, indices, damaged=damaged, progress=progress)])
@@ -154,16 +158,15 @@ def score_pairs(
     damaged: Literal["refuse", "skip"] = "refuse",
     progress: bool = False,
 ) -> Scores:
-    """Scores a predictor on each of the pairs at `indices`.
+    """Score a predictor on each of the pairs at `indices`.
 
-    `predict` is called in this thread, one sample at a time and in order; other threads read pairs ahead of
-    it and score its flows. A non-finite prediction counts as an infinite error (`non_finite` in each row).
-
-    A pair that can't be read (`damaged`) ends the work, or is left out and named in `skipped`.
+    `predict` is called in the current thread, on one sample at a time and in order. Other threads read the
+    pairs ahead and score the flows. A non-finite prediction counts as an infinite error, and is reported as
+    `non_finite`. If `damaged` is "skip", a pair that cannot be read is listed in `skipped`.
 
     Raises:
-        DamagedFile: A pair can't be read, and `damaged` is "refuse".
-        ValueError: A prediction of the wrong shape.
+        DamagedFile: A pair cannot be read and `damaged` is "refuse".
+        ValueError: A prediction has the wrong shape.
     """
     skipped: list[Problem] = []
     with tqdm(total=len(indices), desc=_label(dataset), unit="pair", disable=not progress) as bar:
@@ -178,17 +181,17 @@ def score_pairs(
 
 
 def readers() -> int:
-    """Threads that read pairs."""
+    """Return the number of threads that read pairs."""
     return min(MAX_THREADS, max(2, own_cores() // 2))
 
 
 def scorers() -> int:
-    """Threads that score predictions."""
+    """Return the number of threads that score predictions."""
     return min(MAX_THREADS, max(1, own_cores() // 2))
 
 
 def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
-    """The scores of a data set from those of its parts, in order: the same however it was parted.
+    """Pool the scores of consecutive parts of a dataset. The result does not depend on how it was divided.
 
     Raises:
         ValueError: None of the pairs could be scored.
@@ -224,7 +227,7 @@ def _label(dataset: FlowDataset) -> str:
 
 
 def sample_masks(sample: FlowSample) -> dict[str, Bool[np.ndarray, "H W"]]:
-    """The strata of a sample's own fields, as masks named as in `semraft.metrics.STRATA`."""
+    """Return the masks of the strata that a sample's fields define, named as in `semraft.metrics.STRATA`."""
     masks = place_masks(sample.labels1, sample.moving1)
     occluded = derive_occlusion(sample) if sample.occluded1 is None else sample.occluded1
     if occluded is not None:
@@ -237,7 +240,7 @@ def sample_masks(sample: FlowSample) -> dict[str, Bool[np.ndarray, "H W"]]:
 def place_masks(
     labels1: UInt8[np.ndarray, "H W"] | None, moving1: Bool[np.ndarray, "H W"] | None
 ) -> dict[str, Bool[np.ndarray, "H W"]]:
-    """Near boundaries between labels, and on what moves, where it is known."""
+    """Return the masks of the strata `boundary` and `moving`, if the fields that they need are given."""
     masks: dict[str, Bool[np.ndarray, "H W"]] = {}
     if labels1 is not None:
         distance_px = boundary_distance(torch.from_numpy(labels1.astype(np.int64))[None], BOUNDARY_PX + 1)
@@ -248,9 +251,10 @@ def place_masks(
 
 
 def derive_occlusion(sample: FlowSample) -> Bool[np.ndarray, "H W"] | None:
-    """Points that leave the frame or fail the forward-backward check; None without backward ground truth.
+    """Mark the pixels that leave the image or fail the forward-backward check of the ground truth.
 
-    Where the backward flow is not valid, nothing can be checked, and the pixel counts as visible.
+    Returns None if the sample has no backward flow. A pixel whose backward flow is invalid cannot be checked
+    and counts as visible.
     """
     if sample.backward_flow is None or sample.backward_valid is None:
         return None
@@ -267,7 +271,7 @@ class _Score(NamedTuple):
     row: dict[str, Any]
     record: Record
     means: dict[str, Ratio]
-    """Name -> number of pixels and sum over them, of what has no strata."""
+    """The pixel count and the sum of each metric that is not divided into strata."""
     occlusion_derived: bool
     zero_flow_error_px: float
     photometric_errors: tuple[float, float] | None
@@ -277,7 +281,7 @@ class _Score(NamedTuple):
 def head_scores(
     sample: FlowSample, found: Estimate, masks: Mapping[str, Bool[np.ndarray, "H W"]]
 ) -> dict[str, Ratio]:
-    """Scores of the heads where the sample has truth for them; occlusion against exact truth alone."""
+    """Score the heads for which the sample has ground truth. Derived occlusion is not used as ground truth."""
     scores: dict[str, Ratio] = {}
     frames = ((found.labels1, sample.labels1), (found.labels2, sample.labels2))
     if known := [(own, true) for own, true in frames if own is not None and true is not None]:
@@ -302,7 +306,7 @@ def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
     record = measure(
         flows[-1], sample.flow, sample.valid, masks=masks, labels=sample.labels1, class_names=_CLASS_NAMES
     )
-    if sample.dataset == "kitti" and "moving" in record:  # The devkit's own names for the object map.
+    if sample.dataset == "kitti" and "moving" in record:  # The KITTI devkit's names for these strata.
         record |= {"foreground": record["moving"], "background": record["static"]}
     of_heads = head_scores(sample, found, masks)
     means = {**of_heads}
@@ -339,7 +343,7 @@ def _pool(scores: Sequence[_Score]) -> dict[str, float]:
 def readable(
     dataset: FlowDataset, indices: Sequence[int], damaged: Literal["refuse", "skip"], skipped: list[Problem]
 ) -> Iterator[FlowSample]:
-    """The samples in order, read ahead; a damaged one raises, or is left out and added to `skipped`."""
+    """Yield the samples in order, reading ahead. A corrupt sample raises an error or is added to `skipped`."""
 
     def read(index: int) -> FlowSample | Problem:
         try:
@@ -362,9 +366,9 @@ Result = TypeVar("Result")
 
 
 def _in_background(function: Callable[[Item], Result], items: Iterable[Item], ahead: int) -> Iterator[Result]:
-    """The results of `function` in the order of `items`, `ahead` of them being worked on in threads.
+    """Yield `function(item)` for each item in order, while threads work on up to `ahead` further items.
 
-    Whoever asks for no more results waits for none that are worked on.
+    Closing the iterator does not wait for the items that are in progress.
     """
     pending: deque[Future[Result]] = deque()
     threads = ThreadPoolExecutor(ahead)

@@ -1,4 +1,4 @@
-"""`semraft evaluate`: checkpoints and classical baselines, scored on a data set and written down."""
+"""The implementation of `semraft evaluate`: scoring of checkpoints and baselines, and the printed table."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -27,9 +27,10 @@ from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 
 SHOWN = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc")
-"""The columns of the printed table; the rest is in the files."""
+"""The columns of the printed table. The other metrics are written only to files."""
 FEWER_FRAC = 0.98
-"""An earlier refinement is called better if its EPE is below this part of the last one's."""
+"""An earlier iteration is reported as better if its EPE is below this fraction of the last iteration's
+EPE."""
 
 
 def score(
@@ -52,9 +53,9 @@ def score(
     world: WorldConfig,
     shapes: ShapesConfig,
 ) -> dict[str, Evaluation]:
-    """Scores checkpoints, baselines and a folder of flow files on the same pairs; names every pair left out.
+    """Score checkpoints, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 
-    With `held_out` (see `part_of_split`) those pairs of the training split.
+    With `held_out` (see `part_of_split`), the held-out pairs of the training split are scored.
     """
     split = "train" if held_out else split
     dataset = open_dataset(dataset_name, root, split, world, shapes, label_table)
@@ -89,7 +90,7 @@ def score(
         require_labels(model.conditioning, [dataset])
         found = score_network(model, scored, num_updates, precision, start, finish)
         evaluations[checkpoint] = replace(found, training_overlap=training_overlap(checkpoint, dataset, root))
-    if of_files is not None:  # Its folder may have the name of a baseline.
+    if of_files is not None:  # The folder may have the same name as a baseline.
         evaluations[f"{flow}/" if str(flow) in evaluations else str(flow)] = scored(of_files)
     return evaluations
 
@@ -117,7 +118,7 @@ def score_network(
 
 
 def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
-    """The seeds by which the runs of these checkpoints drew pairs, sorted; the default one without a run."""
+    """Return the sorted `data.draw_seed` values of the checkpoints' runs, or the default if there is no run."""
     files = (Path(checkpoint).absolute() for checkpoint in checkpoints)
     runs = [(file if file.is_dir() else file.parent.parent) / CONFIG for file in files if file.exists()]
     default = DataConfig().draw_seed
@@ -126,7 +127,7 @@ def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
 
 
 def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, start: str, finish: str) -> str:
-    """A line where a network is scored in another way than its training validates it; else empty."""
+    """Return a warning if these settings differ from the network's validation, or else an empty string."""
     own = model.validation_updates, model.validation_precision
     if (num_updates, precision, start, finish) == (*own, model.validation_start, model.validation_finish):
         return ""
@@ -143,13 +144,12 @@ PUBLISHED = {
     "sintel": "RAFT 1.44 px; RAFT small 2.12 px",
     "sintel-final": "RAFT 2.79 px; RAFT small 3.28 px",
 }
-"""Data set -> scores of RAFT's own weights, of FlyingChairs and FlyingThings3D, on all pairs with truth.
-
-Source: torchvision's documentation of these weights (C_T_V1)."""
+"""Published scores of RAFT weights that were trained on FlyingChairs and FlyingThings3D, on all pairs with
+ground truth. The source is torchvision's documentation of the weights C_T_V1."""
 
 
 def table(evaluations: dict[str, Evaluation]) -> str:
-    """The main metrics as text, a line each checkpoint, then the strata of a single one."""
+    """Format the main metrics with one row per checkpoint, followed by the strata if there is only one."""
     first = next(iter(evaluations.values()))
     width = max(map(len, evaluations))
     skipped = f", {len(first.skipped)} skipped" if first.skipped else ""
@@ -199,7 +199,7 @@ def table(evaluations: dict[str, Evaluation]) -> str:
 
 
 def write_json(path: str, evaluations: dict[str, Evaluation]) -> None:
-    """One checkpoint's evaluation as an object; several as an object from checkpoint to evaluation."""
+    """Write one evaluation as a JSON object, or several as an object with one entry per checkpoint."""
     contents = {name: {"checkpoint": name, **item.to_json()} for name, item in evaluations.items()}
     shown = contents if len(contents) > 1 else contents.popitem()[1]
     text = json.dumps(shown, indent=2, allow_nan=False)

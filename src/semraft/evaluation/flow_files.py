@@ -1,4 +1,4 @@
-"""Flow files that exist, as a predictor: the files of each pair by the name of its first frame."""
+"""A predictor that reads existing flow files, which are matched to pairs by the name of the first frame."""
 
 import os
 from collections.abc import Sequence
@@ -15,16 +15,16 @@ from semraft.evaluation.evaluate import Predict
 from semraft.sample import FlowDataset, FlowSample, require_size
 
 SUFFIXES = (*FLOW_SUFFIXES, ".png")
-"""Of a folder with files of several kinds the first of these is read, as `semraft predict` writes it."""
+"""If a folder holds several kinds of flow files, as `semraft predict` writes them, the first kind is read."""
 
 
 def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Predict:
-    """The predictor that reads a flow file for each pair: .flo, .pfm, .npy, .npz, or png in KITTI's encoding.
+    """Return a predictor that reads one file per pair: .flo, .pfm, .npy, .npz, or .png in KITTI's encoding.
 
-    A pixel that is invalid in its file has no flow: NaN, an infinite error.
+    A pixel that is invalid in its file becomes NaN and counts as an infinite error.
 
     Raises:
-        ValueError: No folder, a pair without a file or with several, or a file that may be of several pairs.
+        ValueError: The folder does not exist, a pair has no file or several, or a file matches several pairs.
     """
     if not folder.is_dir():
         raise ValueError(f"--flow {folder}: no such folder")
@@ -63,7 +63,7 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
 
 
 def _usable(folder: Path) -> list[Path]:
-    """The flow files of a folder, all of one kind; none that `semraft predict` wrote of the way back."""
+    """List a folder's flow files of one kind, without the backward flows that `semraft predict` writes."""
     paths = [path for path in files_in(folder) if not path.stem.endswith("_backward")]
     for suffix in SUFFIXES:
         fitting = [path for path in paths if path.suffix.lower() == suffix]
@@ -75,7 +75,7 @@ def _usable(folder: Path) -> list[Path]:
 
 
 def _bits(path: Path) -> int:
-    """Bits a sample of a png, 0 of another file."""
+    """Return the bit depth of a PNG file, or 0 for any other file."""
     with path.open("rb") as file:
         head = file.read(25)
     return head[24] if len(head) == 25 and head.startswith(png.SIGNATURE) else 0

@@ -1,4 +1,4 @@
-"""Validation of a network during its training, on the validation draws of its run."""
+"""Validation of a network during training, on the run's fixed subsets of the validation sets."""
 
 import math
 from collections.abc import Callable, Mapping
@@ -21,7 +21,7 @@ from semraft.sample import Estimate, FlowDataset, FlowSample
 from semraft.storage.atomic import atomic_write
 
 PADDED_BELOW = ("kitti", "kitti-2012")
-"""Data sets whose published figures were made with all padding below the image."""
+"""Datasets whose published results were computed with all of the padding below the image."""
 
 
 def network_predictor(
@@ -31,9 +31,9 @@ def network_predictor(
     start: Start = "as-validated",
     finish: Finish = "as-validated",
 ) -> Callable[[FlowSample], Estimate]:
-    """A network as something that can be scored: its flow, the error of every refinement, what heads say.
+    """Wrap a network as a predictor that returns its flow, its error per iteration and its heads' outputs.
 
-    Only two flows leave the device: of the others the sum of the error alone does.
+    Only two flows are copied from the device. The errors of the other iterations are summed on the device.
     """
 
     def predict(sample: FlowSample) -> Estimate:
@@ -60,7 +60,7 @@ def network_predictor(
 
 
 Validation = Mapping[str, tuple[FlowDataset, tuple[int, ...]]]
-"""Split name -> a data set, and which of its pairs are scored."""
+"""The dataset and the indices of the scored pairs, by split name."""
 
 
 def validate(
@@ -72,15 +72,16 @@ def validate(
     keep_pairs: bool,
     before_pair: Callable[[], None] = lambda: None,
 ) -> dict[str, Evaluation]:
-    """Scores every validation draw; all processes call it, share the pairs, and get the scores of all.
+    """Score every validation subset. All processes must call this function, and all receive the full result.
 
-    The scores are those of one process, row by row. With `keep_pairs` the first process keeps the first pairs
-    of each draw with the run's flow for the report. `before_pair` is called before each pair and may raise.
+    The processes divide the pairs among themselves, and the rows equal the rows of a single process. With
+    `keep_pairs`, the main process saves the first pairs of each subset with their predicted flow for the
+    report. `before_pair` is called before each pair and may raise an exception.
 
     Raises:
-        DamagedFile: A pair can't be read and `data.damaged` is "refuse".
-        TrainingStopped: That, or another failure, in another process.
-        ValueError: None of a draw's pairs could be scored.
+        DamagedFile: A pair cannot be read and `data.damaged` is "refuse".
+        TrainingStopped: Another process failed.
+        ValueError: None of the pairs of a subset could be scored.
     """
     assert config.precision != "auto"
     share_statistics(model)
@@ -140,8 +141,10 @@ def write_validation(
 
 
 def share_of(indices: tuple[int, ...], rank: int, count: int, least: int) -> tuple[int, ...]:
-    """The part of `indices`, in their order, that process `rank` of `count` scores: the first one's at least
-    the first `least`."""
+    """Return the contiguous part of `indices` that process `rank` of `count` scores.
+
+    Rank 0 gets at least the first `least` indices.
+    """
     head = max(least, -(-len(indices) // count))
     if rank == 0:
         return indices[:head]
@@ -151,13 +154,13 @@ def share_of(indices: tuple[int, ...], rank: int, count: int, least: int) -> tup
 
 @torch.no_grad()
 def share_statistics(model: nn.Module) -> None:
-    """Gives all processes the first one's statistics of batch norm: each has learnt its own part's."""
+    """Broadcast the batch norm statistics of rank 0, because each process has estimated different ones."""
     for buffer in model.buffers() if process_count() > 1 else ():
         torch.distributed.broadcast(buffer, 0)
 
 
 def keep_pair(folder: Path, sample: FlowSample, found: Estimate) -> None:
-    """Keeps a pair with what a run says of it as FOLDER/ID.npz, so that a page shows it without the data."""
+    """Save a pair and its prediction as FOLDER/ID.npz, so that a report can show it without the dataset."""
     folder.mkdir(parents=True, exist_ok=True)
     optional = {
         f"{prefix}{name}": array
