@@ -1,4 +1,4 @@
-"""Help of `semraft train RECIPE`: the options with the recipe's values, the most used ones first."""
+"""The help text of `semraft train RECIPE`, which lists the options with the recipe's values."""
 
 import ast
 import dataclasses
@@ -21,7 +21,7 @@ USUAL = {
         *("seed", "output", "device", "precision", "log-every", "validate-every", "checkpoint-every"),
         *("when-worse", "kernels", "deterministic", "tracker", "clearml-project"),
     ),
-    "optimisation": (
+    "optimization": (
         *("optim.steps", "optim.batch", "optim.learning-rate", "optim.weight-decay", "optim.warm-up-frac"),
         *("optim.clip-norm", "optim.ema", "num-updates", "validation-updates"),
     ),
@@ -33,40 +33,46 @@ USUAL = {
         "model.recompute",
     ),
 }
-"""Group -> options that `--help` lists; `--help-all` lists the others too."""
+"""The options that `--help` lists, by group. `--help-all` also lists the remaining options."""
 WIDTH, INDENT = 100, " " * 8
 
 
 class Option(NamedTuple):
-    """An option of the command line."""
+    """One command-line option."""
 
     name: str
-    """Without the two dashes."""
+    """The name, without the leading dashes."""
     value: str
-    """The recipe's value, as one types it."""
+    """The recipe's value, as it is written on the command line."""
     about: str
 
 
 def train_help(recipe: str, config: RunConfig, everything: bool = False) -> str:
-    """The usual options in groups, or all of them."""
+    """Format the common options in groups, or all options if `everything` is true."""
     options = {option.name: option for option in options_of(config)}
     groups = {group: [options.pop(name) for name in names] for group, names in USUAL.items()}
     others: dict[str, list[Option]] = {}
     for option in options.values() if everything else ():
         others.setdefault(option.name.rpartition(".")[0] or "other", []).append(option)
-    lines = [f"usage: semraft train {recipe} [--OPTION VALUE ...]", "", "Options with the recipe's values."]
-    for title, members in (groups | {f"{group}, further": found for group, found in others.items()}).items():
+    lines = [
+        f"usage: semraft train {recipe} [--OPTION VALUE ...]",
+        "",
+        "Each option is shown with the recipe's value.",
+    ]
+    for title, members in (
+        groups | {f"{group} (advanced)": found for group, found in others.items()}
+    ).items():
         lines += ["", f"{title}:"]
         for option in members:
             lines.append(f"  --{option.name} {option.value}".rstrip())
             lines += textwrap.wrap(option.about, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT)
     if not everything:
-        lines += ["", f"{len(options)} further options: semraft train {recipe} --help-all"]
+        lines += ["", f"{len(options)} more options are listed by --help-all."]
     return "\n".join(lines)
 
 
 def options_of(config: Any, prefix: str = "") -> Iterator[Option]:
-    """The options of a configuration, with its values."""
+    """Yield the options of a configuration with their values and help texts."""
     hints, abouts = typing.get_type_hints(type(config)), docstrings(type(config))
     for field in dataclasses.fields(config):
         name, value = prefix + field.name.replace("_", "-"), getattr(config, field.name)
@@ -76,14 +82,14 @@ def options_of(config: Any, prefix: str = "") -> Iterator[Option]:
         about, hint = abouts[field.name], hints[field.name]
         of_item = typing.get_args(hint)[0] if typing.get_origin(hint) is tuple else hint
         if typing.get_origin(of_item) is Literal:
-            about += f" One of {', '.join(map(str, typing.get_args(of_item)))}."
+            about += f" Choices: {', '.join(map(str, typing.get_args(of_item)))}."
         elif hint is bool:
-            about += f" Off: --{prefix}no-{field.name}."
+            about += f" Disable it with --{prefix}no-{field.name.replace('_', '-')}."
         yield Option(name, _typed(value), about)
 
 
 def docstrings(kind: type) -> dict[str, str]:
-    """Field of a class -> the docstring under it."""
+    """Return the docstring below each field of a class, by field name."""
     (definition,) = ast.parse(textwrap.dedent(inspect.getsource(kind))).body
     assert isinstance(definition, ast.ClassDef)
     return {
@@ -97,7 +103,7 @@ def docstrings(kind: type) -> dict[str, str]:
 
 
 def _typed(value: Any) -> str:
-    """A value as one types it; empty for one that is the default by being left out."""
+    """Format a value for the command line. Flags and None give an empty string."""
     if isinstance(value, tuple):
         return " ".join(map(_typed, value))
     if isinstance(value, TermConfig):

@@ -1,6 +1,6 @@
-"""Facts for or against a cause: one sentence with its numbers each.
+"""Facts for or against a cause, each stated as one sentence with its measured values.
 
-`ranking` weighs them. A fact without numbers in the record is left out.
+`ranking` weighs the facts. A fact is omitted if the record lacks the values for it.
 """
 
 from collections.abc import Iterator
@@ -16,35 +16,35 @@ from semraft.diagnosis.validation_symptoms import MIN_VALIDATIONS, UNDONE_FRAC, 
 from semraft.diagnosis.zero_flow import LARGE_UPDATE, largest_update, update_text, zero_flow_curves
 
 MOVED_TIMES = 2.0
-"""Least ratio of the lengths of steps that counts as longer."""
+"""Minimum ratio between update sizes that counts as an increase."""
 GRADIENT_TIMES = 3.0
 BACK_TIMES = 1.3
-"""Largest ratio to the earlier error that counts as back."""
+"""Maximum ratio to the earlier error that counts as a recovery."""
 BACK_LINES = 5
 HARD_TIMES = 1.5
-"""Least ratio of a batch's motion to the usual that counts as hard."""
+"""Minimum ratio between a batch's motion and the usual motion that counts as a hard batch."""
 CHANGED_FRAC = 0.05
-"""Least change of the training error that counts."""
+"""Minimum relative change of the training error that counts as evidence."""
 NEAR_RANGE_FRAC = 0.25
 HEAVY_SHARE_PCT = 45.0
-"""Share of the gradient above which a term decides as much as the flow loss."""
+"""Percentage of the gradient above which a term has as much influence as the flow loss."""
 EARLY_FRAC, LATE_FRAC = 0.5, 0.2
-"""Fractions of the peak learning rate: above the first a rate may be too high, below the second hardly."""
+"""Fractions of the peak rate. Above the first the rate may be too high, and below the second it is not."""
 COSINE = 0.05
-"""Least cosine that counts: below it gradients are about at right angles."""
+"""Minimum absolute cosine that counts as evidence. Below it, two gradients are nearly orthogonal."""
 
 
 class Fact(NamedTuple):
-    """One sentence, and whether it supports a cause or speaks against it."""
+    """One sentence of evidence, and whether it supports or contradicts a cause."""
 
     text: str
     supports: bool
 
 
 def around(series: Series, name: str, onset: int | None) -> tuple[float, float] | None:
-    """Medians of a quantity before a step and from it on; None where either is not known.
+    """Return the medians of a statistic before and from the step `onset`, or None if either is unknown.
 
-    Step 1 is left out: its rate is small and its weights are untrained.
+    Step 1 is left out, because its learning rate is small and its weights are untrained.
     """
     steps, values = series.known(name)
     if onset is None:
@@ -54,7 +54,7 @@ def around(series: Series, name: str, onset: int | None) -> tuple[float, float] 
 
 
 def active_context(record: Record) -> Iterator[Fact]:
-    """The share of context channels that no cell of a batch uses, at most."""
+    """Report the largest percentage of inactive context channels, if it is in the normal range."""
     _, share = record.health.finite("inactive_context_pct")
     if len(share) > 1 and share.max() <= INACTIVE_PCT:
         yield Fact(f"at most {share.max():.0f}% of the context channels are 0 for an entire batch", False)
@@ -88,7 +88,7 @@ def stable_iterations(record: Record) -> Iterator[Fact]:
 
 
 def of_steps(record: Record, onset: int | None) -> Iterator[Fact]:
-    """Whether steps go too far from a step on: their length, gradients and refinements, and its rate."""
+    """Report how the update size, gradient norm, iteration errors and learning rate behave from `onset`."""
     moved = {
         name.removeprefix("moved_"): pair
         for name in record.health.values
@@ -124,7 +124,7 @@ def of_steps(record: Record, onset: int | None) -> Iterator[Fact]:
 
 
 def comes_back(record: Record, onset: int | None) -> Iterator[Fact]:
-    """Whether an error that rose is back, as after a spell of hard batches, and whether those were hard."""
+    """Report whether the error recovered after a rise, and whether the batches at the rise were hard."""
     steps, error = relative_error(record)
     if onset is None:
         if len(error) > SPIKE_LINES:
@@ -139,13 +139,13 @@ def comes_back(record: Record, onset: int | None) -> Iterator[Fact]:
         yield Fact(f"the error has not recovered after {steps[-1] - steps[place]} steps", False)
     else:
         yield Fact(f"the error recovers at step {steps[place + 1 + back]}", True)
-    lengths = with_truth(record.pulse, "true_length_px", "epe_px")[1]  # Of the same lines as `error`.
+    lengths = with_truth(record.pulse, "true_length_px", "epe_px")[1]  # The same lines as in `error`.
     times = float(lengths[place : place + 3].mean() / max(np.median(lengths[:place]), 1e-6))
     yield Fact(f"the motion in these batches is {times:.2g} times as large as usual", times > HARD_TIMES)
 
 
 def training_since(record: Record, step: int) -> Iterator[Fact]:
-    """Whether the error on training batches has fallen since a step, over SPIKE_LINES lines each."""
+    """Report how the training error has changed since a step, averaged over SPIKE_LINES lines."""
     steps, error = relative_error(record)
     before, after = error[steps <= step][-SPIKE_LINES:], error[steps > step][-SPIKE_LINES:]
     change = float(after.mean() / before.mean() - 1) if len(before) and len(after) else 0.0
@@ -155,7 +155,7 @@ def training_since(record: Record, step: int) -> Iterator[Fact]:
 
 
 def numbers(record: Record) -> Iterator[Fact]:
-    """The range of the network's arithmetic, and the numbers in it."""
+    """Report the precision of the network and, for float16, how close its values come to overflow."""
     precision = record.config.precision
     yield Fact(f"the network runs in {precision}", precision in ("float16", "bfloat16"))
     if precision != "float16":
@@ -174,7 +174,7 @@ def numbers(record: Record) -> Iterator[Fact]:
 
 
 def share(record: Record, term: str) -> Iterator[Fact]:
-    """A term's share of the gradient."""
+    """Report the percentage of the gradient that comes from a term."""
     found = record.health.known(f"share_pct_{term}")[1]
     if len(found):
         text = f"{term} has up to {found.max():.4g}% of the gradient, most recently {found[-1]:.4g}%"
@@ -182,7 +182,7 @@ def share(record: Record, term: str) -> Iterator[Fact]:
 
 
 def floor(record: Record, term: str) -> Iterator[Fact]:
-    """Whether a term prefers another flow to the true one."""
+    """Report whether a term is lower on the prediction than on the ground truth."""
     _, lowest, value = record.health.finite(f"floor_{term}", f"value_{term}")
     if len(lowest):
         above = bool(lowest[-1] > value[-1])
@@ -192,7 +192,7 @@ def floor(record: Record, term: str) -> Iterator[Fact]:
 
 
 def agreement(record: Record, term: str) -> Iterator[Fact]:
-    """Whether a term's gradient works with that of the flow loss, where flow is made."""
+    """Report whether a term's gradient agrees with the flow gradient in the update block."""
     for module, place in (("update", "update block"), ("network", "whole network")):
         cosine = record.health.known(f"cosine_{term}_{module}")[1]
         if len(cosine) and abs(cosine[-1]) > COSINE:
@@ -203,7 +203,7 @@ def agreement(record: Record, term: str) -> Iterator[Fact]:
 
 
 def lengths(record: Record, onset: int | None) -> Iterator[Fact]:
-    """Whether flow became shorter against the truth."""
+    """Report whether the predicted flow became shorter relative to the ground truth."""
     found, true = (around(record.pulse, name, onset) for name in ("length_px", "true_length_px"))
     if found and true:
         before, after = (one / max(other, 1e-6) for one, other in zip(found, true, strict=True))

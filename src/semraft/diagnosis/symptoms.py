@@ -1,8 +1,7 @@
-"""Symptoms of a run: what a sound run does not show, without its cause.
+"""Detectors of symptoms, which show that a run is unhealthy but do not identify the cause.
 
-Every detector is a function of a `Record` that yields the first step of a symptom, or nothing. Statistical
-detectors state their false-alarm rate; thresholds were set on other runs than those they are judged on
-(docs/diagnosis.md).
+Each detector takes a `Record` and yields a `Finding` with the first step of the symptom, or nothing. The
+thresholds were set on other runs than the ones they were evaluated on (docs/reference/diagnosis.md).
 """
 
 from collections.abc import Callable, Iterator
@@ -16,28 +15,28 @@ from scipy.special import stdtr
 from semraft.diagnosis.record import Record, Values, with_truth
 
 FALSE_ALARM = 1e-5
-"""Rate of false alarms of a statistical symptom in a sound run's noise, for each place that is looked at."""
+"""False-positive rate of a statistical test on the noise of a healthy run, per tested position."""
 AGAIN = 3
-"""Number of five consecutive lines that must show a value which one line may have by chance."""
+"""A value that can occur once by chance must appear in this many of five consecutive lines."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A symptom of a run, or an invariant that it breaks, with its first step."""
+    """A symptom or a violated invariant, with the step at which it first appears."""
 
     name: str
     first_step: int
     evidence: str
-    """The numbers it was seen in, in a sentence."""
+    """One sentence with the measured values."""
     term: str = ""
-    """The loss term it is about."""
+    """The loss term that the finding refers to."""
 
 
 Detector = Callable[[Record], Iterator[Finding]]
 
 
 def non_finite(record: Record) -> Iterator[Finding]:
-    """A loss that is NaN or infinite."""
+    """Detect a loss that is NaN or infinite."""
     for name in ("flow_loss", "total_loss"):
         if (place := first(np.isinf(record.pulse.get(name)))) is not None:
             yield Finding("non-finite", int(record.pulse.steps[place]), f"{name} is not finite")
@@ -45,13 +44,13 @@ def non_finite(record: Record) -> Iterator[Finding]:
 
 
 SPIKE_TIMES = 4.0
-"""A spike is an error of so many times the median of the SPIKE_LINES lines before it that stays above half of
-that for SPIKE_STAYS lines: in some sound runs an error comes back after three."""
+"""A spike exceeds SPIKE_TIMES the median of the previous SPIKE_LINES lines, and stays above half of that
+level for SPIKE_STAYS lines. Some healthy runs have a jump that lasts for three lines."""
 SPIKE_LINES, SPIKE_STAYS = 20, 5
 
 
 def spike(record: Record) -> Iterator[Finding]:
-    """An error, for its batch's motion, that jumps and does not come back at once."""
+    """Detect a jump of the training error, relative to the motion, that does not recover at once."""
     steps, values = relative_error(record)
     if len(values) < SPIKE_LINES + SPIKE_STAYS:
         return
@@ -64,15 +63,15 @@ def spike(record: Record) -> Iterator[Finding]:
 
 
 MIN_LINES = 15
-"""Least number of lines on each side of a change."""
+"""Minimum number of lines on each side of a change point."""
 WORSE_FRAC = 0.05
 COLLAPSED_FRAC = 0.03
 
 
 def worsening(record: Record) -> Iterator[Finding]:
-    """An error on training batches that rises and stays: a change point, by Welch's t between its sides.
+    """Detect a lasting rise of the training error, as a change point under Welch's t-test.
 
-    An extension is looked at from its highest learning rate on: as that rises from almost 0, the error does.
+    An extension is checked from its peak learning rate on, because the error rises during its warm-up.
     """
     steps, values = relative_error(record)
     if record.begin and len(steps):
@@ -88,10 +87,10 @@ LEARNT_FRAC = 0.8
 
 
 def learnt_at(record: Record) -> float:
-    """The step at which a network has learnt some flow: its error is below LEARNT_FRAC of that of no flow.
+    """Return the step at which the training error first falls below LEARNT_FRAC of the zero-flow error.
 
-    Weights that were given have; for a network from scratch that has not, infinity. Before that its
-    refinements are not yet any better than each other, which is no symptom.
+    The result is 0 for a run from pretrained weights, and infinity if the error has not fallen that far.
+    Before this step, it is normal that later iterations do not improve the flow.
     """
     if record.config.model.weights:
         return 0.0
@@ -104,7 +103,7 @@ def learnt_at(record: Record) -> float:
 
 
 def collapse(record: Record) -> Iterator[Finding]:
-    """A last refinement that is further from the truth than the first, on training batches."""
+    """Detect a last iteration whose training error is higher than the error of the first iteration."""
     steps, before, after = with_truth(record.pulse, "first_epe_px", "epe_px")
     learnt = steps >= learnt_at(record)
     steps, before, after = steps[learnt], before[learnt], after[learnt]
@@ -121,13 +120,13 @@ def collapse(record: Record) -> Iterator[Finding]:
 
 SHRUNK_FRAC = 0.15
 MIN_MOTION_PX = 0.5
-"""Least mean motion of batches whose length is judged: before a standing camera nearly all of it is 0."""
+"""Minimum mean motion of the batches whose flow length is checked. A static camera has almost none."""
 
 
 def shrinkage(record: Record) -> Iterator[Finding]:
-    """Flow that becomes shorter than the truth.
+    """Detect predicted flow that becomes shorter than the ground truth.
 
-    Flow that was longer and comes down to its length, as before a standing camera, is none.
+    Flow that was too long and shrinks to the correct length, as with a static camera, is not a symptom.
     """
     steps, found, true = with_truth(record.pulse, "length_px", "true_length_px")
     moves = true >= MIN_MOTION_PX
@@ -144,14 +143,14 @@ def shrinkage(record: Record) -> Iterator[Finding]:
 CONFLICT_COSINE = -0.2
 CONFLICT_SHARE_PCT = 10.0
 CONFLICT_SUM = 6.0
-"""The cosines of a sound term's batches spread by 0.25 to 0.5 around 0, so a few negative ones mean nothing.
-A mean of -0.5 reaches this sum in 20 lines."""
+"""For a healthy term, the cosines of single batches scatter around 0 by 0.25 to 0.5, so a few negative
+values mean nothing. A mean cosine of -0.5 reaches this sum in 20 lines."""
 
 
 def conflict(record: Record) -> Iterator[Finding]:
-    """A large gradient of a term that stays against that of the flow loss, by a cumulative sum of cosines.
+    """Detect a large term gradient that keeps opposing the flow gradient, with a cumulative sum of cosines.
 
-    Not of a term that replaces missing flow truth: it is there to keep what the flow loss would forget.
+    Terms that replace missing ground truth are skipped. They exist to keep what the flow loss would forget.
     """
     without_truth = ("unsupervised", "things") if record.config.data.truth == "static" else ("unsupervised",)
     for term in (chosen.name for chosen in record.config.loss.terms if chosen.where not in without_truth):
@@ -168,7 +167,7 @@ def conflict(record: Record) -> Iterator[Finding]:
 
 
 def dead_term(record: Record) -> Iterator[Finding]:
-    """A weighted term without gradient, at three watched steps in a row."""
+    """Detect a weighted term whose gradient is 0 in three consecutive measurements."""
     for term in (chosen.name for chosen in record.config.loss.terms):
         steps, norm = record.health.known(f"gradient_norm_{term}")
         if (place := again(norm < 1e-12, 3, of=3)) is not None:
@@ -180,7 +179,7 @@ INACTIVE_PCT, INACTIVE_MORE_PCT = 50.0, 20.0
 
 
 def inactive_context(record: Record) -> Iterator[Finding]:
-    """Context channels that are 0 in whole batches: most of them, and many more than at the first step."""
+    """Detect that most context channels are 0 for entire batches, and many more than at the first step."""
     steps, share = record.health.finite("inactive_context_pct")
     if (place := again((share > INACTIVE_PCT) & (share > share[:1] + INACTIVE_MORE_PCT))) is not None:
         now, before = f"{share[place]:.0f}% of the context channels", f"{share[0]:.0f}% at step {steps[0]}"
@@ -193,16 +192,21 @@ SYMPTOMS = (non_finite, spike, worsening, collapse, shrinkage, conflict, dead_te
 
 
 def relative_error(record: Record) -> tuple[np.ndarray, Values]:
-    """Steps, and EPE over the mean length of the true flow: motion makes half of the noise of batches."""
+    """Return the steps and the training EPE divided by the mean ground-truth flow length.
+
+    The division removes the varying motion, which causes half of the noise between batches.
+    """
     steps, epe_px, true_px = with_truth(record.pulse, "epe_px", "true_length_px")
     return steps, epe_px / np.maximum(true_px, 0.1)
 
 
 def change_point(values: Values, at_least: int, rise: float) -> tuple[int, float, float] | None:
-    """The place where a series rose by `rise` or more and stayed, its p by Welch's t, and the change.
+    """Find the position at which a series rises by at least `rise` and stays there.
 
-    Each place is judged by all values that follow it against as many before it; the most significant place
-    counts, at FALSE_ALARM for each.
+    At each position, all later values are compared with the same number of earlier values by Welch's t-test.
+
+    Returns:
+        The most significant position, its p-value and the change, or None if no p-value is below FALSE_ALARM.
     """
     end = len(values)
     places = np.arange(at_least, end - at_least + 1)
@@ -210,7 +214,7 @@ def change_point(values: Values, at_least: int, rise: float) -> tuple[int, float
         return None
     centred = values - values.mean()
     sums, squares = (np.append(0, np.cumsum(part)) for part in (centred, centred**2))
-    # Of both sides of each place.
+    # Row 0 describes the values before each position, and row 1 the values after it.
     firsts, ends = np.stack([np.maximum(0, 2 * places - end), places]), np.stack([places, 0 * places + end])
     counts = ends - firsts
     means = (sums[ends] - sums[firsts]) / counts
@@ -222,7 +226,7 @@ def change_point(values: Values, at_least: int, rise: float) -> tuple[int, float
 
 
 def cumulative_sum_alarm(gains: Values, height: float) -> slice | None:
-    """The first consecutive lines whose gains add up to more than `height` (CUSUM, Page 1954)."""
+    """Find the first consecutive lines whose gains add up to more than `height` (CUSUM, Page 1954)."""
     total, start = 0.0, 0
     for place, gain in enumerate(gains):
         total += gain
@@ -234,9 +238,9 @@ def cumulative_sum_alarm(gains: Values, height: float) -> slice | None:
 
 
 def welch_p(rise: Values, variances: np.ndarray, counts: np.ndarray | int) -> Values:
-    """One-sided p of a mean that is above another by `rise`, by Welch's t.
+    """Compute the one-sided p-value of Welch's t-test for two means that differ by `rise`.
 
-    `variances` and `counts` are those of the values of both, one pair for each rise: 2 N.
+    `variances` and `counts` describe both samples for each of the N differences, and have the shape (2, N).
     """
     errors = np.maximum(variances / counts, 1e-18)
     freedom = errors.sum(axis=0) ** 2 / (errors**2 / (counts - 1)).sum(axis=0)
@@ -244,19 +248,19 @@ def welch_p(rise: Values, variances: np.ndarray, counts: np.ndarray | int) -> Va
 
 
 def student_p(windows: Float64[np.ndarray, "N W"], least: float = 0.0) -> Values:
-    """One-sided p of windows whose mean is above `least`, by Student's t."""
+    """Compute the one-sided p-value of Student's t-test that each window's mean is above `least`."""
     count = windows.shape[1]
     error = np.maximum(windows.std(axis=1, ddof=1) / count**0.5, 1e-12)
     return np.asarray(stdtr(count - 1, (least - windows.mean(axis=1)) / error))
 
 
 def first(found: Bool[np.ndarray, " N"]) -> int | None:
-    """The first place of `found`."""
+    """Return the index of the first true value, or None."""
     return int(found.argmax()) if found.any() else None
 
 
 def again(found: Bool[np.ndarray, " N"], count: int = AGAIN, of: int = 5) -> int | None:
-    """The first place of `found` from which on `count` of so many lines are found."""
+    """Return the first true index at which `count` of the next `of` values are true, or None."""
     return next((int(at) for at in np.flatnonzero(found) if found[at : at + of].sum() >= count), None)
 
 
