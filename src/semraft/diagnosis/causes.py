@@ -6,9 +6,10 @@ from pathlib import Path
 from semraft.config import term_text
 from semraft.diagnosis import invariants
 from semraft.diagnosis.commands import check_command, evaluate_command, training_sets
+from semraft.diagnosis.evidence import LARGE_UPDATE_FRAC
 from semraft.diagnosis.invariants import Invariant
 from semraft.diagnosis.record import Record
-from semraft.diagnosis.zero_flow import OVERSIZED_UPDATE, USUAL_UPDATE, largest_update
+from semraft.diagnosis.zero_flow import largest_update, update_limit
 from semraft.plugins.records import plugin_options_of
 from semraft.storage.quoting import shell_command
 
@@ -142,6 +143,8 @@ CAUSES: dict[str, Cause] = {
 
 LOWER = 3.0
 """Divisor of the learning rate in the experiment that tests whether the rate was too high."""
+USUAL_UPDATE_FRAC = 0.05
+"""If the updates were large, the experiment lowers them to this fraction of the update limit."""
 LONGER = 4
 """Multiplier of the number of steps in the experiment that tests whether the run was too short."""
 
@@ -173,8 +176,10 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
         case "learning-rate" if len(acting) and acting[-1] > 0 and acting[-1] != 1:
             suffix, options = _at_rate(rate / float(acting[-1]))
             settles = "This compensates for the wrong rate. If the error stays low, the rate was the cause."
-        case "rate-too-high" if (size := largest_update(record) or 0) > OVERSIZED_UPDATE:
-            suffix, options = _at_rate(float(f"{rate * USUAL_UPDATE / size:.1g}"))
+        case "rate-too-high" if (
+            of_limit := (largest_update(record) or 0) / update_limit(record)
+        ) > LARGE_UPDATE_FRAC:
+            suffix, options = _at_rate(float(f"{rate * USUAL_UPDATE_FRAC / of_limit:.1g}"))
         case "half-overflow" | "skipped-steps" | "half-precision" | "learning-rate" | "rate-too-high":
             suffix, options = _at_rate(rate / LOWER)
         case "too-little-training":

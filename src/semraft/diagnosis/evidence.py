@@ -13,10 +13,12 @@ from semraft.diagnosis.invariants import HALF_RANGE
 from semraft.diagnosis.record import Record, Series, with_truth
 from semraft.diagnosis.symptoms import INACTIVE_PCT, LEARNT_FRAC, SPIKE_LINES, first, relative_error
 from semraft.diagnosis.validation_symptoms import MIN_VALIDATIONS, UNDONE_FRAC, refinement_errors
-from semraft.diagnosis.zero_flow import LARGE_UPDATE, largest_update, update_text, zero_flow_curves
+from semraft.diagnosis.zero_flow import largest_update, update_limit, update_text, zero_flow_curves
 
 MOVED_TIMES = 2.0
 """Minimum ratio between update sizes that counts as an increase."""
+LARGE_UPDATE_FRAC = 1 / 3
+"""Fraction of the update limit above which the learning rate may explain a poor result."""
 GRADIENT_TIMES = 3.0
 BACK_TIMES = 1.3
 """Maximum ratio to the earlier error that counts as a recovery."""
@@ -70,7 +72,7 @@ def beats_zero_flow(record: Record) -> Iterator[Fact]:
 def update_size(record: Record) -> Iterator[Fact]:
     """Report the size of the largest weight update."""
     if (size := largest_update(record)) is not None:
-        yield Fact(update_text(size), size > LARGE_UPDATE)
+        yield Fact(update_text(size), size > LARGE_UPDATE_FRAC * update_limit(record))
 
 
 def stable_validations(record: Record) -> Iterator[Fact]:

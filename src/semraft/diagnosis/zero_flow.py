@@ -15,12 +15,8 @@ FAIR_STEPS = 200
 """Number of steps after which a run must beat zero flow, unless its warm-up is longer."""
 FAR_TIMES, FAR_ABOVE, FAR_STEPS = 3.0, 1.0, 50
 """An error above FAR_TIMES the zero-flow error, and FAR_ABOVE higher than it, counts from FAR_STEPS on."""
-OVERSIZED_UPDATE = 0.5
-"""Relative size of a weight update above which a single step can overwrite what the network has learned."""
-LARGE_UPDATE = 0.05
-"""Relative size of a weight update above which the learning rate may explain a poor result."""
-USUAL_UPDATE = 0.02
-"""Relative size of a weight update that the suggested lower learning rate aims for."""
+OVERSIZED_FROM_SCRATCH, OVERSIZED_PRETRAINED = 0.5, 0.15
+"""Limits of a weight update, relative to the norm of the weights. The largest update of a recipe is 0.12."""
 TRAINING = "training batches"
 
 
@@ -101,15 +97,20 @@ def largest_update(record: Record) -> float | None:
     return float(max(sizes) * highest_rate / optim.rate_at(0))
 
 
+def update_limit(record: Record) -> float:
+    """Return the relative update size above which a few steps overwrite what the network has learned."""
+    return OVERSIZED_PRETRAINED if record.config.model.weights else OVERSIZED_FROM_SCRATCH
+
+
 def update_text(size: float) -> str:
     """Describe the result of `largest_update`."""
     return f"at the highest learning rate, one step can change the weights by {size:.1%} of their norm"
 
 
 def oversized_updates(record: Record) -> Iterator[Finding]:
-    """Detect weight updates as large as the weights, in a run that is not clearly better than zero flow."""
+    """Detect weight updates above `update_limit` in a run that is not clearly better than zero flow."""
     size = largest_update(record)
-    if size is None or size < OVERSIZED_UPDATE:
+    if size is None or size < update_limit(record):
         return
     curves = zero_flow_curves(record)
     failed = [curve.text() for curve in curves if not curve.is_below(LEARNT_FRAC)]

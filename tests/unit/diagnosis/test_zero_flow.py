@@ -88,6 +88,13 @@ def test_the_size_of_the_updates_decides_the_cause(tmp_path, update, epe, steps,
     assert "rate-too-high" not in names(found.ruled_out)
 
 
+@pytest.mark.parametrize(("weights", "state"), [("", "healthy"), ("small", "worse")])
+def test_pretrained_weights_tolerate_smaller_updates(tmp_path, weights, state):
+    config = changed(CONFIG, model={"weights": weights})
+    lines = {"pulses": pulse(), "healths": [{"step": 1, "moved_update": 0.01}], "metrics": scored({120: 1.9})}
+    assert diagnose(write_run(tmp_path / "run", config=config, **lines)).verdict.state == state
+
+
 def test_a_short_run_rules_out_nothing_that_it_cannot_show(tmp_path):
     lines = {"pulses": pulse()[:2], "healths": health()[:1], "metrics": scored({2: 2.5})}
     found = diagnose(write_run(tmp_path / "run", **lines))
