@@ -1,19 +1,17 @@
-"""Is a fault found, and a sound run left alone? Many short trainings with and without a planted fault.
+"""Measure the detection rate and the false-positive rate of the diagnosis on many short training runs.
 
+    python -m benchmarks.faults --out FOLDER --wide [--weights FILE --arch small] [--minutes 60]
     python -m benchmarks.faults --out FOLDER [--draws judging] [--jobs 2] [--sound 60] [--each 10]
-    python -m benchmarks.faults --out FOLDER --wide [--weights FILE] [--earlier FILE] [--minutes 60]
 
-Sizes, batches, terms, rates and seeds are drawn, others for each of DRAWS: thresholds are set on the first
-two (`seen` was judged once, and thresholds then set again) and judged on the last two, `judged` with a line
-of health.jsonl every 30 steps and `judging` by the default.
+`--wide` samples varied settings (`benchmarks.fault_data`): KITTI's layout with ground truth at 1 to 25% of
+the pixels, VIPER's layout, static cameras, datasets of 20 pairs, batches of 1 to 6, crops of 96x192 to
+288x960, pretrained weights and bfloat16. It trains the ruined runs first, and then interleaves the healthy
+runs and the runs with an injected fault, so that any prefix is a fair sample. Without `--wide`, all runs use
+the procedural world, and `--draws` selects one of four independent samples of settings.
 
-`--wide` draws more kinds of training instead (`benchmarks.fault_data`): KITTI's layout with truth at 1 to
-25 % of the pixels, VIPER's, standing cameras, sets of 20 pairs, batches of 1 to 6, crops of 96x192 to
-288x960, starts from given weights, bfloat16. Its first runs are a fair sample of all: it can be ended at any
-time, or by `--minutes`, and goes on where it was.
-
-Runs that are there, or in the faults.json of another machine (`--earlier`), are not repeated. Prints the
-table of docs/diagnosis.md and writes FOLDER/faults.json.
+Finished runs are not repeated, so the same command resumes an interrupted measurement. `--minutes 0` only
+applies the current rules to the stored runs. The command writes FOLDER/faults.json and prints the table of
+docs/reference/diagnosis.md.
 """
 
 import json
@@ -33,6 +31,7 @@ from benchmarks.fault_data import Layout, data_root
 
 from semraft.config import ModelConfig, RunConfig, load_config, parse_term
 from semraft.config.recipes import RECIPES
+from semraft.diagnosis.ranking import ranked_causes
 from semraft.diagnosis.record import Record, read_record
 from semraft.diagnosis.verdict import judge
 from semraft.distributed import TrainingStopped
@@ -44,11 +43,11 @@ from semraft.runs.schema import StepLine
 from semraft.storage.records import read_lines
 
 NAMED = {"v1-weight": ("term-too-heavy", "term-biased"), "v1-constant": ("term-biased",)}
-"""Faults whose cause has other names. V1 is biased: too high a weight shows as both."""
+"""The accepted causes, where they differ from the fault's name. V1 is biased at any high weight."""
 NEAR_FRAC = 0.1
 DRAWS = ("setting", "seen", "judged", "judging")
 NEED_INVALID = ("invalid-zeros", "normalization")
-"""Faults that show only where some pixels have no flow truth."""
+"""Faults that have an effect only if some pixels lack ground truth."""
 TERMS = (
     ("matching:0.5",),
     ("matching:0.5", "semantic-v1:0.2"),
@@ -64,22 +63,28 @@ class Options:
     draws: Literal["setting", "seen", "judged", "judging"] = "judging"
     jobs: int = 2
     sound: int | None = None
-    """Sound runs: 60, or 200 of the wide ones."""
+    """Number of healthy runs. Default: 60, or 200 with --wide."""
     each: int | None = None
-    """Runs of each fault: 10, or 15 of the wide ones."""
+    """Number of runs per fault. Default: 10, or 3 with --wide."""
     wide: bool = False
     weights: str = ""
-    """Weights that half of the wide runs start from; without it a tiny network is trained for 200 steps."""
+    """Initial weights of half of the wide runs. Default: a tiny network that is trained for 200 steps."""
     arch: Literal["tiny", "small", "large"] = "tiny"
-    """Their network."""
+    """The architecture of these weights."""
     minutes: float = math.inf
-    """Begin no run later than this."""
+    """Do not start a run after this many minutes."""
+    ruined: int = 20
+    """Number of wide runs whose configured learning rate is 100 to 10 000 times too high."""
+    longer: int = 10
+    """Number of healthy runs from scratch that are long enough to be held to the zero-flow error."""
+    first: int = 0
+    """Number of the first run of each kind. Thresholds are set on runs from 1000 on."""
     earlier: Path | None = None
-    """A faults.json whose verdicts are taken as they are."""
+    """A faults.json from another machine, whose verdicts are reused."""
 
 
 def drawn(number: int, draws: str, fault: Fault) -> RunConfig:
-    """Run `number` of a kind: a pure function of its arguments."""
+    """Sample the configuration of a run on the procedural world. The result is deterministic."""
     rng = np.random.default_rng([number, DRAWS.index(draws), ("none", *FAULTS).index(fault)])
     base = ALTERED_RECIPES[f"fault-{fault if fault != 'none' else 'learning-rate'}"].config
     large = fault == "batch-norm" or (fault == "none" and number % 15 == 14)
@@ -124,23 +129,24 @@ SHOWN_IN: dict[str, tuple[Layout, ...]] = {
     "invalid-zeros": ("kitti", "world"),
     "normalization": ("kitti", "viper", "world"),
 }
-"""Faults that not every layout can have: labels, moving pixels or pixels without truth are wanted."""
+"""The layouts for faults that need labels, moving pixels or pixels without ground truth."""
 EXACT = ("learning-rate", "batch-norm", "normalization", "half-overflow", "no-clipping", "optimizer-restart")
-"""Faults that contradict a number of the same step: runs of 30 steps are enough."""
+"""Faults that show within a single step, so that runs of 30 steps are enough."""
 SLOW: dict[str, tuple[int, int, int]] = {
     "flow-scale": (60, 3, 6),
     "swapped-flow": (120, 4, 6),
     "v1-weight": (90, 2, 3),
     "v1-constant": (90, 2, 3),
 }
-"""Steps, and the smallest and largest batch, for faults that are seen over many samples or lines of
-health.jsonl; the smallest crop is enough for them."""
+"""Steps and batch-size range for faults that take many samples to detect. They use the smallest crop."""
 MOST_PIXELS = 1.5e6
-"""Steps x batch x pixels of a crop: longer runs of large batches are cut, to 30 steps at least."""
+"""Limit of steps x batch size x crop pixels. Larger runs are shortened, but not below 30 steps."""
 
 
-def drawn_wide(number: int, fault: Fault, out: Path, weights: str, arch: str) -> RunConfig:
-    """Run `number` of a kind of the wide draws, a pure function of its arguments; its data is made here."""
+def drawn_wide(
+    number: int, fault: Fault, out: Path, weights: str, arch: str, fine_tune: bool | None = None
+) -> RunConfig:
+    """Sample the configuration of a wide run deterministically, and generate its data if it is missing."""
     rng = np.random.default_rng([number, 99, ("none", *FAULTS).index(fault)])
     layout: Layout = rng.choice(SHOWN_IN.get(fault, LAYOUTS))
     large = fault == "batch-norm" or (fault == "none" and number % 20 == 19)
@@ -154,6 +160,8 @@ def drawn_wide(number: int, fault: Fault, out: Path, weights: str, arch: str) ->
         batch = min(batch, 2)
     truth_frac = float(rng.choice([0.01, 0.03, 0.08, 0.25]))
     fine_tuned = not large and rng.random() < 0.5
+    if fine_tune is not None:
+        fine_tuned = fine_tune and not large
     rate = float(np.exp(rng.uniform(np.log(1e-3), np.log(4e-3)))) * (0.1 if large or fine_tuned else 1)
     steps = 16 if large else 30 if fault in EXACT else int(rng.integers(60, 120))
     steps = max(min(steps, int(MOST_PIXELS / (batch * crop[0] * crop[1]))), min(steps, 30))
@@ -214,8 +222,43 @@ def drawn_wide(number: int, fault: Fault, out: Path, weights: str, arch: str) ->
     )
 
 
+RUINED = "ruined"
+RUINED_FACTORS = (100, 300, 1000, 3000, 10_000)
+RUINED_OFFSET = 5000
+"""Offset of the sample numbers, so that no ruined run shares its settings with a healthy run."""
+
+
+def drawn_ruined(number: int, out: Path, weights: str, arch: str) -> RunConfig:
+    """Return a run of the wide set whose configured learning rate is far too high.
+
+    Ten consecutive numbers cover every factor, both fine-tuned and from scratch.
+    """
+    config = drawn_wide(RUINED_OFFSET + number, "none", out, weights, arch, fine_tune=number % 2 == 0)
+    factor = RUINED_FACTORS[number // 2 % len(RUINED_FACTORS)]
+    return replace(config, optim=replace(config.optim, learning_rate=factor * config.optim.learning_rate))
+
+
+LONGER = "longer"
+HEALTHY = ("none", LONGER)
+COLUMNS = ("found", "named", "near")
+
+
+def drawn_longer(number: int) -> RunConfig:
+    """Return a healthy run from scratch of 200 to 300 steps, on small crops of the world."""
+    config = drawn(15 * number, "judging", "none")  # Multiples of 15 never select the large network.
+    steps = 200 + 50 * (number % 3)
+    return replace(
+        config,
+        data=replace(config.data, workers=0),
+        optim=replace(config.optim, steps=steps),
+        validation_updates=config.num_updates,
+        validate_every=50,
+        checkpoint_every=steps,
+    )
+
+
 def made_weights(out: Path) -> str:
-    """The weights of a tiny network after 200 steps on the world."""
+    """Train a tiny network on the world for 200 steps, and return the path of its weights."""
     run = out / "start"
     if not (run / "done").exists():
         base = RECIPES["world-base"].config
@@ -240,7 +283,12 @@ def one_run(task: tuple[int, Fault, Options, str, float]) -> None:
         return
     torch.set_num_threads(1)
     shutil.rmtree(run, ignore_errors=True)
-    if options.wide:
+    began_s = time.process_time()
+    if fault == RUINED:
+        config = drawn_ruined(number, options.out, weights, options.arch)
+    elif fault == LONGER:
+        config = drawn_longer(number)
+    elif options.wide:
         config = drawn_wide(number, fault, options.out, weights, options.arch)
     else:
         config = drawn(number, options.draws, fault)
@@ -249,14 +297,14 @@ def one_run(task: tuple[int, Fault, Options, str, float]) -> None:
     except TrainingStopped as error:
         print(error)
         if json.loads((run / VERDICT).read_text())["state"] not in ("diverged", "stopped"):
-            raise  # By a signal: the run is not done.
+            raise  # A signal stopped the run, so it is not finished.
     for checkpoint in (run / "checkpoints").glob("*.pt"):
         checkpoint.unlink()
-    (run / "done").touch()
+    (run / "done").write_text(f"{time.process_time() - began_s:.1f}\n")
 
 
 def as_trained(record: Record) -> Record:
-    """A record as if its validations had as many refinements as its training."""
+    """Return a record in which validation stops after as many iterations as training uses."""
     last = f"epe_iter_{record.config.num_updates - 1:03d}"
     validation = {}
     for split, found in record.validation.items():
@@ -266,10 +314,11 @@ def as_trained(record: Record) -> Record:
 
 
 def judged(run: Path, fault: Fault) -> dict[str, Any]:
-    """The diagnosis of a run's record with the present thresholds.
+    """Diagnose a stored run with the current rules, and return its row of faults.json.
 
-    Sound runs are judged as validated with the refinements they were trained with. Of those that the wide set
-    trains with two, later ones may get worse: that the doctor says so (`undone`) is no false alarm.
+    Healthy runs are scored at the number of iterations that they were trained with. Some train with two and
+    validate with up to six, and their flow really drifts in the extra iterations. The diagnosis reports
+    this correctly, so these runs are counted separately (`undone`).
     """
     record = read_record(run)
     verdict = as_validated = judge(record)
@@ -277,6 +326,7 @@ def judged(run: Path, fault: Fault) -> dict[str, Any]:
         verdict = judge(as_trained(record))
     planted = fault_of(load_config(run / "config.json").altered).step
     cause = verdict.causes[0].name if verdict.causes else ""
+    likely = [entry.name for entry in ranked_causes(record, verdict, run) if entry.evidence_for]
     return {
         "run": run.name,
         "fault": fault,
@@ -284,24 +334,31 @@ def judged(run: Path, fault: Fault) -> dict[str, Any]:
         "state": verdict.state,
         "first_step": verdict.first_step,
         "causes": [entry.name for entry in verdict.causes],
+        "likely_cause": likely[0] if likely else None,
         "symptoms": [entry.name for entry in verdict.symptoms],
         "found": verdict.state != "healthy",
         "undone": (verdict.state, as_validated.state) == ("healthy", "worse"),
-        "named": cause in NAMED.get(fault, (fault,)),
+        "named": likely[:1] == ["rate-too-high"] if fault == RUINED else cause in NAMED.get(fault, (fault,)),
         "near": verdict.first_step is not None and abs(verdict.first_step - planted) <= NEAR_FRAC * planted,
         "watching_pct": read_lines(run / HEALTH, StepLine).records[-1]["watching_pct"],
     }
 
 
 def main(options: Options) -> None:
-    sound = options.sound or (200 if options.wide else 60)
-    each = options.each or (15 if options.wide else 10)
+    sound = (200 if options.wide else 60) if options.sound is None else options.sound
+    each = (3 if options.wide else 10) if options.each is None else options.each
     kinds: list[tuple[Fault, int]] = [("none", sound), *((fault, each) for fault in FAULTS)]
+    if options.wide:
+        kinds.insert(1, (LONGER, options.longer))
     options.out.mkdir(parents=True, exist_ok=True)
     weights = (options.weights or made_weights(options.out)) if options.wide else ""
     until_s = time.time() + 60 * options.minutes
-    # The part of its kind that comes before a run orders all: whenever it ends, kinds are equally far.
+    # Sort by the relative position within each kind, so that all kinds are equally far at any time.
     order = sorted((number / count, fault, number) for fault, count in kinds for number in range(count))
+    if options.wide:
+        order = [(0, RUINED, number) for number in range(options.ruined)] + order
+        kinds.append((RUINED, options.ruined))
+    order = [(part, fault, options.first + number) for part, fault, number in order]
     known = {row["run"]: row for row in json.loads(options.earlier.read_text())} if options.earlier else {}
     names = {(fault, number): f"{fault}-{number:02d}" for _, fault, number in order}
     tasks = [
@@ -309,9 +366,11 @@ def main(options: Options) -> None:
         for (fault, number), name in names.items()
         if name not in known
     ]
-    spawned = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(options.jobs, mp_context=spawned) as pool:
-        list(pool.map(one_run, tasks))
+    if options.jobs == 1:
+        list(map(one_run, tasks))
+    else:
+        with ProcessPoolExecutor(options.jobs, mp_context=multiprocessing.get_context("spawn")) as pool:
+            list(pool.map(one_run, tasks))
     rows = []
     for (fault, _), name in names.items():
         if (options.out / name / "done").exists():
@@ -323,24 +382,24 @@ def main(options: Options) -> None:
 
 
 def print_table(rows: list[dict[str, Any]], kinds: list[tuple[Fault, int]]) -> None:
-    """The table of docs/diagnosis.md, of the runs that are done."""
-    print("| fault | runs | found | named | step within 10 % | missed or misnamed |")
+    """Print the table of docs/reference/diagnosis.md for the finished runs."""
+    print("| kind | runs | flagged | right cause first | step within 10% | wrong results |")
     print("| --- | --- | --- | --- | --- | --- |")
     for fault, count in kinds:
         of = [row for row in rows if row["fault"] == fault]
-        counts = " | ".join(str(sum(row[what] for row in of)) for what in ("found", "named", "near"))
-        odd = "; ".join(
-            f"{row['run']}: {', '.join(row['causes']) or 'nothing'}"
+        columns = ("found",) if fault in HEALTHY else ("found", "named") if fault == RUINED else COLUMNS
+        counts = " | ".join(str(sum(row[name] for row in of)) if name in columns else "" for name in COLUMNS)
+        wrong = "; ".join(
+            f"{row['run']}: {row.get('likely_cause') or ', '.join(row['causes']) or 'healthy'}"
             for row in of
-            if (row["found"] if fault == "none" else not (row["named"] and row["near"]))
+            if (row["found"] if fault in HEALTHY else not all(row[name] for name in columns))
         )
-        print(f"| {fault} | {len(of)} of {count} | {counts} | {odd} |")
+        print(f"| {fault} | {len(of)} of {count} | {counts} | {wrong} |")
     undone = sum(row.get("undone", False) for row in rows)
-    print(f"\n{undone} sound runs are called worse for refinements beyond those they were trained with")
-    watching = np.array([row["watching_pct"] for row in rows])
-    low, middle, high = np.percentile(watching, (0, 50, 100))
-    within = (watching <= 3).sum()
-    print(f"\nwatching: {low:.1f} to {high:.1f} % of the time, median {middle:.1f}; {within} runs within 3 %")
+    print(f"\n{undone} healthy runs are flagged only for iterations beyond those they were trained with")
+    if rows:
+        low, middle, high = np.percentile([row["watching_pct"] for row in rows], (0, 50, 100))
+        print(f"monitoring took {low:.1f} to {high:.1f}% of the time, median {middle:.1f}%")
 
 
 if __name__ == "__main__":
