@@ -131,7 +131,7 @@ def make_chart(
 
     drawn = [c._replace(x=means(c.x), y=means(c.y), spread=means(c.spread)) for c in curves]
     values = np.concatenate([curve.y[np.isfinite(curve.y)] for curve in drawn] or [np.empty(0)])
-    if not values.size:
+    if all(np.isfinite(curve.y).sum() < 2 for curve in drawn):
         return None
     steps = np.concatenate([curve.x for curve in drawn])
     known = definition(metric)

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from semraft.analysis.variants import lower_is_better
 from semraft.metrics import ALL, OF_HEADS, split_metric_name
 
-FOREST_METRICS = ("epe", "fl", "1px", "epe_moving", "epe_occluded", "epe_boundary", *OF_HEADS)
+FOREST_METRICS = ("epe", "fl", "1px", "epe_moving", "epe_static", "epe_occluded", "epe_boundary", *OF_HEADS)
 """The metrics of the forest plot."""
 
 MAP_METRICS = ("epe", "fl", "1px", "iou_pct", "occlusion_f1_pct")
@@ -53,12 +53,11 @@ class Forest(NamedTuple):
 def forests(numbers: dict[str, Any], split: str) -> list[Forest]:
     """The forest plot of a split, metric by metric."""
     found = []
-    for metric in FOREST_METRICS:
+    for metric in dict.fromkeys((numbers["verdict"]["metric"], *FOREST_METRICS)):
         entries = [e for e in numbers["comparisons"] if e["split"] == split and e["metric"] == metric]
-        intervals = [entry[name] for entry in entries for name in ("crossed", "scenes") if entry[name]]
-        ends = [interval[end] for interval in intervals for end in ("low", "high")]
+        ends = [entry["interval"][end] for entry in entries if entry["interval"] for end in ("low", "high")]
         seeds = [value for entry in entries for value in entry["by_seed"].values()]
-        shown = [0.0, *seeds, *(end for end in ends if end is not None)]
+        shown = [0.0, *seeds, *ends]
         margin = 0.06 * (max(shown) - min(shown)) or 1.0
         if entries:
             found.append(Forest(metric, entries, min(shown) - margin, max(shown) + margin))
@@ -79,7 +78,7 @@ def map_groups(numbers: dict[str, Any], split: str, metric: str) -> dict[str, Ma
         [stratum for stratum in others if stratum.startswith(start)] for start in ("condition_", "iter_")
     )
     classes = [stratum for stratum in others if stratum not in (*conditions, *refinements)]
-    groups = {**_PLACES, "Condition": conditions, "Class": classes, "Refinement": refinements}
+    groups = {**_PLACES, "Condition": conditions, "Class": classes, "Iteration": refinements}
     variants = [name for name in numbers["variants"] if name != numbers["base"]]
     rows = {
         title: [(_label(s), [found[s].get(variant) for variant in variants]) for s in strata if s in found]
@@ -120,5 +119,5 @@ def _label(stratum: str) -> str:
         return f"after {int(rest) + 1}"
     if kind == "speed":
         low, _, high = rest.partition("_")
-        return f"{low} to {high} px" if high else f"{low} px and more"
+        return f"{low} to {high} px" if high else f"{low} px or more"
     return "all pixels" if stratum == ALL else stratum.removeprefix("condition_").replace("_", " ")

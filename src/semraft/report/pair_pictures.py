@@ -34,7 +34,7 @@ NO_TRUTH_GREY = 128
 OCCLUSION_COLORS = [(45, 45, 45), (235, 235, 235)]
 """Colours of what is visible and of what is not."""
 
-AGAINST = "Against its base"
+AGAINST = "Change in error"
 """Caption of a picture of differences of error."""
 
 Shown = tuple[Run, int, str, SavedPair]
@@ -74,6 +74,7 @@ class PairPictures(NamedTuple):
     classes: list[tuple[str, str]]
     hover: HoverData
     scores: dict[str, Any] | None
+    difference: float = 0.0
 
     @property
     def columns(self) -> int:
@@ -86,13 +87,15 @@ def pair_pictures(runs: Sequence[Run], numbers: dict[str, Any]) -> Iterator[Pair
 
     Of more than MAX_PAIRS pairs of a split, those with the largest gains and the largest losses are shown.
     """
-    shown = _shown_runs(runs)
+    shown = shown_runs(runs)
     scores = {(entry["split"], entry["id"]): entry for entry in numbers["pairs"]}
     few = MAX_PAIRS // 2
+    main = main_comparisons(numbers)
+    leading = main[0]["variant"] if main else next(iter(numbers["against"]), "")
 
     def gain(pair: tuple[str, str]) -> float:
-        """The first variant's difference, negative where it is better."""
-        return next(iter(scores[pair]["difference"].values()), 0.0) if pair in scores else 0.0
+        """Return the difference in EPE of the leading variant, which is negative where it is better."""
+        return float(scores[pair]["difference"].get(leading, 0.0)) if pair in scores else 0.0
 
     for split in dict.fromkeys(split for run, _, _ in shown for split in run.pair_files):
         saved: dict[str, list[tuple[Run, int, str, Path]]] = {}
@@ -104,10 +107,26 @@ def pair_pictures(runs: Sequence[Run], numbers: dict[str, Any]) -> Iterator[Pair
         for name in ordered[:few] + ordered[few:][-few:]:
             loaded = [(run, color, variant, load_pair(path)) for run, color, variant, path in saved[name]]
             alike = [entry for entry in loaded if entry[-1].id == ids[name]]
-            yield _pair_pictures(split, alike, numbers["against"], scores.get((split, ids[name])))
+            drawn = _pair_pictures(split, alike, numbers["against"], scores.get((split, ids[name])))
+            yield drawn._replace(difference=gain((split, ids[name])))
 
 
-def _shown_runs(runs: Sequence[Run]) -> list[tuple[Run, int, str]]:
+def main_comparisons(numbers: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the comparisons behind the verdict: decided ones first, then by the size of the change."""
+    keys = {
+        (result["variant"], result["split"], result["metric"]) for result in numbers["verdict"]["results"]
+    }
+    found = [
+        entry
+        for entry in numbers["comparisons"]
+        if (entry["variant"], entry["split"], entry["metric"]) in keys
+    ]
+    return sorted(
+        found, key=lambda entry: (entry["state"] == "undecided", -abs(entry["relative_pct"][0] or 0))
+    )
+
+
+def shown_runs(runs: Sequence[Run]) -> list[tuple[Run, int, str]]:
     """One run of every variant, of a seed they share where they do; the first few of a single variant."""
     groups = variants(runs)
     if len(groups) == 1:
@@ -194,20 +213,20 @@ def _pair_pictures(
     flows = {variant: pair for _, _, variant, pair in saved}
     truth = flow_picture(shown.flow_gt, shown.valid, flow_px)
     given = [
-        _photo("Frame 1", shrink(shown.image1)),
-        _photo("Frame 2", shrink(shown.image2)),
-        _photo("Ground truth", truth, f"{100 * shown.valid.mean():.0f} % known"),
+        encode_photo("Frame 1", shrink(shown.image1)),
+        encode_photo("Frame 2", shrink(shown.image2)),
+        encode_photo("Ground truth", truth, f"{100 * shown.valid.mean():.0f} % known"),
         *_masks(first, {"Labels of frame 1": shown.labels1, "Not visible in frame 2": shown.occluded1}),
     ]
     runs = []
     for run, color, variant, pair in saved:
         epe = format_value("epe", run.per_sample.get((split, pair.id), {}).get("epe", math.nan))
         pictures = [
-            _photo("Flow", flow_picture(pair.flow, np.ones_like(pair.valid), flow_px)),
-            _photo("Error", error_picture(pair, error_px), f"EPE {epe} px"),
+            encode_photo("Flow", flow_picture(pair.flow, np.ones_like(pair.valid), flow_px)),
+            encode_photo("Error", error_picture(pair, error_px), f"EPE {epe} px"),
         ]
         if base := flows.get(against.get(variant, "")):
-            pictures.append(_photo(AGAINST, error_picture(pair, error_px, base), "blue is better"))
+            pictures.append(encode_photo(AGAINST, error_picture(pair, error_px, base), "blue is better"))
         pictures += _masks(run, {"Classes": pair.found_labels1, "Occlusion": pair.found_occluded1})
         runs.append(RunPictures(color, f"{variant} seed {run.seed}", pictures))
     painted = [shown.labels1, *(pair.found_labels1 for *_, pair in saved)]
@@ -228,7 +247,8 @@ def _pair_pictures(
     )
 
 
-def _photo(caption: str, image: UInt8[np.ndarray, "H W 3"], detail: str = "") -> Picture:
+def encode_photo(caption: str, image: UInt8[np.ndarray, "H W 3"], detail: str = "") -> Picture:
+    """Encode an RGB image with lossy compression and attach its caption."""
     return Picture(caption, data_uri(image, "photo"), detail)
 
 

@@ -11,8 +11,10 @@ from typing import Any
 import numpy as np
 
 from semraft.analysis.comparability import FINGERPRINTS
+from semraft.analysis.conclusion import OUTCOMES
+from semraft.analysis.metric_names import metric_label
 from semraft.analysis.runs import Run, health_of, load_run
-from semraft.analysis.study_file import STUDY
+from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY
 from semraft.analysis.summary import compare, summarize_study
 from semraft.analysis.variants import differences, short_setting, variants
 from semraft.metrics import METRICS, STRATA
@@ -20,14 +22,20 @@ from semraft.ops.color import color_wheel_legend
 from semraft.report import forest
 from semraft.report.caveats import caveats
 from semraft.report.figures import Chart, Mark, make_chart, refinement_curves, step_curves
+from semraft.report.highlight import choose_highlight
 from semraft.report.hover_data import STEPS_PER_PX, UNKNOWN
 from semraft.report.page import write_html
 from semraft.report.pair_pictures import MAX_PAIRS, change_colors, data_uri, error_colors, pair_pictures
 from semraft.report.tables import Table, tables
+from semraft.report.terminal import final_table as final_table
 from semraft.runs.directory import scalar_name
+from semraft.runs.find import find_runs
 
 EXTREMES = 5
 """Number of the largest gains, and of the largest losses, of single pairs that are listed."""
+
+MAX_COLUMNS = 5
+"""A table with one column per variant is split after this many variants, so that it fits on the page."""
 
 VALIDATION_CURVES = ("epe", "fl", "1px", "epe_moving", "epe_occluded", "epe_boundary")
 """Metrics with a curve for every validation split, under the name that trackers have for it."""
@@ -36,28 +44,44 @@ TRAINING_CURVES = ("total_loss", "flow_loss", "epe", "1px", "gradient_norm", "le
 """Metrics with a training curve, besides every other loss."""
 
 
-def write_report(paths: Sequence[Path], out: Path, without_pictures: Sequence[str] = ()) -> str:
-    """Writes the page that compares runs, and returns their `final_table`.
+def write_report(
+    paths: Sequence[Path], out: Path, without_pictures: Sequence[str] = (), metric: str | None = None
+) -> str:
+    """Write the HTML page that compares runs, and return the text version of the report.
 
-    Runs are compared with the variant of the first. The page of a study is that of its finished runs, and
-    shows the numbers of its summary.json, which is written anew.
+    The report of a study covers its finished runs and also rewrites its summary.json. Other runs are compared
+    with the variant of the first run. In a folder of runs, variants with `base` in their name come first.
 
-    `paths` are run directories, or the directory of one study. The page has the numbers of the validation
-    splits in `without_pictures`, but none of their frames, labels or flow.
+    Args:
+        paths: Run directories, folders of runs, or the directory of one study.
+        out: The HTML file to write.
+        without_pictures: Validation sets whose scores are shown, but not their frames, labels or flow.
+        metric: The deciding metric of runs that are not a study. Default: `epe`.
 
     Raises:
-        ValueError: No runs, a folder that is not a run directory, a study whose runs may not be compared, or
-            a split that no run has.
+        ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, or no
+            run has a validation set in `without_pictures`.
     """
     if not paths:
         raise ValueError("a report needs at least one run directory, got none")
     if len(paths) == 1 and (paths[0] / STUDY).is_file():
+        if metric:
+            raise ValueError(
+                f"--metric: the study {paths[0]} sets its own deciding metric. To compare its runs by "
+                f"another metric, pass the folder {paths[0] / RUNS}"
+            )
         runs, numbers = summarize_study(paths[0])
     else:
-        runs = [load_run(path) for path in {path.resolve(): path for path in paths}.values()]
-        numbers = compare(runs, {}, next(iter(variants(runs))))
+        folders = [run for path in paths for run in _runs_in(path)]
+        runs = [load_run(path) for path in {path.resolve(): path for path in folders}.values()]
+        numbers = compare(runs, {}, next(iter(variants(runs))), metric=metric or DEFAULT_METRIC)
     write_page(_without_pictures(runs, without_pictures), numbers, out)
     return final_table(runs, numbers)
+
+
+def _runs_in(path: Path) -> list[Path]:
+    """Return the runs in a folder with the base runs first, or the folder itself if it has none."""
+    return sorted(find_runs(path), key=lambda run: "base" not in run.name) or [path]
 
 
 def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
@@ -83,6 +107,9 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
     ]
     values = {
         "setting": short_setting,
+        "metric_label": metric_label,
+        "outcomes": OUTCOMES,
+        "max_columns": MAX_COLUMNS,
         "forest": forest,
         "fingerprints": FINGERPRINTS,
         "coding": {"steps_per_px": STEPS_PER_PX, "unknown": UNKNOWN},
@@ -106,6 +133,7 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
         "training": list(_training_charts(groups, marks)),
         "validation": [(table.split, list(_validation_charts(groups, table, marks))) for table in found],
         "health": [health_of(run) for run in runs],
+        "highlight": choose_highlight(runs, numbers),
         "pairs": list(pair_pictures(runs, numbers)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
         "change_scale": data_uri(change_colors(2 * ramp - 1), "flat"),
@@ -114,28 +142,6 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
         "data_rows": _data_rows(runs),
     }
     write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
-
-
-def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
-    """The final numbers as text for a terminal; the best variant of each column is marked with *."""
-    blocks = []
-    for table in tables(numbers):
-        pairs = f", {table.pairs} pairs" if table.pairs else ""
-        lines = [["", "seed", "step", *(f"{metric} " for metric in table.key_metrics)]]
-        for row in table.rows:
-            seed = str(row.seeds[0]) if len(row.seeds) == 1 else f"mean of {len(row.seeds)}"
-            marked = [row.text(metric) + ("*" if metric in row.best else " ") for metric in table.key_metrics]
-            lines.append([row.variant if row.is_variant else "", seed, str(row.step), *marked])
-        widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-        text = [
-            "  ".join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]).rstrip()
-            for line in lines
-        ]
-        blocks.append("\n".join([f"{table.split}{pairs}", *text]))
-    if len(numbers["variants"]) > 1:
-        blocks.append(numbers["verdict"]["text"])
-    limits = [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]
-    return "\n\n".join([*(blocks or ["No validation yet."]), *(["\n".join(limits)] if limits else [])])
 
 
 def _extreme_pairs(numbers: dict[str, Any]) -> Iterator[tuple[str, str, list[dict[str, Any]]]]:
@@ -159,12 +165,12 @@ def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Ite
 def _validation_charts(groups: dict[str, list[Run]], table: Table, marks: Sequence[Mark]) -> Iterator[Chart]:
     # `kitti-epe` is a mean over pairs, as RAFT has it.
     further = ("epe_image_mean",) if table.split.startswith("kitti") else ()
-    for metric in (*further, *VALIDATION_CURVES):
+    for metric in dict.fromkeys((table.deciding, *further, *VALIDATION_CURVES)):
         curves = step_curves(groups, table.split, metric)
         if chart := make_chart(scalar_name(table.split, metric), "step", metric, curves, marks):
             yield chart
     final = refinement_curves([(row.variant, row.color, row.metrics) for row in table.variant_rows], "epe")
-    if chart := make_chart("epe by refinement", "refinement", "epe", final):
+    if chart := make_chart("epe by iteration", "iteration", "epe", final):
         yield chart
 
 
@@ -185,6 +191,6 @@ def _data_rows(runs: Sequence[Run]) -> list[tuple[str, ...]]:
             rows.setdefault(row, []).append(run.name)
         for name, entry in data.get("validation", {}).items():
             pairs, fingerprint = str(len(entry.get("ids", []))), _short(entry.get("fingerprint"))
-            row = (name, "validation draw", pairs, "-", fingerprint)
+            row = (name, "validation", pairs, "-", fingerprint)
             rows.setdefault(row, []).append(run.name)
     return [(*row, "all" if len(names) == len(runs) else ", ".join(names)) for row, names in rows.items()]

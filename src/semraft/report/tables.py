@@ -4,6 +4,7 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from semraft.analysis.study_file import DEFAULT_METRIC
 from semraft.analysis.variants import format_value, is_compared, lower_is_better
 from semraft.metrics import ALL, METRICS, OF_HEADS, STRATA, split_metric_name
 
@@ -43,11 +44,12 @@ class Table(NamedTuple):
     comparable: bool
     metrics: list[str]
     rows: list[Row]
+    deciding: str = DEFAULT_METRIC
 
     @property
     def key_metrics(self) -> list[str]:
         """The columns of the table of results."""
-        return [metric for metric in self.metrics if metric in KEY_METRICS]
+        return [metric for metric in self.metrics if metric in (self.deciding, *KEY_METRICS)]
 
     @property
     def variant_rows(self) -> list[Row]:
@@ -78,7 +80,8 @@ def _table(numbers: dict[str, Any], split: str) -> Table:
     pairs, is_comparable = (numbers["splits"][split][name] for name in ("pairs", "comparable"))
     means = [entry for entry in numbers["means"] if entry["split"] == split]
     found = dict.fromkeys(metric for mean in means for metric in mean["metrics"])
-    metrics = [*(m for m in KEY_METRICS if m in found), *(m for m in found if m not in KEY_METRICS)]
+    deciding = numbers["verdict"]["metric"]
+    metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *found)) if metric in found]
     best = {metric: _best(metric, means) for metric in metrics if is_comparable}
     rows: list[Row] = []
     for mean in means:
@@ -103,7 +106,7 @@ def _table(numbers: dict[str, Any], split: str) -> Table:
             for run in runs
         ]
         rows += [of_variant, *(of_runs if len(runs) > 1 else [])]
-    return Table(split, pairs, is_comparable, metrics, rows)
+    return Table(split, pairs, is_comparable, metrics, rows, deciding)
 
 
 def _known(values: dict[str, float | None]) -> dict[str, float]:

@@ -1,104 +1,124 @@
-"""A run, a study or a folder of predictions in a browser: pages served on this machine alone."""
+"""A local web server that shows a run, a study, a folder of runs or a folder of predictions."""
 
 import html
 import tempfile
 import time
+from contextlib import suppress
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Lock
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import unquote, urlsplit
 
-from semraft.analysis.study_file import STUDY
+from semraft.analysis.study_file import RUNS, STUDY, read_study
+from semraft.analysis.summary import SUMMARY, finished_runs
+from semraft.analysis.variants import variants
+from semraft.report.gallery import MAX_FILES, file_for_browser, gallery_page, is_shown, simple_page
+from semraft.report.gallery import PICTURES as PICTURES
+from semraft.report.gallery import VIDEOS as VIDEOS
 from semraft.report.report import write_report
+from semraft.runs.find import find_runs, is_run
 
-PICTURES = {".png": "image/png", ".jpg": "image/jpeg", ".jpeg": "image/jpeg"}
-VIDEOS = {".mp4": "video/mp4", ".webm": "video/webm"}
 REFRESH_S = 10
 ALIVE_S = 600
-"""A folder in which nothing was written for so long is not refreshed any more."""
-MOST = 500
-"""Most pictures on the page of a folder."""
+"""The page stops refreshing when nothing has been written to the folder for this many seconds."""
+
+REPORT = "/report"
+"""The address of the report, for a folder that has both runs and images."""
 
 
 def make_server(folder: Path, port: int) -> ThreadingHTTPServer:
-    """A server of the folder's page and pictures on 127.0.0.1, not yet started; port 0 takes a free one.
+    """Create a server for a folder on 127.0.0.1, without starting it. Port 0 selects a free port.
 
     Raises:
-        ValueError: Not a folder.
+        ValueError: The path is not a folder.
     """
     if not folder.is_dir():
-        raise ValueError(f"{folder} is {'no folder' if folder.exists() else 'not there'}")
+        raise ValueError(f"{folder} {'is not a folder' if folder.exists() else 'does not exist'}")
     pages = Pages(folder.resolve())
     return ThreadingHTTPServer(("127.0.0.1", port), partial(Handler, pages))
 
 
 class Pages:
-    """The page of a folder, written anew when a file in the folder has changed."""
+    """The pages of a folder. They are cached until a file in the folder changes."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.is_report = any((folder / name).is_file() for name in (STUDY, "config.json"))
-        self.page, self.written_for, self.lock = b"", -1.0, Lock()
+        self.cache: dict[str, bytes] = {}
+        self.written_for, self.lock = -1.0, Lock()
+
+    @property
+    def is_report(self) -> bool:
+        """Whether the folder itself is a study or a run."""
+        return (self.folder / STUDY).is_file() or is_run(self.folder)
 
     def changed(self) -> float:
-        """Time of the newest change, other than of what a report writes."""
-        files = (path for path in self.folder.rglob("*") if path.name != "summary.json")
-        return max((path.stat().st_mtime for path in files if path.is_file()), default=0.0)
+        """Return the time of the latest change in the folder, ignoring the summary that a report writes."""
+        latest = 0.0
+        for path in self.folder.rglob("*"):
+            with suppress(OSError):  # A training run may rename a temporary file at any time.
+                if path.name != SUMMARY and path.is_file():
+                    latest = max(latest, path.stat().st_mtime)
+        return latest
 
-    def current(self) -> bytes:
-        """The page; a report that can't be written yet is answered with the reason."""
+    def current(self, address: str = "/") -> bytes:
+        """Return the main page, or the report if `address` is REPORT."""
         with self.lock:
             if (changed := self.changed()) != self.written_for:
-                self.page, self.written_for = self._report() if self.is_report else self._gallery(), changed
-            return self.page
+                self.cache, self.written_for = {}, changed
+            if address not in self.cache:
+                self.cache[address] = self._report() if self.is_report or address == REPORT else self._main()
+            return self.cache[address]
+
+    def _main(self) -> bytes:
+        files = sorted(path for path in self.folder.rglob("*") if is_shown(path) and path.is_file())
+        try:
+            find_runs(self.folder)
+        except ValueError:
+            return gallery_page(self.folder, files)
+        return gallery_page(self.folder, files, REPORT) if files else self._report()
 
     def _report(self) -> bytes:
+        """Return the report, or a page with the reason why it cannot be written yet."""
         with tempfile.TemporaryDirectory() as place:
             try:
-                write_report([self.folder], Path(place) / "page.html")
+                write_report([self._reported_folder()], Path(place) / "page.html")
             except (ValueError, OSError) as error:
-                return _page(self.folder.name, f"<p>{html.escape(str(error))}</p>")
+                return simple_page(self.folder.name, f"<p>{html.escape(str(error))}</p>")
             return (Path(place) / "page.html").read_bytes()
 
-    def _gallery(self) -> bytes:
-        files = sorted(path for path in self.folder.rglob("*") if path.suffix.lower() in PICTURES | VIDEOS)
-        tags = []
-        for path in files[:MOST]:
-            name = path.relative_to(self.folder).as_posix()
-            tag = "video controls" if path.suffix.lower() in VIDEOS else "img loading=lazy"
-            caption = f"<figcaption>{html.escape(name)}</figcaption>"
-            tags.append(
-                f'<figure><{tag} src="/{quote(name)}" width="480"></{tag.split()[0]}>{caption}</figure>'
-            )
-        more = f"<p>and {len(files) - MOST} more</p>" if len(files) > MOST else ""
-        return _page(self.folder.name, "".join(tags) + more or "<p>no pictures yet</p>")
+    def _reported_folder(self) -> Path:
+        """Return the folder to report on. Until a study has a finished base run, that is its runs folder."""
+        if not (self.folder / STUDY).is_file():
+            return self.folder
+        study = read_study(self.folder)
+        references = {study["base"], *study["against"].values()}
+        return self.folder if references & variants(finished_runs(self.folder)).keys() else self.folder / RUNS
 
     def file(self, path: str) -> Path | None:
-        """A picture or video of the folder by the path of an address; None for anything else."""
-        found = (self.folder / unquote(path).lstrip("/")).resolve()
-        is_shown = found.suffix.lower() in PICTURES | VIDEOS and found.is_relative_to(self.folder)
-        return found if is_shown and found.is_file() else None
+        """Return the flow file, image or video at an address, or None if the folder has no such file."""
+        found = (self.folder / unquote(path, errors="surrogateescape").lstrip("/")).resolve()
+        return found if is_shown(found) and found.is_relative_to(self.folder) and found.is_file() else None
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers for one page and the pictures beside it."""
+    """Handles the requests for a folder's pages and files."""
 
     def __init__(self, pages: Pages, *arguments: object) -> None:
         self.pages = pages
         super().__init__(*arguments)  # type: ignore[arg-type]
 
     def do_GET(self) -> None:
-        """Answers with the page, a picture, or 404."""
+        """Respond with a page, a file, or an error."""
         path = urlsplit(self.path).path
         host = self.headers.get("Host", "").partition(":")[0]
-        if host not in ("127.0.0.1", "localhost"):  # A page elsewhere that points its name at this machine.
+        if host not in ("127.0.0.1", "localhost"):  # This blocks DNS rebinding by other websites.
             self.send_error(403)
-        elif path == "/":
+        elif path in ("/", REPORT):
             is_alive = time.time() - self.pages.changed() < ALIVE_S
-            self._send(self.pages.current(), "text/html; charset=utf-8", REFRESH_S if is_alive else None)
+            self._send(self.pages.current(path), "text/html; charset=utf-8", REFRESH_S if is_alive else None)
         elif found := self.pages.file(path):
-            self._send(found.read_bytes(), (PICTURES | VIDEOS)[found.suffix.lower()], None)
+            self._send(*file_for_browser(found), None)
         else:
             self.send_error(404)
 
@@ -112,10 +132,8 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(content)
 
     def log_message(self, format: str, *arguments: object) -> None:
-        """Requests are not printed."""
+        """Suppress the log line of each request."""
 
 
-def _page(title: str, body: str) -> bytes:
-    style = "<style>body{font-family:sans-serif}figure{display:inline-block;margin:8px}</style>"
-    head = f'<meta charset="utf-8"><title>{html.escape(title)}</title>{style}'
-    return f"<!doctype html><html><head>{head}</head><body>{body}</body></html>".encode()
+# Names of release 0.1.0.
+MOST = MAX_FILES

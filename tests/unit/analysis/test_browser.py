@@ -74,9 +74,11 @@ def render(study: Path, numbers: dict[str, Any], name: str) -> Path:
     return study / name
 
 
-def opened(browser: Any, report: Path, width: int = 1440, scheme: str = "light") -> Iterator[Any]:
+def opened(
+    browser: Any, report: Path, width: int = 1440, scheme: str = "light", height: int = 900
+) -> Iterator[Any]:
     """The page in a window of its own; anything said on the console, and any error, fails the test."""
-    page = browser.new_page(viewport={"width": width, "height": 900}, color_scheme=scheme)
+    page = browser.new_page(viewport={"width": width, "height": height}, color_scheme=scheme)
     said: list[str] = []
     page.on("console", lambda message: said.append(message.text))
     page.on("pageerror", lambda error: said.append(str(error)))
@@ -108,10 +110,54 @@ def test_it_opens_without_complaint_and_fits_its_window(
     for page in opened(browser, report, width, scheme):
         page.evaluate("document.querySelectorAll('details').forEach((details) => (details.open = true))")
         assert page.evaluate("document.documentElement.scrollWidth") == width
-        assert page.locator(".viewer:visible").count() == page.locator(".pair").count() == 2
+        expect(page.locator(".viewer:visible")).to_have_count(2)
         assert page.locator(".chart").count() > 8
         empty = "[...document.querySelectorAll('img')].filter((image) => !image.naturalWidth).length"
         assert page.evaluate(empty) == 0  # Not even those that were never scrolled to.
+
+
+BELOW_OR_BESIDE = """(selector) => [...document.querySelectorAll(selector)].map((element) => {
+  const box = element.getBoundingClientRect();
+  return !box.height || box.top < 0 || box.bottom > innerHeight || box.right > innerWidth;
+})"""
+CUT_OFF = """[...document.querySelectorAll(".scroll")]
+  .filter((box) => !box.closest(".chart") && box.scrollWidth > box.clientWidth)
+  .map((box) => box.querySelector("table").outerHTML.slice(0, 200))"""
+
+
+@pytest.mark.parametrize("variants", [1, 9])
+def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path: Path, variants: int) -> None:
+    """Red when: verdicts or tall frames push the images down, or a table is cut off at 1280 px."""
+    effects = {
+        f"signed-distance-with-a-long-name-{n}": (-0.3 - n, -0.28 - n, -0.31 - n) for n in range(variants)
+    }
+    study = make_study(tmp_path, {"base": (0.0,) * 3, **effects})
+    question = "Does a semantic loss improve the flow of moving objects that have no ground truth?"
+    described = json.loads((study / "study.json").read_text()) | {
+        "question": question,
+        "metric": "epe_moving",
+    }
+    (study / "study.json").write_text(json.dumps(described))
+    for run in (study / "runs").iterdir():
+        shutil.rmtree(run / "pairs")
+        (run / "pairs" / SPLIT).mkdir(parents=True)
+        for pair_id in ("s/006", "s/007", "s/008"):  # The variants gain most on s/007.
+            np.savez(run / "pairs" / SPLIT / f"{pair_id[2:]}.npz", **make_pair(pair_id, size=(90, 60)))
+    write_report([study], tmp_path / "report.html")
+    for page in opened(browser, tmp_path / "report.html", width=1280, height=800):
+        assert page.locator("h1").inner_text() == question
+        assert "EPE on moving objects" in page.locator(".setup").inner_text()
+        assert "better than base" in page.locator(".answer").inner_text()
+        first_screen = "h1, .setup, .answer, .verdict:first-child, .panels img"
+        assert page.evaluate(BELOW_OR_BESIDE, first_screen) == [False] * 10
+        assert page.locator(".panels img").evaluate_all(
+            "images => images.every((image) => image.naturalWidth)"
+        )
+        caption = page.locator(".highlight > figcaption").inner_text()
+        assert "s/007" in caption
+        assert f"name-{variants - 1} gains most" in caption
+        page.evaluate("document.querySelectorAll('details').forEach((details) => (details.open = true))")
+        assert page.evaluate(CUT_OFF) == []
 
 
 def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) -> None:
@@ -241,7 +287,7 @@ def test_every_curve_is_drawn_where_its_values_are(browser: Any, report: Path, s
     for page in opened(browser, report, scheme=scheme):
         for figure in range(page.locator(".chart").count()):
             assert len(ink(page, figure, 1)) > 100, figure
-        epe = titled(page, "epe by refinement over refinement")
+        epe = titled(page, "epe by iteration over iteration")
         for color in (0, 1):  # Falling curves; base, with the greater error, lies higher: y counts downwards.
             left, right = (part[:, 1].mean() for part in split_in_x(ink(page, epe, color)))
             assert left < right
@@ -287,10 +333,10 @@ def test_curves_are_read_and_looked_at_closely(page: Any) -> None:
     assert scale(page, 0, "x") == pytest.approx((115, 310), abs=3)
     assert scale(page, 0, "y")[0] > low_before + 0.5
     assert not np.array_equal(ink(page, 0, 1), drawn)
-    assert page.get_by_role("button", name="Whole range").is_enabled()
-    page.get_by_role("button", name="Whole range").click()
+    assert page.get_by_role("button", name="Reset zoom").is_enabled()
+    page.get_by_role("button", name="Reset zoom").click()
     assert scale(page, 0, "x") == before == (100, 400)
-    assert page.get_by_role("button", name="Whole range").is_disabled()
+    assert page.get_by_role("button", name="Reset zoom").is_disabled()
     page.mouse.move(0, 0)
     assert chart.locator(".tip").is_hidden()
 

@@ -36,8 +36,8 @@ def test_a_study_names_runs_that_are_not_healthy(tmp_path: Path) -> None:
     )
     runs = finished_runs(study)
     said = texts(runs, "warning")
-    assert "v1-seed1: health worse since step 300: term too heavy" in said
-    assert said.count("health worse") == 1
+    assert "v1-seed1: the run is worse since step 300, likely cause: term too heavy" in said
+    assert said.count("the run is") == 1
     assert compare(runs, {}, "base")["not_healthy"] == [
         {"variant": "v1", "seed": 1, "state": "worse", "first_step": 300, "cause": "term too heavy"}
     ]
@@ -70,8 +70,8 @@ def test_an_extended_run_is_named_and_not_compared_with_shorter_ones(tmp_path: P
 
 def test_one_seed_each_proves_nothing(tmp_path: Path) -> None:
     runs = [load_run(make_run(tmp_path / recipe, recipe)) for recipe in ("world-base", "world-semantic-v1")]
-    assert "world-base, world-semantic-v1: a single seed proves nothing" in texts(runs, "warning")
-    assert "single seed" not in texts(runs[:1], "warning")
+    assert "one seed for world-base, world-semantic-v1" in texts(runs, "warning")
+    assert "one seed" not in texts(runs[:1], "warning")
 
 
 def test_different_validation_pairs_and_data_stop_the_comparison(tmp_path: Path) -> None:
@@ -87,14 +87,14 @@ def test_other_refinements_in_validation_are_said(tmp_path: Path) -> None:
     """Red when: one network, validated in two ways, is better than itself without a word."""
     config = replace(make_config("world-base", 1), validation_updates=3)
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", seed=1, config=config))]
-    assert "validated with 24 and 3 refinements" in texts(runs, "warning")
+    assert "validated with 24 and 3 iterations" in texts(runs, "warning")
 
 
 def test_different_training_data_of_one_name_stops_the_comparison(tmp_path: Path) -> None:
     environment = make_environment()
     environment["data"]["train"][0]["fingerprint"] = "t1"
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", environment=environment))]
-    assert "The training data called world differs" in texts(runs, "stop")
+    assert "The training dataset world differs" in texts(runs, "stop")
 
 
 def test_unfinished_and_broken_runs_are_named(tmp_path: Path) -> None:
@@ -107,14 +107,14 @@ def test_unfinished_and_broken_runs_are_named(tmp_path: Path) -> None:
     said = texts([load_run(path)], "warning")
     assert "cut: stopped or still running at step 200 of 400." in said
     assert "cut: no validation yet." in said
-    assert "cut: line 3 of metrics.jsonl is torn and was ignored." in said
+    assert "cut: line 3 of metrics.jsonl is incomplete and was ignored." in said
     assert "cut: total_loss was not finite at 1 logged step, first at step 200." in said
-    assert "cut: 1 damaged sample skipped (such as scene/000007)." in said
+    assert "cut: 1 corrupt sample skipped (such as scene/000007)." in said
 
 
 def test_last_validations_of_different_steps(tmp_path: Path) -> None:
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", validated=(200,)))]
-    assert "world-val: the last validations are of different steps (200, 400)" in texts(runs, "warning")
+    assert "world-val: the last validations are at different steps (200, 400)" in texts(runs, "warning")
 
 
 def test_uneven_and_repeated_seeds(tmp_path: Path) -> None:
@@ -138,7 +138,7 @@ def test_versions_warnings_and_unreadable_validation_pairs(tmp_path: Path) -> No
     assert "The runs differ in torch: 2.13.0, 2.14.0." in texts(runs, "note")
     said = texts(runs, "warning")
     assert "b: the <disk> is slow" in said
-    assert "b: 1 pair of world-val could not be read: in no number." in said
+    assert "b: 1 pair of world-val could not be read" in said
     assert "b: the flow of world-val is NaN or infinite at 12 pixels." in said
 
 
@@ -151,9 +151,9 @@ def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
     runs = finished_runs(study)
     numbers = compare(runs, {}, "base") | {"missing": ["v1-seed9"]}
     said = [caveat.text for caveat in replicate_caveats(numbers)]
-    assert said[0] == "v1 seed 2 is seed 0 again (same sample order): it is not counted."
+    assert said[0] == "v1 seed 2 duplicates seed 0 (same sample order) and is not counted."
     assert "v1 seed 1 does not share first batches with base" in "\n".join(said)
-    assert said[-1] == "Not finished, and in no number: v1-seed9."
+    assert said[-1].endswith(": v1-seed9.")
     many = [f"v1-seed{seed}" for seed in range(100)]
     assert [*replicate_caveats(numbers | {"missing": many})][-1].text.endswith(" v1-seed9 and 90 more.")
 

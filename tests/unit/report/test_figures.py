@@ -64,9 +64,7 @@ def test_the_table_of_a_chart_holds_a_few_steps_of_every_curve() -> None:
     steps, rows = chart.table()
     assert steps == ["0", "300", "500", "800"]
     assert rows == [("a", ["0", "3", "5", "8"]), ("b", ["7", "-", "-", "-"])]
-    one = make_chart("epe", "step", "epe", [curve([2.0])])
-    assert one is not None
-    assert one.table() == (["0"], [("a", ["2"])])
+    assert make_chart("epe", "step", "epe", [curve([2.0]), curve([1.0, math.nan])]) is None
 
 
 def test_a_long_curve_is_drawn_as_means_that_keep_its_mean() -> None:

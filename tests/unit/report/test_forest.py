@@ -26,10 +26,8 @@ def test_intervals_lie_in_order_and_on_one_scale(numbers: dict[str, Any]) -> Non
     better, _ = epe.comparisons
     assert [entry["variant"] for entry in epe.comparisons] == ["v1", "v2"]
     for entry in epe.comparisons:
-        both, scenes = (
-            [epe.at(entry[name][end]) for end in ("low", "high")] for name in ("crossed", "scenes")
-        )
-        assert 0 < both[0] <= scenes[0] + 1 < epe.at(entry["difference"]) < scenes[1] < STRIP_WIDTH
+        low, high = (epe.at(entry["interval"][end]) for end in ("low", "high"))
+        assert 0 < low < epe.at(entry["difference"]) < high < STRIP_WIDTH
         assert all(0 < epe.at(value) < STRIP_WIDTH for value in entry["by_seed"].values())
     zero, mean = epe.at(0.0), epe.at(better["difference"])
     assert epe.at(better["crossed"]["low"]) < mean < zero
@@ -53,14 +51,14 @@ def test_one_seed_has_a_point_and_no_interval(tmp_path: Path) -> None:
     write_report([study], tmp_path / "report.html")
     page = Page((tmp_path / "report.html").read_text())
     drawn = [attributes.get("class") for _, attributes in page.tags]
-    assert (drawn.count("over-both"), drawn.count("over-scenes")) == (0, 0)
+    assert "over-both" not in drawn
     assert drawn.count("of-seed") == drawn.count("mean") > 0
 
 
 def test_the_map_has_every_stratum_once_in_its_group(numbers: dict[str, Any]) -> None:
     groups = map_groups(numbers, SPLIT, "epe")
-    assert list(groups) == ["All", "Motion", "Visibility", "Class", "Refinement"]
-    assert [label for label, _ in groups["Refinement"]] == [f"after {n}" for n in range(1, 7)]
+    assert list(groups) == ["All", "Motion", "Visibility", "Class", "Iteration"]
+    assert [label for label, _ in groups["Iteration"]] == [f"after {n}" for n in range(1, 7)]
     assert [label for label, _ in groups["Class"]] == ["car"]
     (label, (better, level)) = groups["All"][0]
     assert label == "all pixels"

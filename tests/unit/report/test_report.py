@@ -49,7 +49,7 @@ def render(folder: Path, runs: list[Path]) -> Page:
 def test_no_runs_and_folders_that_are_none_are_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="at least one run directory"):
         write_report([], tmp_path / "report.html")
-    with pytest.raises(ValueError, match=r"config\.json is missing"):
+    with pytest.raises(ValueError, match=r"no config\.json"):
         write_report([tmp_path], tmp_path / "report.html")
     assert not (tmp_path / "report.html").exists()
 
@@ -163,11 +163,28 @@ def test_the_page_opens_offline(tmp_path: Path) -> None:
 
 def test_an_interrupted_run_still_has_a_page(tmp_path: Path) -> None:
     page = render(tmp_path, [make_run(tmp_path / "cut", steps=(100,), validated=())])
-    assert "No run was validated yet." in page.text
+    assert "No run has been validated yet." in page.text
     assert "cut: stopped or still running at step 100 of 400." in page.text
-    assert ("h3", "Training") in page.outline
     (tmp_path / "cut" / "metrics.jsonl").unlink()
-    assert "No training step was logged yet." in render(tmp_path, [tmp_path / "cut"]).text
+    assert "Too few training steps" in render(tmp_path, [tmp_path / "cut"]).text
+
+
+def test_a_metric_with_a_single_value_gets_no_chart(tmp_path: Path) -> None:
+    page = render(tmp_path, [make_run(tmp_path / "run", validated=(400,))])
+    charts = [json.loads(a["data-chart"]) for _, a in page.tags if "data-chart" in a]
+    assert {chart["axis"] for chart in charts} == {"step", "iteration"}
+    assert all(len(line["x"]) > 1 for chart in charts for line in chart["lines"])
+
+
+def test_a_folder_of_runs_is_compared_with_its_base_by_the_given_metric(tmp_path: Path) -> None:
+    make_run(tmp_path / "runs" / "a-seed0", "world-semantic-v1", epe=1.0)
+    make_run(tmp_path / "runs" / "base-seed0")
+    write_report([tmp_path / "runs"], tmp_path / "report.html", metric="fl_moving")
+    page = Page((tmp_path / "report.html").read_text())
+    assert (page.summary["against"], page.summary["verdict"]["metric"]) == ({"a": "base"}, "fl_moving")
+    assert page.cells[0].metric == "fl_moving"
+    with pytest.raises(ValueError, match="--metric"):
+        write_report([make_study(tmp_path, {"base": (0.0,)})], tmp_path / "report.html", metric="fl")
 
 
 def test_what_is_not_comparable_is_said_and_not_marked(tmp_path: Path) -> None:
@@ -220,15 +237,18 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     loaded = [load_run(run) for run in runs]
     assert text == final_table(loaded, compare(loaded, {}, "world-base"))
     lines = text.splitlines()
-    assert lines[0] == "world-val, 2 pairs"
-    assert " ".join(lines[1].split()) == "seed step epe epe_image_mean epe_moving 1px 3px 5px fl wauc"
-    assert lines[2].split()[:5] == ["world-base", "mean", "of", "2", "400"]
-    assert lines[5].split()[5] == "1.875*"
+    assert lines[0] == "Question: Is world-semantic-v1 better than world-base?"
+    assert lines[1].startswith("Setup:")
+    title = next(index for index, line in enumerate(lines) if line.startswith("world-val, 2 pairs (* "))
+    columns, base, variant = (line.split() for line in lines[title + 1 : title + 4])
+    assert " ".join(columns) == "seed step epe epe_image_mean epe_moving 1px 3px 5px fl wauc"
+    assert base[:6] == ["world-base", "mean", "of", "2", "400", "2.500"]
+    assert variant[5] == "1.875*"
+    assert "overall EPE \N{MINUS SIGN}25.0 %" in " ".join(" ".join(lines[:title]).split())
     assert "! Every run: not validated on kitti: no root given" in lines
     cut = load_run(make_run(tmp_path / "cut", steps=(100,), validated=()))
-    assert final_table([cut], compare([cut], {}, "world-base")).startswith(
-        "No validation yet.\n\n! cut: stopped or still running"
-    )
+    text = final_table([cut], compare([cut], {}, "world-base"))
+    assert "No validation yet.\n\n! cut: stopped or still running" in text
 
 
 def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:

@@ -1,0 +1,69 @@
+"""The text version of a report, which `semraft report` and `semraft study run` print."""
+
+import textwrap
+from collections.abc import Sequence
+from typing import Any
+
+from semraft.analysis.runs import Run
+from semraft.report.caveats import caveats
+from semraft.report.tables import Table, tables
+
+WIDTH = 110
+"""Sentences are wrapped at this many characters."""
+
+_NO_BREAK = "\N{NO-BREAK SPACE}"
+
+
+def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
+    """Return the question, setup and answer, the verdicts and table of each validation set, and warnings."""
+    verdict, compares = numbers["verdict"], len(numbers["variants"]) > 1
+    opening = {
+        "Question": numbers["question"],
+        "Setup": numbers["setup"],
+        "Answer": verdict["answer"] if compares else "",
+    }
+    blocks = ["\n".join(_wrap(text, f"{label}:".ljust(10)) for label, text in opening.items() if text)]
+    found = tables(numbers)
+    for table in found:
+        for result in verdict["results"]:
+            if result["split"] == table.split:
+                lines = [_wrap(result["text"], "- "), _wrap(result["elsewhere"], "  ")]
+                blocks.append("\n".join(filter(None, lines)))
+        blocks.append(_format_table(table, with_runs=not compares))
+    if not found:
+        blocks.append("No validation yet.")
+    if warnings := [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]:
+        blocks.append("\n".join(warnings))
+    return "\n\n".join(blocks)
+
+
+def _format_table(table: Table, with_runs: bool) -> str:
+    """Format the mean of each variant, and with `with_runs` each of its runs."""
+    cells = [["", "seed", "step", *(f"{metric} " for metric in table.key_metrics)]]
+    for row in table.rows if with_runs else table.variant_rows:
+        seed = str(row.seeds[0]) if len(row.seeds) == 1 else f"mean of {len(row.seeds)}"
+        marked = [row.text(metric) + ("*" if metric in row.best else " ") for metric in table.key_metrics]
+        cells.append([row.variant if row.is_variant else "", seed, str(row.step), *marked])
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    lines = [
+        "  ".join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]).rstrip()
+        for line in cells
+    ]
+    title = f"{table.split}, {table.pairs} pairs" if table.pairs else table.split
+    if any(metric in row.best for row in table.rows for metric in table.key_metrics):
+        title += " (* marks the best mean, whether or not the difference is significant)"
+    return "\n".join([title, *lines])
+
+
+def _wrap(text: str, prefix: str) -> str:
+    """Wrap a sentence with a hanging indent, without separating a number from its unit."""
+    joined = text.replace(" %", f"{_NO_BREAK}%").replace(" px", f"{_NO_BREAK}px")
+    wrapped = textwrap.fill(
+        joined,
+        WIDTH,
+        initial_indent=prefix,
+        subsequent_indent=" " * len(prefix),
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    return wrapped.replace(_NO_BREAK, " ")
