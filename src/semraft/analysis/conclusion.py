@@ -138,12 +138,13 @@ def verdict(
 def _result(by_metric: dict[str, dict[str, Any]], metric: str) -> dict[str, Any]:
     """Return the verdict on one variant and validation set, given its comparisons by metric."""
     entry = by_metric.get(metric) or by_metric[METRIC]
-    text = sentence(entry)
+    note = ""
     if entry["metric"] != metric:
-        text += f" The {metric_label(metric)} is not available for this set, so the overall EPE decides."
+        note = f" The {metric_label(metric)} is not available for this set, so the overall EPE decides."
     return {
         **{name: entry[name] for name in ("variant", "against", "split", "metric", "state", "reason")},
-        "text": text,
+        "text": sentence(entry) + note,
+        "evidence": _describe_evidence(entry) + note,
         "elsewhere": _describe_side_effects(by_metric, entry["metric"]),
     }
 
@@ -160,7 +161,7 @@ def _describe_side_effects(by_metric: dict[str, dict[str, Any]], metric: str) ->
     largest = max(
         costs, key=lambda entry: (entry["state"] == "worse", entry["relative_pct"][0]), default=None
     )
-    parts = [f"Beside it: {', '.join(map(_describe_briefly, shown))}."] if shown else []
+    parts = [f"Other metrics: {', '.join(map(_describe_briefly, shown))}."] if shown else []
     if largest is not None and largest not in shown:
         parts.append(f"Largest cost: {_describe_briefly(largest)}.")
     elif largest is None and searched:
@@ -206,10 +207,13 @@ def _clause(outcome: str, subject: str, reference: str, plural: bool = False) ->
 
 def sentence(comparison: dict[str, Any]) -> str:
     """Describe one comparison: its outcome, the change with its interval, and what prevents a verdict."""
+    outcome = comparison["reason"] or comparison["state"]
+    clause = _clause(outcome, comparison["variant"], comparison["against"])
+    return f"On {comparison['split']}, {clause}: {_describe_evidence(comparison)}"
+
+
+def _describe_evidence(comparison: dict[str, Any]) -> str:
     metric, scenes = comparison["metric"], comparison["scenes"]
-    clause = _clause(
-        comparison["reason"] or comparison["state"], comparison["variant"], comparison["against"]
-    )
     before, after = (format_value(metric, value) for value in comparison["means"])
     details = [f"from {before} to {after}{_unit(metric)}"]
     if interval := comparison["interval"]:
@@ -219,8 +223,7 @@ def sentence(comparison: dict[str, Any]) -> str:
         details.append(f"{basis.get(interval['basis'], '')}{level} interval {low} to {high}")
     counts = [counted(comparison["seeds"], "seed"), *([counted(scenes["count"], "scene")] if scenes else [])]
     change = f"{metric_label(metric)} {_format_change(comparison, comparison['difference'])}"
-    text = f"On {comparison['split']}, {clause}: {change} ({'; '.join([*details, ', '.join(counts)])})."
-    return f"{text} {doubt(comparison)}".rstrip()
+    return f"{change} ({'; '.join([*details, ', '.join(counts)])}). {doubt(comparison)}".rstrip()
 
 
 def doubt(comparison: dict[str, Any]) -> str:

@@ -1,6 +1,6 @@
-"""Caveats of a comparison, in sentences: different data, unfinished runs, too few seeds, skipped samples.
+"""Describe the limits of a comparison, such as different data, unfinished runs or skipped samples.
 
-They decide nothing: semraft.analysis leaves out runs that can't be compared.
+Caveats only inform the reader. `semraft.analysis` decides which runs are excluded from a comparison.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,18 +12,18 @@ from semraft.analysis.runs import Run, broken_losses, health_of
 from semraft.analysis.variants import variants
 
 MAX_NAMED = 10
-"""Missing runs that a caveat names: of a study of which a part is run there may be a hundred."""
+"""The maximum number of missing runs that a caveat lists. A partly run study can have a hundred of them."""
 
 
 class Caveat(NamedTuple):
-    """A sentence on the limits of a comparison; `stop`: the runs are not comparable."""
+    """A sentence about a limit of a comparison. The level `stop` means that the runs are not comparable."""
 
     level: Literal["stop", "warning", "note"]
     text: str
 
 
 def caveats(runs: Sequence[Run], numbers: dict[str, Any] | None = None) -> list[Caveat]:
-    """All caveats of runs, and of their summary if given, worst first."""
+    """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
     found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs), *_seed_caveats(runs)]
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
@@ -31,8 +31,8 @@ def caveats(runs: Sequence[Run], numbers: dict[str, Any] | None = None) -> list[
             found.append(Caveat("note", f"The runs differ in {field}: {', '.join(versions)}."))
     updates = list(dict.fromkeys(str(run.config.get("validation_updates")) for run in runs))
     if len(updates) > 1:
-        text = f"The runs were validated with {' and '.join(updates)} refinements"
-        found.append(Caveat("warning", f"{text}: differences may come from that."))
+        text = f"The runs were validated with {' and '.join(updates)} iterations"
+        found.append(Caveat("warning", f"{text}, which may explain differences."))
     said: dict[str, list[str]] = {}
     for run in runs:
         for text in _about_one(run):
@@ -44,21 +44,23 @@ def caveats(runs: Sequence[Run], numbers: dict[str, Any] | None = None) -> list[
 
 
 def replicate_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
-    """Caveats on runs that are not counted, lack fingerprints or are missing from the study."""
+    """Yield caveats about runs that are not counted, lack fingerprints, or are missing from the study."""
     for run in numbers["duplicate_seeds"]:
-        text = f"{run['variant']} seed {run['seed']} is seed {run['of']} again"
-        yield Caveat("warning", f"{text} (same {', '.join(run['same'])}): it is not counted.")
+        text = f"{run['variant']} seed {run['seed']} duplicates seed {run['of']}"
+        yield Caveat("warning", f"{text} (same {', '.join(run['same'])}) and is not counted.")
     for run in numbers["unpaired_runs"]:
         text = f"{run['variant']} seed {run['seed']} does not share {', '.join(run['differs'])} with"
         reference = numbers["against"][run["variant"]]
-        yield Caveat("warning", f"{text} {reference}, though their settings agree: the two are not compared.")
+        yield Caveat("warning", f"{text} {reference} despite equal settings, so the two are not compared.")
     if missing := numbers.get("missing"):
         more = f" and {len(missing) - MAX_NAMED} more" if len(missing) > MAX_NAMED else ""
-        yield Caveat("warning", f"Not finished, and in no number: {', '.join(missing[:MAX_NAMED])}{more}.")
+        yield Caveat(
+            "warning", f"Unfinished runs, which are left out: {', '.join(missing[:MAX_NAMED])}{more}."
+        )
     if unproven := numbers["without_fingerprints"]:
         every = len(unproven) == sum(map(len, numbers["variants"].values()))
         who = "No run" if every else f"Not every run ({', '.join(unproven)})"
-        yield Caveat("note", f"{who} has fingerprints: seeds may be identical runs.")
+        yield Caveat("note", f"{who} has fingerprints, so duplicate seeds cannot be detected.")
 
 
 def _about_one(run: Run) -> Iterable[str]:
@@ -71,8 +73,8 @@ def _about_one(run: Run) -> Iterable[str]:
         )
     if run.verdict and (health := health_of(run)).state != "healthy":
         since = "" if health.first_step is None else f" since step {health.first_step}"
-        likely = f": {health.causes[0].name}" if health.causes else ""
-        yield f"health {health.state}{since}{likely} (see `semraft diagnose`)."
+        likely = f", likely cause: {health.causes[0].name}" if health.causes else ""
+        yield f"the run is {health.state}{since}{likely} (see `semraft diagnose`)."
     yield from (f"{text}." for text in run.verdict.get("rollbacks", []))
     if not run.splits:
         yield "no validation yet."
@@ -82,12 +84,12 @@ def _about_one(run: Run) -> Iterable[str]:
     for split in run.splits:
         metrics = run.final(split)[1]
         if metrics.get("skipped"):
-            yield f"{counted(int(metrics['skipped']), 'pair')} of {split} could not be read: in no number."
+            yield f"{counted(int(metrics['skipped']), 'pair')} of {split} could not be read (not scored)."
         if metrics.get("non_finite"):
             yield f"the flow of {split} is NaN or infinite at {counted(int(metrics['non_finite']), 'pixel')}."
     if run.skipped:
         ids = ", ".join(sorted({str(entry.get("id")) for entry in run.skipped})[:5])
-        yield f"{counted(len(run.skipped), 'damaged sample')} skipped (such as {ids})."
+        yield f"{counted(len(run.skipped), 'corrupt sample')} skipped (such as {ids})."
     yield from (f"not validated on {text}" for text in run.environment.get("data", {}).get("left_out", []))
     yield from (str(text) for text in run.environment.get("warnings", []))
 
@@ -102,15 +104,15 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
         elif any(draw.get("fingerprint") != draws[0].get("fingerprint") for draw in draws):
             differs = "the validation data differs between runs"
         if differs:
-            yield Caveat("stop", f"{split}: {differs}. Their numbers are not comparable.")
+            yield Caveat("stop", f"{split}: {differs}. Their scores are not comparable.")
         last = sorted({run.final(split)[0] for run in scored})
         if len(last) > 1:
-            text = f"{split}: the last validations are of different steps ({', '.join(map(str, last))})."
+            text = f"{split}: the last validations are at different steps ({', '.join(map(str, last))})."
             yield Caveat("warning", f"{text} No best value is marked.")
     for name, found in training_data(runs).items():
         if len(found) > 1:
-            text = f"The training data called {name} differs between runs"
-            yield Caveat("stop", f"{text}: differences may come from the data.")
+            text = f"The training dataset {name} differs between runs"
+            yield Caveat("stop", f"{text}, which may explain differences.")
 
 
 def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
@@ -124,8 +126,8 @@ def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
         yield Caveat("warning", text)
     single = [name for name, found in seeds.items() if len(set(found)) == 1]
     if len(seeds) > 1 and single:
-        why = "Runs that differ in nothing but the seed differ too, often by as much as variants do."
-        yield Caveat("warning", f"One seed each for {', '.join(single)}: a single seed proves nothing. {why}")
+        why = "Runs with different seeds often differ by as much as the variants do."
+        yield Caveat("warning", f"There is only one seed for {', '.join(single)}. {why}")
 
 
 # Names of release 0.1.0.

@@ -1,9 +1,9 @@
-// Charts by uPlot: values under the pointer, ranges picked by dragging, one variant picked out, smoothing.
+// Draws the charts with uPlot, and adds tooltips, zoom by dragging, highlighting of one variant, and smoothing.
 
 const HEIGHT = 190;
-const SMOOTH_OVER = 0.08; // Half the width of the moving mean, as a part of a curve's points.
+const SMOOTH_OVER = 0.08; // Half the width of the moving average, as a fraction of a curve's points.
 const FADED = 0.08;
-const DASHES = [[], [6, 4], [2, 4]]; // Seven colours; the next seven variants are dashed, then dotted.
+const DASHES = [[], [6, 4], [2, 4]]; // There are seven colors, so further variants are dashed and then dotted.
 const WHOLE_STEPS = [1, 2, 5].flatMap((factor) => [...Array(9).keys()].map((n) => factor * 10 ** n)).sort((a, b) => a - b);
 let smoothed = false;
 
@@ -11,7 +11,7 @@ const variantButtons = [...document.querySelectorAll(".legend button[data-varian
 const smoothButton = document.querySelector(".smooth");
 const wholeButton = document.querySelector(".whole");
 
-// Read at every drawing: the colours follow the light and the dark scheme.
+// Colors are read on every redraw, so that they follow the light or dark color scheme.
 const css = (name) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 
 function movingMean(values) {
@@ -38,18 +38,18 @@ function shortNumber(value) {
   return Math.abs(value) >= 10000 ? `${+(value / 1000).toPrecision(5)}k` : String(+value.toPrecision(5));
 }
 
-// A line takes one column, or three with a band: its upper edge, its lower edge, the line.
+// A line takes one data column. A line with a band takes three: the upper edge, the lower edge and the line.
 function columnsOf({ lines, logarithmic }) {
   const lowest = Math.min(...lines.flatMap((line) => line.y.filter((value) => value !== null)));
   const tables = lines.map((line) => {
     const y = smoothed ? movingMean(line.y) : line.y;
     if (!line.spread.length) return [line.x, y];
-    // On a logarithmic axis the lower edge of a band may not be positive.
+    // The lower edge of a band can be zero or negative, which a logarithmic axis cannot show.
     const inside = (value) => (logarithmic ? Math.max(value, lowest) : value);
     const edge = (sign) => y.map((value, i) => (value === null ? null : inside(value + sign * line.spread[i])));
     return [line.x, edge(1), edge(-1), y];
   });
-  return uPlot.join(tables); // Steps that a line lacks do not break it, values that are not finite do.
+  return uPlot.join(tables); // A line is interrupted by non-finite values, but not by missing steps.
 }
 
 class Chart {
@@ -196,8 +196,8 @@ class Chart {
     const moves = { ArrowRight: at === null ? first : at + 1, ArrowLeft: at === null ? last : at - 1 };
     if (event.key in moves) this.point(Math.min(last, Math.max(first, moves[event.key])));
     else if (event.key === "+") {
-      const [centre, quarter] = [at === null ? (min + max) / 2 : steps[at], (max - min) / 4];
-      this.plot.setScale("x", { min: Math.max(min, centre - quarter), max: Math.min(max, centre + quarter) });
+      const [center, quarter] = [at === null ? (min + max) / 2 : steps[at], (max - min) / 4];
+      this.plot.setScale("x", { min: Math.max(min, center - quarter), max: Math.min(max, center + quarter) });
     } else if (event.key === "-" || event.key === "Escape") this.reset();
     else return;
     event.preventDefault();

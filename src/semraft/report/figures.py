@@ -1,4 +1,4 @@
-"""Curves of metrics as data, which charts.js draws: how they are shortened, which axis is logarithmic."""
+"""Prepare the data of the charts that charts.js draws."""
 
 import json
 import math
@@ -12,16 +12,17 @@ from semraft.analysis.runs import Run
 from semraft.analysis.variants import definition
 
 MAX_POINTS = 240
-"""Points of a drawn curve: a longer one is shown by means of equal stretches, to keep the page small."""
+"""The maximum number of points per curve. Longer curves are averaged in windows to keep the page small."""
 
 TABLE_STEPS = 4
-"""Steps in the table that stands for a chart where no script runs."""
+"""The number of steps in the table that replaces a chart when scripts are disabled."""
 
 
 class Curve(NamedTuple):
-    """The values of one metric in one run (`seed`) or the mean over a variant's seeds (`variant`).
+    """The values of one metric in one run (kind `seed`), or their mean over seeds (kind `variant`).
 
-    `color` is the number of the variant. `spread` is the standard deviation over seeds; empty for one run.
+    `color` is the index of the variant. `spread` is the standard deviation over seeds, and is empty for a
+    single run.
     """
 
     label: str
@@ -33,7 +34,7 @@ class Curve(NamedTuple):
 
 
 class Mark(NamedTuple):
-    """A step at which a run went wrong, with a sentence on it and the number of its variant."""
+    """The step at which a run went wrong, with a description and the index of the run's variant."""
 
     step: int
     label: str
@@ -41,7 +42,7 @@ class Mark(NamedTuple):
 
 
 class Chart(NamedTuple):
-    """Curves of one metric over steps or refinements. A point is the mean of `stretch` logged values."""
+    """The curves of one metric over steps or iterations. A point is the mean of `stretch` logged values."""
 
     title: str
     unit: str
@@ -52,7 +53,7 @@ class Chart(NamedTuple):
     marks: list[Mark]
 
     def to_json(self) -> str:
-        """The curves as charts.js reads them: rounded to five digits, None where not finite."""
+        """Serialize the curves for charts.js. Values are rounded to five digits, or null if not finite."""
         lines = [
             {
                 "label": curve.label,
@@ -69,7 +70,7 @@ class Chart(NamedTuple):
         return json.dumps(contents, separators=(",", ":"))
 
     def table(self) -> tuple[list[str], list[tuple[str, list[str]]]]:
-        """A few steps, first and last among them, and by curve its values there: "-" where it has none."""
+        """Return a few steps, including the first and last, and the values of each curve at these steps."""
         steps = np.unique(np.concatenate([curve.x for curve in self.curves]))
         places = np.linspace(0, steps.size - 1, min(TABLE_STEPS, steps.size)).round().astype(int)
         shown = steps[places].tolist()
@@ -86,7 +87,7 @@ def _rounded(value: float) -> float | None:
 
 
 def step_curves(groups: Mapping[str, Sequence[Run]], split: str, metric: str) -> list[Curve]:
-    """One metric over steps: every run, and for a variant with several runs their mean where all have it."""
+    """Return a metric's curve for every run, and each variant's mean at the steps that its runs share."""
     curves: list[Curve] = []
     for color, (variant, runs) in enumerate(groups.items()):
         if len(runs) == 1:
@@ -105,7 +106,7 @@ def step_curves(groups: Mapping[str, Sequence[Run]], split: str, metric: str) ->
 
 
 def refinement_curves(rows: Sequence[tuple[str, int, Mapping[str, float]]], metric: str) -> list[Curve]:
-    """One metric over refinements, from (variant, colour, final numbers): `epe_iter_000` is the first."""
+    """Return a metric's curves over flow update iterations, from rows of (variant, color, final metrics)."""
     curves, prefix = [], f"{metric}_iter_"
     for variant, color, metrics in rows:
         names = sorted(name for name in metrics if name.startswith(prefix))
@@ -118,10 +119,10 @@ def refinement_curves(rows: Sequence[tuple[str, int, Mapping[str, float]]], metr
 def make_chart(
     title: str, x_label: str, metric: str, curves: Sequence[Curve], marks: Sequence[Mark] = ()
 ) -> Chart | None:
-    """A chart of curves; None where no curve has a finite value.
+    """Create a chart, or return None if no curve has at least two finite values.
 
-    The value axis is logarithmic for losses and errors in px that span a factor of ten or more. Marks outside
-    of the curves' steps are left out.
+    The value axis is logarithmic for losses and pixel errors that span at least a factor of ten. Marks
+    outside the range of the curves are dropped.
     """
     stretch = max((math.ceil(curve.x.size / MAX_POINTS) for curve in curves), default=1)
 

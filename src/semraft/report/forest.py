@@ -1,6 +1,6 @@
-"""Differences as a forest plot, and as a map of where a variant wins and loses: geometry and shades only.
+"""Lay out the forest plot of differences and the map of gains and losses by region.
 
-Every number shown is a comparison's own, from the summary.
+This module computes only positions and colors. All numbers that are shown come from the summary.
 """
 
 import math
@@ -10,16 +10,16 @@ from semraft.analysis.variants import lower_is_better
 from semraft.metrics import ALL, OF_HEADS, split_metric_name
 
 FOREST_METRICS = ("epe", "fl", "1px", "epe_moving", "epe_static", "epe_occluded", "epe_boundary", *OF_HEADS)
-"""The metrics of the forest plot."""
+"""The metrics of the forest plot, which follow the deciding metric."""
 
 MAP_METRICS = ("epe", "fl", "1px", "iou_pct", "occlusion_f1_pct")
-"""The metrics with a map of strata."""
+"""The metrics that get a map by region."""
 
 STRIP_WIDTH, STRIP_HEIGHT = 220, 34
-"""The size of a strip of the forest plot, in its own coordinates."""
+"""The size of one row of the forest plot, in SVG units."""
 
 FULL_SHADE_PCT = 20.0
-"""The relative difference that has the darkest shade of the map."""
+"""The relative difference at which a cell of the map has its full color."""
 
 _PLACES = {
     "All": (ALL,),
@@ -30,11 +30,11 @@ _PLACES = {
 }
 
 MapRows = list[tuple[str, list[dict[str, Any] | None]]]
-"""Strata, each with the comparison of every variant, None where it has none."""
+"""The rows of a map: the label of a region and the comparison of each variant, or None if it is missing."""
 
 
 class Forest(NamedTuple):
-    """The comparisons of one metric on one scale: a strip shows the values from `low` to `high`."""
+    """The comparisons of one metric, on a common axis from `low` to `high`."""
 
     metric: str
     comparisons: list[dict[str, Any]]
@@ -42,16 +42,16 @@ class Forest(NamedTuple):
     high: float
 
     def at(self, value: float) -> float:
-        """The place of a value along a strip."""
+        """Return the horizontal position of a value, in SVG units."""
         return round(STRIP_WIDTH * (value - self.low) / (self.high - self.low), 1)
 
     def ticks(self) -> list[tuple[float, str]]:
-        """Places along a strip and the numbers written there."""
+        """Return the position and label of each tick on the axis."""
         return [(self.at(value), short_number(value)) for value in linear_ticks(self.low, self.high, 4)]
 
 
 def forests(numbers: dict[str, Any], split: str) -> list[Forest]:
-    """The forest plot of a split, metric by metric."""
+    """Return the forest plots of a validation set, one per metric."""
     found = []
     for metric in dict.fromkeys((numbers["verdict"]["metric"], *FOREST_METRICS)):
         entries = [e for e in numbers["comparisons"] if e["split"] == split and e["metric"] == metric]
@@ -65,7 +65,7 @@ def forests(numbers: dict[str, Any], split: str) -> list[Forest]:
 
 
 def map_groups(numbers: dict[str, Any], split: str, metric: str) -> dict[str, MapRows]:
-    """A metric by stratum, strata of one kind under one title; none where it was not compared by stratum."""
+    """Return a metric's comparisons by region, grouped by kind of region. Empty if it has no regions."""
     found: dict[str, dict[str, Any]] = {}
     for entry in numbers["comparisons"]:
         name, stratum = split_metric_name(entry["metric"])
@@ -88,17 +88,14 @@ def map_groups(numbers: dict[str, Any], split: str, metric: str) -> dict[str, Ma
 
 
 def shade(comparison: dict[str, Any]) -> tuple[str, int]:
-    """The colour of a comparison in the map: `gain` where the variant is better or `loss`, and its darkness.
-
-    Darkness is 0..100.
-    """
+    """Return the color of a map cell, `gain` or `loss`, and its intensity from 0 to 100."""
     relative = float(comparison["relative_pct"][0])
     is_gain = (relative < 0) == lower_is_better(comparison["metric"])
     return "gain" if is_gain else "loss", round(100 * min(abs(relative) / FULL_SHADE_PCT, 1.0))
 
 
 def linear_ticks(low: float, high: float, about: int) -> list[float]:
-    """Round numbers from `low` to `high`, about so many."""
+    """Return approximately `about` round numbers between `low` and `high`."""
     raw = (high - low) / about
     size = 10.0 ** math.floor(math.log10(raw))
     step = next(size * factor for factor in (1, 2, 2.5, 5, 10) if size * factor >= raw)
@@ -106,7 +103,7 @@ def linear_ticks(low: float, high: float, about: int) -> list[float]:
 
 
 def short_number(value: float) -> str:
-    """A tick's number, with thousands as k and very small or large ones with an exponent."""
+    """Format a tick label, using `k` for thousands and an exponent for very small or large values."""
     if value and (abs(value) < 1e-3 or abs(value) >= 1e6):
         digits, exponent = f"{value:.3e}".split("e")
         return f"{float(digits):g}e{int(exponent)}"

@@ -1,6 +1,6 @@
-"""Flow of a pair as numbers in a page, shown under the pointer.
+"""Encode flow fields in the page, so that it can show the values under the pointer.
 
-Of large frames every second, third, ... pixel is kept. Values are not averaged.
+Large frames are subsampled on a regular grid, without averaging.
 """
 
 import base64
@@ -13,20 +13,21 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 MAX_POINTS = 32_768
-"""Points of the grid: a frame of 128x256 whole, every eighth pixel of 1080x1920 in both directions."""
+"""The maximum number of grid points: every pixel at 128x256, or every eighth row and column at 1080x1920."""
 
 STEPS_PER_PX = 32
-"""Flow is kept to 1/32 px, up to 1000 px: float16, which it was saved in, is coarser from 32 px on."""
+"""Flow is quantized to 1/32 px, up to 1000 px. The saved float16 values are coarser than that above 32 px."""
 
 UNKNOWN = -32768
-"""Code of a value that is missing or not finite."""
+"""The code for a value that is missing or not finite."""
 
 
 class HoverData(NamedTuple):
-    """Fields on a grid of `columns` x `rows` points, `stride` px apart from `offset`, in a frame of `size`.
+    """Flow fields sampled at `rows` x `columns` points, `stride` px apart, starting at `offset`.
 
-    `data` is base64 of zlib of int16, little endian: field by field, u then v, each row as its first value
-    and then the differences from point to point (modulo 2^16). The first field is the ground truth.
+    `size` is the size of the frame. `data` holds little-endian int16 values, compressed with zlib and encoded
+    as base64. The fields follow one another, ground truth first, with u before v. Each row is stored as its
+    first value followed by the differences between neighbors, modulo 2^16.
     """
 
     names: list[str]
@@ -43,7 +44,7 @@ def make_hover_data(
     valid: Bool[np.ndarray, "H W"],
     flows: Mapping[str, Float[np.ndarray, "H W 2"]],
 ) -> HoverData:
-    """The ground truth and each named flow of a pair."""
+    """Encode the ground truth and the named flow predictions of a pair."""
     height, width = valid.shape
     stride = max(1, math.ceil(math.sqrt(height * width / MAX_POINTS)))
     offset = stride // 2

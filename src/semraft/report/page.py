@@ -1,6 +1,7 @@
-"""A page that opens offline and holds all it shows: a template, with our own script and style put in.
+"""Render a template to a self-contained HTML page, with the scripts and styles inlined.
 
-Names come from people and folders: everything is escaped, and the page's policy lets no script run but ours.
+Names come from users and folders, so all values are escaped. The page's content security policy allows only
+the inlined script to run.
 """
 
 import base64
@@ -19,18 +20,18 @@ COMMON = (
     *("report.js", "vendor/uPlot.iife.min.js", "charts.js"),
     *("report.css", "vendor/uPlot.min.css", "charts.css"),
 )
-"""The scripts and styles of every page: values under the pointer, and curves by uPlot 1.6.32."""
+"""The scripts and styles of every page: tooltips, and charts drawn with uPlot 1.6.32."""
 
 
 def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> None:
-    """Writes a page, whole or not at all.
+    """Render a page and write it atomically.
 
-    `template` and the scripts (.js) and styles (.css) in `extra` are files beside this one.
+    `template` and the scripts (.js) and styles (.css) in `extra` are names of files in this package.
     """
     here = Path(__file__).parent
     files = {name: (here / name).read_text(encoding="utf-8") for name in ("vendor/LICENSE", *COMMON, *extra)}
     scripts = [text for name, text in files.items() if name.endswith(".js")]
-    # uPlot's licence asks for its notice in every copy.
+    # uPlot's license requires its notice in every copy.
     script = "\n".join([f"/*\n{files['vendor/LICENSE']}*/", *scripts])
     environment = jinja2.Environment(
         loader=jinja2.FileSystemLoader(here),

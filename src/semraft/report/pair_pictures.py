@@ -1,6 +1,6 @@
-"""Saved pairs as pictures in a page: frames, ground truth, each variant's flow and error on common scales.
+"""Render saved validation pairs: the frames, the ground truth, and each variant's flow and error.
 
-A pair's EPE is the one that its runs wrote.
+The EPE that is shown for a pair is the value that its run logged.
 """
 
 import base64
@@ -20,29 +20,29 @@ from semraft.ops.color import flow_to_color, labels_to_color
 from semraft.report.hover_data import HoverData, make_hover_data
 
 MAX_PAIRS = 12
-"""Pairs of a split whose pictures are shown."""
+"""The maximum number of pairs that are shown per validation set."""
 
 MAX_RUNS = 3
-"""Runs of a single variant whose pictures are shown: more would not fit a page of 8 MB."""
+"""The maximum number of runs that are shown if there is only one variant. It keeps the page below 8 MB."""
 
 MAX_PICTURE_WIDTH_PX = 640
-"""Wider frames are scaled down to this in the page."""
+"""Wider frames are scaled down to this width."""
 
 NO_TRUTH_GREY = 128
-"""Colour of flow and error pictures where there is no ground truth."""
+"""The gray level of pixels without ground truth in flow and error images."""
 
 OCCLUSION_COLORS = [(45, 45, 45), (235, 235, 235)]
-"""Colours of what is visible and of what is not."""
+"""The colors of visible and of occluded pixels."""
 
 AGAINST = "Change in error"
-"""Caption of a picture of differences of error."""
+"""The caption of the image that shows a variant's error minus the error of its reference."""
 
 Shown = tuple[Run, int, str, SavedPair]
-"""A run, the number and name of its variant, and the run's flow of a pair."""
+"""A run, the index and name of its variant, and the pair as that run saved it."""
 
 
 class Picture(NamedTuple):
-    """One image of the page and the text over it."""
+    """An embedded image and its caption."""
 
     caption: str
     uri: str
@@ -50,7 +50,7 @@ class Picture(NamedTuple):
 
 
 class RunPictures(NamedTuple):
-    """One run's flow of a pair, its error, that against its base, and what its other heads found."""
+    """The images of one run for one pair: flow, error, change in error, and the outputs of other heads."""
 
     color: int
     label: str
@@ -58,10 +58,12 @@ class RunPictures(NamedTuple):
 
 
 class PairPictures(NamedTuple):
-    """A validation pair: what all runs were given, and each run's flow and error on common scales in px.
+    """The images of a validation pair: its inputs and ground truth, and the results of each run.
 
-    `is_compared`: a run has a picture against its base. `scores` is the pair's entry in the summary, None
-    where not all runs scored it.
+    Attributes:
+        is_compared: Whether any run has an image of its change in error.
+        scores: The pair's entry in the summary, or None if the runs did not score the pair.
+        difference: The difference in EPE by which the pairs are sorted.
     """
 
     id: str
@@ -78,14 +80,14 @@ class PairPictures(NamedTuple):
 
     @property
     def columns(self) -> int:
-        """Runs side by side where there is room: rows of equal length for the usual numbers of runs."""
+        """The number of runs per row. It gives rows of equal length for common numbers of runs."""
         return {5: 3, 6: 3}.get(len(self.runs), min(len(self.runs), 4))
 
 
 def pair_pictures(runs: Sequence[Run], numbers: dict[str, Any]) -> Iterator[PairPictures]:
-    """Saved pairs with one run of every variant, largest gain first; one pair in memory.
+    """Yield the images of saved pairs, largest gain first, loading one pair at a time.
 
-    Of more than MAX_PAIRS pairs of a split, those with the largest gains and the largest losses are shown.
+    If a validation set has more than MAX_PAIRS saved pairs, only the largest gains and losses are yielded.
     """
     shown = shown_runs(runs)
     scores = {(entry["split"], entry["id"]): entry for entry in numbers["pairs"]}
@@ -127,7 +129,7 @@ def main_comparisons(numbers: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def shown_runs(runs: Sequence[Run]) -> list[tuple[Run, int, str]]:
-    """One run of every variant, of a seed they share where they do; the first few of a single variant."""
+    """Choose one run per variant, preferring a common seed, or the first few runs of a single variant."""
     groups = variants(runs)
     if len(groups) == 1:
         return [(run, 0, name) for name, group in groups.items() for run in group[:MAX_RUNS]]
@@ -140,8 +142,8 @@ def shown_runs(runs: Sequence[Run]) -> list[tuple[Run, int, str]]:
 
 
 def data_uri(image: UInt8[np.ndarray, "H W 3"], kind: Literal["photo", "flat"]) -> str:
-    """An RGB picture as a data URI: `photo` is lossy WebP, `flat` (labels, masks) lossless PNG."""
-    # OpenCV packs PNG fast by default: labels take almost three times this size.
+    """Encode an RGB image as a data URI: lossy WebP for `photo`, lossless PNG for `flat` (labels, masks)."""
+    # With OpenCV's default PNG compression, label images are almost three times as large.
     photo, flat = [cv2.IMWRITE_WEBP_QUALITY, 75], [cv2.IMWRITE_PNG_COMPRESSION, 9]
     suffix, options = (".webp", photo) if kind == "photo" else (".png", flat)
     encoded = cv2.imencode(suffix, np.ascontiguousarray(image[..., ::-1]), options)[1]
@@ -149,19 +151,19 @@ def data_uri(image: UInt8[np.ndarray, "H W 3"], kind: Literal["photo", "flat"]) 
 
 
 def shrink(image: UInt8[np.ndarray, "H W 3"], nearest: bool = False) -> UInt8[np.ndarray, "h w 3"]:
-    """A frame no wider than the page shows it; labels and masks by their nearest pixel."""
+    """Scale an image down to the page size. Use `nearest` for labels and masks."""
     size = _page_size(*image.shape[:2])
     return cv2.resize(image, size, interpolation=cv2.INTER_NEAREST if nearest else cv2.INTER_AREA)
 
 
 def flow_scale_px(pair: SavedPair) -> float:
-    """The flow length that a pair's pictures show fully saturated: above 99 % of the ground truth, in px."""
+    """Return the flow magnitude that gets full color: a round number above 99 % of the ground truth."""
     length = np.linalg.norm(pair.flow_gt[pair.valid].astype(np.float32), axis=-1)
     return _round_scale(length, 0.99)
 
 
 def error_scale_px(pairs: Sequence[SavedPair]) -> float:
-    """The error that all error maps of a pair show as brightest, in px: above 98 % of all runs' errors."""
+    """Return the error that gets the brightest color: a round number above 98 % of all runs' errors."""
     errors = np.concatenate([_error_px(pair)[pair.valid] for pair in pairs])
     return _round_scale(errors[np.isfinite(errors)], 0.98)
 
@@ -169,7 +171,7 @@ def error_scale_px(pairs: Sequence[SavedPair]) -> float:
 def flow_picture(
     flow: Float[np.ndarray, "H W 2"], valid: Bool[np.ndarray, "H W"], max_px: float
 ) -> UInt8[np.ndarray, "h w 3"]:
-    """Flow as colours at page size; a pixel of the page is the mean of the valid pixels under it."""
+    """Render flow as a color image at page size, averaging only valid pixels when scaling down."""
     values, known = _shrink_valid(flow.astype(np.float32), valid)
     picture = flow_to_color(values, known, max_px)
     picture[~known] = NO_TRUTH_GREY
@@ -179,9 +181,10 @@ def flow_picture(
 def error_picture(
     pair: SavedPair, max_px: float, base: SavedPair | None = None
 ) -> UInt8[np.ndarray, "h w 3"]:
-    """Endpoint error at page size: black at 0, yellow at `max_px` and beyond, grey without ground truth.
+    """Render the endpoint error at page size: black at 0, yellow from `max_px`, gray without ground truth.
 
-    With `base`, error minus base's error: blue where smaller, orange where larger, near black at 0.
+    If `base` is given, render the error minus the base's error instead: blue where it is smaller, orange
+    where it is larger, and nearly black at 0.
     """
     error = _error_px(pair) if base is None else _error_px(pair) - _error_px(base)
     shrunk, known = _shrink_valid(error[..., None], pair.valid)
@@ -191,16 +194,16 @@ def error_picture(
 
 
 def error_colors(fraction: Float32[np.ndarray, "H W"]) -> UInt8[np.ndarray, "H W 3"]:
-    """The colours of the error scale (inferno: ordered in lightness, also for the colour-blind), RGB."""
+    """Map values from 0 to 1 to the RGB colors of inferno, a color map that suits color-blind readers."""
     level = (np.nan_to_num(fraction, nan=1.0).clip(0, 1) * 255).round().astype(np.uint8)
     return np.ascontiguousarray(cv2.applyColorMap(level, cv2.COLORMAP_INFERNO)[..., ::-1])
 
 
 def change_colors(fraction: Float32[np.ndarray, "H W"]) -> UInt8[np.ndarray, "H W 3"]:
-    """The colours of the scale of differences: -1 light blue, 0 near black, 1 light orange, RGB."""
+    """Map values from -1 to 1 to RGB colors, from light blue through nearly black to light orange."""
     ends = np.array([[122, 200, 255], [16, 17, 20], [255, 158, 92]], dtype=np.float32)
     level = np.nan_to_num(fraction, nan=1.0).clip(-1, 1)
-    weight = np.sqrt(np.abs(level))[..., None]  # Most differences are small: they must not all be black.
+    weight = np.sqrt(np.abs(level))[..., None]  # The square root keeps small differences visible.
     mixed = np.where(level[..., None] < 0, ends[0], ends[2]) * weight + ends[1] * (1 - weight)
     return np.asarray(mixed.round(), dtype=np.uint8)
 
@@ -215,8 +218,8 @@ def _pair_pictures(
     given = [
         encode_photo("Frame 1", shrink(shown.image1)),
         encode_photo("Frame 2", shrink(shown.image2)),
-        encode_photo("Ground truth", truth, f"{100 * shown.valid.mean():.0f} % known"),
-        *_masks(first, {"Labels of frame 1": shown.labels1, "Not visible in frame 2": shown.occluded1}),
+        encode_photo("Ground truth", truth, f"{100 * shown.valid.mean():.0f} % valid"),
+        *_masks(first, {"Labels of frame 1": shown.labels1, "Occluded in frame 2": shown.occluded1}),
     ]
     runs = []
     for run, color, variant, pair in saved:
@@ -253,17 +256,17 @@ def encode_photo(caption: str, image: UInt8[np.ndarray, "H W 3"], detail: str = 
 
 
 def _masks(run: Run, masks: Mapping[str, Shaped[np.ndarray, "H W"] | None]) -> Iterator[Picture]:
-    """Pictures of labels and of occlusion by their captions; none where there is no such array."""
+    """Render label maps and occlusion masks, given by caption, and skip those that are None."""
     for caption, mask in masks.items():
         if mask is not None:
             is_mask = mask.dtype == bool
             colors = OCCLUSION_COLORS if is_mask else [color for _, color in _classes(run)]
             picture = shrink(labels_to_color(mask.astype(np.uint8), np.array(colors, np.uint8)), nearest=True)
-            yield Picture(caption, data_uri(picture, "flat"), "light" if is_mask else "")
+            yield Picture(caption, data_uri(picture, "flat"), "light pixels" if is_mask else "")
 
 
 def _classes(run: Run) -> list[tuple[str, tuple[int, ...]]]:
-    """Name and colour of each of the 256 labels: as the run recorded its classes, else by hue."""
+    """Return the name and color of all 256 labels, generating those that the run did not record."""
     hues = [colorsys.hsv_to_rgb(label * 0.618 % 1, 0.55, 0.8) for label in range(255)]
     table = [(f"class {label}", tuple(round(255 * part) for part in hue)) for label, hue in enumerate(hues)]
     table.append(("ignored", (24, 24, 24)))
@@ -280,7 +283,7 @@ def _error_px(pair: SavedPair) -> Float32[np.ndarray, "H W"]:
 def _shrink_valid(
     values: Float32[np.ndarray, "H W C"], valid: Bool[np.ndarray, "H W"]
 ) -> tuple[Float32[np.ndarray, "h w C"], Bool[np.ndarray, "h w"]]:
-    """Means over valid pixels only: sparse ground truth must not fade into what surrounds it."""
+    """Scale values down by averaging only valid pixels, so that sparse ground truth does not fade."""
     size = _page_size(*valid.shape)
     kept = np.where(valid[..., None], values, 0).astype(np.float32)
     share = cv2.resize(valid.astype(np.float32), size, interpolation=cv2.INTER_AREA)
@@ -294,7 +297,7 @@ def _page_size(height: int, width: int) -> tuple[int, int]:
 
 
 def _round_scale(lengths: Float32[np.ndarray, " N"], share: float) -> float:
-    """The next of 1, 2, 3, 5 times a power of ten above this share of some lengths; 1 without any."""
+    """Round a quantile of the lengths up to 1, 2, 3 or 5 times a power of ten. Return 1 for no lengths."""
     value = float(np.quantile(lengths, share)) if lengths.size else 1.0
     size = 10.0 ** math.floor(math.log10(max(value, 0.1)))
     return next(size * factor for factor in (1, 2, 3, 5, 10) if size * factor >= value)

@@ -1,4 +1,4 @@
-// Pairs: two layers side by side under a slider or in turn, and flow and error under the pointer as numbers.
+// The pair viewer compares two images with a slider or by flickering, and shows the flow and error under the pointer.
 
 const FLICKER_MS = 450;
 
@@ -91,7 +91,7 @@ class Pair {
     this.at = [row, column];
     this.fields ??= decodeFields(this.details, this.grid, this.coding);
     const values = await this.fields;
-    if (this.at[0] !== row || this.at[1] !== column) return; // The pointer has moved on.
+    if (this.at[0] !== row || this.at[1] !== column) return; // The pointer moved while the fields were decoded.
     const { rows, columns, stride, offset, size, names } = this.grid;
     const [y, x] = [offset + row * stride, offset + column * stride];
     const read = (plane) => values[(plane * rows + row) * columns + column];

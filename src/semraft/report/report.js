@@ -1,5 +1,5 @@
 "use strict";
-// Without scripts the page has all its tables and pictures; scripts add values under the pointer, zoom and sliders.
+// Shared helpers and tooltips. All tables and images work without scripts, which only add tooltips, zoom and sliders.
 
 function make(tag, properties) {
   return Object.assign(document.createElement(tag), properties);

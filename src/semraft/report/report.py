@@ -1,6 +1,6 @@
-"""One HTML page that compares runs: it opens offline, and holds everything it shows.
+"""Write a self-contained HTML page that compares runs.
 
-Numbers come from the summary, caveats, curves and pictures from the files beside this one.
+The numbers come from the summary. The other modules of this package provide caveats, curves and images.
 """
 
 from collections.abc import Iterator, Sequence
@@ -28,20 +28,22 @@ from semraft.report.page import write_html
 from semraft.report.pair_pictures import MAX_PAIRS, change_colors, data_uri, error_colors, pair_pictures
 from semraft.report.tables import Table, tables
 from semraft.report.terminal import final_table as final_table
+from semraft.report.terminal import unbroken
 from semraft.runs.directory import scalar_name
 from semraft.runs.find import find_runs
 
 EXTREMES = 5
-"""Number of the largest gains, and of the largest losses, of single pairs that are listed."""
+"""The number of pairs that are listed with the largest gains, and with the largest losses."""
 
 MAX_COLUMNS = 5
 """A table with one column per variant is split after this many variants, so that it fits on the page."""
 
 VALIDATION_CURVES = ("epe", "fl", "1px", "epe_moving", "epe_occluded", "epe_boundary")
-"""Metrics with a curve for every validation split, under the name that trackers have for it."""
+"""The metrics that get a chart for every validation set. The charts have the same titles as in TensorBoard.
+"""
 
 TRAINING_CURVES = ("total_loss", "flow_loss", "epe", "1px", "gradient_norm", "learning_rate")
-"""Metrics with a training curve, besides every other loss."""
+"""The training metrics that get a chart, in addition to all logged losses."""
 
 
 def write_report(
@@ -86,7 +88,7 @@ def _runs_in(path: Path) -> list[Path]:
 
 def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
     known = {split for run in runs for split in (*run.splits, *run.pair_files)}
-    if unknown := set(splits) - known:  # A typing error must not publish the pictures.
+    if unknown := set(splits) - known:  # A typo must not cause the images to be published.
         there = ", ".join(sorted(known)) or "none"
         raise ValueError(f"--without-pictures: no run has the split {min(unknown)!r}; they have {there}")
     return [
@@ -96,7 +98,7 @@ def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
 
 
 def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
-    """Writes the page of runs and their summary; every number of its tables is one of the summary's."""
+    """Write the HTML page for runs and their summary. Every number in its tables comes from the summary."""
     ramp = np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(8, 0)
     groups, found = variants(runs), tables(numbers)
     marks = [
@@ -108,6 +110,7 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
     values = {
         "setting": short_setting,
         "metric_label": metric_label,
+        "unbroken": unbroken,
         "outcomes": OUTCOMES,
         "max_columns": MAX_COLUMNS,
         "forest": forest,
@@ -145,7 +148,7 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
 
 
 def _extreme_pairs(numbers: dict[str, Any]) -> Iterator[tuple[str, str, list[dict[str, Any]]]]:
-    """Split, variant, and the pairs with the variant's largest gains and losses, largest gain first."""
+    """Yield the split, the variant, and the pairs with its largest gains and losses, largest gain first."""
     for split in numbers["splits"]:
         for variant in numbers["against"]:
             entries = [e for e in numbers["pairs"] if e["split"] == split and variant in e["difference"]]
@@ -163,7 +166,7 @@ def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Ite
 
 
 def _validation_charts(groups: dict[str, list[Run]], table: Table, marks: Sequence[Mark]) -> Iterator[Chart]:
-    # `kitti-epe` is a mean over pairs, as RAFT has it.
+    # `kitti-epe` is a mean over pairs, as in RAFT's evaluation.
     further = ("epe_image_mean",) if table.split.startswith("kitti") else ()
     for metric in dict.fromkeys((table.deciding, *further, *VALIDATION_CURVES)):
         curves = step_curves(groups, table.split, metric)
@@ -175,13 +178,14 @@ def _validation_charts(groups: dict[str, list[Run]], table: Table, marks: Sequen
 
 
 def _short(value: Any) -> str:
-    """A value of the environment for a table: a commit or fingerprint by its first characters."""
+    """Format an environment value for a table, abbreviating commit hashes and fingerprints."""
     text = "-" if value is None else str(value)
     return text if len(text) <= 30 else f"{text[:12]}…{text[-8:] if text.endswith('+changes') else ''}"
 
 
 def _data_rows(runs: Sequence[Run]) -> list[tuple[str, ...]]:
-    """One row for each data set as runs recorded it: name, use, pairs, problems, fingerprint, which runs."""
+    """Return one row per recorded dataset: name, use, pairs, problems, fingerprint, and the runs that used
+    it."""
     rows: dict[tuple[str, ...], list[str]] = {}
     for run in runs:
         data = run.environment.get("data", {})

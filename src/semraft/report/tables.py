@@ -1,4 +1,4 @@
-"""The tables of results that the page and the terminal show, made of a summary's numbers and no others."""
+"""Build the result tables of the HTML page and the terminal from a summary."""
 
 import math
 from collections.abc import Collection, Mapping, Sequence
@@ -9,15 +9,17 @@ from semraft.analysis.variants import format_value, is_compared, lower_is_better
 from semraft.metrics import ALL, METRICS, OF_HEADS, STRATA, split_metric_name
 
 KEY_METRICS = ("epe", "epe_image_mean", "epe_moving", "1px", "3px", "5px", "fl", "wauc", *OF_HEADS)
-"""The columns of the table of results, where a run has them; every other metric is told by stratum."""
+"""The columns of the result table, after the deciding metric. Other metrics are shown by region."""
 
 
 class Row(NamedTuple):
-    """One line of a table of results: a variant (its run, or the mean over its seeds), or one of its runs.
+    """One row of a result table: either a variant, averaged over its seeds, or one of its runs.
 
-    `best` are the metrics in which no other variant reads better. `differences` are against the reference
-    variant, over common seeds; none where there are none. `spread` is the standard deviation over seeds. A
-    run is not `counted` where its seed is another one's duplicate.
+    Attributes:
+        counted: False for a run that duplicates another seed.
+        spread: The standard deviation of each metric over seeds.
+        best: The metrics in which no other variant is better after rounding.
+        differences: The differences from the reference variant, over the seeds that both share.
     """
 
     variant: str
@@ -32,12 +34,12 @@ class Row(NamedTuple):
     differences: Mapping[str, float] = {}
 
     def text(self, metric: str) -> str:
-        """A number as the report writes it, "-" where there is none."""
+        """Format the value of a metric, or return "-" if it is missing."""
         return format_value(metric, self.metrics.get(metric, math.nan))
 
 
 class Table(NamedTuple):
-    """The final numbers of one validation split: every metric that some run has, the key metrics first."""
+    """The final scores on one validation set. `metrics` lists every metric of any run, key metrics first."""
 
     split: str
     pairs: int | None
@@ -48,16 +50,16 @@ class Table(NamedTuple):
 
     @property
     def key_metrics(self) -> list[str]:
-        """The columns of the table of results."""
+        """The columns of the result table."""
         return [metric for metric in self.metrics if metric in (self.deciding, *KEY_METRICS)]
 
     @property
     def variant_rows(self) -> list[Row]:
-        """One row for each variant."""
+        """The rows of the variants, without the rows of single runs."""
         return [row for row in self.rows if row.is_variant]
 
     def by_stratum(self) -> dict[str, dict[str, str]]:
-        """Metric -> stratum -> full name, for the metrics that some run has by stratum, in table order."""
+        """Return the full metric names by metric and region, for the metrics that have several regions."""
         found: dict[str, dict[str, str]] = {}
         for name in filter(is_compared, self.metrics):
             metric, stratum = split_metric_name(name)
@@ -72,7 +74,7 @@ class Table(NamedTuple):
 
 
 def tables(numbers: dict[str, Any]) -> list[Table]:
-    """The tables of results of a summary, one for each split."""
+    """Return one result table for each validation set of a summary."""
     return [_table(numbers, split) for split in numbers["splits"]]
 
 
@@ -114,7 +116,7 @@ def _known(values: dict[str, float | None]) -> dict[str, float]:
 
 
 def _best(metric: str, means: Sequence[dict[str, Any]]) -> list[str]:
-    """The variants whose mean reads best as written; nothing where fewer than two have a number."""
+    """Return the variants with the best rounded mean, or an empty list if fewer than two have a value."""
     values = _known({mean["variant"]: mean["metrics"].get(metric) for mean in means})
     if not is_compared(metric) or len(values) < 2:
         return []

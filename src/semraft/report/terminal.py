@@ -4,6 +4,7 @@ import textwrap
 from collections.abc import Sequence
 from typing import Any
 
+from semraft.analysis.conclusion import OUTCOMES
 from semraft.analysis.runs import Run
 from semraft.report.caveats import caveats
 from semraft.report.tables import Table, tables
@@ -25,16 +26,21 @@ def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
     blocks = ["\n".join(_wrap(text, f"{label}:".ljust(10)) for label, text in opening.items() if text)]
     found = tables(numbers)
     for table in found:
-        for result in verdict["results"]:
-            if result["split"] == table.split:
-                lines = [_wrap(result["text"], "- "), _wrap(result["elsewhere"], "  ")]
-                blocks.append("\n".join(filter(None, lines)))
+        blocks += [_format_result(result) for result in verdict["results"] if result["split"] == table.split]
         blocks.append(_format_table(table, with_runs=not compares))
     if not found:
         blocks.append("No validation yet.")
     if warnings := [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]:
         blocks.append("\n".join(warnings))
     return "\n\n".join(blocks)
+
+
+def _format_result(result: dict[str, Any]) -> str:
+    outcome = OUTCOMES[result["reason"] or result["state"]]
+    title = f"{result['variant']} against {result['against']} on {result['split']}: {outcome}"
+    return "\n".join(
+        [title, *(_wrap(result[part], "  ") for part in ("evidence", "elsewhere") if result[part])]
+    )
 
 
 def _format_table(table: Table, with_runs: bool) -> str:
@@ -55,11 +61,15 @@ def _format_table(table: Table, with_runs: bool) -> str:
     return "\n".join([title, *lines])
 
 
+def unbroken(text: str) -> str:
+    """Join numbers to their units with no-break spaces, so that a line is never wrapped between them."""
+    return text.replace(" %", f"{_NO_BREAK}%").replace(" px", f"{_NO_BREAK}px")
+
+
 def _wrap(text: str, prefix: str) -> str:
-    """Wrap a sentence with a hanging indent, without separating a number from its unit."""
-    joined = text.replace(" %", f"{_NO_BREAK}%").replace(" px", f"{_NO_BREAK}px")
+    """Wrap a sentence with a hanging indent."""
     wrapped = textwrap.fill(
-        joined,
+        unbroken(text),
         WIDTH,
         initial_indent=prefix,
         subsequent_indent=" " * len(prefix),

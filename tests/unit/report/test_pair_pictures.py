@@ -114,7 +114,7 @@ def test_every_run_of_a_pair_stands_side_by_side(tmp_path: Path) -> None:
     first, second = pair_pictures(runs, compare(runs, {}, "world-base"))
     assert (first.id, second.id) == IDS
     assert (first.split, first.columns) == (SPLIT, 2)
-    captions = ["Frame 1", "Frame 2", "Ground truth", "Labels of frame 1", "Not visible in frame 2"]
+    captions = ["Frame 1", "Frame 2", "Ground truth", "Labels of frame 1", "Occluded in frame 2"]
     assert [shown.caption for shown in first.given] == captions
     assert first.classes == [("road", "#804080"), ("car", "#00008e")]
     assert [(run.color, run.label, run.pictures[1].detail) for run in first.runs] == [

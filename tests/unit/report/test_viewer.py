@@ -51,7 +51,7 @@ def test_flow_files_are_shown_as_color_images(tmp_path, name, encoding):
     assert page.outline == [("h1", tmp_path.name), ("h2", "Flow"), ("h2", "Images")]
     assert page.text.index(name) < page.text.index("Images") < page.text.index("photo.png")
     content, kind = file_for_browser(Pages(tmp_path).file(f"/{name}"))
-    image = cv2.imdecode(np.frombuffer(content, np.uint8), cv2.IMREAD_COLOR)[..., ::-1]
+    image = cv2.imdecode(np.frombuffer(content, np.uint8), cv2.IMREAD_COLOR)[..., ::-1].astype(int)
     assert kind == "image/png"
     assert image[5, 5] == pytest.approx((255, 0, 0), abs=5)
     assert image[5, 30] == pytest.approx((0, 209, 255), abs=15)
