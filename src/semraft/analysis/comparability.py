@@ -1,7 +1,8 @@
-"""Comparable runs: one protocol, seeds that really differ, variants that share their data.
+"""Check that runs are comparable: they share a protocol, their seeds differ, and their variants are paired.
 
-The study this project started from had three seeds that were one. A run's environment.json has fingerprints
-of its weights, sample order and first batches; runs without them are compared all the same, and named.
+A bug can make runs with different seeds identical, as happened in the original study. The environment.json of
+each run therefore has fingerprints of its initial weights, sample order and first batches. Runs without
+fingerprints are still compared, and the report lists them.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -15,11 +16,11 @@ FINGERPRINTS = {
     "sample_order": "sample order",
     "first_batches": "first batches",
 }
-"""Name of a fingerprint in environment.json -> its name in the report."""
+"""The label in the report for each fingerprint in environment.json."""
 
 
 class DuplicateSeed(NamedTuple):
-    """A run that is no replicate: it shares the fingerprints `same` with the run of an earlier seed, `of`."""
+    """A run that is not a replicate, because it shares the fingerprints `same` with the earlier seed `of`."""
 
     variant: str
     seed: int
@@ -28,7 +29,7 @@ class DuplicateSeed(NamedTuple):
 
 
 class UnpairedRun(NamedTuple):
-    """A run that is not paired with the run of its seed: the fingerprints `differs` should be the same."""
+    """A run that is not paired with its reference run, because the fingerprints in `differs` do not match."""
 
     variant: str
     seed: int
@@ -36,9 +37,9 @@ class UnpairedRun(NamedTuple):
 
 
 def find_duplicate_seeds(groups: Mapping[str, Sequence[Run]]) -> Iterator[DuplicateSeed]:
-    """Seeds of a variant that repeat an earlier seed, in whole or in part.
+    """Yield the seeds of each variant that fully or partly repeat an earlier seed.
 
-    Weights that come from a file are the same for every seed, and no sign of a duplicate.
+    Initial weights that are loaded from a file are the same for every seed and do not indicate a duplicate.
     """
     for variant, runs in groups.items():
         counted: list[Run] = []
@@ -53,9 +54,9 @@ def find_duplicate_seeds(groups: Mapping[str, Sequence[Run]]) -> Iterator[Duplic
 def find_unpaired_runs(
     groups: Mapping[str, Sequence[Run]], references: Mapping[str, str]
 ) -> Iterator[UnpairedRun]:
-    """Runs whose partner saw other batches or began elsewhere though their settings agree.
+    """Yield the runs that have other batches or initial weights than their reference, despite equal settings.
 
-    The partner is the run of the same seed of the variant that `references` names.
+    The reference is the run with the same seed of the variant that `references` names.
     """
     for variant, reference in references.items():
         partners = {run.seed: run for run in groups.get(reference, ())}
@@ -65,15 +66,15 @@ def find_unpaired_runs(
 
 
 def without_fingerprints(runs: Sequence[Run]) -> list[str]:
-    """The names of runs that did not record what they started from."""
+    """Return the names of the runs that lack a fingerprint."""
     return [run.name for run in runs if not FINGERPRINTS.keys() <= run.fingerprints.keys()]
 
 
 def refuse_extended(run: Run) -> None:
-    """Refuses a run of a study that was trained for more steps than its study has.
+    """Check that a run of a study was not trained for more steps than the study specifies.
 
     Raises:
-        ValueError: It was.
+        ValueError: The run was extended.
     """
     if extensions := run.environment.get("extensions"):
         raise ValueError(
@@ -83,12 +84,12 @@ def refuse_extended(run: Run) -> None:
 
 
 def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> None:
-    """Refuses runs that differ in a field or in data that all should share.
+    """Check that runs agree in the settings and the data that they should share.
 
-    `protocol` has configuration fields ("optim.steps") and the values that every run must have.
+    `protocol` maps configuration fields, such as `optim.steps`, to the value that every run must have.
 
     Raises:
-        ValueError: A field differs, or the data trained or validated on, or the step of the last validation.
+        ValueError: The runs differ in a field, in their data, or in the step of their last validation.
     """
     for run in runs:
         refuse_extended(run)
@@ -96,22 +97,20 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
             # A run records the value that `auto` was resolved to.
             if field in run.config and expected != "auto" and run.config[field] != expected:
                 raise ValueError(
-                    f"{run.path} is of another protocol: {field} is {run.config[field]}, expected {expected}"
+                    f"{run.path} has another protocol: {field} is {run.config[field]}, expected {expected}"
                 )
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         if not comparable(runs, split):
             raise ValueError(
-                f"the runs differ in pairs, data or step of their last validation on {split}: not comparable"
+                f"cannot compare the runs: their last validations on {split} differ in pairs, data or step"
             )
     for name, found in training_data(runs).items():
         if len(found) > 1:
-            raise ValueError(
-                f"the training data called {name} is not the same in {' and '.join(found.values())}"
-            )
+            raise ValueError(f"the training dataset {name} differs between {' and '.join(found.values())}")
 
 
 def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
-    """Name of a data set -> its fingerprints, each with the first run that was trained on it."""
+    """Return the fingerprints found for each training dataset, each with the first run that has it."""
     found: dict[str, dict[str, str]] = {}
     for run in runs:
         for entry in run.environment.get("data", {}).get("train", []):
@@ -121,7 +120,7 @@ def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
 
 
 def training_set_name(run: Run, name: str) -> str:
-    """The name of a run's training set, with its number of pairs where the run limits it on purpose."""
+    """Return the name of a training dataset, with the number of pairs if the run limits it."""
     pairs = run.config.get("data.train_pairs")
     return f"{name} ({pairs} pairs)" if pairs else name
 
@@ -140,7 +139,7 @@ def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
 
 
 def _unshared(run: Run, partner: Run) -> Iterator[str]:
-    """Fingerprints that differ though all settings that they depend on agree."""
+    """Yield the fingerprints that differ although all settings that they depend on are equal."""
     fields = (
         {*run.config, *partner.config} - SAME_VARIANT_FIELDS - {"data.validation", "data.validation_pairs"}
     )

@@ -1,4 +1,4 @@
-"""One variant against base on one split: every metric's difference over seeds, scenes and training."""
+"""Compare one variant with its reference on one validation set, over seeds, scenes and training steps."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -13,18 +13,18 @@ from semraft.analysis.statistics import Estimate, Interval, Sums, pooled
 from semraft.analysis.variants import is_compared, lower_is_better
 
 EFFECTS_PCT = (2, 5, 10)
-"""Effects, in per cent of base's mean, for which the number of seeds needed is given."""
+"""The effects, in percent of the reference's mean, for which the required number of seeds is reported."""
 
 DIGITS = 9
-"""Significant digits of what is computed here: beyond them, libraries and machines differ."""
+"""The significant digits that are kept. Further digits differ between libraries and machines."""
 
 
 def compare_variant(
     variant: str, base: str, split: str, pairs: Sequence[tuple[Run, Run]]
 ) -> Iterator[dict[str, Any]]:
-    """The comparisons of a variant, one a metric: over seeds, over scenes, over training.
+    """Yield one comparison per metric, with its statistics over seeds, scenes and training steps.
 
-    `pairs` are its runs, each with base's run of the same seed.
+    `pairs` holds each run of the variant together with the base run of the same seed.
     """
     pairs = [(run, other) for run, other in pairs if split in run.splits and split in other.splits]
     finals = [run.final(split)[1] for pair in pairs for run in pair]
@@ -65,19 +65,19 @@ def compare_variant(
 
 
 def number(value: float) -> float | None:
-    """A computed number as it is written down; None for what JSON does not have."""
+    """Round a number for summary.json. NaN and infinity become None, because JSON cannot store them."""
     return float(f"{value:.{DIGITS}g}") if math.isfinite(value) else None
 
 
 def _numbers(found: Estimate | Interval, column: int | tuple[()], *names: str) -> dict[str, float | None]:
-    """Some numbers of one metric by their names; column () where there is one metric alone."""
+    """Return the named fields of one metric. Pass `()` as the column if the fields are scalars."""
     return {name: number(getattr(found, name)[column]) for name in names}
 
 
 def _over_scenes(
     pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
 ) -> Iterator[dict[str, Any]]:
-    """Per metric, what needs numbers by scene; None where there are none."""
+    """Yield the statistics over scenes of each metric. They are None if there are no per-scene scores."""
     names = ("scenes", "crossed", "smallest_visible", "without_best_scene", "probability")
     unknown: dict[str, Any] = dict.fromkeys(names)
     found = scene_sums([run for pair in pairs for run in pair], split, metrics)
@@ -90,7 +90,7 @@ def _over_scenes(
     interval = statistics.difference_over_scenes(variant, base, parts, draws)
     crossed = statistics.crossed_interval(variant, base, parts)
     best, rest = statistics.without_best_scene(variant, base, parts)
-    # How often a run of the variant beats one of base on a scene.
+    # The probability that a run of the variant beats a run of the base on a scene.
     sign = np.array([1.0 if lower_is_better(metric) else -1.0 for metric in metrics])
     chance = statistics.probability_of_improvement(*(sign * pooled(runs, parts) for runs in (variant, base)))
     chances, alone = Sums(np.nan_to_num(chance), np.isfinite(chance).astype(np.float64)), np.eye(len(metrics))
@@ -115,10 +115,10 @@ def _over_scenes(
 def _over_training(
     pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
 ) -> Iterator[dict[str, Any]]:
-    """Per metric: `first_credible` and `area`, over the steps that all runs were validated at."""
+    """Yield `first_credible` and `area` of each metric, over the steps at which all runs were validated."""
     logged = [[run.logged[split] for run in pair] for pair in pairs]
     shared = set.intersection(*({*rows} for pair in logged for rows in pair))
-    steps = sorted(shared - {0})  # Before the first step all runs from given weights are the same.
+    steps = sorted(shared - {0})  # At step 0, all runs from the same weights are identical.
     for metric in metrics:
         curves = np.array(
             [[[rows[step].get(metric, math.nan) for step in steps] for rows in pair] for pair in logged]

@@ -1,6 +1,7 @@
-"""Run directories as values: configuration, logged metrics, health and saved pairs.
+"""Load run directories: configuration, logged metrics, health and saved pairs.
 
-Reads files only and never imports torch. Runs are compared in comparability.py and paired_effects.py.
+This module only reads files and never imports torch. Runs are compared in comparability.py and
+paired_effects.py.
 """
 
 import math
@@ -30,17 +31,20 @@ from semraft.storage.npz import read_npz
 from semraft.storage.records import DamagedFile, read_json, read_lines, read_table, validate_schema
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")
-"""Metrics that are pooled by the condition of the scene: night, fog, rain."""
+"""The metrics that are also pooled by scene condition, such as night, fog or rain."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Run:
-    """The contents of one run directory; of an interrupted run, those written before it stopped.
+    """The contents of a run directory. For an interrupted run, this is what was written before it stopped.
 
-    `config` is flat ("optim.batch" -> 6). `logged` is split -> step -> metric -> value, in order of steps.
-    `per_sample` is (split, pair id) -> metric -> value, of the last evaluation, and `scenes` each such pair's
-    scene. `verdict` is the content of verdict.json, empty without that file. `notes` are sentences on files
-    that could not be read.
+    Attributes:
+        config: The configuration with dotted keys, such as `optim.batch`.
+        logged: The logged values by split, step and metric, with the steps in ascending order.
+        per_sample: The metrics of the last evaluation, by (split, pair id).
+        scenes: The scene of each pair in `per_sample`.
+        verdict: The content of verdict.json, or an empty dictionary if there is no such file.
+        notes: Messages about files that could not be read.
     """
 
     path: Path
@@ -59,46 +63,47 @@ class Run:
 
     @property
     def name(self) -> str:
-        """The folder's own name."""
+        """The name of the run directory."""
         return self.path.resolve().name
 
     @property
     def splits(self) -> tuple[str, ...]:
-        """The validation splits that were scored at least once."""
+        """The validation sets that were evaluated at least once."""
         return tuple(split for split in self.logged if split != "train")
 
     @property
     def last_step(self) -> int:
-        """The last step that anything was logged at, 0 before the first."""
+        """The last logged step, or 0 if nothing has been logged."""
         return max((step for rows in self.logged.values() for step in rows), default=0)
 
     @property
     def fingerprints(self) -> dict[str, str]:
-        """Fingerprints of the weights, the order of samples and the first batches, where recorded."""
+        """The recorded fingerprints of the initial weights, the sample order and the first batches."""
         return dict(self.environment.get("fingerprints", {}))
 
     def final(self, split: str) -> tuple[int, dict[str, float]]:
-        """The step and the numbers of the last evaluation of a split; (0, {}) if there was none."""
+        """Return the step and metrics of a split's last evaluation, or (0, {}) if there was none."""
         rows = self.logged.get(split)
         return next(reversed(rows.items())) if rows else (0, {})
 
     def curve(
         self, split: str, metric: str
     ) -> tuple[Float64[np.ndarray, " points"], Float64[np.ndarray, " points"]]:
-        """Steps and values of one metric, where it was logged."""
+        """Return the steps at which a metric was logged, and its values at these steps."""
         points = [(step, row[metric]) for step, row in self.logged.get(split, {}).items() if metric in row]
         steps, values = zip(*points, strict=True) if points else ((), ())
         return np.array(steps, dtype=np.float64), np.array(values, dtype=np.float64)
 
     def validation(self, split: str) -> dict[str, Any]:
-        """The record of a split's validation draw: `ids` and `fingerprint`."""
+        """Return the record of which pairs a split was validated on: their `ids` and their `fingerprint`."""
         draw = self.environment.get("data", {}).get("validation", {}).get(split, {})
-        return {name: value for name, value in draw.items() if name != "trained_on"}  # That is the run's own.
+        # `trained_on` describes the run, not the validation set.
+        return {name: value for name, value in draw.items() if name != "trained_on"}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SavedPair:
-    """A validation pair as one run saved it: the data and this run's flow. None: not known to the data."""
+    """A validation pair with the flow that one run predicted. Fields that the dataset lacks are None."""
 
     id: str
     image1: UInt8[np.ndarray, "H W 3"]
@@ -109,16 +114,17 @@ class SavedPair:
     labels1: UInt8[np.ndarray, "H W"] | None = None
     occluded1: Bool[np.ndarray, "H W"] | None = None
     found_labels1: UInt8[np.ndarray, "H W"] | None = None
-    """Labels decoded by the network, and its occlusion; None without such a head."""
+    """The labels that the network predicted. This and `found_occluded1` are None without the matching head.
+    """
     found_occluded1: Bool[np.ndarray, "H W"] | None = None
 
 
 def load_run(path: Path) -> Run:
-    """Reads one run directory.
+    """Load a run directory.
 
     Raises:
-        ValueError: A file that a run directory has is missing.
-        DamagedFile: One does not hold what it should.
+        ValueError: A required file is missing.
+        DamagedFile: A file is corrupt.
     """
     for name in (CONFIG, ENVIRONMENT):
         if not (path / name).is_file():
@@ -133,7 +139,7 @@ def load_run(path: Path) -> Run:
             pair_files.setdefault(file.parent.name, []).append(file)
         else:
             torn.append(str(file.relative_to(path)))
-    notes = [f"{part} is torn and was ignored" for part in torn]
+    notes = [f"{part} is incomplete and was ignored" for part in torn]
     per_sample, scenes = _read_per_sample(path / PER_SAMPLE)
     logged = _by_split(lines[METRICS].records)
     for split, steps in logged.items():
@@ -153,7 +159,7 @@ def load_run(path: Path) -> Run:
         verdict=dict(read_json(path / VERDICT, VerdictFile)) if (path / VERDICT).is_file() else {},
         pair_files=pair_files,
         skipped=lines[SKIPPED].records,
-        notes=notes if logged else [*notes, "nothing was logged yet"],
+        notes=notes if logged else [*notes, "nothing has been logged yet"],
     )
 
 
@@ -165,7 +171,7 @@ class Cause(NamedTuple):
 
 
 class Health(NamedTuple):
-    """The state of a run, the first step at which something was wrong, and likely causes."""
+    """The state of a run, the first step at which something went wrong, and the likely causes."""
 
     run: str
     state: str
@@ -174,7 +180,7 @@ class Health(NamedTuple):
 
 
 def health_of(run: Run) -> Health:
-    """The state in verdict.json; without one, whether losses were finite and the run came to its end."""
+    """Return the health recorded in verdict.json, or else whether the run finished with finite losses."""
     if run.verdict:
         found = run.verdict.get("causes") or ()
         causes = [Cause(cause["name"].replace("-", " "), cause.get("evidence", "")) for cause in found]
@@ -186,7 +192,7 @@ def health_of(run: Run) -> Health:
 
 
 def broken_losses(run: Run) -> Iterable[tuple[str, int, int]]:
-    """Losses of training that were not finite: name, first such step, and at how many logged steps."""
+    """Yield each training loss that was not finite, with the first such step and the number of such steps."""
     logged = run.logged.get("train", {})
     for loss in dict.fromkeys(name for row in logged.values() for name in row if name.endswith("loss")):
         if steps := [step for step, row in logged.items() if not math.isfinite(row.get(loss, 0.0))]:
@@ -194,17 +200,17 @@ def broken_losses(run: Run) -> Iterable[tuple[str, int, int]]:
 
 
 def load_pair(path: Path) -> SavedPair:
-    """Reads one saved validation pair.
+    """Load a saved validation pair.
 
     Raises:
-        DamagedFile: No such file, or an array that is missing or of another kind.
+        DamagedFile: The file or one of its arrays is missing, or an array has the wrong type or shape.
     """
     arrays = read_npz(path, PAIR_LAYOUT, may_lack=PAIR_MAY_LACK)
     return SavedPair(**arrays | {"id": str(arrays["id"])})
 
 
 def _by_split(rows: list[dict[str, Any]]) -> dict[str, dict[int, dict[str, float]]]:
-    """Later lines win: a resumed run logs the steps after its last checkpoint a second time."""
+    """Group log lines by split and step. Later lines win, because a resumed run logs some steps again."""
     logged: dict[str, dict[int, dict[str, float]]] = {}
     for row in rows:
         values = {
@@ -217,10 +223,10 @@ def _by_split(rows: list[dict[str, Any]]) -> dict[str, dict[int, dict[str, float
 
 
 def _add_conditions(rows: Mapping[str, dict[str, float]], final: dict[str, float]) -> None:
-    """Adds metrics by scene condition, as `epe_condition_night`, to the rows of a split and to its metrics.
+    """Add metrics by scene condition, such as `epe_condition_night`, to a split's rows and final metrics.
 
-    `rows` are by pair id. A run logs no such metrics: they are pooled here. Nothing is added where the rows
-    do not pool to the final EPE: they are of another evaluation.
+    `rows` maps pair ids to their metrics. Runs do not log these metrics, so they are pooled here. Nothing is
+    added if the rows do not pool to the final EPE, which means that they come from another evaluation.
     """
     if not math.isclose(_pooled(rows.values(), "epe"), final.get("epe", math.nan), rel_tol=1e-6):
         return
@@ -234,7 +240,7 @@ def _add_conditions(rows: Mapping[str, dict[str, float]], final: dict[str, float
 
 
 def _pooled(rows: Iterable[Mapping[str, float]], metric: str) -> float:
-    """The mean over valid pixels; NaN without one."""
+    """Return the mean of a metric over all valid pixels, or NaN if there are none."""
     parts = [(row[metric], row["valid"]) for row in rows if metric in row and row.get("valid", 0) > 0]
     pixels = sum(count for _, count in parts)
     return math.fsum(value * count for value, count in parts) / pixels if pixels else math.nan
@@ -243,7 +249,7 @@ def _pooled(rows: Iterable[Mapping[str, float]], metric: str) -> float:
 def _read_per_sample(
     path: Path,
 ) -> tuple[dict[tuple[str, str], dict[str, float]], dict[tuple[str, str], str]]:
-    """Scores and scene by (split, pair id)."""
+    """Read per_sample.csv, and return the scores and the scene of each (split, pair id)."""
     scores: dict[tuple[str, str], dict[str, float]] = {}
     scenes: dict[tuple[str, str], str] = {}
     for row in read_table(path) if path.is_file() else ():
@@ -252,5 +258,5 @@ def _read_per_sample(
             scenes[pair] = row.pop("scene", "")
             scores[pair] = {name: float(value) if value else math.nan for name, value in row.items()}
         except (KeyError, ValueError) as error:
-            raise DamagedFile(path, f"is not a table of scores by pair: {error}") from error
+            raise DamagedFile(path, f"is not a table of scores per pair: {error}") from error
     return scores, scenes

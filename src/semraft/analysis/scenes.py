@@ -1,7 +1,7 @@
-"""Pooled metrics scene by scene, from the rows that the last evaluation of a run wrote for each pair.
+"""Pool metrics by scene, from the per-pair rows of a run's last evaluation.
 
-A row holds the metrics of one pair and how many pixels they are of: mean times count is the sum that pooling
-adds up, so any set of pairs is pooled exactly as semraft.metrics pools them all.
+A row holds the mean metrics of one pair and their pixel counts. Mean times count recovers the sum, so any set
+of pairs can be pooled exactly as `semraft.metrics` pools all of them.
 """
 
 import math
@@ -16,15 +16,15 @@ from semraft.analysis.statistics import Sums, pooled
 from semraft.metrics import ALL, metric_name, pixels_name, split_metric_name
 
 OF_HEADS = ("iou_pct", "temporal_consistency_pct", "occlusion_f1_pct")
-"""Metrics whose rows say themselves of how many pixels they are: these depend on what was predicted."""
+"""Metrics whose pixel count depends on the prediction, and is therefore stored in a separate column."""
 EACH_PAIR = "each pair"
-"""The weights of a mean over pairs: 1 for each."""
+"""The name of a column of ones, which holds the weights of a mean over pairs."""
 
 
 class SceneSums(NamedTuple):
-    """Sums of each scene for the metrics of each run, part by part; `parts` is 1 where a part is of a metric.
+    """The sums of each run, scene and part of a metric. `parts` is 1 where a part belongs to a metric.
 
-    A mean over classes has a part for each class, every other metric is its only part.
+    A mean over classes has one part per class. Every other metric has a single part.
     """
 
     scenes: tuple[str, ...]
@@ -33,10 +33,10 @@ class SceneSums(NamedTuple):
 
 
 def scene_sums(runs: Sequence[Run], split: str, metrics: Sequence[str]) -> SceneSums | None:
-    """The sums "S C P" of some runs; None where they did not write rows of the same scenes.
+    """Return the per-scene sums of runs with shape (S, C, P), or None if the runs have different scenes.
 
-    A metric whose rows do not pool to the number that was logged, in one of the runs, has no weight in any
-    scene: these rows are not of the last evaluation, or don't say how many pixels they are of.
+    A metric gets zero weight in all scenes if, in any run, its rows do not pool to the logged value. Such
+    rows come from an earlier evaluation or lack their pixel counts.
     """
     found = {tuple(sorted({run.scenes[pair] for pair in run.per_sample if pair[0] == split})) for run in runs}
     if len(found) > 1 or not (scenes := found.pop()):
@@ -71,7 +71,7 @@ def _sums_of(run: Run, split: str, scenes: Sequence[str], sources: Sequence[tupl
 
 
 def _source(metric: str) -> tuple[str, str]:
-    """The column that a metric is the mean of, and the column of its weights."""
+    """Return the column that a metric averages and the column that holds its weights."""
     name, stratum = split_metric_name(metric)
     if name.endswith("_image_mean"):
         return metric_name(name.removesuffix("_image_mean"), stratum), EACH_PAIR

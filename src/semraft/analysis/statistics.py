@@ -1,7 +1,8 @@
-"""Statistics of paired comparisons: intervals over seeds, scenes and both, tests, effect sizes, power.
+"""Statistics of paired comparisons: confidence intervals, tests, effect sizes and power.
 
-A difference is variant minus base with the same seed on the same pairs. Why each method was chosen:
-docs/decisions/0009-statistics.md.
+A difference is the variant minus the base, with the same seed on the same pairs. In shapes, S is the number
+of seeds, C of scenes, M of metrics, P of parts of metrics and R of bootstrap samples.
+docs/reference/statistics.md explains the choice of each method.
 """
 
 from bisect import bisect_left
@@ -12,32 +13,32 @@ from jaxtyping import Float64, Int
 from scipy import special
 
 CONFIDENCE = 0.95
-"""Of every interval."""
+"""The confidence level of the intervals."""
 
 POWER = 0.8
-"""The chance to see an effect that "seeds needed" and "smallest visible difference" are about."""
+"""The probability of detecting an effect that `seeds_needed` and `smallest_visible` require."""
 
 MIN_SCENES = 8
-"""With fewer scenes there is no interval over scenes: resampling so few covers less than 95 %."""
+"""With fewer scenes there is no interval over scenes, because its coverage would be below 95 %."""
 
 DRAWS = 4000
-"""Bootstrap samples of an interval: its ends then vary by a hundredth of its width from draw to draw."""
+"""The number of bootstrap samples. With this many, the ends of an interval vary by about 1 % of its width."""
 
 MAX_SEEDS = 10_000
-"""The most seeds that `seeds_needed` returns."""
+"""The largest number of seeds that `seeds_needed` returns."""
 
 
 class Interval(NamedTuple):
-    """The ends of 95 % intervals; NaN where there is none."""
+    """The ends of 95 % intervals. They are NaN where no interval exists."""
 
     low: Float64[np.ndarray, "..."]
     high: Float64[np.ndarray, "..."]
 
 
 class Estimate(NamedTuple):
-    """Mean differences, each with its 95 % interval and two-sided p; NaN where there is none.
+    """Mean differences with their 95 % intervals and two-sided p-values. Undefined values are NaN.
 
-    `error` is the standard error of the difference, `freedom` its degrees of freedom.
+    `error` is the standard error of the difference, and `freedom` is its degrees of freedom.
     """
 
     difference: Float64[np.ndarray, "..."]
@@ -49,17 +50,17 @@ class Estimate(NamedTuple):
 
 
 class Sums(NamedTuple):
-    """Sums of metrics, or of their parts, by scene: over any set of scenes, a part is total / weight."""
+    """Per-scene sums of metrics or of their parts. The value over any set of scenes is total / weight."""
 
     totals: Float64[np.ndarray, "... P"]
     weights: Float64[np.ndarray, "... P"]
 
     def over_scenes(self) -> "Sums":
-        """The sums of all scenes, of "... C P"."""
+        """Sum over the scenes, reducing shape (..., C, P) to (..., P)."""
         return Sums(self.totals.sum(axis=-2), self.weights.sum(axis=-2))
 
     def drawn(self, draws: Float64[np.ndarray, "R C"]) -> "Sums":
-        """The sums of each bootstrap sample of scenes, "... R P" of "... C P"."""
+        """Sum over the scenes of each bootstrap sample, turning shape (..., C, P) into (..., R, P)."""
         return Sums(draws @ self.totals, draws @ self.weights)
 
 
@@ -77,10 +78,10 @@ def student(
     error: Float64[np.ndarray, "..."],
     freedom: Float64[np.ndarray, "..."],
 ) -> Estimate:
-    """Student's t interval and test of differences, from their standard errors.
+    """Compute Student's t intervals and tests from differences and their standard errors.
 
-    A difference of exactly zero without error is [0, 0] with p = 1. Any other without error comes from runs
-    that are no replicates: it has no interval.
+    A difference of exactly zero with zero error gets the interval [0, 0] and p = 1. Any other difference with
+    zero error comes from runs that are not true replicates, and gets no interval.
     """
     error = np.where((error <= 1e-12 * np.abs(difference)) & (difference != 0), np.nan, error)
     half = half_width(error, freedom)
@@ -90,9 +91,10 @@ def student(
 
 
 def paired_t(differences: Float64[np.ndarray, "S ..."]) -> Estimate:
-    """Student's paired t over seeds: valid at any number of seeds if differences are roughly normal.
+    """Compute the paired t-test over seeds.
 
-    One seed has no interval and no p.
+    The test is valid for any number of seeds if the differences are roughly normal. With a single seed, the
+    interval and the p-value are NaN.
     """
     seeds, mean = len(differences), np.asarray(differences.mean(axis=0))
     error = differences.std(axis=0, ddof=1) / np.sqrt(seeds) if seeds > 1 else np.nan
@@ -100,15 +102,16 @@ def paired_t(differences: Float64[np.ndarray, "S ..."]) -> Estimate:
 
 
 def scene_draws(scenes: int, draws: int = DRAWS) -> Float64[np.ndarray, "R C"]:
-    """How often each scene is in each bootstrap sample; the same draws for the same number of scenes."""
+    """Return how often each scene occurs in each bootstrap sample. The result is deterministic."""
     counts = np.random.default_rng(scenes).multinomial(scenes, np.full(scenes, 1 / scenes), size=draws)
     return counts.astype(np.float64)
 
 
 def pooled(sums: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray, "... M"]:
-    """Sums as metrics: the mean of total / weight over a metric's parts; NaN where none has any weight.
+    """Convert sums to metrics by averaging total / weight over the parts of each metric.
 
-    A part without weight is left out: a class that is in no pixel of these scenes has no score.
+    Parts with zero weight are skipped, because a class that does not occur in these scenes has no score. A
+    metric is NaN if none of its parts has any weight.
     """
     there = (sums.weights > 0).astype(np.float64)
     values = np.divide(sums.totals, sums.weights, out=np.zeros_like(sums.totals), where=there > 0)
@@ -117,15 +120,16 @@ def pooled(sums: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray,
 
 
 def scene_interval(drawn: Float64[np.ndarray, "R M"], scenes: Float64[np.ndarray, " M"]) -> Interval:
-    """Bootstrap over scenes, one interval per column.
+    """Compute a bootstrap interval over scenes for each column.
 
-    A scene is drawn whole and with both variants: its frames are not independent (Field & Welsh, JRSS B
-    2007). Percentiles are widened by the t quantile and sqrt(n / (n - 1)) (Hesterberg, The American
-    Statistician 69(4), 2015, "expanded percentile"), as plain ones cover too little with few scenes.
+    Whole scenes are resampled, with both variants together, because the frames of a scene are not independent
+    (Field & Welsh, JRSS B 2007). Plain percentile intervals are too narrow with few scenes, so they are
+    widened by the t quantile and sqrt(n / (n - 1)) (Hesterberg, The American Statistician 69(4), 2015,
+    "expanded percentile").
 
     Args:
-        drawn: The quantity, in each sample of `scene_draws`.
-        scenes: How many scenes it is of: those that have any weight.
+        drawn: The value of the quantity in each sample of `scene_draws`.
+        scenes: The number of scenes with nonzero weight in each column.
     """
     low, high = np.full(len(scenes), np.nan), np.full(len(scenes), np.nan)
     for count in np.unique(scenes[scenes >= MIN_SCENES]):
@@ -138,9 +142,9 @@ def scene_interval(drawn: Float64[np.ndarray, "R M"], scenes: Float64[np.ndarray
 def difference_over_scenes(
     variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"], draws: Float64[np.ndarray, "R C"]
 ) -> Interval:
-    """The interval over scenes of the difference of pooled metrics, mean over seeds; sums are "S C P"."""
+    """Compute the interval over scenes of the mean difference of metrics, from sums of shape (S, C, P)."""
     own, other = (
-        # Run by run: all at once take twice the memory and longer.
+        # Processing all runs at once is slower and needs twice the memory.
         np.mean([pooled(Sums(*run).drawn(draws), parts) for run in zip(*runs, strict=True)], axis=0)
         for runs in (variant, base)
     )
@@ -148,7 +152,7 @@ def difference_over_scenes(
 
 
 def scene_counts(variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray, " M"]:
-    """How many scenes have any weight in any run, per metric."""
+    """Count, for each metric, the scenes that have nonzero weight in at least one run."""
     weights = (variant.weights + base.weights).sum(axis=0) @ parts
     return np.asarray((weights > 0).sum(axis=0), dtype=np.float64)
 
@@ -156,16 +160,16 @@ def scene_counts(variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"]) -
 def crossed_interval(
     variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"], fewest_scenes: int = MIN_SCENES
 ) -> Estimate:
-    """The interval of the mean difference over other seeds and other scenes at once; sums are "S C P".
+    """Compute the interval of the mean difference over seeds and scenes together, from (S, C, P) sums.
 
-    Seeds and scenes are crossed random effects: the difference of seed s on scene c is
-    mean + seed effect + scene effect + rest. With the mean squares of a two-way analysis of variance,
-    the variance of the mean is (MS_seed + MS_scene - MS_rest) / (S C), and its degrees of freedom are
-    Satterthwaite's (Biometrics Bulletin 2(6), 1946). Of three seeds these are sometimes far too many: the
-    interval is never narrower than Student's over seeds alone, or over scenes alone.
+    Seeds and scenes are crossed random effects: the difference of seed s on scene c is mean + seed effect +
+    scene effect + residual. With the mean squares of a two-way analysis of variance, the variance of the mean
+    is (MS_seed + MS_scene - MS_residual) / (S C). Its degrees of freedom are Satterthwaite's (Biometrics
+    Bulletin 2(6), 1946). With three seeds this approximation is sometimes far too high, so the interval is
+    never made narrower than Student's t interval over only seeds or only scenes.
 
-    A pooled metric is no mean of scenes: a scene's difference is linearised (its influence on the metric).
-    There is no interval with one seed, nor with fewer than `fewest_scenes` of any weight.
+    A pooled metric is not a mean over scenes, so each scene is represented by its linearized influence on the
+    metric. There is no interval with one seed, or with fewer than `fewest_scenes` scenes of nonzero weight.
     """
     by_seed = pooled(variant.over_scenes(), parts) - pooled(base.over_scenes(), parts)
     seeds, difference = len(by_seed), by_seed.mean(axis=0)
@@ -182,9 +186,9 @@ def crossed_interval(
     freedoms = np.stack([np.full_like(scenes, seeds - 1), scenes - 1, (seeds - 1) * (scenes - 1)])
     both = np.maximum(between_seeds + between_scenes - rest, 0.0)
     of_both = both**2 / np.maximum((squares**2 / freedoms).sum(axis=0), np.finfo(np.float64).tiny)
-    # Over seeds alone, over scenes alone, over both: the widest interval counts.
+    # Use the widest of three intervals: over seeds, over scenes, and over both.
     errors = np.sqrt(np.stack([between_seeds, between_scenes, both]) / (seeds * scenes))
-    # Where differences are noise of each run and scene alone, Satterthwaite's fall to 1: far too few.
+    # If the differences are pure residual noise, Satterthwaite's estimate drops to 1, which is far too low.
     freedoms[2] = np.maximum(of_both, seeds - 1)
     halves = half_width(errors, freedoms)
     widest = np.nan_to_num(halves).argmax(axis=0), np.arange(len(scenes))
@@ -192,10 +196,10 @@ def crossed_interval(
 
 
 def scene_influence(runs: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray, "S C M"]:
-    """The influence of each scene on a pooled metric: it sums to zero over the scenes of a run.
+    """Compute the influence of each scene on a pooled metric. The influences of a run sum to zero.
 
-    Of a plain mean over C scenes of equal weight it is (own value - mean) / C (Hampel, Journal of the
-    American Statistical Association 69, 1974).
+    For a plain mean over C scenes of equal weight, the influence is (value - mean) / C (Hampel, Journal of
+    the American Statistical Association 69, 1974).
     """
     whole = runs.over_scenes()
     weight = np.where(whole.weights > 0, whole.weights, np.inf)[:, None]
@@ -207,10 +211,11 @@ def scene_influence(runs: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np
 def without_best_scene(
     variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"]
 ) -> tuple[Int[np.ndarray, " M"], Estimate]:
-    """The scene that speaks most for the sign of the whole difference, and what is left without it.
+    """Find the scene that most favors the overall difference, and estimate the difference without it.
 
-    Both are per metric. Sums are "S C P", of runs of the same seeds. The scene is found by leaving out each
-    in turn. Where one scene holds all the weight of a metric, nothing is left: NaN.
+    Both results are per metric. The sums have shape (S, C, P) and come from runs with the same seeds. The
+    scene is found by leaving out each scene in turn. If a single scene has all the weight of a metric, the
+    estimate is NaN.
     """
     left = pooled(_others(variant), parts) - pooled(_others(base), parts)
     whole = pooled(variant.over_scenes(), parts) - pooled(base.over_scenes(), parts)
@@ -223,20 +228,21 @@ def without_best_scene(
 
 
 def _others(runs: Sums) -> Sums:
-    """The sums of all scenes but one, for each."""
+    """Return the leave-one-out sums: for each scene, the sums over all other scenes."""
     total, weight = (sums[:, None] for sums in runs.over_scenes())
     rest = weight - runs.weights
-    # Rounding leaves a few ulp where nothing is left.
+    # Rounding can leave a few ulp where the remaining weight should be zero.
     return Sums(total - runs.totals, np.where(rest < 1e-9 * weight, 0.0, rest))
 
 
 def probability_of_improvement(
     variant: Float64[np.ndarray, "S C M"], base: Float64[np.ndarray, "S C M"]
 ) -> Float64[np.ndarray, "C M"]:
-    """Per scene, how often a run of the variant is below one of the base: all pairs of runs, ties half.
+    """Compute for each scene how often a run of the variant scores lower than a run of the base.
 
-    Its mean over scenes is the probability of improvement of Agarwal et al. (NeurIPS 2021), with scenes for
-    tasks. NaN for a scene that has no value.
+    All pairs of runs are compared, and ties count half. The mean over scenes is the probability of
+    improvement of Agarwal et al. (NeurIPS 2021), with scenes in place of tasks. A scene without a value gives
+    NaN.
     """
     ahead = base[:, None] - variant[None]
     wins = np.where(np.isnan(ahead), np.nan, (ahead > 0) + 0.5 * (ahead == 0))
@@ -244,7 +250,7 @@ def probability_of_improvement(
 
 
 def holm(p: Float64[np.ndarray, " K"]) -> Float64[np.ndarray, " K"]:
-    """P values adjusted for K tests (Holm, Scandinavian Journal of Statistics 6, 1979); NaN is no test."""
+    """Adjust p-values for multiple tests (Holm, Scandinavian Journal of Statistics 6, 1979), skipping NaN."""
     adjusted = np.full_like(p, np.nan)
     order = np.argsort(p)[: np.isfinite(p).sum()]
     steps = np.arange(len(order), 0, -1)
@@ -253,10 +259,10 @@ def holm(p: Float64[np.ndarray, " K"]) -> Float64[np.ndarray, " K"]:
 
 
 def effect_size(differences: Float64[np.ndarray, "S ..."]) -> Float64[np.ndarray, "..."]:
-    """Hedges' g of paired differences: mean / standard deviation, times the exact small-sample correction.
+    """Compute Hedges' g of paired differences: mean / standard deviation, corrected for small samples.
 
-    The correction is J(f) = Gamma(f/2) / (sqrt(f/2) Gamma((f-1)/2)), f = seeds - 1 (Hedges, Journal of
-    Educational Statistics 6(2), 1981). It needs three seeds: with two there is none, NaN.
+    The exact correction is J(f) = Gamma(f/2) / (sqrt(f/2) Gamma((f-1)/2)) with f = seeds - 1 (Hedges, Journal
+    of Educational Statistics 6(2), 1981). The result is NaN with fewer than three seeds.
     """
     seeds = len(differences)
     if seeds < 3:
@@ -268,20 +274,23 @@ def effect_size(differences: Float64[np.ndarray, "S ..."]) -> Float64[np.ndarray
 
 
 def power(shift: float, freedom: float | int) -> float:
-    """The chance that a t test at 5 % sees a true difference of `shift` standard errors: noncentral t, both
-    tails (Cohen, Statistical Power Analysis, 1988, 2.5)."""
+    """Return the probability that a two-sided t-test at 5 % detects a difference of `shift` standard errors.
+
+    It uses both tails of the noncentral t distribution (Cohen, Statistical Power Analysis, 1988, 2.5).
+    """
     critical = special.stdtrit(freedom, (1 + CONFIDENCE) / 2)
     tails = special.nctdtr(freedom, abs(shift), np.array([critical, -critical]))
-    # Far from zero the lower tail underflows to NaN: there is nothing in it.
+    # Far from zero the lower tail underflows to NaN, and its true value is negligible.
     return float(1 - tails[0] + np.nan_to_num(tails[1]))
 
 
 def seeds_needed(effect: float, spread: float) -> int | None:
-    """The fewest seeds whose paired t test sees such an effect four times in five.
+    """Return the smallest number of seeds with which a paired t-test detects an effect with 80 % power.
 
-    `effect` and `spread`, the standard deviation of a paired difference, share a unit. None beyond
-    MAX_SEEDS, or for no effect. An effect that matters is asked for, never the one just measured: that
-    repeats its p value (Hoenig and Heisey, The American Statistician 55(1), 2001).
+    `effect` has the same unit as `spread`, the standard deviation of the paired differences. The result is
+    None if the effect is zero or needs more than MAX_SEEDS seeds. Pass an effect that matters in practice,
+    not the observed one, whose power only restates its p-value (Hoenig and Heisey, The American Statistician
+    55(1), 2001).
     """
     if not (effect and np.isfinite(effect) and np.isfinite(spread)):
         return None
@@ -291,7 +300,7 @@ def seeds_needed(effect: float, spread: float) -> int | None:
     def seen(seeds: int) -> bool:
         return power(np.sqrt(seeds) * effect / spread, seeds - 1) >= POWER
 
-    most = 2  # Doubled until it is seen: far beyond, scipy's power fails.
+    most = 2  # Search by doubling, because SciPy's noncentral t fails for very large shifts.
     while not seen(most):
         if most == MAX_SEEDS:
             return None
@@ -300,13 +309,13 @@ def seeds_needed(effect: float, spread: float) -> int | None:
 
 
 def smallest_visible(error: float, freedom: float | int) -> float | None:
-    """The smallest true difference that a t test with this standard error sees four times in five.
+    """Return the smallest true difference that a t-test with this standard error detects with 80 % power.
 
-    None without degrees of freedom.
+    The result is None if there are no degrees of freedom.
     """
     if not (freedom > 0 and np.isfinite(error)):
         return None
-    low, high = 0.0, 1.0  # In standard errors; doubled as in `seeds_needed`.
+    low, high = 0.0, 1.0  # The unit is standard errors. The search doubles as in `seeds_needed`.
     while power(high, freedom) < POWER:
         high *= 2
     while high - low > 1e-6:
@@ -316,10 +325,10 @@ def smallest_visible(error: float, freedom: float | int) -> float | None:
 
 
 def first_credible(differences: Float64[np.ndarray, "S L"]) -> int | None:
-    """The first of L looks at which the difference is credibly not zero, all looks accounted for.
+    """Return the index of the first of L validations with a significant difference, or None.
 
-    The paired t tests of all looks are corrected together after Holm, which holds for any dependence
-    between them: a variant without effect has a credible look in at most one curve of twenty.
+    The paired t-tests of all validations are corrected together with Holm's method, which holds under any
+    dependence between them. A variant without an effect is therefore flagged in at most 5 % of all curves.
     """
     credible = np.flatnonzero(holm(paired_t(differences).p) < 1 - CONFIDENCE)
     return int(credible[0]) if credible.size else None
@@ -328,7 +337,7 @@ def first_credible(differences: Float64[np.ndarray, "S L"]) -> int | None:
 def area_under_curve(
     steps: Float64[np.ndarray, " L"], values: Float64[np.ndarray, "S L"]
 ) -> Float64[np.ndarray, " S"]:
-    """The mean height of each curve over its steps, by trapezoids: it has the unit of the values."""
+    """Return the mean height of each curve by the trapezoidal rule, in the unit of the values."""
     widths = np.diff(steps)
     return np.asarray((values[:, 1:] + values[:, :-1]) / 2 @ widths / widths.sum())
 

@@ -1,4 +1,4 @@
-"""The file that describes a study, read without numpy: `semraft --help` imports this module."""
+"""Read study.json. This module must not import NumPy, because `semraft --help` imports it."""
 
 import re
 from pathlib import Path
@@ -8,17 +8,17 @@ from semraft.storage.records import Count, DamagedFile, read_json
 from semraft.storage.versions import check_json_format
 
 STUDY, RUNS = "study.json", "runs"
-"""In the folder of a study: its description, and the folder of its run directories."""
+"""The names of a study's description file and of the folder that holds its run directories."""
 
 DEFAULT_METRIC = "epe"
 """The metric that decides a comparison unless the study names another."""
 
 VARIANT = r"[A-Za-z0-9][\w.+-]*"
-"""Pattern of the name of a study or variant: a file may be called so."""
+"""The pattern for the name of a study or variant, which must be a valid file name."""
 
 
 Settings = TypedDict("Settings", {"optim.steps": NotRequired[Count]})
-"""Fields of a configuration by their names on the command line; those that are read from here have a type."""
+"""Configuration fields by their dotted names. Only the fields that are read from this file are typed."""
 
 
 class StudyFile(TypedDict):
@@ -37,17 +37,17 @@ class StudyFile(TypedDict):
 
 
 def read_study(folder: Path) -> dict[str, Any]:
-    """The contents of FOLDER/study.json: `name`, `base`, `protocol`, `variants`, `seeds`, `against` and more.
+    """Read the study.json of a folder, filling in defaults for the optional fields.
 
     Raises:
         ValueError: The file is missing.
-        DamagedFile: It is of another shape.
+        DamagedFile: The file does not have the expected structure.
     """
     if not (folder / STUDY).is_file():
-        raise ValueError(f"{folder} is no study: it has no {STUDY}")
+        raise ValueError(f"{folder} is not a study: it has no {STUDY}")
     check_json_format(folder / STUDY, "study")
     study = read_json(folder / STUDY, StudyFile)
     for name in study["variants"]:
         if not re.fullmatch(VARIANT, name):
-            raise DamagedFile(folder / STUDY, f"{name!r} is no name of a variant")
+            raise DamagedFile(folder / STUDY, f"{name!r} is not a valid variant name")
     return {"about": "", "question": "", "metric": DEFAULT_METRIC, "against": {}, "differences": {}, **study}

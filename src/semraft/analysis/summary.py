@@ -1,7 +1,7 @@
-"""The numbers of a comparison: runs, means over seeds, differences with their intervals, a verdict.
+"""Summarize a comparison of runs: means over seeds, differences with intervals, and the verdict.
 
-The page shows these numbers and no others. Interruptions of a run change none of them. The entries are
-explained in docs/decisions/0009-statistics.md.
+The report shows only numbers from this summary, and interrupting a run changes none of them. The fields are
+explained in docs/reference/statistics.md.
 """
 
 import json
@@ -33,14 +33,14 @@ from semraft.storage.atomic import json_ready, write_text
 SUMMARY = "summary.json"
 
 Counted = Mapping[str, Mapping[int, Run]]
-"""Variant -> seed -> the run that counts for it."""
+"""The runs that enter the statistics, by variant and seed."""
 
 
 def finished_runs(study: Path) -> list[Run]:
-    """The runs of a study that reached their last step, validated there if at all, variant by variant.
+    """Load the runs of a study that have completed their last step and validation, ordered by variant.
 
     Raises:
-        ValueError: There is no study.json, or a file of a run is damaged.
+        ValueError: There is no study.json, or a file of a run is corrupt.
     """
     begun = [path for path in _run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
     return [
@@ -51,19 +51,19 @@ def finished_runs(study: Path) -> list[Run]:
 
 
 def summarize_study(study: Path) -> tuple[list[Run], dict[str, Any]]:
-    """The finished runs of a study and their summary, which is written to STUDY/summary.json.
+    """Write the summary.json of a study, and return the finished runs and the summary.
 
-    Paths in it are relative to the study. Runs that are not finished are named under `missing`.
+    Paths in the summary are relative to the study. Unfinished runs are listed under `missing`.
 
     Raises:
-        ValueError: There is no study.json or no finished run of the base, or the runs differ in protocol.
+        ValueError: There is no study.json or no finished base run, or the runs have different protocols.
     """
     described, runs = read_study(study), finished_runs(study)
     if not runs:
-        raise ValueError(f"{study}: no run is finished")
+        raise ValueError(f"{study}: no run has finished yet")
     require_one_protocol(runs, described["protocol"])
     done, against = variants(runs), described["against"]
-    # A part of a study may be run alone: its reference is the base then.
+    # If only a part of the study was run, the reference of that part serves as the base.
     base = next((name for name in (described["base"], *against.values()) if name in done), described["base"])
     numbers = compare(runs, described["protocol"], base, against, described["metric"])
     numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
@@ -88,19 +88,26 @@ def compare(
     against: Mapping[str, str] | None = None,
     metric: str = DEFAULT_METRIC,
 ) -> dict[str, Any]:
-    """The summary of any runs as a JSON value; differences of runs that may not be compared are left out.
+    """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
+
+    Args:
+        runs: The runs of all variants.
+        protocol: The configuration fields that all runs share.
+        base: The variant that the others are compared with.
+        against: The reference of each variant that is not compared with `base`.
+        metric: The deciding metric.
 
     Raises:
-        ValueError: None of the runs is of `base`, or `metric` cannot decide a comparison.
+        ValueError: No run belongs to `base`, or `metric` cannot decide a comparison.
     """
     require_deciding_metric(metric, "metric")
     groups = variants(runs)
     if base not in groups:
-        raise ValueError(f"no run of {base!r} to compare with: there are {', '.join(groups)}")
+        raise ValueError(f"no run of {base!r} to compare with: the variants are {', '.join(groups)}")
     references = {name: (against or {}).get(name, base) for name in groups if name != base}
     duplicate_seeds = list(find_duplicate_seeds(groups))
     unpaired_runs = list(find_unpaired_runs(groups, references))
-    # A seed that was run twice counts once, by its first run.
+    # A seed that was run twice is counted once, using its first run.
     left_out = {(again.variant, again.seed) for again in duplicate_seeds if again.seed != again.of}
     counted = {
         name: {run.seed: run for run in reversed(group) if (name, run.seed) not in left_out}
@@ -170,13 +177,15 @@ def compare(
 
 
 def judged(comparisons: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Comparisons of one split with p over seeds and scenes, corrected over the variants metric by metric,
-    and with a state."""
+    """Add the corrected p-value, the state and the deciding interval to the comparisons of a validation set.
+
+    Holm's correction is applied over the variants, separately for each metric.
+    """
     by_metric: dict[str, list[dict[str, Any]]] = {}
     for entry in comparisons:
         by_metric.setdefault(entry["metric"], []).append(entry)
     for entries in by_metric.values():
-        p = np.array([(entry["crossed"] or {}).get("p") for entry in entries], dtype=np.float64)  # None: NaN.
+        p = np.array([(entry["crossed"] or {}).get("p") for entry in entries], dtype=np.float64)
         for entry, adjusted in zip(entries, holm(p).tolist(), strict=True):
             entry["p_holm"] = None if math.isnan(adjusted) else adjusted
             entry["state"], entry["reason"] = state_of(entry), reason_of(entry)
@@ -185,7 +194,7 @@ def judged(comparisons: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _means(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
-    """Means and standard deviations over the seeds that count; NaN where one of them lacks the metric."""
+    """Yield each variant's means and standard deviations over seeds (NaN if a seed lacks the metric)."""
     for name, group in counted.items():
         rows = [run.final(split)[1] for run in group.values() if split in run.splits]
         metrics = dict.fromkeys(metric for row in rows for metric in row)
@@ -197,7 +206,7 @@ def _means(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
 
 
 def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Every pair that counted runs scored: its mean EPE over seeds by variant, and the differences."""
+    """Yield for each validation pair the mean EPE of every variant and its difference from the reference."""
     scored = {name: [run for run in runs.values() if split in run.splits] for name, runs in counted.items()}
     scenes = next((runs[0].scenes for runs in scored.values() if runs), {})
     for pair in [pair for pair in scenes if pair[0] == split]:
@@ -217,6 +226,6 @@ def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -
 
 
 def _pairs(runs: Sequence[Run], split: str) -> int | None:
-    """How many pairs the runs were validated on; None where they did not record it or differ."""
+    """Return the number of validation pairs, or None if it is unknown or differs between runs."""
     found = {len(ids) for run in runs if split in run.splits and (ids := run.validation(split).get("ids"))}
     return found.pop() if len(found) == 1 else None

@@ -1,4 +1,4 @@
-"""Variants of runs and their names, runs that may be ranked, and numbers as text."""
+"""Group runs into named variants, look up metrics, and format their values."""
 
 import dataclasses
 import json
@@ -12,24 +12,24 @@ from semraft.config import TermConfig, term_text
 from semraft.metrics import METRICS, Metric, split_metric_name
 
 DECIMALS = {"px": 3, "fraction": 4, "per cent": 2, "0..100": 2, "pixels": 0}
-"""Unit -> digits after the point."""
+"""The number of decimal places for each unit."""
 
 SAME_VARIANT_FIELDS = {"seed", "output", "device", "tracker", "saved_pairs", "data.root", "data.workers"}
 SAME_VARIANT_FIELDS |= {"log_every", "validate_every", "checkpoint_every", "health_every", "clearml_project"}
-"""Configuration fields that may differ between runs of one variant: they do not change what is learnt."""
+"""Configuration fields that may differ between the runs of one variant."""
 
 
 def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
-    """Runs grouped into variants, in the order given: the same configuration but for the seed.
+    """Group runs whose configurations differ only in SAME_VARIANT_FIELDS, keeping their order.
 
-    A variant of a study is named by its folders, NAME-seedK. Any other is named by its recipe; where one
-    recipe was run with different settings, by those too.
+    If the run directories are called NAME-seedK, as in a study, the variant is called NAME. Otherwise it is
+    named after its recipe, followed by the differing settings if a recipe was run with several.
     """
     groups: dict[str, list[Run]] = {}
     starts = {run.config.get("model.weights") for run in runs}
     for run in runs:
         key = {field: value for field, value in run.config.items() if field not in SAME_VARIANT_FIELDS}
-        if len(starts) > 1:  # Runs of several seeds may each start from the run of their own seed.
+        if len(starts) > 1:  # Each run may start from an earlier run with the same seed.
             key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
         groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
     members = list(groups.values())
@@ -45,14 +45,14 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
 
 
 def differences(runs: Sequence[Run]) -> dict[str, list[Any]]:
-    """The configuration fields that differ between variants, each with every run's value."""
+    """Return the configuration fields that differ between the runs' variants, with the value of each run."""
     fields = dict.fromkeys(field for run in runs for field in run.config if field not in SAME_VARIANT_FIELDS)
     table = {field: [run.config.get(field) for run in runs] for field in fields}
     return {field: values for field, values in table.items() if any(value != values[0] for value in values)}
 
 
 def short_setting(value: Any) -> str:
-    """A configuration value as one types it, loss terms too, also with options of a later version."""
+    """Format a configuration value as on the command line. Loss terms may have options of a later version."""
     if isinstance(value, list):
         return " ".join(short_setting(item) for item in value) or "none"
     if isinstance(value, dict) and {"name", "weight"} <= value.keys():
@@ -64,14 +64,14 @@ def short_setting(value: Any) -> str:
 
 
 def comparable(runs: Sequence[Run], split: str) -> bool:
-    """Whether the final numbers of a split may be ranked: the same pairs, the same data, the same step."""
+    """Return whether all runs were last validated on the same pairs and data, and at the same step."""
     scored = [(run.validation(split), *run.final(split)) for run in runs if split in run.splits]
     recorded = [(draw, step, metrics.get("pairs")) for draw, step, metrics in scored]
     return all(entry == recorded[0] for entry in recorded)
 
 
 def definition(metric: str) -> Metric | None:
-    """The definition of a metric, whatever its stratum or refinement; None for other names."""
+    """Return the definition of a metric, ignoring its region or iteration, or None if it is unknown."""
     try:
         return METRICS[split_metric_name(metric)[0]]
     except ValueError:
@@ -79,19 +79,19 @@ def definition(metric: str) -> Metric | None:
 
 
 def is_compared(metric: str) -> bool:
-    """Whether a metric is better one way or the other."""
+    """Return whether variants can be ranked by a metric."""
     known = definition(metric)
     return known is not None and known.better != "neither" and known.unit != "pixels"
 
 
 def lower_is_better(metric: str) -> bool:
-    """Whether less of a metric is better, as of all errors and losses."""
+    """Return whether lower values of a metric are better, as for all errors and losses."""
     known = definition(metric)
     return known is None or known.better == "lower"
 
 
 def format_value(metric: str, value: float, signed: bool = False) -> str:
-    """A number as the report writes it: decimals by family, "-" for NaN and infinity alike."""
+    """Format a value with the decimal places of its unit. NaN and infinity are written as "-"."""
     if not math.isfinite(value):
         return "-"
     known = definition(metric)
@@ -100,6 +100,6 @@ def format_value(metric: str, value: float, signed: bool = False) -> str:
 
 
 def _folder_name(run: Run) -> str:
-    """NAME of a folder NAME-seedK; empty for any other."""
+    """Return NAME for a run directory called NAME-seedK, and an empty string for any other."""
     name, _, rest = run.name.rpartition(f"-seed{run.seed}")
     return "" if rest else name

@@ -59,7 +59,7 @@ def test_a_torn_last_line_is_ignored_and_noted(tmp_path: Path) -> None:
         file.write('{"step": 500, "split": "train", "total_lo')
     read = load_run(run)
     assert read.last_step == 400
-    assert read.notes == ["line 5 of metrics.jsonl is torn and was ignored"]
+    assert read.notes == ["line 5 of metrics.jsonl is incomplete and was ignored"]
 
 
 def test_a_step_logged_twice_counts_once_and_the_later_line_holds(tmp_path: Path) -> None:
@@ -87,7 +87,7 @@ def test_an_interrupted_run_is_read_as_far_as_it_came(tmp_path: Path) -> None:
     assert (read.last_step, read.splits, read.pair_files, read.per_sample) == (200, (), {}, {})
     assert read.final(SPLIT) == (0, {})
     (run / "metrics.jsonl").unlink()
-    assert load_run(run).notes == ["nothing was logged yet"]
+    assert load_run(run).notes == ["nothing has been logged yet"]
 
 
 def test_a_line_without_a_step_is_refused(tmp_path: Path) -> None:
@@ -126,7 +126,7 @@ def test_a_torn_pair_is_left_out_and_noted(tmp_path: Path) -> None:
     path.write_bytes(path.read_bytes()[:-30])
     read = load_run(run)
     assert [file.name for file in read.pair_files[SPLIT]] == ["scene_000011.npz"]
-    assert read.notes == [f"pairs/{SPLIT}/scene_000003.npz is torn and was ignored"]
+    assert read.notes == [f"pairs/{SPLIT}/scene_000003.npz is incomplete and was ignored"]
 
 
 def test_analysis_never_imports_torch() -> None:

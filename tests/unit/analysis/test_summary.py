@@ -248,14 +248,14 @@ def test_runs_of_another_protocol_are_refused(tmp_path: Path, what: str) -> None
     if what == "setting":
         config = dataclasses.replace(make_config("v1", 1), optim=OptimConfig(steps=400, batch=5))
         (path / "config.json").write_text(json.dumps(dataclasses.asdict(config)))
-        expected = "v1-seed1 is of another protocol: optim.batch is 5, expected 6"
+        expected = "v1-seed1 .* optim.batch is 5, expected 6"
     elif what == "pairs":
         (path / "environment.json").write_text(json.dumps(make_environment(seed=1)))
-        expected = "differ in pairs, data or step of their last validation on world-val"
+        expected = "world-val differ in pairs"
     else:
         text = (path / "environment.json").read_text().replace('"t0"', '"t1"')
         (path / "environment.json").write_text(text)
-        expected = "training data called world is not the same in base-seed0 and v1-seed1"
+        expected = "world differs between base-seed0 and v1-seed1"
     with pytest.raises(ValueError, match=expected):
         summarize_study(study)
 
@@ -271,11 +271,11 @@ def test_unfinished_runs_are_missing_and_what_is_none_is_refused(tmp_path: Path)
     assert numbers["runs"][0]["path"] == "runs/base-seed0"
     for name in ("base-seed0", "base-seed1"):
         shutil.rmtree(study / "runs" / name)
-    with pytest.raises(ValueError, match="no run is finished"):
+    with pytest.raises(ValueError, match="no run has finished"):
         summarize_study(study)
-    with pytest.raises(ValueError, match=r"is no study: it has no study\.json"):
+    with pytest.raises(ValueError, match=r"no study\.json"):
         summarize_study(tmp_path / "nothing")
-    with pytest.raises(ValueError, match="no run of 'other' to compare with: there are base"):
+    with pytest.raises(ValueError, match="'other'.* base"):
         compare([load_run(make_run(tmp_path / "base-seed9", seed=9))], {}, "other")
 
 
