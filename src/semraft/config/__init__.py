@@ -1,4 +1,4 @@
-"""The configuration of a run: frozen dataclasses, one for each part, that load without torch."""
+"""The configuration of a run, as nested frozen dataclasses. This package does not import torch."""
 
 from semraft.config.data import AugmentConfig as AugmentConfig
 from semraft.config.data import DataConfig as DataConfig

@@ -1,7 +1,7 @@
-"""Run configurations of earlier versions, as this one writes them.
+"""Conversion of the run configurations that earlier versions wrote to the current format.
 
-Fields that are no options any more become alterations; fields of every loss term that are options of one term
-alone become its own options.
+Retired fields become entries of `RunConfig.altered`. Fields that apply to only some loss terms move into the
+term's `options`.
 """
 
 from pathlib import Path
@@ -16,9 +16,9 @@ RETIRED = {
     ("data", "augment", "labels"): {"grey-blended": "grey-labels"},
     ("loss", "normalize"): {"valid-broadcast": "broadcast-flow-mask"},
 }
-"""Path of a field -> its value -> the alteration that does the same; any other value was the default."""
+"""Path of a retired field -> value -> the equivalent alteration. Any other value was the default."""
 OF_V1 = {"mean": {"all": "v1-mean-all"}, "masked_by": {"broadcast": "v1-broadcast-mask"}}
-"""The same of the options of the term semantic-v1."""
+"""Retired option of the term `semantic-v1` -> value -> the equivalent alteration."""
 OWN_OPTIONS: dict[str, str | int | float] = {
     "order": 2,
     "penalty": "l1",
@@ -30,27 +30,27 @@ OWN_OPTIONS: dict[str, str | int | float] = {
     "gradient": "both",
     "prior": 0.05,
 }
-"""Former fields of every loss term, which only some terms read, with their defaults."""
+"""The term-specific options that earlier versions stored as fields of every term, with their defaults."""
 ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False}
 """Fields that earlier versions did not write, with the values that describe their runs."""
 
 
 def read_upgraded(path: Path) -> dict[str, Any]:
-    """The contents of a config.json as this version writes them; values are not checked.
+    """Read a config.json and convert it to the current format, without validating its values.
 
     Raises:
-        DamagedFile: No object of JSON, or one that no version has written.
+        DamagedFile: The file is not a run configuration, or the run has a later format version.
     """
     if path.name == "config.json":  # Every reader of a run directory starts with this file.
         check_json_format(path.with_name("environment.json"), "run")
     try:
         return ADDED | upgraded(read_json(path, dict))
     except (AttributeError, KeyError, TypeError) as error:
-        raise DamagedFile(path, f"is no run configuration: {error}") from error
+        raise DamagedFile(path, f"is not a run configuration: {error}") from error
 
 
 def upgraded(config: dict[str, Any]) -> dict[str, Any]:
-    """The contents of a config.json as this version writes them; `config` itself may be changed."""
+    """Convert the content of a config.json to the current format. `config` may be modified."""
     altered = list(config.get("altered", ()))
     fault = config.pop("fault", None) or {"kind": "none"}
     if fault["kind"] != "none":
@@ -66,7 +66,7 @@ def upgraded(config: dict[str, Any]) -> dict[str, Any]:
         elif (meaning := meanings.get(part.pop(name, ""))) is not None:
             altered.append(meaning)
     for term in config.get("loss", {}).get("terms", ()):
-        # Earlier still, the options of one term alone were fields of every term.
+        # The earliest format stored term-specific options as fields of every term.
         for options in (term, term.get("options", {})) if term.get("name") == "semantic-v1" else ():
             for name, meanings in OF_V1.items():
                 if (meaning := meanings.get(options.pop(name, ""))) is not None:

@@ -1,11 +1,12 @@
-"""The stages of pre-training RAFT small on made scenes: small and slow ones first, then large and fast ones.
+"""The stages for pre-training RAFT small on synthetic scenes, from small and slow to large and fast.
 
-Each stage is a recipe and starts from the weights of the one before. As in RAFT's own practice the frames
-grow from stage to stage; so do motion and refinements, for a network trained with few of them runs away when
-it is asked for many. The first rates rise slowly: at twice the rate, after 100 steps, the context was
-switched off for good (docs/diagnosis.md, `inactive-context`). `benchmarks/pretrain.py` runs the stages one
-after another. Two chains: for a core of a CPU, over some hours, and for a GPU with 16 cores beside it that
-make the scenes, over some sittings of minutes.
+Each stage is a recipe that starts from the previous stage's weights. As in RAFT's training, the frames grow
+from stage to stage. The motion and the number of iterations grow too, because a network trained with few
+iterations diverges when it runs many. The first stage warms up slowly: with twice the learning rate after 100
+steps, the context features became permanently inactive (`inactive-context` in `semraft diagnose`).
+
+`benchmarks/pretrain.py` runs the stages in order. The `cpu` chain takes some hours on one core. The `gpu`
+chain runs as several jobs of a few minutes each, on a GPU with 16 CPU cores that render the scenes.
 """
 
 from typing import Any
@@ -26,7 +27,7 @@ _STAGE = RunConfig(
         train="shapes",
         validation=("shapes",),
         validation_pairs=32,
-        augment=AugmentConfig(  # Geometry is random in the scenes.
+        augment=AugmentConfig(  # The scenes already have random geometry.
             scale_probability=0.0, stretch_probability=0.0, eraser_probability=0.3, eraser_size_px=(10, 40)
         ),
     ),
@@ -41,7 +42,7 @@ _STAGE = RunConfig(
 def _stage(
     size: tuple[int, int], motion_px: float, refinements: int, *, matching: float, **optim: Any
 ) -> RunConfig:
-    """Shapes of one size and about so much motion, without a loss where they are occluded."""
+    """Configure a stage on `shapes` with this frame size and mean motion, excluding occluded pixels."""
     return changed(
         with_terms(_STAGE, f"matching:{matching}"),
         data={"crop": size, "shapes": {"size": size, "motion_px": motion_px}},
@@ -52,7 +53,8 @@ def _stage(
 
 
 def _with_the_world(config: RunConfig) -> RunConfig:
-    """Three samples in ten from the driving world, its frames larger than the crop; occluded pixels count."""
+    """Mix in 30 % of samples from the driving world, cropped from larger frames, and include occluded
+    pixels."""
     height, width = config.data.crop
     world = WorldConfig(size=(height * 5 // 4 // 8 * 8, width * 3 // 2 // 8 * 8), scenes=5000)
     data = {"train": "shapes:0.7,world:0.3", "validation": ("shapes", "world"), "world": world}
@@ -81,11 +83,11 @@ CHAINS: dict[str, dict[str, RunConfig]] = {
         ),
     },
 }
-"""Chain -> its stages, in their order."""
+"""Chain name -> its stages, in order."""
 
 
 def about(config: RunConfig) -> str:
-    """A line about a stage."""
+    """Return a one-line description of a stage."""
     data, (height, width) = config.data, config.data.crop
     mixed = " and driving scenes" if "world" in data.train else ""
     return (

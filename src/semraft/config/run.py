@@ -1,6 +1,6 @@
-"""The configuration of a run: everything that a training depends on, in frozen dataclasses.
+"""The configuration of a run: every setting that training depends on, in frozen dataclasses.
 
-Nothing here imports torch, so that `--help` is quick. The docstring under a field is its help text.
+This module does not import torch, which keeps `--help` fast. Each field's docstring is its help text.
 """
 
 import dataclasses
@@ -20,29 +20,31 @@ from semraft.storage.records import validate_schema
 Precision = Literal["float32", "bfloat16", "float16"]
 
 Recompute = Literal["auto", "nothing", "ends", "everything"]
-"""Activations that training does not keep: none, those of both ends (encoders, upsampling), all of them.
-`auto`: on the CPU those of both ends; on a GPU none while its free memory suffices."""
+"""The activations that are recomputed in the backward pass instead of stored. `ends` means the encoders and
+the upsampling. `auto` is `ends` on a CPU, and `nothing` on a GPU as long as its free memory suffices."""
 
 CorrelationKind = Literal["all-pairs", "on-demand", "auto"]
-"""Source of correlation windows; `auto` takes what is faster, or fits, for the size at hand."""
+"""How correlations are computed. `auto` selects the method that is faster, or that fits in memory."""
 
 KernelChoice = Literal["auto", "plain"]
 """Implementation of the correlation lookup: the device's kernels if they work, or only PyTorch operations."""
 
 Head = Literal["occlusion", "decoder", "decoder-down"]
-"""Heads beside flow: occlusion, and classes decoded at 1/8 or from two stages below."""
+"""The optional output heads: occlusion, and segmentation at 1/8 resolution or with two more downsampling
+stages."""
 HEADS: tuple[Head, ...] = typing.get_args(Head)
 
 EXTRA_STEPS = 100
-"""The learning rate's schedule is this much longer than the training: its last rate is not 0 (RAFT's own)."""
+"""As in RAFT, the learning rate schedule is this many steps longer than training, so the last rate is not
+0."""
 
 Conditioning = Literal["none", "truth", "decoder"]
-"""Whose classes of both frames enter a network's context: nobody's, the data's, its own decoder's."""
+"""The source of the labels that are fed to the context: none, the ground truth, or the network's decoder."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ModelConfig:
-    """The network and where its weights come from."""
+    """The network and its initial weights."""
 
     arch: str = "auto"
     """The architecture: RAFT as published (large, small), a smaller RAFT for studies on a CPU (tiny), or a
@@ -52,19 +54,21 @@ class ModelConfig:
     """Weights to start from: a name that `semraft weights` lists, such as raft-things, or a file of semraft,
     RAFT or torchvision. Default: random weights."""
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
-    """Batch norm statistics: `auto` learns them from scratch and freezes them with `weights`."""
+    """Whether batch norm statistics are updated. `auto` freezes them if `weights` are given."""
     correlation: CorrelationKind = "auto"
-    """Store the all-pairs volume, or compute on demand what is looked at: less memory on large frames."""
+    """Store the all-pairs correlation volume, or compute correlations on demand, which needs less memory for
+    large frames."""
     recompute: Recompute = "auto"
-    """Activations that are computed again for the gradients instead of kept: less memory, more time. `auto`:
-    both ends of the network on a CPU; on a GPU nothing while its free memory suffices, then both ends, then
-    everything."""
+    """Activations to recompute in the backward pass, which trades time for memory. `ends` means the encoders
+    and the upsampling. On a CPU, `auto` is `ends`. On a GPU, it is the first of `nothing`, `ends` and
+    `everything` that fits in the free memory."""
     heads: tuple[Head, ...] = ()
-    """Outputs of the network beside flow: occlusion, and the classes of both frames (decoder: from features
-    at 1/8; decoder-down: two stages further down and back up). The rest of it is the same without."""
+    """Additional output heads. `occlusion` predicts an occlusion mask, `decoder` segments both frames from
+    the features at 1/8 resolution, and `decoder-down` does so with two more downsampling stages. Heads do not
+    change the rest of the network."""
     conditioning: Conditioning = "none"
-    """Classes of both frames that enter the context: those of the data (truth: then also wherever the network
-    is used), or those that its own decoder sees. At the first step they change nothing."""
+    """Feed the labels of both frames to the context. `truth` uses ground-truth labels, which inference then
+    needs too, and `decoder` uses predicted labels. At initialization the labels have no effect."""
 
     def __post_init__(self) -> None:
         if self.arch == "auto" and not self.weights:
@@ -77,28 +81,28 @@ class ModelConfig:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LossConfig:
-    """The sequence loss and the terms added to it."""
+    """The sequence loss and the auxiliary terms that are added to it."""
 
     gamma: float = 0.8
-    """Weight of refinement t of N in every sum over refinements: gamma^(N-t)."""
+    """Exponential weighting of the iterations in every loss: iteration t of N has the weight gamma^(N-t)."""
     normalize: Literal["valid", "all"] = "valid"
-    """Divisor of the flow loss: the number of valid pixels, or that of all pixels (RAFT's own code)."""
+    """Average the flow loss over the valid pixels, or over all pixels as the official RAFT code does."""
     max_flow_px: float = 400.0
-    """Ground truth at least so long is not trained on."""
+    """Exclude pixels from training if their ground-truth flow has at least this magnitude."""
     occluded: Literal["keep", "leave-out"] = "keep"
-    """Whether the flow loss acts where the point seen in frame 1 is not visible in frame 2. `leave-out` needs
-    data that say where that is; terms go by their own masks."""
+    """Whether the flow loss includes pixels that are occluded in frame 2. `leave-out` needs ground-truth
+    occlusion. Auxiliary terms are not affected, because they have separate masks."""
     terms: tuple[TermConfig, ...] = ()
-    """Auxiliary terms, for example `semantic-v1:0.5 signed-distance:share=0.4,where=things,ramp=200`."""
+    """Auxiliary loss terms, for example `semantic-v1:0.5 signed-distance:share=0.4,where=things,ramp=200`."""
     combine: Literal["sum", "gate", "project"] = "sum"
-    """The part of a term's gradient that stays where it opposes the flow loss's: all, nothing, or the part at
-    right angles to it."""
+    """What to do with a term's gradient when it opposes the flow loss's gradient: `sum` keeps it, `gate`
+    drops it, and `project` keeps only its orthogonal component."""
     share_cap: float = 0.0
-    """Largest norm of a term's gradient, at any step, in parts of the flow loss's; 0: no limit."""
+    """Maximum ratio of a term's gradient norm to the flow loss's at any step. 0 disables the limit."""
 
     @property
     def has_surgery(self) -> bool:
-        """Whether terms' gradients are limited: one backward pass of the total does not give the gradient."""
+        """Whether the terms' gradients are modified, so that one backward pass of the total is not enough."""
         return self.combine != "sum" or self.share_cap > 0
 
     def __post_init__(self) -> None:
@@ -108,7 +112,7 @@ class LossConfig:
 
 
 class Cycle(NamedTuple):
-    """One rise and fall of the learning rate: from after step `begin` to step `end`."""
+    """One cycle of the learning rate, which covers the steps after `begin` up to and including `end`."""
 
     begin: int
     end: int
@@ -117,29 +121,29 @@ class Cycle(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OptimConfig:
-    """AdamW under a one-cycle schedule, or several cycles one after another."""
+    """AdamW with a one-cycle learning rate schedule, or with several consecutive cycles."""
 
     steps: int = 100_000
-    """Optimiser steps."""
+    """Number of optimizer steps."""
     batch: int = 6
-    """Samples a step, over all processes."""
+    """Batch size, summed over all processes."""
     learning_rate: float = 1e-4
-    """Peak of the one-cycle schedule."""
+    """Peak learning rate of the one-cycle schedule."""
     weight_decay: float = 1e-5
     """AdamW's decoupled weight decay."""
     epsilon: float = 1e-8
     """AdamW's epsilon."""
     warm_up_frac: float = 0.05
-    """Part of the schedule spent rising to the peak."""
+    """Fraction of the schedule during which the learning rate rises to its peak."""
     restarts: tuple[tuple[int, float], ...] = ()
-    """Further cycles of the learning rate: the step after which each begins, and its peak, for example `1000
-    1e-4`. `semraft train --resume RUN --extend STEPS` adds one."""
+    """Additional learning rate cycles, each given as the step after which it begins and its peak, for example
+    `1000 1e-4`. `semraft train --resume RUN --extend STEPS` adds one."""
     clip_norm: float = 1.0
-    """Largest gradient norm; 0 turns clipping off."""
+    """Maximum gradient norm. 0 disables clipping."""
     ema: float = 0.0
-    """Exponential moving average of the weights: the part of it that stays at each step, for example 0.999,
-    less over the first steps from scratch; 0: no average. It is what is validated, and what a checkpoint
-    gives. A short fine-tuning keeps more of the given weights in it, and of what they know."""
+    """Decay of an exponential moving average of the weights, for example 0.999. 0 disables it. The decay is
+    lower in the first steps of a run from scratch. Validation and checkpoints use the averaged weights, which
+    in a short fine-tuning run retain more of the initial weights."""
 
     def __post_init__(self) -> None:
         require_range(self, "optim.", 1, math.inf, "steps", "batch")
@@ -153,24 +157,25 @@ class OptimConfig:
 
     @property
     def cycles(self) -> tuple[Cycle, ...]:
-        """The cycles of the learning rate, one without restarts."""
+        """The cycles of the learning rate schedule. There is one unless `restarts` adds more."""
         begins = ((0, self.learning_rate), *self.restarts)
         ends = (*(begin for begin, _ in self.restarts), self.steps)
         return tuple(Cycle(begin, end, peak) for (begin, peak), end in zip(begins, ends, strict=True))
 
     def cycle_at(self, step: int) -> Cycle:
-        """The cycle of optimiser step `step` (from 0)."""
+        """Return the cycle that contains the zero-based optimizer step `step`."""
         return next(cycle for cycle in reversed(self.cycles) if cycle.begin <= step)
 
     def ends_cycle(self, step: int) -> bool:
-        """Whether a cycle is over after `step` steps: the lowest rate, where a network is at its best."""
+        """Return whether a cycle ends after `step` steps, where a network is usually at its best."""
         return any(cycle.end == step for cycle in self.cycles)
 
     def rate_at(self, step: int) -> float:
-        """The learning rate of optimiser step `step` (from 0): linear one-cycle, as torch's OneCycleLR.
+        """Return the learning rate of the zero-based step `step`, as PyTorch's linear `OneCycleLR` does.
 
-        Rises from peak / 25 over `warm_up_frac` of the cycle, then falls towards peak / 250 000, which it
-        would reach EXTRA_STEPS later: a cycle of 250 steps ends at 30 % of its peak, one of 6000 at 2 %.
+        The rate rises from peak / 25 during `warm_up_frac` of the cycle. It then falls toward peak / 250 000,
+        which it would reach `EXTRA_STEPS` after the cycle's end. A cycle of 250 steps therefore ends at 30 %
+        of its peak, and a cycle of 6000 steps at 2 %.
         """
         begin, end, peak = self.cycle_at(step)
         step, total = step - begin, end - begin + EXTRA_STEPS
@@ -181,11 +186,11 @@ class OptimConfig:
         return peak + (last - peak) * (step - top) / (total - 1 - top)
 
     def extended(self, steps: int, peak: float | None = None) -> "OptimConfig":
-        """The same plan with `steps` further steps, which have a cycle of the learning rate of their own.
+        """Return the configuration with `steps` more steps, which form a new learning rate cycle.
 
-        At the planned end the rate is low. A cycle more (a warm restart, Loshchilov and Hutter 2017)
-        leaves every planned step as it was, which a stretched schedule would not. Its peak is that of the
-        cycle before, unless `peak` says another: a lower one costs less of what was learnt.
+        A new cycle (a warm restart, Loshchilov and Hutter 2017) leaves the rates of all earlier steps
+        unchanged, which stretching the schedule would not. `peak` defaults to the previous cycle's peak. A
+        lower peak disturbs the learned weights less.
         """
         restart = (self.steps, self.cycles[-1].peak if peak is None else peak)
         return dataclasses.replace(self, steps=self.steps + steps, restarts=(*self.restarts, restart))
@@ -193,30 +198,32 @@ class OptimConfig:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RunConfig:
-    """One training run."""
+    """The complete configuration of one training run."""
 
     recipe: str = "custom"
-    """The recipe this configuration was made from."""
+    """The name of the recipe that this configuration is based on."""
     seed: int = 0
-    """Initial weights, sample order and augmentation."""
+    """Seed for the initial weights, the sample order and the augmentation."""
     output: str = ""
-    """The run's folder; empty: runs/RECIPE-seedSEED."""
+    """The run directory. Default: runs/RECIPE-seedSEED."""
     data: DataConfig = field(default_factory=DataConfig)
-    """Data."""
+    """The training and validation data."""
     model: ModelConfig = field(default_factory=ModelConfig)
-    """Network."""
+    """The network and its initial weights."""
     loss: LossConfig = field(default_factory=LossConfig)
-    """Losses."""
+    """The loss functions."""
     optim: OptimConfig = field(default_factory=OptimConfig)
-    """Optimiser."""
+    """The optimizer and its schedule."""
     num_updates: int = 12
-    """Refinements in training."""
+    """Number of flow update iterations in training."""
     validation_updates: int = 24
-    """Refinements in validation."""
+    """Number of flow update iterations in validation."""
     precision: Literal["auto", "float32", "bfloat16", "float16"] = "auto"
-    """Arithmetic of the network: `auto` is bfloat16 where the hardware has it, else float32."""
+    """Precision of the network's computations. `auto` is bfloat16 if the hardware supports it, else
+    float32."""
     tracker: Literal["tensorboard", "clearml"] = "tensorboard"
-    """Where curves go besides metrics.jsonl: TensorBoard, or ClearML as well."""
+    """The experiment tracker. metrics.jsonl and TensorBoard logs are always written, and `clearml` adds
+    ClearML."""
     clearml_project: str = "semraft"
     """The ClearML project of the run's task, with `--tracker clearml`. Use `/` for a subproject."""
     device: str = "auto"
@@ -228,24 +235,26 @@ class RunConfig:
     """Use deterministic algorithms on a GPU, so that a repeated or resumed run is bit-identical. This is
     slower. Runs on a CPU do not need it."""
     log_every: int = 100
-    """Steps between lines of training metrics."""
+    """Number of steps between logs of the training metrics."""
     validate_every: int = 5000
-    """Steps between validations, each followed by a checkpoint."""
+    """Number of steps between validations. Each validation is followed by a checkpoint."""
     validate_start: bool = True
-    """Validate given weights before the first step, so that a run that makes them worse is noticed; many runs
-    from the same weights can do without."""
+    """Validate the initial weights before the first step, to detect a run that makes them worse. Disable this
+    to save time when many runs start from the same weights."""
     health_every: int = 0
-    """Steps between lines of health.jsonl; 0: as often as 3 per cent of the time allows."""
+    """Number of steps between lines of health.jsonl. 0 logs as often as 3 % of the training time allows."""
     checkpoint_every: int = 1000
-    """Steps between updates of checkpoints/last.pt."""
+    """Number of steps between updates of checkpoints/last.pt."""
     altered: tuple[str, ...] = ()
-    """Alterations of the training itself by an experiment on it; no option of a user's run."""
+    """Faults and bugs to inject into training for experiments. Leave this empty in a normal run."""
     when_worse: Literal["go-on", "stop", "lower-rate", "drop-term"] = "go-on"
-    """When a run goes wrong: print it and go on, stop, or go back to the last sound checkpoint and on from
-    there with half the learning rate, or without the loss term named as cause (if none is: half the rate).
-    Statistical symptoms are acted on in runs of up to 180 steps alone, which they were validated on."""
+    """What to do when the diagnosis finds a problem. `go-on` only reports it, and `stop` ends the run.
+    `lower-rate` rolls back to the last healthy checkpoint and halves the learning rate. `drop-term` rolls
+    back and removes the loss term that caused the problem, or halves the rate if no term did. Statistical
+    symptoms trigger these actions only in runs of up to 180 steps, the length on which they were validated.
+    """
     saved_pairs: int = 8
-    """Validation pairs whose pictures and flow the last validation keeps for the report."""
+    """Number of validation pairs whose images and flow the last validation saves for the report."""
 
     def __post_init__(self) -> None:
         every = ("log_every", "validate_every", "checkpoint_every")
@@ -262,30 +271,38 @@ Part = TypeVar("Part")
 
 
 def changed(config: Part, **fields: Any) -> Part:
-    """A configuration with other values of some fields, those of a part in a dictionary.
+    """Return a copy of a configuration with some fields replaced. A dictionary updates a nested
+    configuration.
 
-    `changed(config, seed=3, data={"crop": (64, 96), "world": {"seed": 7}})`
+    Example:
+        >>> changed(RunConfig(), seed=3, data={"crop": (64, 96), "world": {"seed": 7}}).data.world.seed
+        7
     """
     values = {
         name: changed(getattr(config, name), **value) if isinstance(value, dict) else value
         for name, value in fields.items()
     }
-    # mypy can't bound a type variable to all dataclasses.
+    # mypy cannot bound a type variable to all dataclasses.
     return dataclasses.replace(config, **values)  # type: ignore[type-var]
 
 
 def with_terms(config: RunConfig, *terms: str) -> RunConfig:
-    """A configuration with further loss terms, each as `parse_term` reads it."""
+    """Return a copy of a configuration with more loss terms, given in the syntax of `parse_term`.
+
+    Example:
+        >>> [term.name for term in with_terms(RunConfig(), "census:0.5").loss.terms]
+        ['census']
+    """
     return changed(config, loss={"terms": (*config.loss.terms, *map(parse_term, terms))})
 
 
 def to_json(config: RunConfig) -> str:
-    """A configuration as JSON text, every field named."""
+    """Serialize a configuration to JSON text, including the fields that have their default value."""
     return json.dumps(dataclasses.asdict(config), indent=2) + "\n"
 
 
 def flat(tree: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
-    """Nested fields under the names of the command line: {"optim": {"batch": 6}} -> {"optim.batch": 6}."""
+    """Flatten nested fields to dotted names: {"optim": {"batch": 6}} becomes {"optim.batch": 6}."""
     leaves: dict[str, Any] = {}
     for name, value in tree.items():
         path = f"{prefix}{name}"
@@ -294,9 +311,9 @@ def flat(tree: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
 
 
 def load_config(path: Path | str) -> RunConfig:
-    """Reads what `to_json` wrote.
+    """Read a configuration that `to_json` wrote, in this version or an earlier one.
 
     Raises:
-        DamagedFile: A name or value that no RunConfig has.
+        DamagedFile: The file has an unknown field or an invalid value.
     """
     return validate_schema(Path(path), read_upgraded(Path(path)), RunConfig)

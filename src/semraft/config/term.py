@@ -1,4 +1,4 @@
-"""Configuration of an auxiliary loss term, and its form on the command line."""
+"""Configuration of an auxiliary loss term, and its command-line syntax."""
 
 import dataclasses
 import math
@@ -11,42 +11,45 @@ from semraft.config.data import require, require_range
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TermConfig:
-    """One auxiliary loss term, written NAME:WEIGHT,OPTION=VALUE,... on the command line.
+    """One auxiliary loss term, written as NAME:WEIGHT,OPTION=VALUE,... on the command line.
 
-    Every term has the options up to `modulation`; `semraft losses --json` lists which of the further ones.
+    Every term accepts the options up to `modulation`. `semraft losses --json` lists each term's other
+    options.
     """
 
     name: str
-    """A name that `semraft losses` lists."""
+    """The term's name, as listed by `semraft losses`."""
     weight: float = 1.0
-    """Factor of its value in the total."""
+    """The term's weight in the total loss."""
     share: float | None = None
-    """Instead of a weight: the term's gradient norm over the flow loss's, on the parameters that both act on.
-    The weight that gives it is measured over the first batches, then fixed, printed, and recorded in
-    weights.jsonl."""
+    """Alternative to `weight`: the target ratio of the term's gradient norm to the flow loss's, on the
+    parameters they share. The matching weight is measured over the first batches, then fixed, printed and
+    recorded in weights.jsonl."""
     measure_after: int = 0
-    """The step after which the share is measured; until then the term has weight 0."""
+    """The step after which the weight for `share` is measured. Until then the weight is 0."""
     measure_again: int = 0
-    """A later step after which it is measured once more; 0: never."""
+    """A later step after which the weight is measured again. 0 disables this."""
     ramp: int = 0
-    """Steps over which the weight rises from 0, once it is known."""
+    """Number of steps over which the weight rises from 0 to its full value, starting once it is known."""
     schedule: Literal["constant", "decay", "learning-rate", "flow-loss"] = "constant"
-    """Course of the weight: constant, linear to 0 at the last step, or relative to the learning rate (to its
-    peak) or to the flow loss (to its start)."""
+    """How the weight changes: `decay` lowers it linearly to 0 at the last step, `learning-rate` scales it by
+    the learning rate relative to its peak, and `flow-loss` by the flow loss relative to its initial value."""
     modulation: Literal["none", "uncertainty"] = "none"
-    """`uncertainty`: the weight is divided by a learnt variance, 1 at first (Kendall et al. 2018)."""
+    """With `uncertainty`, the weight is divided by a learned variance that starts at 1 (Kendall et al.
+    2018)."""
     where: str = "all"
-    """The pixels it acts on: all, things, static, unsupervised (no flow truth), or classes: car+person."""
+    """The pixels that the term applies to: `all`, `things`, `static`, `unsupervised` (no ground-truth flow),
+    or a list of classes such as `car+person`."""
     mask: Literal["auto", "none", "exact", "forward-backward", "predicted", "same-label"] = "auto"
-    """Method that finds occluded pixels: the data, forward and backward flow, the network's head, or
-    different labels at the same place. `auto`: exact for terms that read frame 2, same-label for V1, none for
-    others."""
+    """How occluded pixels are found: from the ground truth (`exact`), by the forward-backward check, by the
+    occlusion head (`predicted`), or by differing labels at the same position (`same-label`). `auto` is
+    `exact` for terms that sample frame 2, `same-label` for V1, and `none` for the others."""
     labels: Literal["truth", "decoder"] = "truth"
-    """Source of classes: the data, or the network's segmentation decoder."""
+    """The source of the labels: the ground truth or the network's segmentation decoder."""
     boundary: Literal["class", "instance"] = "class"
-    """Border of a segment: that of the class, or that of the object."""
+    """Whether segments are bounded by classes or by object instances."""
     options: dict[str, str | int | float] = field(default_factory=dict)
-    """Options of this term alone, by name, that differ from their defaults (`losses.terms`)."""
+    """The term-specific options that differ from their defaults, by name (see `losses.terms`)."""
 
     def __post_init__(self) -> None:
         option = f"loss.terms {self.name}"
@@ -59,12 +62,16 @@ class TermConfig:
 
 
 def parse_term(text: str) -> TermConfig:
-    """The term of a text NAME:WEIGHT, NAME:share=0.4 or NAME:WEIGHT,OPTION=VALUE,...
+    """Parse a loss term from NAME:WEIGHT, NAME:share=0.4 or NAME:WEIGHT,OPTION=VALUE,...
 
-    Options of one term alone are checked with the losses (`losses.auxiliary_term`), before the first step.
+    Term-specific options are validated later by `losses.auxiliary_term`, before the first training step.
 
     Raises:
-        ValueError: Another form, an option given twice, or a value that an option of every term can't take.
+        ValueError: The text is malformed, repeats an option, or gives a common option an invalid value.
+
+    Example:
+        >>> parse_term("census:0.5,where=things").where
+        'things'
     """
     name, colon, rest = text.partition(":")
     if not (name and colon and rest):
@@ -90,7 +97,12 @@ def parse_term(text: str) -> TermConfig:
 
 
 def term_text(term: TermConfig) -> str:
-    """The text that `parse_term` reads as this term, without options that have their default."""
+    """Format a term in the syntax of `parse_term`, omitting the options that have their default value.
+
+    Example:
+        >>> term_text(TermConfig(name="census", weight=0.5, ramp=100))
+        'census:0.5,ramp=100'
+    """
     changed = {
         field.name: getattr(term, field.name)
         for field in dataclasses.fields(TermConfig)
@@ -108,7 +120,7 @@ def _to_text(value: object) -> str:
 
 
 def _from_text(kind: Any, text: str, what: str) -> Any:
-    """A text as a value of a TermConfig field's type."""
+    """Convert text to the type of a `TermConfig` field."""
     if typing.get_origin(kind) is Literal:
         known = {str(value): value for value in typing.get_args(kind)}
         if text not in known:
@@ -123,7 +135,7 @@ def _from_text(kind: Any, text: str, what: str) -> Any:
 
 
 def _plain(text: str) -> str | int | float:
-    """A text as a number if it is one."""
+    """Convert text to an int or a float if possible, and otherwise return it unchanged."""
     for number in (int, float):
         try:
             return number(text)
