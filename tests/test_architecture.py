@@ -38,7 +38,7 @@ LAYERS = [
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
 READS_FILES_ONLY = {
     "analysis": {"analysis", "config", "metrics", "runs", "storage"},
-    "report": {"report", "analysis", "diagnosis", "config", "metrics", "ops", "runs", "storage"},
+    "report": {"report", "analysis", "diagnosis", "config", "data", "metrics", "ops", "runs", "storage"},
 }
 """Packages that may not import the code that trains or evaluates."""
 

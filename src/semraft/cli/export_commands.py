@@ -110,11 +110,11 @@ def submit(
 
 
 def view(folder: Positional[Path], /, port: int = 8000) -> None:
-    """Show a run, a study or a folder of predictions in a browser, refreshed while it grows.
+    """Show runs, a study or predictions in a browser, and refresh the page as they change.
 
     Args:
-        folder: Of a run, of a study, or with pictures.
-        port: Port on 127.0.0.1, which other machines don't reach; 0 takes a free one.
+        folder: A run, a study, a folder of runs, or a folder of flow files, images and videos.
+        port: Port on 127.0.0.1, which other machines cannot reach. 0 selects a free port.
     """
     from semraft.report.viewer import make_server
 

@@ -34,18 +34,22 @@ def report(
     /,
     out: Path = Path("report.html"),
     without_pictures: Annotated[tuple[str, ...], tyro.conf.arg(metavar="SPLIT ...")] = (),
+    metric: Annotated[str, tyro.conf.arg(metavar="NAME")] = "",
 ) -> None:
-    """Compare runs on one self-contained page.
+    """Compare runs and write a self-contained HTML report.
 
     Args:
-        runs: Folders of runs, or of one study.
-        out: The page to write.
-        without_pictures: Validation splits whose frames may not be passed on, as `kitti`. Their numbers stay.
+        runs: Run directories, folders of runs, or one study. The first run's variant is the base.
+        out: The HTML file to write.
+        without_pictures: Validation sets whose images must not be shared, such as `kitti`. Their scores are
+            still shown.
+        metric: The metric that decides the verdict, such as `epe_moving` or `fl`. A study sets its own.
+            Default: epe.
     """
     from semraft.report.report import write_report
 
     require_writable(out)
-    print(write_report(list(runs), out, without_pictures))
+    print(write_report(list(runs), out, without_pictures, metric or None))
     print(f"report: {out.resolve()}")
 
 

@@ -1,7 +1,8 @@
-"""`semraft study ...`: run a study, say how far it is, list the shipped ones."""
+"""The commands `semraft study run`, `semraft study status` and `semraft study list`."""
 
 import fnmatch
 import shlex
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
@@ -22,30 +23,30 @@ from semraft.studies.study import START, Study, load_study, override
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RunOptions:
-    """Run what is missing of a study, then write its summary.json and report.html.
+    """Run the missing runs of a study, then write its summary.json and report.html.
 
-    Further options are those of `semraft train`, for every run of the study, as far as they are no variant's
-    own.
+    Any option of `semraft train` can be added. It applies to every run, and must not be one of the settings
+    that distinguish the variants.
     """
 
     study: Positional[str]
     """A name that `semraft study list` shows, or a Python file that defines `study = Study(...)`."""
     out: str = ""
-    """The study's folder; studies/NAME without it."""
+    """Output folder of the study. Default: studies/NAME."""
     jobs: int | None = None
-    """Runs at a time; one a GPU without it, or as many as the cores carry."""
+    """Number of runs to train in parallel. Default: one per GPU, or as many as the CPU cores allow."""
     only: Annotated[str, tyro.conf.arg(metavar="NAMES")] = "*"
-    """The variants to run now: `base,semantic-*`."""
+    """Comma-separated names or patterns of the variants to run, such as `base,semantic-*`."""
     first_seed: bool = False
-    """Run the first seed of each variant and write the report, before the rest."""
+    """Run the first seed of each variant and write a report before running the other seeds."""
     ray: Annotated[str, tyro.conf.arg(metavar="ADDRESS")] = ""
-    """Run on this Ray cluster, which shares the study's folder (`auto`: the one this machine belongs to)."""
+    """Address of a Ray cluster that shares the study's folder, or `auto` for this machine's cluster."""
     launcher: Annotated[str, tyro.conf.arg(metavar="COMMAND")] = ""
-    """The launcher of each run, where a run is several processes: a torchrun or srun (docs/slurm.md)."""
+    """Command that starts each run as several processes, such as torchrun or srun (see docs/slurm.md)."""
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run what is missing of a study: variants x seeds under one protocol, then a report."""
+    """Train each variant of a study with each seed, and write a report."""
     options, overrides = tyro.cli(
         RunOptions,
         args=list(arguments),
@@ -64,20 +65,21 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
-    """Runs a study, what it starts from first; returns the runs that failed and what they said."""
+    """Run a study, preceded by its start study, and return the error message of each failed run."""
     from semraft.studies import runner
 
     wanted = {name: fnmatch.filter(study.variants, name) for name in options.only.split(",")}
     if unknown := [name for name, found in wanted.items() if not found]:
         raise ValueError(f"--only {unknown[0]}: the variants are {', '.join(study.variants)}")
     if study.start:
-        for variant in chain(*wanted.values()):  # Before the start, which may train for days.
+        for variant in chain(*wanted.values()):  # Check first: the start study may train for days.
             _require_roots(variant, study.variants[variant].data)
         if failed := _run(study.start, folder / START, replace(options, only="*")):
             return failed
     jobs = [job for job in runner.prepare(study, folder) if job.variant in chain(*wanted.values())]
     launcher = shlex.split(options.launcher)
     engine = runner.engine(study, jobs=options.jobs, ray=options.ray, launcher=launcher)
+    print(f"Study {study.name}: {study.question or study.about}", file=sys.stderr)
     failed = {}
     first = [job for job in jobs if job.seed == study.seeds[0]]
     for part in (first, jobs) if options.first_seed else (jobs,):
@@ -89,19 +91,19 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
 
 
 def _require_roots(variant: str, data: DataConfig) -> None:
-    """Refuses a variant with a training set whose folder is not given."""
+    """Raise a ValueError if a variant trains on a dataset whose folder is not given."""
     from semraft.data import needs_root
 
     for name, root in parse_roots(data.root, [name for name, _ in parse_mixture(data.train)]).items():
         if root is None and needs_root(name):
-            raise ValueError(f"{variant} trains on {name}: give --data.root {name}=FOLDER")
+            raise ValueError(f"{variant} trains on {name}: pass --data.root {name}=FOLDER")
 
 
 def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) -> None:
-    """Say how far studies are, run by run.
+    """Show the progress of each run of a study.
 
     Args:
-        folders: Folders of studies; all in studies/ without one.
+        folders: Study folders. Default: all studies in studies/.
     """
     from semraft.analysis.study_file import STUDY
     from semraft.studies.runner import states
@@ -114,7 +116,7 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
         print(dumps(found, indent=2))
         return
     if not found:
-        print("no studies in studies/: `semraft study run NAME` begins one")
+        print("no studies in studies/: `semraft study run NAME` starts one")
     for folder, rows in found.items():
         done = sum(row["state"] == "done" for row in rows.values())
         print(f"{folder}: {done} of {len(rows)} runs done")

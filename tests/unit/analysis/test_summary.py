@@ -275,7 +275,7 @@ def test_unfinished_runs_are_missing_and_what_is_none_is_refused(tmp_path: Path)
         summarize_study(study)
     with pytest.raises(ValueError, match=r"no study\.json"):
         summarize_study(tmp_path / "nothing")
-    with pytest.raises(ValueError, match="'other'.* base"):
+    with pytest.raises(ValueError, match=r"'other'.* base"):
         compare([load_run(make_run(tmp_path / "base-seed9", seed=9))], {}, "other")
 
 
