@@ -1,11 +1,11 @@
-"""Loops compiled by Numba: when they are used, their threads, and a folder for them that can be written.
+"""Shared support for the Numba kernels: dispatch, threading and a writable cache directory.
 
-Numba keeps compiled code beside the sources or in the user's home and fails where neither can be written, as
-in a container whose user owns nothing. Then it goes into a folder of the user's own under the system's
-temporary one.
+Numba caches compiled code next to the sources or in the user's home directory. It fails if neither is
+writable, as in a container whose user owns no files. In that case the cache goes to a private folder in the
+system's temporary directory.
 
-Compiled loops copy arrays element by element. For `a[:] = b` Numba compiles the text of an error message,
-which takes three seconds of a first call.
+The kernels copy arrays element by element. For `a[:] = b`, Numba compiles the formatting of an error message,
+which adds three seconds to the first call.
 """
 
 import os
@@ -25,20 +25,21 @@ from numba import njit as njit
 from torch import Tensor
 
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
-"""Numba's `fastmath` for vectors of partial sums, without the promise that there is no NaN or infinity."""
+"""Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
 
 
 def require_cache() -> None:
-    """Names a temporary folder in NUMBA_CACHE_DIR, also for processes started later, if Numba finds none."""
+    """Set NUMBA_CACHE_DIR to a temporary folder if Numba has no writable cache. Child processes inherit
+    it."""
     try:
-        numba.njit(cache=True)(lambda: None)  # Looks for a folder; compiles at a first call.
+        numba.njit(cache=True)(lambda: None)  # Numba looks for a cache folder here, but compiles nothing.
     except RuntimeError:
         folder = _own_temporary_folder()
         os.environ["NUMBA_CACHE_DIR"] = str(folder)
         numba.config.reload_config()  # type: ignore[no-untyped-call]
         print(
-            f"! neither semraft's folder nor the home can be written: compiled loops go to {folder} and may "
-            "have to be compiled again another day; NUMBA_CACHE_DIR names a folder that stays",
+            f"! neither semraft's folder nor the home directory is writable, so compiled kernels are "
+            f"cached in {folder}. Set NUMBA_CACHE_DIR to a permanent folder to avoid recompiling them.",
             file=sys.stderr,
         )
 
@@ -72,10 +73,10 @@ def _own_temporary_folder() -> Path:
 
 
 def in_threads(kernel: Callable[..., None], count: int, *arguments: Any) -> None:
-    """Calls kernel(start, stop, *arguments) on equal parts of 0 ... count, each in a thread of its own.
+    """Split `range(count)` into equal parts and call `kernel(start, stop, *arguments)` on each in a thread.
 
-    For compiled functions that release Python's lock and write to places that no other part writes to. Not
-    Numba's own parallel loops: those end a process that was forked after they ran, as loaders are.
+    The kernel must release the GIL, and its parts must write to disjoint memory. Numba's parallel loops are
+    not used because they abort a process that is forked after they ran, such as a data loader worker.
     """
     threads = min(torch.get_num_threads(), count)
     if threads < 2:
@@ -93,10 +94,10 @@ def _pool(threads: int) -> ThreadPoolExecutor:
 
 
 def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, torch.bool)) -> bool:
-    """Whether the loops compiled for the CPU take this tensor; else an operation runs as tensor operations.
+    """Return whether the Numba kernels support this tensor. If not, the caller uses PyTorch operations.
 
-    Float64 always takes the tensor operations, which makes them the reference of the compiled loops in tests.
-    So does export, whose graph has no compiled loops.
+    Float64 tensors always use PyTorch operations, which the tests use as the reference for the kernels.
+    Export uses them too, because an exported graph cannot contain Numba kernels.
     """
     return x.device.type == "cpu" and x.dtype in dtypes and not torch.compiler.is_exporting()
 

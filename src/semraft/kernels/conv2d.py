@@ -1,7 +1,7 @@
-"""Convolutions by the fastest algorithm of the device, their precision, and the layer with their weights.
+"""Convolutions that use the fastest algorithm for the device, and control of their precision.
 
-Equivalent to `conv2d`. Weights are laid out for the algorithm once (`prepare`), then used on many inputs: by
-all refinements.
+The results are equivalent to `conv2d`. `prepare` converts the weights for the algorithm once, and all flow
+update iterations reuse them.
 """
 
 import contextlib
@@ -19,14 +19,15 @@ from semraft.kernels.cpu import winograd
 
 MIN_CHANNELS = 32
 MIN_TILES = 24
-"""Fewer channels or tiles are convolved directly: Winograd's transforms cost more than its products save."""
+"""Below these sizes a direct convolution is faster, because Winograd's transforms cost more than they
+save."""
 CONTIGUOUS_IS_FASTER = torch.backends.cpu.get_cpu_capability() in ("DEFAULT", "AVX2")
-"""Without AVX-512 gradients of channels_last convolutions take up to three times as long as of contiguous
-ones; with it half as long, in bfloat16 a fifth."""
+"""Without AVX-512, the backward pass of a channels_last convolution takes up to three times as long as a
+contiguous one. With AVX-512 it takes half as long, and a fifth as long in bfloat16."""
 
 
 class Kernel(NamedTuple):
-    """The weights of a convolution, with Winograd's transforms of them where those are used."""
+    """The weights of a convolution, and their Winograd transforms if that algorithm is used."""
 
     weight: Float[Tensor, "K C kh kw"]
     bias: Float[Tensor, " K"] | None
@@ -37,14 +38,14 @@ class Kernel(NamedTuple):
 def prepare(
     weight: Float[Tensor, "K C kh kw"], bias: Float[Tensor, " K"] | None, like: Float[Tensor, "B _ H W"]
 ) -> Kernel:
-    """The weights prepared for inputs with the batch, size, type and device of `like`.
+    """Prepare the weights for inputs with the batch size, image size, dtype and device of `like`.
 
-    Under autocast weights are rounded here, once for all refinements: torch caches the rounded form of
-    parameters only, and ConvGRU's weights are concatenated from several.
+    Under autocast, the weights are cast here once for all iterations. PyTorch caches the cast only for
+    parameters, and the weights of the ConvGRU are a concatenation of several parameters.
     """
     if not _suits_winograd(weight, like):
         dtype = computed_in(like)
-        # On the CPU oneDNN reorders weights to a format of its own.
+        # On the CPU, oneDNN reorders the weights into its internal format.
         laid_out = torch.preserve_format if like.device.type == "cpu" else fast_format(like)
         weight = weight.to(dtype, memory_format=laid_out)
         return Kernel(weight, None if bias is None else bias.to(dtype))
@@ -55,20 +56,20 @@ def prepare(
 def convolve(
     x: Float[Tensor, "B C H W"] | Sequence[Float[Tensor, "B _ H W"]], kernel: Kernel
 ) -> Float[Tensor, "B K H W"]:
-    """`conv2d` of stride 1 with the padding that keeps the size; several inputs are joined by channel."""
+    """Apply `conv2d` with stride 1 and same padding. Several inputs are concatenated along the channels."""
     weight, bias, spectrum, mirrored = kernel
     size = (weight.shape[2], weight.shape[3])
     if spectrum is not None:
         return winograd.convolve([x] if isinstance(x, Tensor) else x, size, spectrum, mirrored, bias)
     x = x if isinstance(x, Tensor) else torch.cat(list(x), dim=1)
     if size == (1, 1) and x.device.type == "cpu":
-        # A matrix product over pixels: torch does not turn a 1x1 convolution of one image into it.
+        # Use a matrix product over the pixels, which PyTorch does not do for a batch of one image.
         return F.linear(x.permute(0, 2, 3, 1), weight.flatten(1), bias).permute(0, 3, 1, 2)
     return direct(x, kernel)
 
 
 def direct(x: Float[Tensor, "B C H W"], kernel: Kernel, stride: int = 1) -> Float[Tensor, "B K h w"]:
-    """`conv2d` itself, with the padding of a convolution that keeps the size when the stride is 1."""
+    """Apply PyTorch's `conv2d`, padded so that a stride of 1 preserves the size."""
     padding = (kernel.weight.shape[2] // 2, kernel.weight.shape[3] // 2)
     if x.device.type != "cpu" or not torch.is_grad_enabled() or not CONTIGUOUS_IS_FASTER:
         return F.conv2d(x, kernel.weight, kernel.bias, stride, padding)
@@ -77,7 +78,7 @@ def direct(x: Float[Tensor, "B C H W"], kernel: Kernel, stride: int = 1) -> Floa
 
 
 def autocast(device: torch.device, precision: str) -> contextlib.AbstractContextManager[Any]:
-    """The context a network's forward pass runs in. float32 is float32 in it, on a GPU too, not TF32."""
+    """Return the context manager for a forward pass in this precision. For float32 it disables TF32."""
     if precision == "float32":
         return _cudnn("allow_tf32", False)
     return torch.autocast(device.type, dtype=getattr(torch, precision))
@@ -85,16 +86,18 @@ def autocast(device: torch.device, precision: str) -> contextlib.AbstractContext
 
 @contextlib.contextmanager
 def one_size() -> Iterator[None]:
-    """Inside, cuDNN times its algorithms once for each size of images and then takes the fastest: for
-    training, whose crops are of one size. Not where torch is asked to be deterministic: another process may
-    find another algorithm the fastest."""
+    """Enable cuDNN's benchmark mode, which suits training because all crops have the same size.
+
+    cuDNN then times its algorithms once per input size and uses the fastest. The mode stays off when
+    deterministic algorithms are requested, because another process could select another algorithm.
+    """
     with _cudnn("benchmark", not torch.are_deterministic_algorithms_enabled()):
         yield
 
 
 @contextlib.contextmanager
 def _cudnn(name: str, value: bool) -> Iterator[None]:
-    """Inside, this attribute of `torch.backends.cudnn` is so."""
+    """Set an attribute of `torch.backends.cudnn` for the duration of the context."""
     before = getattr(torch.backends.cudnn, name)
     setattr(torch.backends.cudnn, name, value)
     try:
@@ -104,23 +107,23 @@ def _cudnn(name: str, value: bool) -> Iterator[None]:
 
 
 def computed_in(x: Tensor) -> torch.dtype:
-    """The type of a convolution of x: autocast's type where it is on, else x's."""
+    """Return the dtype in which `x` is convolved: the autocast dtype if enabled, otherwise `x.dtype`."""
     device = x.device.type
     return torch.get_autocast_dtype(device) if torch.is_autocast_enabled(device) else x.dtype
 
 
 def fast_format(x: Tensor) -> torch.memory_format:
-    """The fastest memory format for convolutions of x.
+    """Return the fastest memory format for convolving `x`.
 
-    channels_last on the CPU, and on a GPU in half precision, because tensor cores read nothing else; the
-    GPU's float32 kernels are faster on contiguous planes.
+    This is channels_last on the CPU, and on a GPU in half precision, where the tensor cores require it. The
+    float32 GPU kernels are faster with the contiguous format.
     """
     together = x.device.type == "cpu" or computed_in(x).itemsize == 2
     return torch.channels_last if together else torch.contiguous_format
 
 
 def in_fast_format(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
-    """x in the fastest memory format, which the following operations keep."""
+    """Convert `x` to the fastest memory format, which subsequent operations preserve."""
     return x.contiguous(memory_format=fast_format(x))
 
 
@@ -136,9 +139,9 @@ def _suits_winograd(weight: Tensor, like: Tensor) -> bool:
 
 
 class Convolution(nn.Conv2d):
-    """A convolution with an output as large as its input, or half as large with a stride of 2.
+    """A convolution layer that preserves the spatial size, or halves it with a stride of 2.
 
-    With `reads_parts` its input is that of `in_parts`.
+    If `reads_parts` is true, the layer expects the output of `in_parts` as its input.
     """
 
     def __init__(
@@ -164,16 +167,17 @@ class Convolution(nn.Conv2d):
 
 
 def prepare_all(module: nn.Module, like: Float[Tensor, "B _ H W"]) -> dict[nn.Module, Kernel]:
-    """The prepared weights of every convolution in `module`, for inputs like `like`."""
+    """Prepare the weights of every convolution in `module` for inputs shaped like `like`."""
     return {part: part.prepare(like) for part in module.modules() if isinstance(part, Convolution)}
 
 
 def in_parts(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D H W"]:
-    """x split into channels that half precision holds without loss; x itself in full precision.
+    """Split `x` into half-precision channels that keep its precision. In full precision, return `x`.
 
-    The rounded value, the rest, and the rounded value again: three times the channels. With `for_parts` of
-    the weights, x w = near_x w + rest_x w + near_x rest_w, without the product of both rests: 16 bits of both
-    (22 in float16), because a convolution sums its products in float32.
+    The result has three times the channels: the rounded value, the remainder, and the rounded value again.
+    With weights from `for_parts`, a convolution computes x w = near_x w + rest_x w + near_x rest_w and omits
+    only the product of the two remainders. Because it accumulates in float32, this keeps 16 bits of both
+    factors in bfloat16, and 22 bits in float16.
     """
     dtype = computed_in(x)
     if dtype.itemsize > 2:
@@ -183,10 +187,10 @@ def in_parts(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D H W"]:
 
 
 def for_parts(weight: Float[Tensor, "K C kh kw"], like: Tensor) -> Float[Tensor, "K D kh kw"]:
-    """The weights for the channels of `in_parts`."""
+    """Expand the weights to match the channels that `in_parts` produces."""
     dtype = computed_in(like)
     if dtype.itemsize > 2:
         return weight
-    with torch.no_grad():  # The gradient of both parts together is the weight's own.
+    with torch.no_grad():  # The first two copies already give the weight its full gradient.
         rest = weight - weight.to(dtype)
     return torch.cat([weight, weight, rest], dim=1)

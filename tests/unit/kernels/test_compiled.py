@@ -35,7 +35,7 @@ def test_loops_are_kept_in_a_temporary_folder(
         compiled.require_cache()
         numba.njit(cache=True)(_nothing_is_writable)
         assert os.environ["NUMBA_CACHE_DIR"] == str(tmp_path / f"semraft-{os.getuid()}")
-        assert capsys.readouterr().err.count("NUMBA_CACHE_DIR names a folder that stays") == 1
+        assert capsys.readouterr().err.count("NUMBA_CACHE_DIR") == 1
     numba.config.reload_config()
 
 

@@ -1,4 +1,4 @@
-"""The soft census difference and its gradient, compiled by Numba; reference: `ops.census`."""
+"""Numba kernels for the soft census difference and its gradient. The reference is `ops.census`."""
 
 from collections.abc import Callable
 from typing import no_type_check
@@ -14,13 +14,13 @@ from semraft.kernels.compiled import REORDERED_SUMS, in_threads, njit
 CENSUS_RADIUS_PX = 3
 PATCH_PX = 2 * CENSUS_RADIUS_PX + 1
 CENSUS_SOFTNESS = 0.9
-"""Difference of grey (0..255) with a soft sign of 1 / sqrt(2): d / sqrt(d^2 + softness^2)."""
+"""Softness s of the soft sign d / sqrt(d^2 + s^2), where d is a difference of gray levels in 0..255."""
 HAMMING_SOFTNESS = 0.1
-"""Squared difference of two soft signs that counts as half different."""
+"""The squared difference of two soft signs at which the soft Hamming distance is 0.5."""
 
 
 def differences(grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"]) -> Float[Tensor, "t B H W"]:
-    """`ops.census.census_difference` of the first image and each of the second."""
+    """Compute `ops.census.census_difference` between `grey1` and each batch of images in `grey2`."""
     result = torch.empty_like(grey2)
     for one, difference in zip(grey2, result, strict=True):
         _by_rows(_sum_differences, grey1, one, difference)
@@ -30,7 +30,7 @@ def differences(grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"]) 
 def slopes(
     grey1: Float[Tensor, "B H W"], grey2: Float[Tensor, "t B H W"], gradient: Float[Tensor, "t B H W"]
 ) -> Float[Tensor, "t B H W"]:
-    """The gradient of `differences` in the second images."""
+    """Compute the gradient of `differences` with respect to `grey2`."""
     result = torch.empty_like(grey2)
     for one, wanted, slope in zip(grey2, gradient, result, strict=True):
         _by_rows(_sum_slopes, grey1, one, wanted, slope)
@@ -38,7 +38,7 @@ def slopes(
 
 
 def _by_rows(kernel: Callable[..., None], *images: Float[Tensor, "B H W"]) -> None:
-    """Calls a kernel with images padded by zeros and, last, its result without padding."""
+    """Run a kernel over all rows. The inputs are zero-padded; the last tensor is the unpadded output."""
     *read, result = (image.detach() for image in images)
     padded = [F.pad(image, (CENSUS_RADIUS_PX,) * 4).numpy() for image in read]
     in_threads(kernel, result.shape[0] * result.shape[1], *padded, result.numpy())
@@ -51,11 +51,11 @@ _SOFT, _HALF = np.float32(CENSUS_SOFTNESS**2), np.float32(HAMMING_SOFTNESS)
 @njit(cache=True, nogil=True)
 @no_type_check
 def _inner(padded, image, y):
-    """A row without the border."""
+    """Return a row of a padded image without its padding."""
     return padded[image, y + CENSUS_RADIUS_PX, CENSUS_RADIUS_PX : padded.shape[2] - CENSUS_RADIUS_PX]
 
 
-# Without a check for division by zero ("numpy") the loops over x are vectors.
+# error_model="numpy" removes the check for division by zero, so the loops over x can be vectorized.
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS, error_model="numpy")
 @no_type_check
 def _sum_differences(start, stop, grey1, grey2, difference):
@@ -80,7 +80,7 @@ def _sum_differences(start, stop, grey1, grey2, difference):
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS, error_model="numpy")
 @no_type_check
 def _sum_slopes(start, stop, grey1, grey2, gradient, of_grey2):
-    """Each pair of neighbours is in the patch of both."""
+    """Accumulate the gradient. Each pair of neighboring pixels contributes through both of their patches."""
     _, height, width = of_grey2.shape
     for line in range(start, stop):
         image, y = divmod(line, height)

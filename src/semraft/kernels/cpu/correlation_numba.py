@@ -1,8 +1,9 @@
-"""Correlation lookup on the CPU, compiled by Numba: in a stored volume, or on demand.
+"""Numba kernels for the correlation lookup on the CPU, from a stored volume or computed on demand.
 
-The samples around one point all have the same place between cells. So a window of 2r + 2 integer cells is
-taken once and blended with one pair of fractions, instead of four cells and four weights for each sample.
-The functions are those of `correlation_triton`; floats are float32, and gradients are ADDED to what is there.
+All samples around a point have the same fractional offset. The kernels therefore read one integer window of
+(2r + 2)^2 values and interpolate it with one pair of fractions, instead of reading four values per sample.
+The functions match those in `correlation_triton`. All floats are float32, and the backward functions add to
+the existing gradients.
 """
 
 from collections.abc import Sequence
@@ -18,7 +19,7 @@ from semraft.kernels.compiled import REORDERED_SUMS, in_threads, njit
 def look_up(
     volumes: Sequence[Float[Tensor, "N _ _"]], points: Float[Tensor, "N 2"], radius: int
 ) -> Float[Tensor, "N D"]:
-    """Bilinear samples of each level of a stored volume: what `correlation.lookup` defines."""
+    """Sample each level of a stored correlation volume bilinearly, as `correlation.lookup` does."""
     taps = (2 * radius + 1) ** 2
     windows = points.new_empty(len(points), len(volumes) * taps)
     for level, volume in enumerate(volumes):
@@ -33,7 +34,7 @@ def look_up_backward(
     radius: int,
     gradients: Sequence[Float[Tensor, "N _ _"]],
 ) -> None:
-    """Adds to `gradients` what `look_up` hands back to its volumes."""
+    """Add the gradient of `look_up` with respect to its volumes to `gradients`, in place."""
     taps = (2 * radius + 1) ** 2
     for level, total in enumerate(gradients):
         part = gradient.numpy()[:, level * taps : (level + 1) * taps]
@@ -46,7 +47,7 @@ def correlate(
     points: Float[Tensor, "B n 2"],
     radius: int,
 ) -> Float[Tensor, "B n D"]:
-    """The windows `look_up` finds, from products of features made when asked for: no volume is stored."""
+    """Compute the same windows as `look_up` directly from the features, without storing a volume."""
     batch, cells, _ = features1.shape
     taps = (2 * radius + 1) ** 2
     windows = points.new_empty(batch, cells, len(features2) * taps)
@@ -66,9 +67,9 @@ def correlate_backward(
     gradient1: Float[Tensor, "B n C"],
     gradients2: Sequence[Float[Tensor, "B _ _ C"]],
 ) -> None:
-    """Adds to `gradient1` and `gradients2` what `correlate` hands back to its features.
+    """Add the gradients of `correlate` with respect to its features to `gradient1` and `gradients2`.
 
-    Threads share the channels among them, not the cells: windows of neighbouring cells overlap.
+    The work is split across threads by channel, because the windows of neighboring locations overlap.
     """
     taps = (2 * radius + 1) ** 2
     for level, (features, total) in enumerate(zip(features2, gradients2, strict=True)):
@@ -80,7 +81,7 @@ def correlate_backward(
 @njit(inline="always")
 @no_type_check
 def _place(point, scale, radius, height, width):
-    """The first cell of a window and the fractions; far outside and NaN become just outside."""
+    """Return a window's top-left corner and fractional offsets. Distant and NaN points move just outside."""
     x, y = point[0] * np.float32(scale), point[1] * np.float32(scale)
     outside = np.float32(-radius - 2)
     x = min(x, np.float32(width + radius + 1)) if x > outside else outside
@@ -110,7 +111,7 @@ def _look_up(start, stop, volume, points, scale, radius, windows):
 @njit(inline="always")
 @no_type_check
 def _blend(cells, dx, dy, window):
-    """Bilinear samples at all places of a window; its channels run over x, then y."""
+    """Interpolate an integer window bilinearly. The output is ordered by x, then by y."""
     size = cells.shape[0] - 1
     for i in range(size):
         for j in range(size):
@@ -122,7 +123,7 @@ def _blend(cells, dx, dy, window):
 @njit(inline="always")
 @no_type_check
 def _unblend(window, dx, dy, cells):
-    """The transpose of `_blend`: what each cell gets of a window's gradient."""
+    """Apply the transpose of `_blend`, which distributes the samples' gradient over the integer window."""
     size = cells.shape[0] - 1
     cells[:] = 0
     for i in range(size):
@@ -191,7 +192,7 @@ def _correlate_backward(
                     weight = norm * cells[i, j]
                     other = features2[image, top + i, left + j, start:stop]
                     total = gradient2[image, top + i, left + j, start:stop]
-                    # Two loops: in one, Numba assumes that the arrays overlap, and does not vectorise.
+                    # With a single loop, Numba assumes that the arrays overlap and does not vectorize.
                     for c in range(len(own)):
                         own_total[c] = own_total[c] + weight * other[c]
                     for c in range(len(own)):

@@ -1,4 +1,4 @@
-"""Truncated distance transform, compiled by Numba; reference: `ops.distance.squared_by_windows`."""
+"""Numba kernel for the truncated distance transform. The reference is `ops.distance.squared_by_windows`."""
 
 from typing import no_type_check
 
@@ -11,7 +11,7 @@ from semraft.kernels.compiled import in_threads, njit
 
 
 def squared_distances(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Tensor, "M H W"]:
-    """Squared distance of every pixel to the nearest True one, at most radius_px^2."""
+    """Compute the squared distance from each pixel to the nearest True pixel, clamped to `radius_px`^2."""
     squared = torch.empty_like(mask, dtype=torch.int16)
     in_threads(_search, len(mask), mask.numpy(), radius_px, squared.numpy())
     return squared
@@ -20,7 +20,7 @@ def squared_distances(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Tens
 @njit(cache=True, nogil=True)
 @no_type_check
 def _search(start, stop, mask, radius_px, squared):
-    """Forward and backward along each row; then every step along the column."""
+    """Scan each row in both directions, then take the minimum over all vertical offsets."""
     _, height, width = mask.shape
     of_rows = np.empty((height, width), np.int16)
     for number in range(start, stop):

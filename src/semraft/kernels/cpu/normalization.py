@@ -1,11 +1,11 @@
-"""Instance and batch norm, with the rectifier behind them if there is one, on the CPU, compiled by Numba.
+"""Numba kernels for instance and batch normalization on the CPU, optionally fused with a ReLU.
 
-torch's norms of channels_last tensors are fast forward and slow backward. Here the gradient takes two passes
-over memory, rectifier included, and nothing is kept for it but the input and two numbers a channel.
+PyTorch's normalization of channels_last tensors has a fast forward pass but a slow backward pass. Here the
+backward pass, including the ReLU, reads memory twice and needs only the input and two statistics per channel.
 
-Numba has no bfloat16, the upper half of a float32: a loop sees it as uint16. Loops over blocks of pixels
-compute in float32 for both storage types: `opened` widens a block, `room` is a buffer for new values and
-`close` rounds and stores them. For float32 all three are the block itself.
+Numba does not support bfloat16, so the kernels receive it as uint16, the upper half of a float32. They
+process blocks of pixels in float32: `opened` widens a block, `room` provides a buffer for the results, and
+`close` rounds and stores them. For float32 input, all three use the block itself.
 """
 
 from collections.abc import Callable
@@ -22,11 +22,11 @@ from torch.autograd.function import once_differentiable
 from semraft.kernels.compiled import REORDERED_SUMS, in_threads, njit
 
 BLOCK = 64
-"""Pixels that are summed in float32 before they are in float64."""
+"""Number of pixels that are summed in float32 before the sum is accumulated in float64."""
 
 
 def as_array(x: Shaped[Tensor, "*shape"]) -> Shaped[np.ndarray, "*shape"]:
-    """The same memory for a loop: bfloat16 as uint16."""
+    """Return a NumPy view of a tensor, with bfloat16 reinterpreted as uint16."""
     array: np.ndarray = (x.view(torch.uint16) if x.dtype == torch.bfloat16 else x).detach().numpy()
     return array
 
@@ -59,13 +59,13 @@ def _widen(block, bits):
 def _narrow(block, bits):
     stored = block.reshape(block.size)
     for n in range(stored.size):
-        # Half of the lower half's range less one, and one for an odd upper half.
+        # Round to nearest, ties to even: add just under half a unit, plus 1 if the upper half is odd.
         rounding = np.uint32(0x7FFF) + ((bits[n] >> np.uint32(16)) & np.uint32(1))
         stored[n] = np.uint16((bits[n] + rounding) >> np.uint32(16))
 
 
 def _by_storage(of_float32: Callable[..., Any], of_bfloat16: Callable[..., Any]) -> Callable[..., Any]:
-    """One of two functions of (block, bits): Numba takes it by the block's type, Python by its dtype."""
+    """Return a function of (block, bits) that dispatches on the block's dtype, in Python and in Numba."""
 
     def either(block: np.ndarray, bits: np.ndarray) -> Any:
         return (of_bfloat16 if block.dtype == np.uint16 else of_float32)(block, bits)
@@ -75,11 +75,12 @@ def _by_storage(of_float32: Callable[..., Any], of_bfloat16: Callable[..., Any])
 
 
 opened = _by_storage(_same, _widen)
-"""A block's values as float32; `bits`, as many uint32 or more, is the buffer for bfloat16."""
+"""Return a block's values as float32. For bfloat16, `bits` is a uint32 buffer of at least the block's
+size."""
 room = _by_storage(_same, _room)
-"""The float32 buffer for a block's new values, before `close`."""
+"""Return the float32 buffer for a block's new values, which `close` then stores."""
 close = _by_storage(_nothing, _narrow)
-"""Stores the values of `room` in the block, rounded to nearest, ties to even."""
+"""Store the values from `room` in the block, rounded to nearest with ties to even."""
 
 
 def normalize(
@@ -91,15 +92,20 @@ def normalize(
     rectify: bool,
     inplace: bool = False,
 ) -> tuple[Float[Tensor, "B C H W"], Float[Tensor, "G C"], Float[Tensor, "G C"]]:
-    """weight (x - mean) / sqrt(variance + epsilon) + bias, and the mean and (biased) variance.
+    """Compute weight * (x - mean) / sqrt(variance + epsilon) + bias, with gradients for x, weight and bias.
 
-    Mean and variance are of each image's pixels (G = B), or of all pixels of the batch (G = 1). They get no
-    gradient of their own; x, weight and bias do. With `rectify`, its relu. x is float32 or bfloat16, all else
-    float32, on the CPU. `inplace` writes over x, where no gradient is asked for.
+    Args:
+        x: CPU tensor in float32 or bfloat16. All other tensors are float32.
+        per_image: Compute the statistics per image (G = B) instead of over the whole batch (G = 1).
+        rectify: Apply a ReLU to the result.
+        inplace: Overwrite `x`. Use this only when no gradient is required.
+
+    Returns:
+        The result, the mean and the biased variance. The two statistics are not differentiable.
     """
     x = x.contiguous(memory_format=torch.channels_last)
     if inplace:
-        # Not as an autograd function's output: that is a view, which loses the memory format of one image.
+        # Bypass autograd: its output would be a view, which loses the memory format of a single image.
         mean, variance = _write(x, x, weight, bias, epsilon, per_image, rectify)
         return x, torch.from_numpy(mean).float(), torch.from_numpy(variance).float()
     result: tuple[Tensor, Tensor, Tensor] = _apply(x, weight, bias, epsilon, per_image, rectify)
@@ -109,7 +115,7 @@ def normalize(
 def _write(
     result: Tensor, x: Tensor, weight: Tensor, bias: Tensor, epsilon: float, per_image: bool, rectify: bool
 ) -> tuple[np.ndarray, np.ndarray]:
-    """Writes the normalised x to `result`, which may be x; returns mean and variance."""
+    """Write the normalized `x` to `result`, which may be `x` itself, and return the mean and variance."""
     pixels = _groups(x, per_image)
     sums = np.zeros((3, len(pixels), x.shape[1]), np.float64)
     _sums(pixels, sums[0], sums[1], sums[2])
@@ -158,7 +164,7 @@ _apply: Any = _Normalization.apply
 
 
 def _groups(x: Tensor, per_image: bool) -> np.ndarray:
-    """[group, pixel, channel] of a channels_last tensor: the same memory."""
+    """Return a view of a channels_last tensor with the axes [group, pixel, channel]."""
     batch, channels, height, width = x.shape
     shape = (batch, height * width, channels) if per_image else (1, batch * height * width, channels)
     return as_array(x.permute(0, 2, 3, 1).reshape(shape))
@@ -167,10 +173,10 @@ def _groups(x: Tensor, per_image: bool) -> np.ndarray:
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
 @no_type_check
 def _sums(pixels, first_pixel, total, squares):
-    """A group's first pixel, sums of the differences from it, and of their squares.
+    """Write each group's first pixel, and the sums of the differences from it and of their squares.
 
-    In float32 over short runs of pixels, in float64 over the runs: at full speed, and digits are not lost to
-    a large mean.
+    Short blocks are summed in float32 for speed, and the blocks in float64. Subtracting the first pixel
+    avoids losing precision when the mean is large.
     """
     groups, count, channels = pixels.shape
     part, part_squares = np.empty(channels, np.float32), np.empty(channels, np.float32)
@@ -216,7 +222,7 @@ def _scale(start, stop, pixels, factor, shift, floor, result):
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
 @no_type_check
 def _gradient_sums(pixels, gradients, mean, scale, weight, bias, floor, total, products):
-    """Sums over pixels of the gradient behind the rectifier, and of its product with the normalised input."""
+    """Sum the ReLU-masked gradient, and its product with the normalized input, over the pixels."""
     groups, count, channels = pixels.shape
     part, part_products = np.empty(channels, np.float32), np.empty(channels, np.float32)
     masked, normal = np.empty(channels, np.float32), np.empty(channels, np.float32)
@@ -247,7 +253,8 @@ def _gradient_sums(pixels, gradients, mean, scale, weight, bias, floor, total, p
 def _input_gradient(
     start, stop, pixels, gradients, mean, scale, weight, bias, floor, total, products, result
 ):
-    """weight scale (g - mean of g - x' mean of g x'), x' the normalised input, g behind the rectifier."""
+    """Compute weight * scale * (g - mean(g) - n * mean(g * n)) for the normalized input n and masked gradient
+    g."""
     groups, _, channels = pixels.shape
     normal, masked = np.empty(channels, np.float32), np.empty(channels, np.float32)
     bits, bits_slope = np.empty(BLOCK * channels, np.uint32), np.empty(BLOCK * channels, np.uint32)
@@ -256,7 +263,8 @@ def _input_gradient(
         for first in range(start, stop, BLOCK):
             last = min(first + BLOCK, stop)
             block, slopes = opened(pixels[g, first:last], bits), opened(gradients[g, first:last], bits_slope)
-            out = room(result[g, first:last], bits)  # A pixel is read before its place is written.
+            # Sharing `bits` is safe: each pixel is read before it is written.
+            out = room(result[g, first:last], bits)
             for p in range(len(block)):
                 pixel, gradient, new = block[p], slopes[p], out[p]
                 for c in range(channels):

@@ -1,4 +1,4 @@
-"""Connected components of a label map, compiled by Numba."""
+"""Numba kernel for the connected components of a label map."""
 
 from typing import no_type_check
 
@@ -8,10 +8,10 @@ from semraft.kernels.compiled import njit
 @njit(cache=True, nogil=True)
 @no_type_check
 def first_pixels(ids, ignore, first):
-    """Writes, for each pixel, the first pixel of its segment in row-major order; of an ignored pixel, itself.
+    """For each pixel, write the row-major index of its segment's first pixel. Ignored pixels get their own.
 
-    Union-find (Galler and Fischer, 1964) with parents that come before their children, so that one pass in
-    order replaces every parent by the root.
+    This is union-find (Galler and Fischer, 1964) in which parents precede their children, so a single pass
+    replaces every parent with its root.
     """
     height, width = ids.shape
     for y in range(height):

@@ -1,4 +1,4 @@
-"""Convex upsampling by 8, compiled by Numba; reference: `models.update`, by its tensor operations."""
+"""Numba kernels for convex upsampling by a factor of 8. The reference is in `models.update`."""
 
 from typing import Any, no_type_check
 
@@ -17,13 +17,13 @@ STRIDE = 8
 def upsample_convex(
     cells: Float[Tensor, "B C h w"], mask: Float[Tensor, "B 576 h w"]
 ) -> Float[Tensor, "B C 8*h 8*w"]:
-    """`models.update.upsample_convex` of float32 cells; gradients to cells and the mask."""
+    """Compute `models.update.upsample_convex` in float32, with gradients for `cells` and `mask`."""
     upsampled: Tensor = _apply(cells, mask.float().contiguous(memory_format=torch.channels_last))
     return upsampled
 
 
 class _ConvexUpsampling(torch.autograd.Function):
-    """Only the logits are kept for the gradient: their softmax is as large, and cheap to compute again."""
+    """Convex upsampling that saves only the logits for the backward pass and recomputes their softmax."""
 
     @staticmethod
     def forward(ctx: Any, cells: Tensor, mask: Tensor) -> Tensor:
@@ -52,14 +52,14 @@ _apply: Any = _ConvexUpsampling.apply
 
 
 def _weights(mask: Tensor) -> np.ndarray:
-    """[image, row, column, neighbour, pixel of the cell], summing to 1 over neighbours."""
+    """Return the softmax weights over the 9 neighbors, as [image, row, column, neighbor, subpixel]."""
     batch, _, height, width = mask.shape
     logits = mask.detach().permute(0, 2, 3, 1).view(batch, height, width, 9, STRIDE**2)
     return logits.softmax(dim=3).numpy()
 
 
 def _neighbours(cells: Tensor) -> np.ndarray:
-    """[image, row, column, neighbour, channel]."""
+    """Return the 3x3 neighborhood of each location, as [image, row, column, neighbor, channel]."""
     batch, channels, height, width = cells.shape
     columns = F.unfold(cells.detach(), 3, padding=1).view(batch, channels, 9, height, width)
     return columns.permute(0, 3, 4, 2, 1).contiguous().numpy()
@@ -87,7 +87,7 @@ def _combine(start, stop, weights, neighbours, pixels):
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
 @no_type_check
 def _combine_backward(start, stop, weights, neighbours, gradient, of_mask, of_neighbours):
-    """Through the softmax: a logit gets weight times (its neighbour's share - the mean share)."""
+    """Compute the gradients. A logit's is its weight times (the weight's gradient - their weighted mean)."""
     _, height, width, _, channels = neighbours.shape
     own, mean = np.empty((channels, 64), np.float32), np.empty(64, np.float32)
     for line in range(start, stop):

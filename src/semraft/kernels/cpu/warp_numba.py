@@ -1,4 +1,4 @@
-"""Bilinear lookup on the CPU, forward and backward: a point's four pixels are found once for all channels."""
+"""Numba kernels for bilinear sampling and its gradient. All channels share one search for the corners."""
 
 from typing import Any, no_type_check
 
@@ -35,7 +35,7 @@ class _Blend(torch.autograd.Function):
 
 
 blend: Any = _Blend.apply
-"""Of an image `B C H W` and columns and rows in it `B H W`, all float32."""
+"""Sample an image `B C H W` bilinearly at the coordinates x and y, each `B H W`. All are float32."""
 
 
 def _arrays(*tensors: Tensor) -> list[np.ndarray]:
@@ -45,14 +45,14 @@ def _arrays(*tensors: Tensor) -> list[np.ndarray]:
 @njit(cache=True, nogil=True)
 @no_type_check
 def _corners(x, y, height, width, places, shares):
-    """Index of the upper left pixel, offsets of its right and lower neighbours, and the bilinear weights.
+    """Write the index of the top-left pixel, the offsets to its right and lower neighbors, and the weights.
 
-    Indices are unsigned: Numba would check a signed one for counting from the end.
+    The indices are unsigned, because Numba checks signed indices for negative values.
     """
     for i in range(x.size):
         left, top = int(x[i]), int(y[i])
         places[0, i] = top * width + left
-        places[1, i] = 1 if left + 1 < width else 0  # A neighbour beyond the edge has weight 0.
+        places[1, i] = 1 if left + 1 < width else 0  # A neighbor beyond the edge has weight 0.
         places[2, i] = width if top + 1 < height else 0
         shares[0, i], shares[1, i] = x[i] - np.float32(left), y[i] - np.float32(top)
 
@@ -78,7 +78,7 @@ def _look_up(start, stop, image, x, y, blended):
 @njit(cache=True, nogil=True)
 @no_type_check
 def _spread(start, stop, gradient, x, y, of_image):
-    """A plane at a time: no two write to one place."""
+    """Accumulate the image's gradient, one plane at a time so that no two threads write to the same value."""
     _, channels, height, width = of_image.shape
     places, shares = np.empty((3, x.shape[2]), np.uint64), np.empty((2, x.shape[2]), np.float32)
     for number in range(start, stop):

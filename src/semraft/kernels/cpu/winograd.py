@@ -1,14 +1,15 @@
-"""Convolution with 3x3, 1x5 and 5x1 kernels by Winograd's minimal filtering, on the CPU, in float32.
+"""Winograd convolution with 3x3, 1x5 and 5x1 kernels, on the CPU in float32.
 
-A tile of 4 (or 4x4) results needs 8 products a channel for 5 taps instead of 20, and 36 for 3x3 taps instead
-of 144: evaluate input and kernel as polynomials at 8 (6) points, multiply, interpolate (Lavin and Gray, "Fast
-Algorithms for Convolutional Neural Networks", CVPR 2016). The products are matrix products over channels, so
-torch does them; the transforms around them are sums, done here by Numba for all channels of a pixel at once.
+A tile of 4 outputs needs 8 multiplications per channel instead of 20 for 5 taps, and a 4x4 tile needs 36
+instead of 144 for 3x3 taps. The input and the kernel are evaluated as polynomials at 8 or 6 points,
+multiplied, and interpolated (Lavin and Gray, "Fast Algorithms for Convolutional Neural Networks", CVPR 2016).
+PyTorch computes the multiplications as matrix products over the channels. Numba kernels compute the
+transforms, for all channels of a pixel at once.
 
-Interpolation magnifies rounding, above all that of the sums over channels. So the points are those that
-magnify least (0, +-5/8, +-3/2 and infinity for 3 taps, 0, +-1, +-2, +-1/2 and infinity for 5), and sums are
-short: four times the rounding of the best direct convolution (docs/performance.md, "Rounding"). Tensors are
-channels_last: a pixel's channels lie together in memory.
+Interpolation amplifies rounding errors, especially those in the sums over channels. The points are chosen to
+minimize this: 0, +-5/8, +-3/2 and infinity for 3 taps, and 0, +-1, +-2, +-1/2 and infinity for 5 taps. The
+sums are also kept short. The resulting error is four times that of the best direct convolution (see
+docs/performance.md). All tensors are channels_last.
 """
 
 import math
@@ -25,14 +26,14 @@ from semraft.kernels.compiled import in_threads
 from semraft.kernels.cpu import winograd_transforms as kernels
 
 TILE = 4
-"""Results of a tile along each axis that the kernel extends over."""
+"""Number of outputs per tile along each axis that the kernel extends over."""
 BLOCK = 128
-"""Tiles transformed and multiplied at a time: what they need stays in the caches."""
+"""Number of tiles that are transformed and multiplied at a time, chosen to fit in the CPU caches."""
 SUMMED = 64
-"""Channels summed up in one go: sums of such sums round less than one long sum does."""
+"""Number of channels per partial sum. Adding partial sums is more accurate than one long sum."""
 
 KERNELS = ((3, 3), (1, 5), (5, 1))
-"""The kernel sizes there are transforms for."""
+"""The supported kernel sizes."""
 
 _TRANSFORMS = {
     3: (kernels.to_points_3x3, kernels.from_points_3x3, kernels.gradient_to_points_3x3),
@@ -41,10 +42,10 @@ _TRANSFORMS = {
 
 
 def evaluation(taps: int) -> Float[Tensor, "points taps"]:
-    """The matrix G that evaluates a kernel of 3 or 5 taps at the points, divided by what interpolation needs.
+    """Return Winograd's matrix G, which evaluates a kernel of 3 or 5 taps at the interpolation points.
 
-    Row i holds the powers of point p_i over the product of p_i - p_j; the last, for infinity, the last tap.
-    A single tap is its own value.
+    Row i holds the powers of the point p_i, divided by the product of all p_i - p_j. The last row, for
+    infinity, selects the last tap. For a single tap, G is the identity.
     """
     if taps == 1:
         return torch.from_numpy(np.ones((1, 1)))
@@ -56,7 +57,7 @@ def evaluation(taps: int) -> Float[Tensor, "points taps"]:
 
 
 def spectrum(weight: Float[Tensor, "K C kh kw"]) -> Float[Tensor, "points C K"]:
-    """A kernel at the points, for `convolve`; differentiable."""
+    """Transform a kernel to the interpolation points for `convolve`. The transform is differentiable."""
     rows, columns = (evaluation(taps) for taps in weight.shape[2:])
     both = torch.kron(rows, columns).to(weight)
     taps = weight.permute(2, 3, 1, 0).reshape(both.shape[1], -1)
@@ -64,7 +65,7 @@ def spectrum(weight: Float[Tensor, "K C kh kw"]) -> Float[Tensor, "points C K"]:
 
 
 def mirrored(weight: Float[Tensor, "K C kh kw"]) -> Float[Tensor, "C K kh kw"]:
-    """The kernel that takes a gradient from the results of a convolution back to its input."""
+    """Return the flipped and transposed kernel, which maps the output's gradient to the input's gradient."""
     return weight.flip(2, 3).transpose(0, 1)
 
 
@@ -75,10 +76,10 @@ def convolve(
     mirrored_spectrum: Float[Tensor, "points K C"] | None,
     bias: Float[Tensor, " K"] | None,
 ) -> Float[Tensor, "B K H W"]:
-    """`conv2d` of the parts' channels one after the other, with a padding that keeps the size.
+    """Apply `conv2d` with same padding to the concatenation of `parts` along the channels.
 
-    Gradients go to the parts, the spectrum and the bias. `mirrored_spectrum`, that of the `mirrored` kernel,
-    is what those of the parts need.
+    The result is differentiable with respect to the parts, the spectrum and the bias. The gradient for the
+    parts requires `mirrored_spectrum`, the spectrum of the `mirrored` kernel.
     """
     parts = [part.contiguous(memory_format=torch.channels_last) for part in parts]
     return _apply(kernel_size, spectrum, mirrored_spectrum, bias, *parts)
@@ -126,7 +127,7 @@ def _convolve(
     batch, _, height, width = parts[0].shape
     result = torch.empty(
         (batch, out_channels, height, width),
-        dtype=spectrum.dtype,  # Type and device of a new tensor may be others in the whole program.
+        dtype=spectrum.dtype,  # The program may have changed the default dtype and device.
         device=spectrum.device,
         memory_format=torch.channels_last,
     )
@@ -144,9 +145,10 @@ def _convolve(
 def _blocks(
     tiles: int, tiles_per_thread: int, points: int, channels: Sequence[int], like: Tensor
 ) -> Iterator[tuple[int, int, list[Tensor]]]:
-    """Blocks of tiles: the first tile, their count, and a buffer "points count C" for each C of `channels`.
+    """Yield each block's first tile, its tile count, and a buffer `points count C` for each C in `channels`.
 
-    The buffers of a short block are contiguous too: into a slice torch multiplies matrix by matrix.
+    The buffers of a short last block are contiguous too, because PyTorch's batched matrix product falls back
+    to one matrix at a time when it writes into a slice.
     """
     block = min(tiles, tiles_per_thread * torch.get_num_threads())
     buffers = [like.new_empty(points * block, width) for width in channels]
@@ -156,7 +158,7 @@ def _blocks(
 
 
 def _multiply(spectra: Tensor, spectrum: Tensor, products: Tensor) -> None:
-    """Sums over channels, `SUMMED` at a time."""
+    """Compute the matrix products over the channels, in partial sums of `SUMMED` channels."""
     lefts, rights = torch.split(spectra, SUMMED, dim=2), torch.split(spectrum, SUMMED, dim=1)
     torch.bmm(lefts[0], rights[0], out=products)
     for left, right in zip(lefts[1:], rights[1:], strict=True):
@@ -164,7 +166,8 @@ def _multiply(spectra: Tensor, spectrum: Tensor, products: Tensor) -> None:
 
 
 def _correlate(parts: Sequence[Tensor], gradient: Tensor, kernel_size: tuple[int, int]) -> Tensor:
-    """The gradient of the spectrum: the sum over tiles of transformed input times transformed gradient."""
+    """Compute the spectrum's gradient: transformed input times transformed gradient, summed over the
+    tiles."""
     *_, gradient_to_points = _TRANSFORMS[max(kernel_size)]
     points = math.prod(TILE + taps - 1 if taps > 1 else 1 for taps in kernel_size)
     channels, out_channels = sum(part.shape[1] for part in parts), gradient.shape[1]
@@ -175,7 +178,8 @@ def _correlate(parts: Sequence[Tensor], gradient: Tensor, kernel_size: tuple[int
         _to_points(parts, kernel_size, left, first, count, tiles)
         arguments = (_pixels(gradient), right.numpy(), first, tiles, kernel_size[1] == 1)
         in_threads(gradient_to_points, count, *arguments)
-        total.baddbmm_(left.transpose(1, 2), right, beta=1 if first else 0)  # 0: `total` is not read.
+        # beta=0 ignores the uninitialized `total`.
+        total.baddbmm_(left.transpose(1, 2), right, beta=1 if first else 0)
     return total
 
 
@@ -187,7 +191,7 @@ def _to_points(
     count: int,
     tiles: tuple[int, int],
 ) -> None:
-    """Transforms `count` tiles of every part into its channels of `spectra`."""
+    """Transform `count` tiles of each part and write them to that part's channels of `spectra`."""
     to_points, *_ = _TRANSFORMS[max(kernel_size)]
     offset = 0
     for part in parts:
@@ -201,7 +205,7 @@ def _pixels(x: Tensor) -> np.ndarray:
 
 
 def count_tiles(shape: torch.Size, kernel_size: tuple[int, int]) -> tuple[int, int]:
-    """Numbers of tiles in the rows and columns of an image."""
+    """Return the number of tiles along the height and the width of an image."""
     rows, columns = (
         -(-size // TILE) if taps > 1 else size for size, taps in zip(shape[2:], kernel_size, strict=True)
     )

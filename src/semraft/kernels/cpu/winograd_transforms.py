@@ -1,10 +1,10 @@
-"""The transforms of Winograd's convolution (semraft.kernels.cpu.winograd), compiled by Numba.
+"""Numba kernels for the transforms of the Winograd convolution in `semraft.kernels.cpu.winograd`.
 
-Each works on tiles `start` to `stop` of a block whose first tile is number `first`; tiles are counted along
-rows, then columns, then images, `tiles` of them (rows, columns) an image. Images are [image, y, x, channel],
-spectra and products [point, tile, channel]; `offset` is an image's first channel among those of all images
-that are convolved together. A loop over channels inside a transform of scalars is what compiles to vector
-instructions.
+Each kernel processes the tiles `start` to `stop` of a block that begins at tile `first`. Tiles are numbered
+in row-major order, image by image, and `tiles` is their number per image as (rows, columns). Images have the
+axes [image, y, x, channel]. Spectra and products have the axes [point, tile, channel]. `offset` is an image's
+first channel in the concatenation of all inputs. The innermost loops run over the channels so that they
+compile to vector instructions.
 """
 
 from typing import no_type_check
@@ -13,18 +13,19 @@ import numpy as np
 
 from semraft.kernels.compiled import REORDERED_SUMS, njit
 
-# `no_type_check` because Numba compiles these functions: nothing may be wrapped around them.
+# `no_type_check` keeps the tests' type checker from wrapping functions that Numba compiles.
 
 
 NEAR, FAR = np.float32(0.625), np.float32(1.5)
-"""The points of 3 taps are 0, +-NEAR, +-FAR and infinity; these two and their powers are exact in float32."""
+"""The points for 3 taps are 0, +-NEAR, +-FAR and infinity. Both values and their powers are exact in
+float32."""
 _NEAR2, _NEAR3, _FAR2, _FAR3 = NEAR**2, NEAR**3, FAR**2, FAR**3
 
 
 @njit(inline="always")
 @no_type_check
 def _input_6(d0, d1, d2, d3, d4, d5):
-    """B^T d for 3 taps: the tile's six values as a polynomial's, at the points."""
+    """Compute the input transform B^T d for 3 taps, from the six values of a tile."""
     a, b = d4 - _FAR2 * d2, NEAR * (d3 - _FAR2 * d1)
     c, d = d4 - _NEAR2 * d2, FAR * (d3 - _NEAR2 * d1)
     product, total = _NEAR2 * _FAR2, _NEAR2 + _FAR2
@@ -35,7 +36,7 @@ def _input_6(d0, d1, d2, d3, d4, d5):
 @njit(inline="always")
 @no_type_check
 def _output_6(m0, m1, m2, m3, m4, m5):
-    """A^T m: the six products interpolated to four results."""
+    """Compute the output transform A^T m, which interpolates six products to four outputs."""
     even, odd, even_far, odd_far = m1 + m2, m1 - m2, m3 + m4, m3 - m4
     second, third = NEAR * odd + FAR * odd_far, _NEAR2 * even + _FAR2 * even_far
     return m0 + even + even_far, second, third, _NEAR3 * odd + _FAR3 * odd_far + m5
@@ -44,7 +45,7 @@ def _output_6(m0, m1, m2, m3, m4, m5):
 @njit(inline="always")
 @no_type_check
 def _gradient_6(g0, g1, g2, g3):
-    """A g, the transpose of `_output_6`."""
+    """Compute A g, the transpose of `_output_6`."""
     a, b = g0 + _NEAR2 * g2, NEAR * g1 + _NEAR3 * g3
     c, d = g0 + _FAR2 * g2, FAR * g1 + _FAR3 * g3
     return g0, a + b, a - b, c + d, c - d, g3
@@ -53,7 +54,7 @@ def _gradient_6(g0, g1, g2, g3):
 @njit(inline="always")
 @no_type_check
 def _input_8(d0, d1, d2, d3, d4, d5, d6, d7):
-    """B^T d for 5 taps."""
+    """Compute the input transform B^T d for 5 taps."""
     large, small, five, quarter = np.float32(5.25), np.float32(4.25), np.float32(5), np.float32(0.25)
     a, b = d6 + d2 - small * d4, d5 + d1 - small * d3
     c = d6 - np.float32(1.25) * d4 + quarter * d2
@@ -86,14 +87,14 @@ def _gradient_8(g0, g1, g2, g3):
 @njit(inline="always")
 @no_type_check
 def _pixel(image, y, x, outside):
-    """The channels of a pixel, zeros outside the image."""
+    """Return the channels of a pixel, or zeros outside the image."""
     return image[y, x] if 0 <= y < image.shape[0] and 0 <= x < image.shape[1] else outside
 
 
 @njit(inline="always")
 @no_type_check
 def _corner(tile, tiles):
-    """The image of a tile, and its row and column among that image's tiles."""
+    """Return the image that a tile belongs to, and the tile's row and column in that image."""
     image, inside = divmod(tile, tiles[0] * tiles[1])
     row, column = divmod(inside, tiles[1])
     return image, row, column
@@ -177,7 +178,7 @@ def gradient_to_points_3x3(start, stop, gradients, spectra, first, tiles, down):
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
 @no_type_check
 def to_points_5(start, stop, images, spectra, offset, first, tiles, down):
-    """Along columns, or rows where `down`."""
+    """Apply the input transform for 5 taps, horizontally or, if `down` is true, vertically."""
     channels = images.shape[3]
     outside = np.zeros(channels, np.float32)
     dy, dx = (1, 0) if down else (0, 1)

@@ -1,13 +1,18 @@
-"""RAFT's windowed lookup on a GPU, in Triton: from stored volumes, and on demand from features alone.
+"""Triton kernels for RAFT's correlation lookup on a GPU, from stored volumes or computed on demand.
 
-The samples around a point are whole steps apart and share its fraction (dx, dy): one integer window of
-(2r + 2)^2 values blended once makes all (2r + 1)^2 samples of a level. `correlation.lookup` is the reference,
-in values and gradients. Importing this module needs triton, so the package imports it only to use it.
-Bytes, operations and what was not tried: docs/decisions/0008-triton-kernels.md.
+The samples around a point are whole steps apart and share its fractional offset (dx, dy). Interpolating one
+integer window of (2r + 2)^2 values therefore gives all (2r + 1)^2 samples of a level. `correlation.lookup` is
+the reference for values and gradients. This module requires Triton, so the package imports it only on use.
 
-N: cells of frame 1 in the batch, n: in one image; K = 2r + 1; D = levels K^2 samples, by level, then x, then
-y. Level l is level 0 averaged over 2^l cells: height and width halve, rounded down. Volumes and features may
-be in half precision; sums, windows and samples are float32. The points get no gradient: RAFT detaches them.
+A cell is a location of the feature map. N is the number of cells of frame 1 in the batch and n the number per
+image. K = 2r + 1, and the D = levels * K^2 samples are ordered by level, then x, then y. Level l is level 0
+averaged over 2^l x 2^l cells, with sizes rounded down. Volumes and features may be in half precision, but
+sums, windows and samples are float32. The points get no gradient, because RAFT detaches them.
+
+For one 288x960 pair (float32, 256 channels, 4 levels, radius 4), `look_up` moves 15 MB of DRAM and is bound
+by it. `correlate` reads 1.5 GB from the L1 cache and is bound by that. Per cell it reads 400 feature vectors,
+and its backward pass adds 400 by atomics. The Triton kernels of `localcorr` 0.1.1 read 720 and add 1296.
+These figures are counted, not timed.
 """
 
 import inspect
@@ -23,22 +28,24 @@ from torch import Tensor
 NEEDS_TRIAL = True
 """Requests a comparison with the plain lookup on each device before use (`models.kernel_choice`)."""
 CELLS_AND_WARPS_LOOK_UP = (8, 4)
-"""A program that reads volumes: each thread has eight independent loads in flight."""
+"""Cells and warps per program that reads volumes, which keeps eight independent loads in flight per
+thread."""
 CELLS_AND_WARPS_CORRELATE = (4, 8)
-"""A program that reads features: cells are neighbours, whose windows overlap and meet in the L1 cache."""
+"""Cells and warps per program that reads features. The windows of neighboring cells overlap in the L1
+cache."""
 CHANNELS_CORRELATE = 16
-"""Channels at a time: two 32-byte sectors of every float32 feature vector in the windows."""
+"""Channels per loop iteration: two 32-byte sectors of each float32 feature vector in the windows."""
 
 
 def look_up(
     volumes: list[Float[Tensor, "N _ _"]], points: Float32[Tensor, "N 2"], radius: int
 ) -> Float32[Tensor, "N D"]:
-    """Bilinear samples of each level in the window around each point; zero outside, and around a NaN.
+    """Sample each level bilinearly in a window around each point. Outside the map and at NaN the result is 0.
 
-    `points` are (x, y) in cells of level 0, integers at cell centres.
+    `points` are (x, y) coordinates at level 0, with integers at the cell centers.
 
     Raises:
-        ValueError: A tensor is not contiguous, or a level is not half the size of the one before.
+        ValueError: A tensor is not contiguous, or a level is not half the size of the previous level.
     """
     size = check([volume.shape[1:] for volume in volumes], [*volumes, points])
     samples = points.new_empty(len(points), len(volumes) * (2 * radius + 1) ** 2)
@@ -52,12 +59,12 @@ def look_up_backward(
     radius: int,
     gradients: list[Float[Tensor, "N _ _"]],
 ) -> None:
-    """Adds the volumes' share of the samples' gradient to `gradients`, in place.
+    """Add the gradient of `look_up` with respect to its volumes to `gradients`, in place.
 
-    A program owns the rows it adds to: no atomics, no temporary, the same bits every time.
+    Each program writes only its own rows, so the kernel needs no atomics or temporaries and is deterministic.
 
     Raises:
-        ValueError: As `look_up`.
+        ValueError: See `look_up`.
     """
     size = check([volume.shape[1:] for volume in gradients], [gradient, points, *gradients])
     own = (tuple(gradients),)
@@ -70,10 +77,10 @@ def correlate(
     points: Float32[Tensor, "B n 2"],
     radius: int,
 ) -> Float32[Tensor, "B n D"]:
-    """`look_up` in the volumes f1(p) . f2_l(q) / sqrt(C), which are never stored.
+    """Compute `look_up` for the volumes f1(p) . f2_l(q) / sqrt(C) without storing them.
 
     Raises:
-        ValueError: As `look_up`.
+        ValueError: See `look_up`.
     """
     size = check([features.shape[1:3] for features in features2], [features1, *features2, points])
     batch, cells, channels = features1.shape
@@ -92,12 +99,12 @@ def correlate_backward(
     gradient1: Float32[Tensor, "B n C"],
     gradients2: list[Float32[Tensor, "B _ _ C"]],
 ) -> None:
-    """Adds the features' shares of the samples' gradient to `gradient1` and `gradients2`, in place.
+    """Add the gradients of `correlate` with respect to its features to `gradient1` and `gradients2`.
 
-    Windows of neighbours overlap, so it adds by atomics: the last bits depend on the order of arrival.
+    The windows of neighboring cells overlap, so the kernel uses atomic adds and is not deterministic.
 
     Raises:
-        ValueError: As `look_up`.
+        ValueError: See `look_up`.
     """
     tensors = [gradient, features1, *features2, points, gradient1, *gradients2]
     size = check([features.shape[1:3] for features in features2], tensors)
@@ -108,14 +115,14 @@ def correlate_backward(
 
 
 def check(sizes: Sequence[Sequence[int]], tensors: list[Tensor]) -> tuple[int, int]:
-    """The size of level 0, from which the kernels know the others'."""
+    """Validate the level sizes and the memory layout, and return the size of level 0."""
     height, width = sizes[0]
     found = [tuple(size) for size in sizes]
     expected = [(height >> level, width >> level) for level in range(len(sizes))]
     if found != expected:
-        raise ValueError(f"levels of {found} cells, expected {expected}: average 2 x 2 cells for the next")
+        raise ValueError(f"the levels have sizes {found}, expected {expected}: each must halve the previous")
     if not all(tensor.is_contiguous() for tensor in tensors):
-        raise ValueError("a tensor is not contiguous, and kernels go by address: call .contiguous() first")
+        raise ValueError("a tensor is not contiguous, which the kernels require: call .contiguous() first")
     return height, width
 
 
@@ -128,19 +135,20 @@ def launch(
     radius: int,
     *own: Any,
 ) -> None:
-    """One launch for all levels, with what every kernel takes and what is its own."""
+    """Launch a kernel once for all levels, with the common arguments followed by the kernel-specific
+    `own`."""
     cells, count = points.numel() // 2, (2 * radius + 1) ** 2
     block, warps = cells_and_warps
     grid = (triton.cdiv(cells, block), samples.shape[-1] // count)
     powers = [triton.next_power_of_2(size) for size in ((2 * radius + 2) ** 2, count)]
-    with torch.cuda.device(points.get_device()):  # Or Triton launches on the current device.
+    with torch.cuda.device(points.get_device()):  # Triton launches on the current device.
         kernel[grid](points, samples, cells, *size, radius, *powers, block, *own, num_warps=warps)
 
 
 def compiled(function: Callable[..., Any]) -> Any:
-    """Compiled at the first call for each type and radius, not for each size.
+    """Wrap a function with `triton.jit`, so that it is compiled per dtype and radius but not per size.
 
-    Triton reads the function's source, so it gets the function itself and not the test run's shape checks.
+    Triton reads the function's source, so the shape checks that the tests add are unwrapped first.
     """
     sizes = ["cells", "height", "width", "image_cells"]
     return triton.jit(inspect.unwrap(function), do_not_specialize=sizes)
@@ -220,8 +228,8 @@ def correlate_kernel(
     vectors1 = features1 + cell[:, None] * channels
     place += (cell // image_cells)[:, None] * height * width
     vectors2 = of_level(features2, level) + place[:, :, None] * channels
-    # No tl.dot: it wants many cells against the same places, and neighbours' windows overlap but differ. The
-    # sum over channels comes once, at the end: that takes exchanges among threads, adding up takes none.
+    # tl.dot does not apply: it needs many cells to read the same locations, but their windows differ. The sum
+    # over channels needs communication between threads, so it is done once at the end.
     products = tl.zeros((CELLS, WINDOW, CHANNELS), tl.float32)
     for start in range(0, channels, CHANNELS):
         channel = start + tl.arange(0, CHANNELS)
@@ -269,7 +277,8 @@ def correlate_backward_kernel(
         exists2 = within[:, :, None] & (channel < channels)
         one = tl.load(features1 + row1 + channel, mask=exists1, other=0.0).to(tl.float32)
         many = tl.load(of_level(features2, level) + row2 + channel, mask=exists2, other=0.0).to(tl.float32)
-        # Levels share gradient1, neighbours gradients2. Nobody reads them here: order may be relaxed.
+        # Levels share gradient1 and neighbors share gradients2. Neither is read here, so relaxed order is
+        # safe.
         sums = gradient1 + row1 + channel
         tl.atomic_add(sums, tl.sum(shares * many, axis=1), mask=exists1, sem="relaxed")
         sums2 = of_level(gradients2, level) + row2 + channel
@@ -278,7 +287,7 @@ def correlate_backward_kernel(
 
 @compiled
 def of_level(tensors: tl.tuple, level: tl.tensor) -> tl.tensor:
-    """A tuple's entries are arguments of the kernel, which an index known at run time cannot choose from."""
+    """Select a level's tensor. Triton cannot index a tuple of kernel arguments with a runtime value."""
     chosen = tensors[0]
     for index in tl.static_range(1, len(tensors)):
         if level == index:
@@ -297,14 +306,15 @@ def windows(
     RADIUS: tl.constexpr,
     WINDOW: tl.constexpr,
 ) -> tl.tuple:
-    """Index of each value of each window in the map, whether it is inside, and the fraction of its samples.
+    """Return each window's indices into the map, a mask of those inside it, and the fractional offsets.
 
-    The values run with x fastest, as in memory.
+    Within a window, x varies fastest, as it does in memory.
     """
-    scale = ((127 - level) << 23).to(tl.float32, bitcast=True)  # 2^-level, exactly: division is not.
+    # Exactly 2^-level, which Triton's division would not give.
+    scale = ((127 - level) << 23).to(tl.float32, bitcast=True)
     x = tl.load(points + 2 * cell, mask=cell < cells, other=float("nan")) * scale
     y = tl.load(points + 2 * cell + 1, mask=cell < cells, other=float("nan")) * scale
-    # Out of reach or NaN goes to where nothing is: it fits no integer, and NaN of a fraction would spread.
+    # Move distant and NaN points just outside the map. They do not fit an integer, and NaN would propagate.
     reached = (x > -2 - RADIUS) & (x < width + RADIUS) & (y > -2 - RADIUS) & (y < height + RADIUS)
     x, y = tl.where(reached, x, -2.0 - RADIUS), tl.where(reached, y, -2.0 - RADIUS)
     left, top = tl.floor(x), tl.floor(y)
@@ -321,7 +331,8 @@ def windows(
 def blend(
     window: tl.tensor, dx: tl.tensor, dy: tl.tensor, RADIUS: tl.constexpr, SAMPLES: tl.constexpr
 ) -> tl.tensor:
-    """The samples, y fastest, from their window, x fastest: along x, then along y."""
+    """Interpolate a window (x varies fastest) along x and then y, and return the samples (y varies
+    fastest)."""
     SIDE: tl.constexpr = 2 * RADIUS + 2
     place, sample = tl.arange(0, window.shape[1]), tl.arange(0, SAMPLES)
     further = at(window, place % SIDE + 1, place // SIDE, 1, SIDE, SIDE)
@@ -335,7 +346,7 @@ def blend(
 def spread(
     samples: tl.tensor, dx: tl.tensor, dy: tl.tensor, RADIUS: tl.constexpr, WINDOW: tl.constexpr
 ) -> tl.tensor:
-    """The transpose of `blend`: each place's share of the samples it went into, which lie before it."""
+    """Apply the transpose of `blend`, which distributes the samples' gradient over the integer window."""
     SIDE: tl.constexpr = 2 * RADIUS + 2
     place = tl.arange(0, WINDOW)
     x, y = place % SIDE, place // SIDE
@@ -354,7 +365,7 @@ def at(
     Y_STRIDE: tl.constexpr,
     SIDE: tl.constexpr,
 ) -> tl.tensor:
-    """Each cell's values at (x, y) of a square, zero outside it: exchanged among threads, not read again."""
+    """Gather each cell's values at (x, y) of a square from other threads, or 0 outside the square."""
     exists = (x >= 0) & (x < SIDE) & (y >= 0) & (y < SIDE)
     index = tl.where(exists, x * X_STRIDE + y * Y_STRIDE, 0)
     index = tl.broadcast_to(index[None, :], (values.shape[0], index.shape[0]))
