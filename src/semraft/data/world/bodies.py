@@ -1,8 +1,8 @@
-"""Rigid bodies of the driving world, made of flat textured patches; vehicles and people among them.
+"""Rigid bodies of the driving world, such as vehicles and people, built from flat textured patches.
 
-Metres; x right, y down, z forward along the street; the road surface is y = 0. A body is what moves rigidly;
-its patches are given in its own coordinates, with its origin on the ground and z along its heading.
-Everything is drawn from the scene's generator.
+Lengths are in meters. The x axis points right, y down and z forward along the street, and the road surface is
+at y = 0. A body's patches are given in its local coordinates, with the origin on the ground and z along its
+heading. All random values come from the scene's generator.
 """
 
 import math
@@ -19,11 +19,11 @@ PERSON, TWO_WHEELER, CAR, LARGE_VEHICLE = _IDS[8:]
 
 Vector = tuple[Number, Number, Number]
 Edges = tuple[Vector, Vector, Vector]
-"""Corner, right, down of a patch in its body's coordinates."""
+"""The corner and the right and down edge vectors of a patch, in its body's coordinates."""
 
 
 class Body(NamedTuple):
-    """A rigid body's position and (yaw, roll) in both frames."""
+    """A rigid body's position and (yaw, roll) angles in both frames."""
 
     position1: Vector
     turn1: tuple[Number, Number]
@@ -36,7 +36,7 @@ class Body(NamedTuple):
 
 @dataclass(slots=True)
 class Scene:
-    """The patches so far, and what all builders draw from."""
+    """A scene under construction: its patches, its random generator and its textures."""
 
     rng: random.Random
     bank: TextureBank
@@ -58,8 +58,11 @@ class Scene:
         ellipse: bool = False,
         closed: bool = False,
     ) -> None:
-        """Adds one patch. Its texture repeats after `tile_m` (one for both edges, or for each); without, it
-        covers the patch once."""
+        """Add a patch to the scene.
+
+        The texture repeats every `tile_m` meters, given as one value or one per edge. By default the texture
+        covers the patch once.
+        """
         corner, right, down = edges
         start, count = (0.0, 0.0), (float(SIDE), float(SIDE))
         if tile_m is not None:
@@ -73,7 +76,7 @@ class Scene:
         self.rows.append((corner, right, down, *poses, *looks))
 
     def color(self, darkest: Vector, lightest: Vector, brightness: Number = 1.0) -> Vector:
-        """A colour, each channel drawn between two bounds, then scaled."""
+        """Sample each channel of a color uniformly between two bounds, and scale it by `brightness`."""
         bounds = zip(darkest, lightest, strict=True)
         red, green, blue = (brightness * self.rng.uniform(low, high) for low, high in bounds)
         return red, green, blue
@@ -84,12 +87,13 @@ def dimmed(color: Vector, factor: Number) -> Vector:
 
 
 def upright(x: Number, bottom: Number, width: Number, height: Number, z: Number = 0.0) -> Edges:
-    """A rectangle facing the camera: centre x, lower edge at height `bottom` above the ground."""
+    """Return a rectangle that faces the camera, centered at `x`, with its lower edge at height `bottom`."""
     return (x - width / 2, -bottom - height, z), (width, 0.0, 0.0), (0.0, height, 0.0)
 
 
 def box_faces(width: Number, bottom: Number, height: Number, start: Number, end: Number) -> dict[str, Edges]:
-    """Rear, front, two sides and top of a box from z = start to end; right x down points inwards."""
+    """Return the rear, front, sides and top of a box from z = `start` to `end`. Right x down points
+    inward."""
     half, top, length = width / 2, -bottom - height, end - start
     down = (0.0, height, 0.0)
     return {
@@ -102,7 +106,7 @@ def box_faces(width: Number, bottom: Number, height: Number, start: Number, end:
 
 
 class Street(NamedTuple):
-    """The cross-section: lane centres left to right, which of them is ours, the road's edges."""
+    """A street's cross-section: the lane centers from left to right, the camera's lane and the road edges."""
 
     lane_x: tuple[float, ...]
     own_lane: int
@@ -112,11 +116,11 @@ class Street(NamedTuple):
 
 
 def add_traffic(scene: Scene, street: Street, speed: Number, kind: str) -> None:
-    """Vehicles in the lanes: neighbours of one class at like distances, unlike motions."""
+    """Add vehicles to the lanes, often side by side, so that neighbors share a class but differ in motion."""
     rng = scene.rng
     taken: list[tuple[int, float]] = []
     for number in range(rng.randrange(3, 8)):
-        if number and rng.random() < 0.5:  # Beside the one before.
+        if number and rng.random() < 0.5:  # Next to the previous vehicle.
             lane = taken[-1][0] + rng.choice((-1, 1))
             z = taken[-1][1] + rng.uniform(-2, 2.5)
         else:
@@ -137,7 +141,7 @@ def _vehicle(scene: Scene, street: Street, lane: int, z: Number, speed: Number, 
     advance, turn = max(rng.gauss(0.9 * speed if speed else 0.5, 0.35), 0.05), rng.gauss(0, 0.01)
     if oncoming:
         advance = min(advance, 0.9)
-    if outermost and kind != "country" and rng.random() < 0.5:  # Parked.
+    if outermost and kind != "country" and rng.random() < 0.5:  # A parked vehicle.
         advance = turn = 0.0
         x += (-1 if lane == 0 else 1) * (street.lane_width / 2 - 1.15)
     sort = rng.choices(("car", "large", "two-wheeler"), (0.68, 0.12, 0.2))[0]
@@ -152,7 +156,7 @@ def _vehicle(scene: Scene, street: Street, lane: int, z: Number, speed: Number, 
 def _moving_body(
     scene: Scene, x: Number, z: Number, heading: Number, advance: Number, turn: Number, label: int
 ) -> Body:
-    """A body that advances along its heading (m a frame) and turns (rad); standing still it is not moving."""
+    """Create a body that moves `advance` meters along its heading and turns by `turn` radians per frame."""
     mean = heading + turn / 2
     second = (x + advance * math.sin(mean), 0.0, z + advance * math.cos(mean))
     moving = advance != 0.0 or turn != 0.0
@@ -164,7 +168,7 @@ def _moving_body(
 def _box(
     scene: Scene, body: Body, faces: dict[str, Edges], tint: Vector, sides: str, rear: str, front: str
 ) -> None:
-    """A box with a kind of texture for both sides, for the rear and for the front."""
+    """Add a box with separate kinds of texture for its sides, rear and front."""
     kinds = {"rear": rear, "front": front, "top": "plain"}
     for face, edges in faces.items():
         scene.place(body, edges, kinds.get(face, sides), tint=tint, closed=True)
@@ -173,7 +177,7 @@ def _box(
 def _car(scene: Scene, body: Body) -> None:
     rng = scene.rng
     width, length, height = rng.uniform(1.7, 1.95), rng.uniform(3.7, 4.8), rng.uniform(0.62, 0.78)
-    dark = rng.choice((0.3, 0.85))  # Colourful or nearly grey.
+    dark = rng.choice((0.3, 0.85))  # Colorful or nearly gray.
     tint = scene.color((dark, dark, dark), (1, 1, 1), rng.uniform(60, 270))
     low = box_faces(width, 0.24, height, -length / 2, length / 2)
     _box(scene, body, low, tint, "car_side", "car_rear", "car_front")
@@ -185,7 +189,7 @@ def _car(scene: Scene, body: Body) -> None:
 
 
 def _wheels(scene: Scene, body: Body, width: Number, places: tuple[Number, Number], radius: Number) -> None:
-    """On both sides, a little outside the body, so that they are in front of it."""
+    """Add wheels on both sides, slightly outside the body so that it does not hide them."""
     for side in (-1, 1):
         for z in places:
             corner = (side * (width / 2 + 0.03), -2 * radius, z - side * radius)
@@ -203,7 +207,7 @@ def _large_vehicle(scene: Scene, body: Body) -> None:
 
 
 def _two_wheeler(scene: Scene, body: Body) -> None:
-    """Two wheels and a frame in the plane of travel, and a rider, who is a person of his own."""
+    """Add two wheels and a frame in the plane of travel, and a rider as a separate person instance."""
     body = body._replace(turn1=(body.turn1[0] + 0.25, 0.0), turn2=(body.turn2[0] + 0.25, 0.0))
     for z in (-0.55, 0.55):
         wheel = ((0.02, -0.68, z - 0.34), (0.0, 0.0, 0.68), (0.0, 0.68, 0.0))
@@ -217,7 +221,7 @@ def _two_wheeler(scene: Scene, body: Body) -> None:
 
 
 def add_people(scene: Scene, street: Street) -> None:
-    """Groups of people side by side on the pavements, each on a way of his own; sometimes on the road."""
+    """Add groups of people on the sidewalks or sometimes on the road, each with an independent motion."""
     rng = scene.rng
     for _ in range(rng.randrange(1, 4)):
         z = math.exp(rng.uniform(math.log(6), math.log(25)))
@@ -233,7 +237,8 @@ def add_people(scene: Scene, street: Street) -> None:
 
 
 def _person(scene: Scene, x: Number, z: Number, *, along: bool) -> None:
-    """Head, trunk and two legs; the legs swing about the hip, so that a person does not move rigidly."""
+    """Add a person with a head, a torso and two legs. The legs swing at the hip, so the motion is not
+    rigid."""
     rng = scene.rng
     pace = rng.uniform(0.06, 0.18) * rng.choice((-1, 1)) * (rng.random() < 0.85)
     across = rng.uniform(-0.4, 0.4) if along else rng.uniform(0.8, 1.0)

@@ -1,10 +1,10 @@
-"""The procedural driving world: image pairs of a street with exact ground truth, as a pure function.
+"""The procedural driving world: deterministic image pairs of a street with exact ground truth.
 
-Everything that depends on chance is drawn from (seed, split, index). The image is one sample a pixel with
-band-limited textures and a slight lens blur; there is no sensor noise, because warping frame 2 by the flow
-has to reproduce frame 1 (photographs have it: photograph.py). Exposure differs between the frames by up to
-1.5 per cent, fog and distance shade each frame on its own. Pixels of the sky are invalid, as in the real
-sets; they do have occlusion and labels.
+All randomness is seeded by (seed, split, index). Images are rendered with one sample per pixel, band-limited
+textures and a slight lens blur. They have no sensor noise, so that warping frame 2 by the flow reproduces
+frame 1; `photograph.py` adds noise on request. The exposure differs by up to 1.5 % between the frames, and
+fog is applied to each frame separately. As in real datasets, sky pixels have no valid flow, but they do have
+occlusion and labels.
 """
 
 import random
@@ -26,7 +26,7 @@ from semraft.sample import FlowSample
 CONDITIONS = ("clear", "overcast", "dusk", "night", "fog")
 _CONDITION_SHARES = (0.4, 0.2, 0.15, 0.1, 0.15)
 _LIGHT: dict[str, tuple[float, Vector, float, float, Vector]] = {
-    # Brightness, colour of light, ambient share, fog per metre, fog colour (1 is white).
+    # Brightness, light color, ambient fraction, fog density per meter, fog color (1 is white).
     "clear": (1.25, (1.03, 1.0, 0.95), 0.5, 1 / 1200, (0.80, 0.86, 0.93)),
     "overcast": (1.1, (0.97, 1.0, 1.02), 0.8, 1 / 700, (0.75, 0.77, 0.80)),
     "dusk": (0.8, (1.15, 0.95, 0.75), 0.55, 1 / 500, (0.55, 0.42, 0.36)),
@@ -34,14 +34,14 @@ _LIGHT: dict[str, tuple[float, Vector, float, float, Vector]] = {
     "fog": (1.1, (1.0, 1.0, 1.0), 0.85, 1 / 80, (0.74, 0.75, 0.77)),
 }
 _CAMERA_PASSED_M = 0.1
-"""A point that ends nearer than this to the second camera's plane has no usable flow."""
+"""A point that ends closer than this to the second camera's plane has no valid flow."""
 
 
 class Stage(NamedTuple):
-    """A scene before it is seen: what stands where and moves how, and in what light."""
+    """A scene before rendering: its geometry, motion and lighting."""
 
     name: str
-    """`SPLIT/CONDITION-INDEX`, for example `val/clear-00012`."""
+    """The scene's id in the form `SPLIT/CONDITION-INDEX`, for example `val/clear-00012`."""
     patches: Shaped[np.ndarray, " Q"]
     ego: Ego
     tints: Float64[np.ndarray, "Q 3"]
@@ -51,12 +51,12 @@ class Stage(NamedTuple):
 
 
 def scene_name(seed: int, index: int, split: Split) -> str:
-    """The id of a scene, without building it."""
+    """Return the id of a scene without building the scene."""
     return _begin(seed, index, split)[2]
 
 
 def stage(seed: int, index: int, split: Split, interval_s: float = 0.1) -> Stage:
-    """Draws everything about a scene that does not depend on the size of the images."""
+    """Sample all properties of a scene that do not depend on the image size."""
     rng, condition, name = _begin(seed, index, split)
     brightness, light, ambient, fog_per_m, fog_color = _LIGHT[condition]
     brightness *= rng.uniform(0.85, 1.1)
@@ -77,7 +77,8 @@ def stage(seed: int, index: int, split: Split, interval_s: float = 0.1) -> Stage
 
 
 def cameras(ego: Ego, size: tuple[int, int]) -> tuple[Camera, Camera]:
-    """The camera in both frames: about 80 degrees wide, or 53 high where that is more."""
+    """Return the cameras of both frames. The field of view is at least 80 degrees wide and 53 degrees
+    high."""
     focal_px = max(0.58 * size[1], 1.0 * size[0])
     first, second = (
         Camera(
@@ -100,14 +101,14 @@ def scene(
     interval_s: float = 0.1,
     photographs: bool = False,
 ) -> FlowSample:
-    """One image pair of the world with everything that can be known about it.
+    """Render one image pair of the world with all of its ground truth.
 
-    `size` is height and width, from 64 up. The scene depends on the size only through sampling: the same
-    (seed, index, split) at another size of like proportions is the same street. So it is after another
-    interval and in `photographs`: only motion, or only the pictures, are others.
+    `size` is the height and width, at least 64 each. The same (seed, index, split) shows the same street at
+    any size of similar aspect ratio. `interval_s` changes only the motion, and `photographs` changes only the
+    appearance.
 
     Raises:
-        ValueError: A size below 64 px, or a negative seed or index.
+        ValueError: A side is smaller than 64 px, or the seed or index is negative.
     """
     height, width = size
     if min(size) < 64:
@@ -151,7 +152,8 @@ def scene(
 def _truth(
     first: View, second: View, patches: Shaped[np.ndarray, " Q"]
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"], Bool[np.ndarray, "H W"]]:
-    """Flow (0 where invalid), validity and occlusion from one view to the other."""
+    """Compute the flow (0 where invalid), the valid mask and the occlusion mask from one view to the
+    other."""
     flow, stretch, occluded = geometry.flow_and_occlusion(first, second, patches["ellipse"])
     valid = patches["label"][first.patch] != SKY
     valid &= stretch > first.inverse_depth * _CAMERA_PASSED_M
@@ -160,7 +162,7 @@ def _truth(
 
 
 def _begin(seed: int, index: int, split: Split) -> tuple[random.Random, str, str]:
-    """A scene's generator, its condition (always the first thing that is drawn) and its name."""
+    """Return a scene's random generator, its condition and its id. The condition is always sampled first."""
     if seed < 0 or index < 0:
         raise ValueError(f"seed and index: expected numbers from 0 up, got {seed} and {index}")
     rng = random.Random(f"{split}/{seed}/{index}")

@@ -1,8 +1,8 @@
-"""The procedural world written in the folders, names and encodings of a public data set.
+"""Export of the procedural world in the folder layout, file names and encodings of a public dataset.
 
-The data set's own loader reads the files. Every pair is a scene of its own, made for two frames:
-there are no longer sequences, and no two pairs share a street. Training pairs come from the training world,
-validation pairs from the held-out one, whose textures are others.
+The loader of that dataset reads the files. Every pair is an independent two-frame scene, so there are no
+longer sequences and no two pairs share a street. Training pairs come from the training world. Validation
+pairs come from the held-out world, which has different textures.
 """
 
 import json
@@ -34,23 +34,23 @@ from semraft.storage.atomic import atomic_write, write_text
 Layout = Literal["viper", "virtual-kitti", "kitti"]
 
 ANSWERS = "known_answers.json"
-"""File beside the data with the values that a reader must find."""
+"""Name of the file next to the data that lists the statistics a correct reader must find."""
 
 LOST_AND_FOUND = "lost+found"
-"""Folder that an empty disk of ext4 has."""
+"""The folder that an otherwise empty ext4 file system contains."""
 
 _VIPER_IDS = (3, 4, 6, 9, 11, 10, 8, 2, 20, 23, 24, 27)
 _VIRTUAL_KITTI_IDS = (5, 0, 0, 4, 6, 9, 2, 1, 14, 14, 12, 11)
 _CITYSCAPES_IDS = (7, 8, 22, 11, 14, 17, 21, 23, 24, 32, 26, 27)
-"""Common id -> id of the data set. Virtual KITTI has no pavement and paints it as terrain; it has no people
-either, who become Undefined."""
+"""Common class id -> the dataset's class id. Virtual KITTI has no sidewalk or person class, so sidewalks
+become Terrain and people become Undefined."""
 _VARIED_VIPER_IDS = {CAR: (24, 24, 25), LARGE_VEHICLE: (27, 26, 29)}
 _VARIED_VIRTUAL_KITTI_IDS = {CAR: (12, 12, 13)}
-"""By instance number: cars that are vans, lorries that are buses and, in VIPER, trains."""
+"""Ids that alternate by instance: some cars become vans, and some trucks become buses or VIPER's trains."""
 
 _VIRTUAL_KITTI_SCENES: dict[Split, tuple[int, ...]] = {"train": (1, 6, 18, 20), "val": (2,)}
 _KITTI_SIZES = ((0, 0), (1, 4), (0, 2), (5, 16), (6, 17))
-"""Added to height and width: KITTI's images come in five sizes that differ about as much."""
+"""Offsets added to the height and width, which imitate the five image sizes of KITTI."""
 
 
 def synthesize(
@@ -63,25 +63,27 @@ def synthesize(
     seed: int,
     progress: bool = True,
 ) -> dict[str, Any]:
-    """Writes a data set of the procedural world and what a reader must find in it; returns the latter.
+    """Write a dataset of the procedural world, and return the statistics that a correct reader must find.
 
-    Pair k of a split is `world.scene(seed, k, size, split)`. The data is made beside a new `root` and moved
-    there when it is whole: `root` holds all of it or does not exist. In a folder that is there, which may be
-    a mount point and then can't be replaced, it is made inside and moved up.
+    Pair k of a split is `world.scene(seed, k, size, split)`. If `root` does not exist, the data is written
+    next to it and renamed when complete. An existing empty folder may be a mount point, which cannot be
+    replaced, so in that case the data is written to a subfolder and moved up.
 
-    `known_answers.json` has, for each split, the number of pairs, of valid pixels, the mean flow (u, v) in px
-    and the number of pixels of each common class in frame 1, as the files hold them. KITTI's loader has no
-    split: pairs 0 to train - 1 are the training world's, the others the held-out world's, and the answers are
-    for all of them.
+    For each split, `known_answers.json` records the number of pairs and of valid pixels, the mean flow (u, v)
+    in pixels, and the pixel count of each common class in frame 1, as stored in the files. KITTI's loader has
+    no splits. There, the first `train` pairs come from the training world and the rest from the held-out
+    world, and the statistics cover all pairs.
 
     Raises:
-        ValueError: `root` exists and is not empty, no pair asked for, frames below 64 px.
+        ValueError: `root` is not empty, no pairs are requested, or the frames are smaller than 64 px.
     """
     if train < 0 or val < 0 or train + val == 0:
-        raise ValueError(f"train, val: expected numbers from 0 up and a pair at least, got {train} and {val}")
+        raise ValueError(
+            f"train, val: expected 0 or more, and at least one pair in all, got {train} and {val}"
+        )
     is_there = root.exists()
     if is_there and (not root.is_dir() or any(path.name != LOST_AND_FOUND for path in root.iterdir())):
-        raise ValueError(f"{root} is not empty: give a new folder, nothing is overwritten")
+        raise ValueError(f"{root} is not empty and will not be overwritten: choose a new folder")
     name = f"{root.name}.partial-{os.getpid()}"
     partial = root / name if is_there else root.with_name(name)
     partial.mkdir(parents=True)
@@ -124,7 +126,7 @@ def _write_all(
 
 
 class _Truth(NamedTuple):
-    """Of one pair: valid pixels, the sum of their flow, and the pixels of each class."""
+    """Statistics of one pair: the number of valid pixels, the sum of their flow, and the pixels per class."""
 
     valid_pixels: int
     flow_sum: Float64[np.ndarray, "2"]
@@ -132,7 +134,7 @@ class _Truth(NamedTuple):
 
 
 def _answers(truths: list[_Truth]) -> dict[str, Any]:
-    """Known answers of a split: numbers of pairs and of valid pixels, mean flow, pixels of each class."""
+    """Aggregate the statistics of a split: the numbers of pairs and valid pixels, mean flow, class counts."""
     valid_pixels = sum(truth.valid_pixels for truth in truths)
     mean_u_px, mean_v_px = np.sum([truth.flow_sum for truth in truths], axis=0) / max(valid_pixels, 1)
     class_pixels = np.sum([truth.class_pixels for truth in truths], axis=0)
@@ -158,7 +160,7 @@ def _frames(sample: FlowSample) -> tuple[_Frame, _Frame]:
 
 
 def _source_ids(frame: _Frame, ids: tuple[int, ...], varied: Mapping[int, tuple[int, ...]]) -> Labels:
-    """The data set's own class ids; instances of a `varied` class take turns between its ids."""
+    """Convert labels to the dataset's class ids. Instances of a `varied` class alternate between its ids."""
     source: Labels = np.array(ids, np.uint8)[frame.labels]
     for label, choices in varied.items():
         which = frame.labels == label
@@ -175,7 +177,7 @@ def _folder(*parts: str | Path) -> Path:
 def _write_viper(
     root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]
 ) -> tuple[Mask, Labels]:
-    """Each pair is a sequence of two frames; after 999 sequences come later frames of the first ones."""
+    """Write a pair as a two-frame VIPER sequence. After 999 sequences, later frame numbers are used."""
     sequence, number = f"{place % 999 + 1:03d}", 10 * (place // 999 + 1)
     labels = []
     for step, frame in enumerate(_frames(sample)):
@@ -188,7 +190,8 @@ def _write_viper(
         labels.append(common_ids(VIPER_CLASSES)[ids])
     valid = sample.valid & (np.abs(sample.flow) < 511).all(axis=2)
     half = np.where(valid[..., None], sample.flow, np.nan).astype(np.float16)
-    half.reshape(-1, 2)[np.flatnonzero(~valid)[:3]] = (np.inf, -np.inf)  # Real files have some among the NaN.
+    # Real files have some Inf among the NaN.
+    half.reshape(-1, 2)[np.flatnonzero(~valid)[:3]] = (np.inf, -np.inf)
     path = _folder(root, split, "flow", sequence) / f"{sequence}_{number:05d}.npz"
     with atomic_write(path) as file:
         np.savez_compressed(file, u=half[..., 0], v=half[..., 1])
@@ -198,7 +201,7 @@ def _write_viper(
 def _write_virtual_kitti(
     root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]
 ) -> tuple[Mask, Labels]:
-    """Each pair is a drive of two frames: the variant `clone` of a scene, then `clone-0001` and so on."""
+    """Write a pair as a two-frame Virtual KITTI drive, named `clone`, `clone-0001` and so on per scene."""
     scenes = _VIRTUAL_KITTI_SCENES[split]
     variant = f"clone-{place // len(scenes):04d}" if place >= len(scenes) else "clone"
     drive = _folder(root, f"Scene{scenes[place % len(scenes)]:02d}", variant)
@@ -237,7 +240,8 @@ def _present(instances: Int32[np.ndarray, "H W"]) -> list[int]:
 
 
 def _box_row(frame: int, mask: Mask, instance: int, moves: bool) -> str:
-    """A row of bbox.txt; the instance map holds trackID + 1. Truncation is not known and written as 0."""
+    """Format a row of bbox.txt. The instance map stores trackID + 1. The unknown truncation is written as
+    0."""
     rows, columns = np.flatnonzero(mask.any(axis=1)), np.flatnonzero(mask.any(axis=0))
     left, right, top, bottom = columns[0], columns[-1], rows[0], rows[-1]
     occupied = mask.sum() / ((right - left + 1) * (bottom - top + 1))
@@ -247,7 +251,8 @@ def _box_row(frame: int, mask: Mask, instance: int, moves: bool) -> str:
 def _write_kitti(
     root: Path, split: Split, place: int, sample: FlowSample, moving: set[int]
 ) -> tuple[Mask, Labels]:
-    """Truth as a laser scanner and fitted car models leave it: sparse, nothing high up, no moving people."""
+    """Write a pair with KITTI-like ground truth: sparse, and missing in the top third and on moving
+    people."""
     first, second = _frames(sample)
     name = f"{place:06d}_10.png"
     write_image(_folder(root, "training", "image_2") / name, first.image)
@@ -255,7 +260,7 @@ def _write_kitti(
     vehicles = required(sample.moving1) & np.isin(first.labels, (CAR, LARGE_VEHICLE))
     rng = np.random.default_rng((place, split == "val"))
     measured = rng.random(vehicles.shape) < np.where(vehicles, 0.85, 0.45)
-    lines = np.arange(len(vehicles)) % 3 > 0  # The scanner's rings leave gaps between rows.
+    lines = np.arange(len(vehicles)) % 3 > 0  # The lidar's rings leave gaps between the rows.
     measured &= lines[:, None] | vehicles
     measured[: len(vehicles) // 3] = False
     valid = sample.valid & measured & (vehicles | ~required(sample.moving1))

@@ -1,9 +1,10 @@
-"""Exact geometry of the driving world: visible points, their flow, and their occlusion.
+"""Exact geometry of the driving world: visibility, flow and occlusion.
 
-A scene is a set of flat patches (rectangles and ellipses), each moving rigidly between two frames. Under a
-pinhole camera the inverse depth of a plane and inverse depth times its surface coordinates are affine in the
-pixel, so visibility, flow and occlusion have closed forms. Pixel coordinates here are relative to the image
-centre ("centred"), which keeps float32 differences small. Nothing here knows of colours, roads or cars.
+A scene is a set of flat patches (rectangles and ellipses), each of which moves rigidly between two frames.
+Under a pinhole camera, a plane's inverse depth and its surface coordinates divided by depth are affine
+functions of the pixel, so visibility, flow and occlusion have closed forms. Pixel coordinates in this module
+are relative to the image center, which keeps float32 errors small. The module does not depend on appearance
+or classes.
 """
 
 from dataclasses import dataclass
@@ -15,25 +16,25 @@ from semraft.data.world.visibility import find_nearest, follow
 
 PATCH = np.dtype(
     [
-        ("corner", "f8", 3),  # Top left corner, before the body's rotation, relative to the body's position.
-        ("right", "f8", 3),  # Edge along increasing texture column.
-        ("down", "f8", 3),  # Edge along increasing texture row; right x down points into a closed body.
-        ("position1", "f8", 3),  # The body in frame 1: metres; x right, y down, z forward.
-        ("turn1", "f8", 2),  # Its yaw about y and roll about its own z, radians.
+        ("corner", "f8", 3),  # Top-left corner relative to the body's position, before its rotation.
+        ("right", "f8", 3),  # Edge vector along the texture's x axis.
+        ("down", "f8", 3),  # Edge vector along the texture's y axis. Right x down points into a closed body.
+        ("position1", "f8", 3),  # Body position in frame 1, in meters: x right, y down, z forward.
+        ("turn1", "f8", 2),  # The body's yaw about y and roll about its local z, in radians.
         ("position2", "f8", 3),
         ("turn2", "f8", 2),
         ("texture", "i4"),
         ("texel_start", "f8", 2),
-        ("texel_count", "f8", 2),  # Texels along `right` and `down`.
-        ("tint", "f8", 3),  # 255 leaves the texture as it is.
+        ("texel_count", "f8", 2),  # Number of texels along `right` and `down`.
+        ("tint", "f8", 3),  # 255 leaves the texture unchanged.
         ("label", "u1"),
         ("instance", "i4"),
-        ("ellipse", "?"),  # The ellipse inside the rectangle instead of the rectangle.
-        ("closed", "?"),  # Part of a closed body: its back is never seen.
+        ("ellipse", "?"),  # Whether the patch is the ellipse inscribed in the rectangle.
+        ("closed", "?"),  # Whether it is part of a closed body, so that its back is never visible.
         ("moving", "?"),
     ]
 )
-"""One flat patch of the scene."""
+"""The record type of one flat patch of a scene."""
 
 NEAREST_M = 0.05
 _FARTHEST_INVERSE_M = 1e-6
@@ -41,7 +42,7 @@ _FARTHEST_INVERSE_M = 1e-6
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Camera:
-    """A pinhole camera in one frame. `rotation` takes world directions to camera directions."""
+    """A pinhole camera in one frame. `rotation` maps world directions to camera directions."""
 
     size: tuple[int, int]
     focal_px: float
@@ -51,11 +52,11 @@ class Camera:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class View:
-    """The patches as a camera sees them in one frame.
+    """The patches of a scene as seen by one camera in one frame.
 
-    `surfaces[q] @ (x, y, 1)` is (1/depth, s/depth, t/depth) where the ray of the centred pixel (x, y) meets
-    the plane of patch q, whose points are corner + s right + t down; `planes[q] @ (1, s, t)` is that point in
-    the camera. A pixel is `uncertain` if a patch that would be in front ends next to it.
+    The points of patch q are corner + s * right + t * down. Where the ray of the centered pixel (x, y) meets
+    the patch's plane, `surfaces[q] @ (x, y, 1)` is (1/depth, s/depth, t/depth), and `planes[q] @ (1, s, t)`
+    is that point in camera coordinates. A pixel is `uncertain` if a nearer patch ends next to it.
     """
 
     camera: Camera
@@ -63,14 +64,14 @@ class View:
     surfaces: Float64[np.ndarray, "Q 3 3"]
     boxes: Int[np.ndarray, "Q 4"]
     order: Int[np.ndarray, " N"]
-    """The patches that can be seen, near first."""
+    """Indices of the potentially visible patches, nearest first."""
     patch: Int[np.ndarray, "H W"]
     inverse_depth: Float32[np.ndarray, "H W"]
     uncertain: Bool[np.ndarray, "H W"]
 
 
 def camera_rotation(yaw: float, pitch: float, roll: float) -> Float64[np.ndarray, "3 3"]:
-    """World to camera: yaw turns the camera right, pitch up, roll clockwise (radians)."""
+    """Return the world-to-camera rotation. Yaw turns right, pitch up and roll clockwise, in radians."""
     (cy, sy), (cp, sp), (cr, sr) = ((np.cos(angle), np.sin(angle)) for angle in (yaw, pitch, roll))
     about_y = np.array([[cy, 0, -sy], [0, 1, 0], [sy, 0, cy]])
     about_x = np.array([[1, 0, 0], [0, cp, sp], [0, -sp, cp]])
@@ -81,7 +82,7 @@ def camera_rotation(yaw: float, pitch: float, roll: float) -> Float64[np.ndarray
 def planes_in_camera(
     patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera
 ) -> Float64[np.ndarray, "Q 3 3"]:
-    """Columns corner, right, down of every patch in the camera's coordinates, in metres."""
+    """Return each patch's corner, right and down vectors as columns in camera coordinates, in meters."""
     yaw, roll = patches[f"turn{frame}"].T
     cos_yaw, sin_yaw, cos_roll, sin_roll = np.cos(yaw), np.sin(yaw), np.cos(roll), np.sin(roll)
     zero = np.zeros_like(yaw)
@@ -99,7 +100,7 @@ def planes_in_camera(
 
 
 def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera) -> View:
-    """The patch that every pixel centre sees, by a depth buffer over exact plane equations."""
+    """Find the patch that is visible at each pixel center, with a depth buffer over exact plane equations."""
     planes = planes_in_camera(patches, frame, camera)
     flatness = np.linalg.det(planes)
     seen = np.where(patches["closed"], flatness, np.abs(flatness)) > 1e-9
@@ -108,7 +109,7 @@ def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera) -> View:
     surfaces[:, :, :2] /= camera.focal_px
     boxes = _pixel_boxes(planes, seen, camera)
     nearest_depth = _nearest_depth(planes)
-    order = np.argsort(nearest_depth)  # Near first: what lies behind is then skipped.
+    order = np.argsort(nearest_depth)  # Nearest first, so that hidden pixels are skipped early.
     order = order[(boxes[order, 0] < boxes[order, 1]) & (boxes[order, 2] < boxes[order, 3])]
     edges = _edge_functions(surfaces, patches["ellipse"], boxes, camera).astype(np.float32)
     x, y = (axis.astype(np.float32) for axis in centred_axes(camera.size))
@@ -131,18 +132,19 @@ def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera) -> View:
 def flow_and_occlusion(
     first: View, second: View, ellipse: Bool[np.ndarray, " Q"]
 ) -> tuple[Float32[np.ndarray, "H W 2"], Float32[np.ndarray, "H W"], Bool[np.ndarray, "H W"]]:
-    """Flow from the first view to the second (px), depth ratio second / first, and what is no longer seen.
+    """Compute the flow from the first view to the second, the depth ratio second / first, and the occlusion.
 
-    A pixel is occluded if its match lies outside the rectangle of pixel centres of the second frame, behind
-    the second camera, or behind another patch at exactly that place between the pixels.
+    The flow is in pixels. A pixel is occluded if its match is beyond the second frame's outer pixel centers,
+    behind the second camera, or behind another patch at its exact subpixel position.
     """
     focal = np.array([second.camera.focal_px, second.camera.focal_px, 1.0])[:, None]
     matches = focal * (second.planes @ first.surfaces)
-    # Of the displacement, not of the match: that keeps float32 differences exact to 1e-4 px.
+    # Compute the displacement directly instead of the match, which keeps float32 accurate to 1e-4 px.
     shifts = matches.copy()
     shifts[:, 0, 0] -= matches[:, 2, 2]
     shifts[:, 1, 1] -= matches[:, 2, 2]
-    # The inverse depth of a patch's nearest point, with room for rounding; one may pass the camera.
+    # The inverse depth of each patch's nearest point, with a margin for rounding. It may be behind the
+    # camera.
     nearest_depth = _nearest_depth(second.planes)
     reach = np.where(nearest_depth > 0, 1.001 / np.maximum(nearest_depth, 1e-9), np.inf)
     size = first.camera.size
@@ -159,7 +161,7 @@ def flow_and_occlusion(
 
 
 def centred_axes(size: tuple[int, int]) -> tuple[Float64[np.ndarray, " W"], Float64[np.ndarray, " H"]]:
-    """Pixel coordinates relative to the image centre, which the optical axis meets."""
+    """Return the pixel coordinates relative to the image center, which lies on the optical axis."""
     height, width = size
     return np.arange(width) - (width - 1) / 2, np.arange(height) - (height - 1) / 2
 
@@ -172,9 +174,9 @@ def _nearest_depth(planes: Float64[np.ndarray, "Q 3 3"]) -> Float64[np.ndarray, 
 def _pixel_boxes(
     planes: Float64[np.ndarray, "Q 3 3"], seen: Bool[np.ndarray, " Q"], camera: Camera
 ) -> Int[np.ndarray, "Q 4"]:
-    """x0, x1, y0, y1 (ends excluded) of the pixels a patch can cover or come near to; empty if unseen.
+    """Return each patch's padded bounding box (x0, x1, y0, y1) with exclusive ends, or zeros if not visible.
 
-    The outline is cut at NEAREST_M in front of the camera, edge by edge.
+    Each edge of the outline is clipped at `NEAREST_M` in front of the camera.
     """
     height, width = camera.size
     weights = np.array([[1, 0, 0], [1, 1, 0], [1, 1, 1], [1, 0, 1]], float).T
@@ -202,16 +204,17 @@ def _edge_functions(
     boxes: Int[np.ndarray, "Q 4"],
     camera: Camera,
 ) -> Float64[np.ndarray, "Q 5 3"]:
-    """Affine functions of the centred pixel (x, y, 1), five for each patch; the last is the inverse depth.
+    """Return five affine functions of the centered pixel (x, y, 1) per patch. The last is the inverse depth.
 
-    Rectangle: four signed distances to the edges in pixel cells along the normal, positive inside. Ellipse:
-    c, a, b such that c^2 - a^2 - b^2 is positive inside and above -1 at the corners of cells that it cuts.
+    For a rectangle, the first four are the signed distances to its edges, positive inside, in pixel widths
+    along the normal. For an ellipse, the first three are c, a and b, such that c^2 - a^2 - b^2 is positive
+    inside and greater than -1 at the corners of every pixel cell that the outline crosses.
     """
     inverse, s, t = surfaces.transpose(1, 0, 2)
     lines = np.stack([s, inverse - s, t, inverse - t], axis=1)
     lines = lines / np.maximum(np.abs(lines[..., :2]).sum(axis=2), 1e-12)[..., None]
     terms = np.stack([inverse, 2 * s - inverse, 2 * t - inverse], axis=1)
-    # The conic's gradient is 2 C p: largest at a corner of the box, and a second-order bound on its change.
+    # The conic's gradient 2 C p is largest at a corner of the box. A second-order term bounds its change.
     conic = terms[:, 0, :, None] * terms[:, 0, None] - terms[:, 1, :, None] * terms[:, 1, None]
     conic = conic - terms[:, 2, :, None] * terms[:, 2, None]
     x, y = centred_axes(camera.size)

@@ -1,6 +1,6 @@
-"""Layout of the driving world: places of all things, and the camera's motion.
+"""Layout of the driving world: the placement of all objects, and the camera's motion.
 
-The camera of frame 1 is above the origin. Everything is drawn from the generator given.
+In frame 1 the camera is above the origin. All random values come from the given generator.
 """
 
 import math
@@ -36,7 +36,7 @@ SKY_DISTANCE_M = 5000.0
 
 
 class Ego(NamedTuple):
-    """Camera positions and angles in both frames: (x, y, z) and (yaw, pitch, roll)."""
+    """The camera's position (x, y, z) and angles (yaw, pitch, roll) in both frames."""
 
     position1: Vector
     angles1: Vector
@@ -45,7 +45,7 @@ class Ego(NamedTuple):
 
 
 def build(rng: random.Random, bank: TextureBank) -> tuple[Shaped[np.ndarray, " Q"], Ego]:
-    """The patches of one scene and the camera's motion through it."""
+    """Sample the patches of one scene and the camera's motion through it."""
     scene = Scene(rng, bank)
     ego = _ego(rng)
     speed = ego.position2[2] - ego.position1[2]
@@ -63,8 +63,8 @@ def build(rng: random.Random, bank: TextureBank) -> tuple[Shaped[np.ndarray, " Q
 def after(
     interval_s: float, patches: Shaped[np.ndarray, " Q"], ego: Ego
 ) -> tuple[Shaped[np.ndarray, " Q"], Ego]:
-    """The scene whose second frame is taken after so long: motions are drawn for 0.1 s, and go on evenly."""
-    if interval_s == 0.1:  # To the bit, which the sum below is not.
+    """Rescale all motion, which is sampled for 0.1 s, linearly to an interval of `interval_s` seconds."""
+    if interval_s == 0.1:  # The arithmetic below would not be bit-identical.
         return patches, ego
     patches, share = patches.copy(), interval_s / 0.1
     for pose in ("position", "turn"):
@@ -79,7 +79,8 @@ def _further(start: Vector, end: Vector, share: float) -> Vector:
 
 
 def _ego(rng: random.Random) -> Ego:
-    """One frame at 10 Hz: up to 32 km/h, curves, a nodding and rolling car; one in twelve stands still."""
+    """Sample the camera's motion at 10 Hz: up to 32 km/h with turns, pitch and roll. 1 in 12 is
+    stationary."""
     moves = rng.random() > 1 / 12
     speed = rng.uniform(0.12, 0.9) if moves else 0.0
     heading = rng.gauss(0, 0.06)
@@ -110,7 +111,7 @@ def _static(x: Number, z: Number, label: int) -> Body:
 
 
 def _sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
-    """The sky goes where the camera goes; terrain lies a little below the road, so that the road hides it."""
+    """Add the sky, which moves with the camera, and the road, which hides the terrain slightly below it."""
     sky = Body(ego.position1, (0.0, 0.0), ego.position2, (0.0, 0.0), SKY, 0, False)
     edges = ((-25_000.0, -5_500.0, SKY_DISTANCE_M), (50_000.0, 0.0, 0.0), (0.0, 5_700.0, 0.0))
     scene.place(sky, edges, "sky", tint=(250, 250, 250), tile_m=(24 * SIDE, 5_700))
@@ -127,14 +128,15 @@ def _sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
 
 
 def _with_start(row: tuple[object, ...], start: tuple[Number, Number]) -> tuple[object, ...]:
-    """The same patch with its texture shifted to begin at `start`."""
+    """Return a copy of a patch whose texture begins at the texel `start`."""
     assert PATCH.names is not None
     place = PATCH.names.index("texel_start")
     return (*row[:place], start, *row[place + 1 :])
 
 
 def _roadside(scene: Scene, street: Street, side: int, kind: str) -> None:
-    """Everything on one side, from the kerb outwards: pavement or barrier, poles, trees, buildings, hills."""
+    """Add one side of the street, from the curb outward: sidewalk or barrier, poles, trees, buildings,
+    hills."""
     rng = scene.rng
     edge = street.left if side < 0 else street.right
     if kind == "country":
@@ -208,7 +210,7 @@ def _bush(scene: Scene, x: Number, z: Number) -> None:
 
 
 def _pole(scene: Scene, x: Number, z: Number, side: int) -> None:
-    """A lamp post, a sign or a traffic light."""
+    """Add a lamp post, a sign or a traffic light."""
     rng = scene.rng
     body = _static(x, z, THIN)
     grey = dimmed((220, 220, 220), rng.uniform(0.4, 1))
@@ -229,7 +231,7 @@ def _pole(scene: Scene, x: Number, z: Number, side: int) -> None:
 
 
 def _buildings(scene: Scene, verge: Number, side: int, *, dense: bool) -> None:
-    """Boxes along the street; of each the street front and the end that faces the camera can be seen."""
+    """Add box-shaped buildings along the street, with only the two faces that the camera can see."""
     rng = scene.rng
     z = rng.uniform(-12, 6)
     while z < 140:
@@ -247,7 +249,7 @@ def _buildings(scene: Scene, verge: Number, side: int, *, dense: bool) -> None:
 def sunlight(
     patches: Shaped[np.ndarray, " Q"], toward_sun: Float64[np.ndarray, "3"], ambient: Number
 ) -> Float64[np.ndarray, " Q"]:
-    """Brightness of each patch in frame 1, 0..1: a matt surface under a sun and a bright sky."""
+    """Compute each patch's brightness (0..1) in frame 1, as a matte surface under sun and ambient light."""
     outward = np.cross(patches["down"], patches["right"])
     outward /= np.linalg.norm(outward, axis=1, keepdims=True)
     yaw = patches["turn1"][:, 0]

@@ -1,8 +1,8 @@
-"""The driving world as a camera takes it: what real frames have and exact pictures of flat patches lack.
+"""Photographic effects for the driving world, which real images have and flat rendered patches lack.
 
-Most surfaces of a street have little contrast; shadows lie on the ground; wet roads and glass mirror what is
-far away; pictures are noisy, sometimes blurred, and darker at one side. Flow truth is that of the scene:
-nothing here moves anything.
+Most surfaces have low contrast, shadows fall on the ground, and wet roads and glass reflect distant objects.
+The images are noisy, sometimes blurred, and darker on one side. None of these effects changes the
+ground-truth flow.
 """
 
 import math
@@ -21,28 +21,28 @@ from semraft.data.world.geometry import Camera, View
 from semraft.data.world.textures import SIDE, Split, noise, texture_bank
 
 _SHADOWS_END_M = 15.0
-"""From here on shadows fade: farther away a pixel covers more than one of their edges."""
+"""Distance beyond which shadows fade, because a pixel there covers more than one shadow edge."""
 
 
 class Looks(NamedTuple):
-    """Contrast, light, shadows and reflections of a scene's photographs."""
+    """The contrast, lighting, shadows and reflections of a scene's photographs."""
 
     contrast: Float32[np.ndarray, " Q"]
-    """Of each patch's texture, 0 to 1."""
+    """Texture contrast of each patch, from 0 to 1."""
     light: Light
     shadow_left: float
-    """The share of light in a shadow."""
+    """Fraction of the light that remains in a shadow."""
     shadow_edge: float
-    """The level of the noise at which shadows begin, in deviations from its mean."""
+    """Noise threshold above which the ground is in shadow, in standard deviations from the mean."""
     shadow_m: float
-    """Side of the square of ground after which the shadows repeat."""
+    """Period of the shadow pattern on the ground, in meters."""
     shadow_turn: float
     mirrored: tuple[float, float]
-    """The share of mirrored light that the road sends to the camera, and that glass does."""
+    """Reflectivity of the road and of glass, from 0 to 1."""
 
 
 def draw(rng: random.Random, patches: Shaped[np.ndarray, " Q"]) -> Looks:
-    """Draws the looks of a scene."""
+    """Sample the photographic effects of a scene."""
     contrast = np.array([0.1 + 0.8 * rng.betavariate(1.2, 1.8) for _ in patches], np.float32)
     contrast[patches["label"] == SKY] = 1
     light = with_effects(draw_light(rng), rng, (0.0, 0.0))
@@ -66,7 +66,7 @@ def take(
     patches: Shaped[np.ndarray, " Q"],
     split: Split,
 ) -> UInt8[np.ndarray, "H W 3"]:
-    """The photograph of frame 0 or 1 from the light that reaches the camera, which it changes in place."""
+    """Turn the rendered `color` of frame 0 or 1 into a photograph. `color` is modified in place."""
     seen = patches["label"][view.patch]
     if looks.shadow_left < 1:
         level = _seen_by(view.camera, _shadow_noise(split), _onto_ground(view.camera, looks), cv2.BORDER_WRAP)
@@ -86,7 +86,7 @@ def take(
 def _seen_by(
     camera: Camera, picture: Shaped[np.ndarray, "..."], places: Float64[np.ndarray, "3 3"], border: int
 ) -> Shaped[np.ndarray, "..."]:
-    """A picture read where a homography leads from the camera's pixels, centred."""
+    """Sample an image through a homography that is applied to the camera's centered pixel coordinates."""
     height, width = camera.size
     centred = np.array([[1, 0, (1 - width) / 2], [0, 1, (1 - height) / 2], [0, 0, 1]])
     flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
@@ -95,7 +95,7 @@ def _seen_by(
 
 
 def _mirrored(camera: Camera, axis: int) -> Float64[np.ndarray, "3 3"]:
-    """From pixels, centred, to those that see the mirrored direction: what is far away in a plane mirror."""
+    """Return the homography from centered pixels to the pixels that show their distant mirror reflection."""
     height, width = camera.size
     flip = np.eye(3)
     flip[axis, axis] = -1
@@ -105,7 +105,7 @@ def _mirrored(camera: Camera, axis: int) -> Float64[np.ndarray, "3 3"]:
 
 
 def _onto_ground(camera: Camera, looks: Looks) -> Float64[np.ndarray, "3 3"]:
-    """The homography from pixels, centred, to the texels of the shadows' noise on the plane y = 0."""
+    """Return the homography from centered pixels to texels of the shadow noise on the plane y = 0."""
     x, y, z = camera.position
     rays = camera.rotation.T @ np.diag([1 / camera.focal_px, 1 / camera.focal_px, 1])
     ground = np.array([[-y, x, 0], [0, z, -y], [0, 1, 0]])
@@ -117,6 +117,6 @@ def _onto_ground(camera: Camera, looks: Looks) -> Float64[np.ndarray, "3 3"]:
 
 @lru_cache(maxsize=2)
 def _shadow_noise(split: Split) -> Float32[np.ndarray, "256 256"]:
-    """Noise of mean 0 and deviation 1 that repeats; shadows are where it is high."""
+    """Return periodic noise with mean 0 and standard deviation 1. High values become shadows."""
     level = noise(np.random.default_rng(17), split, 8)
     return np.asarray((level - level.mean()) / level.std(), np.float32)

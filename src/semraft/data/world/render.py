@@ -1,4 +1,4 @@
-"""Colours of the driving world: textures read at the resolution a pixel covers, light and fog."""
+"""Shading of the driving world: mipmapped texture lookup, lighting and fog."""
 
 from typing import no_type_check
 
@@ -20,10 +20,10 @@ def shade(
     fog_per_m: float,
     contrast: Float32[np.ndarray, " Q"],
 ) -> Float32[np.ndarray, "H W 3"]:
-    """The light of a view, 255 is white: texture times tint, then fog.
+    """Render a view as texture times tint, with fog applied. In the result, 255 is white.
 
-    Each axis of a texture is read at the resolution that the pixel covers, so that nothing aliases. Where a
-    patch's contrast is 0 its texture is its mean colour, and where it is 1 the texture itself.
+    To avoid aliasing, each texture axis is sampled at the resolution of the pixel's footprint. A patch with
+    `contrast` 0 has its texture's mean color, and a patch with `contrast` 1 has the full texture.
     """
     inverse, s, t = seen.surfaces.transpose(1, 0, 2)
     start, count = patches["texel_start"], patches["texel_count"]
@@ -58,7 +58,7 @@ def shade(
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def _find_texels(texels, slopes, origins, x, y, patch, inverse_depth, places):
-    """Writes each pixel's place in the atlas, then that in the cell of fine detail, 8 times as fine."""
+    """Write each pixel's position in the atlas and in the detail texture, which is 8 times as fine."""
     height, width = patch.shape
     for row in range(height):
         for column in range(width):
@@ -77,23 +77,24 @@ def _find_texels(texels, slopes, origins, x, y, patch, inverse_depth, places):
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def _level_position(texel, footprint):
-    """Position in a cell of a texel coordinate (any, wraps around) for a footprint in texels a pixel.
+    """Map a wrapping texel coordinate to a position in an atlas cell, given the footprint in texels per
+    pixel.
 
-    The level is the nearest power of two, from the exponent bits of the footprint.
+    The mip level is the nearest power of two, which is read from the exponent bits of the footprint.
     """
     exponent = np.float32(footprint * np.float32(1.7)).view(np.int32) >> 23
     level = min(max(exponent - 127, 0), LEVELS - 1)
     scale = np.float32(1 / (1 << level))
     turns = texel * np.float32(1 / SIDE) - np.float32(0.5 / SIDE) / scale
     turns -= np.floor(turns)
-    # Level starts are the sum of 256 / 2^i + 1 over the levels before.
+    # A level starts at the sum of 256 / 2^i + 1 over the previous levels.
     return np.float32(level + 2 * SIDE * (1.0 - scale) + turns * (np.float32(SIDE) * scale))
 
 
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def _color(tints, means, contrast, fog_color, patch, colors, detail, clear, image):
-    """Writes texture, tinted, with its detail, behind fog that leaves the share `clear` of it."""
+    """Combine texture, tint and detail, and blend the result with fog of transmittance `clear`."""
     height, width = patch.shape
     one = np.float32(1)
     for row in range(height):

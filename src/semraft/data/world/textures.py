@@ -1,8 +1,8 @@
-"""Procedural textures of the driving world, as anisotropic mip maps in one atlas per split.
+"""Procedural textures of the driving world, stored as anisotropic mipmaps in one atlas per split.
 
-The training and the validation world share no texture: the seeds differ, the noise differs (value noise
-against spectral noise), and so do the counts and the shapes of windows, slabs, stripes and signs. Colours
-are mid-tones; the scene multiplies them with its own tints.
+The training and validation worlds share no texture. They use different seeds, different noise (value noise
+and spectral noise), and different numbers and shapes of windows, slabs, stripes and signs. The colors are
+mid-tones, which a scene multiplies by its tints.
 """
 
 from collections.abc import Callable
@@ -17,17 +17,17 @@ from jaxtyping import Float32, Float64, UInt8
 Split = Literal["train", "val"]
 Tile = Float32[np.ndarray, "256 256"]
 Number = float | int
-"""A float to the type checker; tests check types at run time, where 0 is none."""
+"""Includes `int` because the tests check types at runtime, where 0 is not a float."""
 Color = Number | tuple[Number, ...] | Float64[np.ndarray, "3"]
 Box = tuple[Number, Number, Number, Number]
 Texture = Float32[np.ndarray, "256 256 3"]
 
 SIDE = 256
-"""Texels along each side of a texture at full resolution."""
+"""Number of texels along each side of a texture at full resolution."""
 LEVELS = 7
-"""Halvings of each axis that are kept, independently of the other axis: 256, 128, ... 4 texels."""
+"""Number of mip levels per axis: 256, 128, ... 4 texels. The two axes are downsampled independently."""
 LEVEL_STARTS = np.cumsum([0] + [(SIDE >> level) + 1 for level in range(LEVELS - 1)]).astype(np.float32)
-"""First texel of each level in a cell: every level repeats it at its end, to interpolate there."""
+"""Offset of each level in an atlas cell. Each level repeats its first texel at the end for interpolation."""
 CELL = int(LEVEL_STARTS[-1]) + (SIDE >> (LEVELS - 1)) + 1
 
 _SEEDS: dict[Split, int] = {"train": 7_001, "val": 9_002}
@@ -36,21 +36,21 @@ _COLUMNS = 9
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TextureBank:
-    """All textures of one split: `atlas` holds them in cells of CELL texels, at `origins` (x, y)."""
+    """All textures of one split. `atlas` holds them in cells of `CELL` texels, at the (x, y) `origins`."""
 
     atlas: UInt8[np.ndarray, "height width 3"]
     detail: UInt8[np.ndarray, "cell cell"]
-    """One cell of grey high-pass noise around 128, for surfaces seen from closer than their texels."""
+    """One cell of gray high-pass noise around 128, which adds detail to magnified textures."""
     origins: Float32[np.ndarray, "N 2"]
     means: Float32[np.ndarray, "N 3"]
-    """The mean colour of each texture, 0 to 255."""
+    """The mean color of each texture, from 0 to 255."""
     kinds: dict[str, range]
-    """Numbers of the textures of each kind: `facade`, `road3` (a road of three lanes), ..."""
+    """The texture indices of each kind, such as `facade` or `road3` (a road with three lanes)."""
 
 
 @lru_cache(maxsize=2)
 def texture_bank(split: Split) -> TextureBank:
-    """The textures of a split: a constant, made when first asked for (about a second)."""
+    """Return the textures of a split. They are generated on first use, which takes about a second."""
     recipes: dict[str, tuple[int, Callable[[np.random.Generator, Split], Texture]]] = {
         "road2": (3, lambda rng, split: _road(rng, split, 2)),
         "road3": (3, lambda rng, split: _road(rng, split, 3)),
@@ -96,7 +96,8 @@ def texture_bank(split: Split) -> TextureBank:
 
 
 def _all_levels(texture: UInt8[np.ndarray, "256 256 ..."]) -> UInt8[np.ndarray, "cell cell ..."]:
-    """Every combination of halvings of the two axes (a rip map), each closed by its first row and column."""
+    """Build a ripmap: all combinations of levels of the two axes, each padded with its first row and
+    column."""
     cell = np.zeros((CELL, CELL, *texture.shape[2:]), np.uint8)
     rows = texture
     for top in LEVEL_STARTS.astype(int):
@@ -115,9 +116,9 @@ def _to_bytes(values: Float32[np.ndarray, "..."]) -> UInt8[np.ndarray, "..."]:
 
 
 def noise(rng: np.random.Generator, split: Split, cells: int, stretch: int = 1) -> Tile:
-    """Periodic noise of several octaves, about 0..1 around 0.5; the coarsest has `cells` cells a side.
+    """Generate periodic multi-octave noise, roughly in 0..1 with a mean of 0.5.
 
-    `stretch` makes the cells so many times as high as wide.
+    The coarsest octave has `cells` cells per side. `stretch` is the ratio of a cell's height to its width.
     """
     if split == "train":
         total = np.zeros((SIDE, SIDE), np.float32)
@@ -141,7 +142,7 @@ def noise(rng: np.random.Generator, split: Split, cells: int, stretch: int = 1) 
 
 
 def _ramp(tile: Float32[np.ndarray, "256 256"], dark: Color, light: Color) -> Texture:
-    """A grey tile as a ramp between two colours."""
+    """Map a gray tile to a gradient between two colors."""
     return np.asarray(
         np.asarray(dark, np.float32)
         + tile[..., None] * (np.asarray(light, np.float32) - np.asarray(dark, np.float32)),
@@ -150,7 +151,7 @@ def _ramp(tile: Float32[np.ndarray, "256 256"], dark: Color, light: Color) -> Te
 
 
 def _fill(texture: Texture, box: Box, color: Color, keep: Number = 0.15) -> None:
-    """Paints a box (x0, y0, x1, y1 in 0..1), letting a little of what was there through."""
+    """Paint a box (x0, y0, x1, y1 in 0..1) over the texture, keeping the fraction `keep` of the old color."""
     x0, y0, x1, y1 = (round(edge * SIDE) for edge in box)
     part = texture[max(y0, 0) : y1, max(x0, 0) : x1]
     part *= keep
@@ -158,7 +159,7 @@ def _fill(texture: Texture, box: Box, color: Color, keep: Number = 0.15) -> None
 
 
 def _road(rng: np.random.Generator, split: Split, lanes: int) -> Texture:
-    """Across: the whole road; along: one dash and one gap. Cracks, repairs, tyre tracks and markings."""
+    """Generate a road with cracks, repairs, tire tracks and markings. It spans one dash and one gap."""
     grey = 0.20 + 0.42 * noise(rng, split, 16) + 0.25 * (noise(rng, split, 4, 2) - 0.5)
     ridge = np.abs(noise(rng, split, 8) - 0.5)
     grey = np.where(ridge < 0.012, grey * 0.6, grey)
@@ -178,7 +179,7 @@ def _road(rng: np.random.Generator, split: Split, lanes: int) -> Texture:
 
 
 def _slabs(rng: np.random.Generator, split: Split) -> Texture:
-    """Paving slabs: a square grid in training, shifted rows of bricks in validation."""
+    """Generate paving slabs: a square grid for training and offset rows of bricks for validation."""
     rows, columns = (
         (rng.choice([4, 8]), rng.choice([4, 8])) if split == "train" else (rng.choice([10, 12]), 6)
     )
@@ -193,7 +194,7 @@ def _slabs(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _terrain(rng: np.random.Generator, split: Split) -> Texture:
-    """Grass and earth."""
+    """Generate grass and earth."""
     grass = _ramp(noise(rng, split, 16), (0.10, 0.22, 0.05), (0.60, 0.72, 0.32))
     earth = _ramp(noise(rng, split, 32), (0.25, 0.18, 0.10), (0.70, 0.58, 0.42))
     share = np.clip((noise(rng, split, 4) - rng.uniform(0.4, 0.7)) * 6 + 0.5, 0, 1)[..., None]
@@ -201,7 +202,7 @@ def _terrain(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _facade(rng: np.random.Generator, split: Split) -> Texture:
-    """Windows in rows over plaster or brick: repetitive, as facades are, but no two windows are alike."""
+    """Generate rows of windows on plaster or brick. The pattern repeats, but no two windows are identical."""
     wall = 0.45 + 0.35 * noise(rng, split, 8) + 0.3 * (noise(rng, split, 64) - 0.5)
     if rng.random() < 0.5:
         wall *= np.where((np.arange(SIDE) % (8 if split == "train" else 12) < 2)[:, None], 0.8, 1)
@@ -225,7 +226,7 @@ def _facade(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _foliage(rng: np.random.Generator, split: Split) -> Texture:
-    """Leaves: clumps of light and dark."""
+    """Generate foliage as light and dark clumps."""
     clumps = 0.55 * noise(rng, split, 8) + 0.6 * noise(rng, split, 32) - 0.1
     dark, light = (
         rng.uniform((0.04, 0.10, 0.02), (0.10, 0.18, 0.06)),
@@ -235,12 +236,12 @@ def _foliage(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _plain(rng: np.random.Generator, split: Split) -> Texture:
-    """Bark, concrete, painted metal: vertical streaks."""
+    """Generate vertical streaks for bark, concrete and painted metal."""
     return _ramp(noise(rng, split, 16, 4), (0.15, 0.14, 0.13), (0.95, 0.92, 0.88))
 
 
 def _sign(rng: np.random.Generator, split: Split) -> Texture:
-    """A sign's face: a border, a shape, bars like writing."""
+    """Generate the face of a sign, with a border, a shape and bars that resemble text."""
     color, other = rng.permutation([[0.8, 0.1, 0.1], [0.1, 0.25, 0.7], [0.95, 0.95, 0.95], [0.95, 0.8, 0.1]])[
         :2
     ]
@@ -255,7 +256,7 @@ def _sign(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _cloth(rng: np.random.Generator, split: Split) -> Texture:
-    """Clothes: stripes in training, checks in validation."""
+    """Generate fabric: stripes for training and checks for validation."""
     stripes = np.sin(np.arange(SIDE) * 2 * np.pi * rng.integers(3, 9) / SIDE)
     pattern = stripes[:, None] if split == "train" else stripes[:, None] * stripes
     grey = 0.15 + 0.6 * noise(rng, split, 8) + rng.uniform(0.05, 0.25) * (pattern > 0.2)
@@ -263,14 +264,14 @@ def _cloth(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _head(rng: np.random.Generator, split: Split) -> Texture:
-    """Hair above, skin below."""
+    """Generate a head, with hair above and skin below."""
     texture = _ramp(noise(rng, split, 8), (0.5, 0.35, 0.25), (1.0, 0.8, 0.68))
     _fill(texture, (0, 0, 1, rng.uniform(0.3, 0.5)), rng.uniform(0.05, 0.4), keep=0.3)
     return texture
 
 
 def _barrier(rng: np.random.Generator, split: Split) -> Texture:
-    """Guard rails and fences: rails along, posts across."""
+    """Generate a guard rail or fence, with horizontal rails and vertical posts."""
     texture = _ramp(noise(rng, split, 16), (0.35, 0.35, 0.36), (0.85, 0.85, 0.84))
     for row in (0.12, 0.5) if split == "train" else (0.05, 0.35, 0.65):
         _fill(texture, (0, row, 1, row + 0.12), rng.uniform(0.6, 0.95), keep=0.4)
@@ -281,13 +282,13 @@ def _barrier(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _paint(rng: np.random.Generator, split: Split) -> Texture:
-    """Car paint: reflections in wide bands and some dirt."""
+    """Generate car paint with broad reflections and some dirt."""
     grey = 0.5 + 0.45 * noise(rng, split, 4) + 0.3 * (noise(rng, split, 16) - 0.5)
     return _ramp(np.asarray(grey * np.linspace(1.1, 0.75, SIDE)[:, None], np.float32), (0, 0, 0), (1, 1, 1))
 
 
 def _car_side(rng: np.random.Generator, split: Split) -> Texture:
-    """Doors, handles, sill."""
+    """Generate the side of a car, with doors, handles and a sill."""
     texture = _paint(rng, split)
     for x in (0.3, 0.52, 0.74) if split == "train" else (0.35, 0.66):
         _fill(texture, (x, 0.02, x + 0.012, 0.85), 0.15)
@@ -297,7 +298,7 @@ def _car_side(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _car_end(rng: np.random.Generator, split: Split, lamp: tuple[float, float, float]) -> Texture:
-    """Front or rear: two lamps, number plate, grille, bumper."""
+    """Generate the front or rear of a car, with two lamps, a license plate, a grille and a bumper."""
     texture = _paint(rng, split)
     height = rng.uniform(0.1, 0.2) if split == "train" else rng.uniform(0.24, 0.34)
     _fill(texture, (0.03, 0.2, 0.24, 0.2 + height), lamp)
@@ -310,7 +311,7 @@ def _car_end(rng: np.random.Generator, split: Split, lamp: tuple[float, float, f
 
 
 def _cabin(rng: np.random.Generator, split: Split) -> Texture:
-    """Glass between pillars, with a reflection."""
+    """Generate car windows between pillars, with a reflection."""
     texture = _paint(rng, split)
     glass = _ramp(noise(rng, split, 4), (0.02, 0.03, 0.05), (0.5, 0.56, 0.62))
     for x0, x1 in (
@@ -322,7 +323,7 @@ def _cabin(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _panel(rng: np.random.Generator, split: Split) -> Texture:
-    """The side of a truck or bus: panels and blocks of lettering."""
+    """Generate the side of a truck or bus, with panels and blocks of lettering."""
     texture = _paint(rng, split)
     for x in np.arange(0, 1, 0.125 if split == "train" else 0.2):
         _fill(texture, (x, 0, x + 0.01, 1), 0.3)
@@ -333,7 +334,7 @@ def _panel(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _wheel(rng: np.random.Generator, split: Split) -> Texture:
-    """Tyre, rim and spokes."""
+    """Generate a wheel with a tire, a rim and spokes."""
     y, x = np.meshgrid(np.linspace(-1, 1, SIDE), np.linspace(-1, 1, SIDE), indexing="ij")
     radius, angle = np.hypot(x, y), np.arctan2(y, x)
     spokes = np.cos(angle * (5 if split == "train" else 7) + rng.uniform(0, 6)) > 0
@@ -342,7 +343,7 @@ def _wheel(rng: np.random.Generator, split: Split) -> Texture:
 
 
 def _sky(rng: np.random.Generator, split: Split) -> Texture:
-    """Clouds over a gradient, lightest at the horizon (the lower edge)."""
+    """Generate clouds over a gradient that is lightest at the horizon, the lower edge."""
     height = np.linspace(1, 0, SIDE)[:, None] + 0.1 * (noise(rng, split, 4) - 0.5)
     zenith = rng.uniform((0.22, 0.45, 0.78), (0.34, 0.55, 0.9))
     blue = _ramp(height.astype(np.float32), (0.86, 0.9, 0.94), zenith)

@@ -1,6 +1,6 @@
-"""Compiled loops of the driving world's geometry: the patch that each pixel sees, and where its point goes.
+"""Numba kernels for the driving world's geometry: the visible patch at each pixel, and its motion.
 
-Loops are plain arithmetic without reordering: every processor computes the same scene.
+The kernels do not use `fastmath`, so every processor computes the same scene.
 """
 
 from typing import no_type_check
@@ -10,19 +10,19 @@ import numpy as np
 from semraft.kernels.compiled import njit
 
 EDGE_BAND = 1.02
-"""A pixel outside a patch is uncertain if an edge passes this near, in widths of a pixel cell along the
-edge's normal (|n_x| + |n_y|): nearer than that, the edge may cut a cell of which the pixel is a corner."""
+"""A pixel outside a patch is uncertain within this distance of an edge, because the edge may then cross a
+cell that has the pixel as a corner. The unit is the cell's width along the edge's normal, |n_x| + |n_y|."""
 BORDER_TOLERANCE_PX = 1e-3
-"""Distance outside the frame at which a match counts as inside: rounding of a camera that stands still."""
+"""A match this far outside the frame still counts as inside, which absorbs rounding for a static camera."""
 
 
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def find_nearest(order, boxes, edges, ellipse, x, y, patch, nearest, beside):
-    """Writes every pixel's nearest patch and its inverse depth; of two equally near, the first in `order`.
+    """Write each pixel's nearest patch and its inverse depth. Ties go to the first patch in `order`.
 
-    `edges` are affine functions of the pixel (`geometry` derives them). `beside` gets the inverse depth of
-    the nearest patch that ends next to the pixel.
+    `edges` are the affine functions of the pixel that `geometry` derives. `beside` receives the inverse depth
+    of the nearest patch that ends next to the pixel.
     """
     band = np.float32(EDGE_BAND)
     along = np.empty(5, np.float32)
@@ -50,12 +50,12 @@ def follow(
     matches, shifts, x, y, patch, other_patch, uncertain, order, reach, surfaces, boxes, ellipse,
     flow, stretch, occluded,
 ):  # fmt: skip
-    """Writes flow, depth ratio and occlusion of every pixel that sees `patch`, in the view of `other_patch`.
+    """Write each pixel's flow, depth ratio and occlusion, from the view of `patch` to that of `other_patch`.
 
-    Most matches fall among four certain pixels that see one patch, which is then in sight all over the
-    cell. Proof: say another patch were in front somewhere in the cell. Inverse depths are affine, so its
-    plane is in front at one of the corners; it cannot contain that corner, which sees the one patch; so it
-    ends within the cell, and the corner would be uncertain. Elsewhere all patches are asked.
+    Most matches fall between four certain pixels that show the same patch, which is then visible in the whole
+    cell. Proof: suppose that another patch were in front somewhere in the cell. Inverse depth is affine, so
+    its plane would be in front at one of the corners. The patch cannot contain that corner, so it would end
+    within the cell and the corner would be uncertain. All other matches are tested against every patch.
     """
     height, width = patch.shape
     least, tolerance = np.float32(1e-6), np.float32(BORDER_TOLERANCE_PX)
@@ -90,7 +90,7 @@ def follow(
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def _is_covered(match, x, y, own, left, top, order, reach, surfaces, boxes, ellipse):
-    """Whether another patch is in front of a pixel's point, at exactly its place in the other view."""
+    """Return whether another patch hides a pixel's point at its exact position in the other view."""
     depth = match[2, 0] * x + match[2, 1] * y + match[2, 2]
     x, y = (
         (match[0, 0] * x + match[0, 1] * y + match[0, 2]) / depth,
@@ -98,11 +98,11 @@ def _is_covered(match, x, y, own, left, top, order, reach, surfaces, boxes, elli
     )
     of_own = surfaces[own]
     own_inverse = of_own[0, 0] * x + of_own[0, 1] * y + of_own[0, 2]
-    own_inverse *= 1 + 1e-6  # Faces that share an edge do not cover each other there.
+    own_inverse *= 1 + 1e-6  # Faces that share an edge must not hide each other there.
     for q in order:
         if reach[q] <= own_inverse:
             return False
-        # Boxes are a pixel and more larger than their patches on every side within the frame.
+        # Inside the frame, a box extends at least one pixel beyond its patch on every side.
         if q == own or not (
             boxes[q, 0] - 1 < x - left < boxes[q, 1] and boxes[q, 2] - 1 < y - top < boxes[q, 3]
         ):

@@ -1,6 +1,6 @@
-"""The procedural world as a data set: `world.scene` behind the interface that the files have.
+"""The procedural world as a dataset, with the same interface as the datasets on disk.
 
-Every pair is a scene of its own: a street made for these two frames, independent of all others.
+Every pair is an independent scene: a street that is generated for these two frames only.
 """
 
 from functools import partial
@@ -11,14 +11,14 @@ from semraft.data.world.textures import Split
 from semraft.sample import OPTIONAL_FIELDS, FlowDataset, FlowSample, Pair
 
 VALIDATION_SCENES = 1000
-"""Number of held-out scenes: enough for several draws that share none."""
+"""Number of held-out scenes, enough for several disjoint validation subsets."""
 
 
 def index(world: WorldConfig, split: Split) -> FlowDataset:
-    """The procedural driving world: scenes made when they are read, everything known exactly.
+    """The procedural driving world: synthetic scenes with exact ground truth, rendered on demand.
 
-    There are `world.scenes` for training and VALIDATION_SCENES for validation. Nothing is rendered
-    before it is read; a scene is rendered anew, and is the same, every time.
+    The training split has `world.scenes` scenes and the validation split has `VALIDATION_SCENES`. A scene is
+    rendered each time it is read, always with the same result.
     """
     count = world.scenes if split == "train" else VALIDATION_SCENES
     names = [scene_name(world.seed, number, split) for number in range(count)]
