@@ -1,1 +1,1 @@
-"""Layered scenes for pre-training: objects of any outline over a background, each moving in its own way."""
+"""Layered scenes for pre-training: objects of arbitrary shape that move independently over a background."""

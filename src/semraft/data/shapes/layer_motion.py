@@ -1,8 +1,8 @@
-"""Motion of layers: homographies and shears, in pixels from the middle of the frame.
+"""Motion of layers as homographies and shears, in pixel coordinates relative to the frame's center.
 
-A shear moves every point along one direction by a wave across it: q -> q + u f(k . q + phase), k at right
-angles to u. Several of them bend a layer smoothly, and each is undone exactly by the opposite one, so flow
-is known both ways.
+A shear displaces each point along one direction by a wave that runs across it: q -> q + u f(k . q + phase),
+with k perpendicular to u. Several shears bend a layer smoothly. The opposite shear inverts each one exactly,
+so both the forward and the backward flow are known.
 """
 
 import math
@@ -13,24 +13,24 @@ from jaxtyping import Float64
 
 Matrix = Float64[np.ndarray, "3 3"]
 Shear = tuple[float, float, float, float, float]
-"""k_x, k_y, phase, u_x, u_y."""
+"""The parameters of a shear: k_x, k_y, phase, u_x, u_y."""
 
 WAVE_LARGEST = 0.168
-"""The largest value of a shear's wave, whose period and steepest slope are 1."""
+"""The amplitude of a shear's wave, whose period and maximum slope are 1."""
 
 
 def affine(a: float, b: float, c: float, d: float, e: float, f: float) -> Matrix:
-    """x' = a x + b y + c, y' = d x + e y + f."""
+    """Return the matrix of the affine map x' = a x + b y + c, y' = d x + e y + f."""
     return np.array([[a, b, c], [d, e, f], [0.0, 0.0, 1.0]])
 
 
 def shift(x: float, y: float) -> Matrix:
-    """x' = x + `x`, y' = y + `y`."""
+    """Return the matrix of a translation by (x, y)."""
     return affine(1.0, 0.0, x, 0.0, 1.0, y)
 
 
 def inverse(matrix: Matrix) -> Matrix:
-    """The inverse, its last entry being 1."""
+    """Invert a homography and normalize it so that its last entry is 1."""
     (a, b, c), (d, e, f), (g, h, i) = matrix.tolist()
     adjoint = np.array(
         [
@@ -45,16 +45,16 @@ def inverse(matrix: Matrix) -> Matrix:
 def draw_motion(
     rng: random.Random, length_px: float, radius_px: float, centre: tuple[float, float], tilt: float
 ) -> Matrix:
-    """A homography that moves points within a radius of a centre by about a length.
+    """Sample a homography that moves the points within `radius_px` of `centre` by about `length_px`.
 
     Args:
-        tilt: How much of the motion may be perspective: 0 gives an affine motion.
+        tilt: Strength of the perspective component. 0 gives an affine motion.
     """
     shares = [rng.expovariate(weight) for weight in (0.7, 2.0, 3.0, 4.0, 4.0)]
     total = sum(shares)
     pan, zoom, roll, stretch, lean = (share / total for share in shares)
     around = rng.uniform(0, 2 * math.pi)
-    length_px *= 1.4  # Shares of different kinds do not add up in one direction.
+    length_px *= 1.4  # The components do not all move a point in the same direction.
     pan_px = length_px * pan
     per_px = length_px / radius_px
     grow = _bounded(per_px * zoom * rng.choice((-1, 1)), 0.4)
@@ -80,20 +80,20 @@ def draw_motion(
 
 
 def part_of(matrix: Matrix, share: float) -> Matrix:
-    """The motion `share` times as large, to first order: what a nearer or farther plane does."""
+    """Scale a motion by the factor `share`, to first order, to imitate a nearer or farther plane."""
     scaled = matrix / matrix[2, 2]
     return np.asarray(np.eye(3) + share * (scaled - np.eye(3)))
 
 
 def apply(matrix: Matrix, x: float, y: float) -> tuple[float, float]:
-    """The image of a point under a homography."""
+    """Apply a homography to a point."""
     (a, b, c), (d, e, f), (g, h, i) = matrix.tolist()
     depth = g * x + h * y + i
     return (a * x + b * y + c) / depth, (d * x + e * y + f) / depth
 
 
 def draw_shear(rng: random.Random, period: float, slope: float) -> Shear:
-    """A shear of a period and a steepest slope, in any direction."""
+    """Sample a shear in a random direction, with the given period and maximum slope."""
     angle = rng.uniform(0, 2 * math.pi)
     cosine, sine = math.cos(angle), math.sin(angle)
     return cosine / period, sine / period, rng.random(), -sine * slope * period, cosine * slope * period

@@ -1,8 +1,8 @@
-"""Layers to pictures: compiled loops over tiles of 8x8 pixels, front to back.
+"""Numba kernels that render layers to images, front to back, in tiles of 8x8 pixels.
 
-A tile that an outline's signed distance leaves out is skipped, one well inside needs no outline, and only at
-a border is coverage taken pixel by pixel: the distance in pixels, cut to a pixel's width. Loops are plain
-float64 without reordering: every processor computes the same picture.
+A tile that lies outside an outline is skipped, and a tile well inside it needs no outline test. Only tiles on
+a border compute coverage per pixel, from the signed distance clamped to one pixel's width. The kernels use
+float64 without `fastmath`, so every processor computes the same image.
 """
 
 import math
@@ -19,21 +19,25 @@ from semraft.data.shapes.points import distances, inlined, onto_surface, slopes
 from semraft.kernels.compiled import njit
 
 NEAR_PX = 0.75
-"""A pixel is near a border that passes closer than this."""
+"""A pixel counts as near a border if the border is closer than this."""
 _TILE = 8
 _TILE_PX, _BLOCK_PX = 5.0 + NEAR_PX, 22.0 + NEAR_PX
-"""From the middle of a tile, and of a block of 4x4 tiles, to what may be near its farthest pixel's centre."""
+"""The distance from the center of a tile, or of a block of 4x4 tiles, to its farthest pixel plus
+`NEAR_PX`."""
 _FINEST = 1.3
-"""Texels a pixel that a texture is read at, at most."""
+"""Maximum number of texels per pixel at which a texture is sampled."""
 _PIXELS, _LINE = _TILE**2, _TILE + 2
 _POINTS = _LINE**2
-"""Points of a tile with an edge of one pixel around it: their distances give the slopes at its own pixels."""
+"""Number of points in a tile with a one-pixel margin, which the finite differences of the distance need."""
 _PI = math.pi
 
 
 class Rendered(NamedTuple):
-    """A frame: its light before blur and noise, the layer each pixel's centre sees, and where that is not the
-    whole story: borders of that layer, or of one in front, near the centre."""
+    """A rendered frame.
+
+    `color` is the image before blur and noise. `layer` is the layer at each pixel center. `near` marks the
+    pixels that are close to a border of that layer or of a layer in front of it.
+    """
 
     color: Float32[np.ndarray, "H W 3"]
     layer: Int16[np.ndarray, "H W"]
@@ -43,7 +47,7 @@ class Rendered(NamedTuple):
 def render(
     layers: Layers, frame: int, size: tuple[int, int], outlines: OutlineBank, textures: TextureBank
 ) -> Rendered:
-    """Frame 0 or 1 of a scene at a height and width."""
+    """Render frame 0 or 1 of a scene at the given height and width."""
     color = np.zeros((*size, 3), np.float32)
     layer = np.full(size, -1, np.int16)
     near = np.zeros(size, bool)
@@ -62,17 +66,17 @@ def _paint(
     frame, to_plane, shears, shear_count, boxes, outline, form, texture, to_texel, palette, fields, texels,
     level_starts, color, layer, near, clear,
 ):  # fmt: skip
-    """Paints a frame, front to back. `clear` is what is still seen through, at first 1 everywhere."""
+    """Paint all layers front to back. `clear` is each pixel's remaining transparency and starts at 1."""
     height, width = layer.shape
     middle_x, middle_y = (width - 1) / 2, (height - 1) / 2
     full = np.zeros(((height + 7) // 8, (width + 7) // 8), np.bool_)
     points, indices = np.empty((3, _POINTS)), np.empty((3, _PIXELS), np.uint32)
     shares, covered = np.empty((2, _PIXELS), np.float32), np.empty(_PIXELS, np.float32)
     corners, levels = np.empty((4, _PIXELS), np.int32), np.empty((texels.shape[2], _PIXELS), np.uint32)
-    red, green, blue = levels[0], levels[len(levels) // 2], levels[-1]  # A grey texture has one channel.
+    red, green, blue = levels[0], levels[len(levels) // 2], levels[-1]  # A gray texture has one channel.
     a, b, signed = points[0], points[1], points[2]
     fresh = np.zeros(full.shape, np.bool_)
-    fresh[: height // _TILE, : width // _TILE] = True  # Whole tiles that nothing is painted on.
+    fresh[: height // _TILE, : width // _TILE] = True  # Complete tiles that are still unpainted.
     found, middles, steep = np.empty(full.size, np.int64), np.empty((3, full.size)), np.empty((4, full.size))
     for k in range(outline.size):
         colors, surface = palette[k], texels[texture[k]]
@@ -87,7 +91,8 @@ def _paint(
             if middle > reach:
                 continue
             edge = 0 if middle < -reach else 1
-            size = _lattice(x, y, 1, a, b) if edge else _lattice(x, y, 0, a, b)  # Constants: unrolled.
+            # Constant arguments allow unrolling.
+            size = _lattice(x, y, 1, a, b) if edge else _lattice(x, y, 0, a, b)
             onto_surface(to_plane, shears, shear_count, frame, k, a, b, size)
             close, covers = _reach(steep, i, shears, shear_count, frame, k, NEAR_PX), True
             if edge:
@@ -118,8 +123,11 @@ def _find_tiles(
     frame, to_plane, shears, shear_count, boxes, outline, form, fields, k, middle_x, middle_y, full, found,
     middles, steep,
 ):  # fmt: skip
-    """The tiles of a layer's box that are not full, but for blocks of 4x4 that its outline leaves out; and of
-    the middle of each, the distance from the outline and the slopes."""
+    """List the tiles in a layer's box that are not yet opaque, skipping 4x4 blocks outside its outline.
+
+    The function also writes the signed distance and the Jacobian at each tile's center, and returns the
+    count.
+    """
     first_y, last_y = boxes[frame, k, 0] // _TILE, (boxes[frame, k, 1] - 1) // _TILE
     first_x, last_x = boxes[frame, k, 2] // _TILE, (boxes[frame, k, 3] - 1) // _TILE
     count = 0
@@ -148,8 +156,8 @@ def _find_tiles(
 @inlined
 @no_type_check
 def _measure(frame, to_plane, shears, shear_count, outline, form, fields, k, points, steep, count):
-    """Points of a frame to the places on a layer's surface; and there, signed distances from its outline and
-    the slopes."""
+    """Map frame points onto a layer's surface, and write the signed distance and the Jacobian at each
+    point."""
     slopes(to_plane, shears, shear_count, frame, k, points[0], points[1], steep, count)
     distances(outline, form, fields, k, points[0], points[1], points[2], count)
 
@@ -157,7 +165,7 @@ def _measure(frame, to_plane, shears, shear_count, outline, form, fields, k, poi
 @inlined
 @no_type_check
 def _level(to_texel, k, steep, i):
-    """The halving of a texture that has at most _FINEST texels a pixel."""
+    """Return the finest mip level that has at most `_FINEST` texels per pixel."""
     ax, ay, bx, by = steep[0, i], steep[1, i], steep[2, i], steep[3, i]
     s_x, s_y = (
         to_texel[k, 0, 0] * ax + to_texel[k, 0, 1] * bx,
@@ -176,8 +184,8 @@ def _level(to_texel, k, steep, i):
 @inlined
 @no_type_check
 def _lattice(x, y, edge, xs, ys):
-    """The points of a tile whose first pixel is (x, y), with an edge of so many pixels around it, row by row;
-    returns how many they are."""
+    """Write the points of the tile at (x, y) and a margin of `edge` pixels, row by row. Return their
+    count."""
     side = _TILE + 2 * edge
     for row in range(side):
         for column in range(side):
@@ -188,8 +196,10 @@ def _lattice(x, y, edge, xs, ys):
 @inlined
 @no_type_check
 def _reach(steep, number, shears, shear_count, frame, k, radius_px):
-    """A bound of how far on a layer's surface a radius around a tile's middle goes: the longest that the
-    slopes there make it, and what shears can change them on the way."""
+    """Bound the distance on a layer's surface that corresponds to `radius_px` around a tile's center.
+
+    The bound uses the Jacobian's largest singular value and the most that the shears can change it.
+    """
     ax, ay, bx, by = steep[0, number], steep[1, number], steep[2, number], steep[3, number]
     total, area = ax * ax + ay * ay + bx * bx + by * by, ax * by - ay * bx
     longest = np.sqrt((total + np.sqrt(max(0.0, total * total - 4 * area * area))) / 2)
@@ -205,11 +215,10 @@ def _reach(steep, number, shears, shear_count, frame, k, radius_px):
 @inlined
 @no_type_check
 def _find_texels(to_texel, k, level, start, a, b, indices, shares):
-    """The four texels around each place: index of the first, steps to the right and down, and the shares by
-    which the place lies between them."""
+    """Write each point's four texels (first index, offsets right and down) and its interpolation weights."""
     side, shrink = np.int32(TEXTURE_SIDE >> level), 1.0 / (1 << level)
     last, one, start = side - np.int32(1), np.int32(1), np.int32(start)
-    # The middle of a coarse texel is that of the fine ones that it is made of.
+    # A coarse texel is centered on the fine texels that it averages.
     s_a, s_b, s_0 = (
         shrink * to_texel[k, 0, 0],
         shrink * to_texel[k, 0, 1],
@@ -233,9 +242,9 @@ def _find_texels(to_texel, k, level, start, a, b, indices, shares):
 @inlined
 @no_type_check
 def _read_texels(texels, indices, shares, corners, levels):
-    """The level of each channel of a texture at each place: four texels read bilinearly, rounded."""
+    """Sample each channel of a texture bilinearly at each point, and round the result to an integer level."""
     for channel in range(texels.shape[1]):
-        for i in range(_PIXELS):  # Apart from the arithmetic, which then uses vectors.
+        for i in range(_PIXELS):  # A separate gather loop lets the arithmetic below be vectorized.
             at, right, down = indices[0, i], indices[1, i], indices[2, i]
             corners[0, i], corners[1, i] = texels[at, channel], texels[np.uint32(at + right), channel]
             at = np.uint32(at + down)
@@ -250,16 +259,18 @@ def _read_texels(texels, indices, shares, corners, levels):
 @inlined
 @no_type_check
 def _coverage(signed, close, covered):
-    """The part of each pixel of a tile inside an outline, from the distances of a tile with an edge.
+    """Compute the fraction of each pixel that an outline covers, from the distances of a tile with margin.
 
-    Returns whether all pixels are outside, and whether all are inside, none of them `close` to the border.
+    Returns:
+        Whether all pixels are outside, and whether all are inside. Both require that no pixel is `close` to
+            the border.
     """
     misses = covers = True
     for row in range(_TILE):
         for column in range(_TILE):
             i = (row + 1) * _LINE + column + 1
             here = signed[i]
-            # The larger of both sides': an outline's inside is thin, or turns, within a pixel.
+            # Take the larger one-sided difference, because an outline can be thin or turn within a pixel.
             along_x = max(abs(signed[i + 1] - here), abs(here - signed[i - 1]))
             along_y = max(abs(signed[i + _LINE] - here), abs(here - signed[i - _LINE]))
             slope = np.sqrt(along_x * along_x + along_y * along_y)
@@ -273,7 +284,7 @@ def _coverage(signed, close, covered):
 @inlined
 @no_type_check
 def _drop_edge(points):
-    """Moves a tile's own pixels to the front of the points of a tile with an edge."""
+    """Remove a tile's margin by moving its inner points to the front of the array."""
     for n in range(len(points)):
         for row in range(_TILE):
             for column in range(_TILE):
@@ -283,7 +294,7 @@ def _drop_edge(points):
 @inlined
 @no_type_check
 def _paint_tile(k, close, signed, covered, colors, red, green, blue, top, left, color, layer, near, clear):
-    """Paints one layer on one tile; returns whether nothing behind it can be seen there any more."""
+    """Paint one layer on one tile, and return whether the tile has become fully opaque."""
     height, width = layer.shape
     full = True
     for row in range(min(_TILE, height - top)):
@@ -311,7 +322,7 @@ def _paint_tile(k, close, signed, covered, colors, red, green, blue, top, left, 
 @inlined
 @no_type_check
 def _fill_tile(k, colors, red, green, blue, top, left, color, layer):
-    """As `_paint_tile`, for a layer that covers a tile on which nothing is painted: half of all pixels."""
+    """Paint a layer that fully covers an unpainted tile. This fast path handles half of all pixels."""
     for row in range(_TILE):
         y = np.uint64(top + row)
         for column in range(_TILE):

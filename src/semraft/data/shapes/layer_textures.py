@@ -1,8 +1,8 @@
-"""Textures of the layered scenes: grey, periodic, procedural; a layer gives them its own colours.
+"""Periodic procedural grayscale textures for the layered scenes. Each layer adds its own colors.
 
-One channel is enough: a layer's palette turns grey levels into colours, so that one texture never looks the
-same twice and costs a third. Pictures of the user's have three channels. Textures are made, with their mip
-maps, when they are first asked for; each is a function of the bank's seed and its number.
+A layer's palette maps gray levels to colors, so a texture looks different each time and needs only one
+channel. Textures from the user's images have three channels. A texture and its mipmaps are generated on first
+use, determined by the bank's seed and the texture's index.
 """
 
 from collections.abc import Callable
@@ -16,20 +16,21 @@ from jaxtyping import Bool, Float32, UInt8
 from semraft.data.files.pictures import read_image
 
 COUNT = 200
-"""Procedural textures that a bank holds."""
+"""Number of procedural textures in a bank."""
 SIDE = 512
-"""Texels along each side at full resolution."""
+"""Number of texels along each side at full resolution."""
 LEVELS = 6
-"""Halvings that are kept: 512, 256, ... 16 texels."""
+"""Number of mip levels: 512, 256, ... 16 texels per side."""
 LEVEL_STARTS = np.cumsum([0] + [(SIDE >> level) ** 2 for level in range(LEVELS)])
-"""Index of the first texel of each level in a texture; the last entry is the number of texels."""
+"""Index of each mip level's first texel. The last entry is the total number of texels."""
 
 Tile = Float32[np.ndarray, "512 512"]
 _PICTURE_SUFFIXES = (".jpg", ".jpeg", ".png", ".ppm")
 
 
 class TextureBank:
-    """The textures of one seed: `texels[n]` is right once `make(n)` was called. `channels` is 1 or 3."""
+    """The textures of one seed, with 1 or 3 `channels`. `texels[n]` is valid after `make(n)` has been
+    called."""
 
     def __init__(self, seed: tuple[int, ...], folder: str) -> None:
         self.seed = seed
@@ -41,10 +42,10 @@ class TextureBank:
         self._made: Bool[np.ndarray, " N"] = np.zeros(self.count, bool)
 
     def make(self, number: int) -> None:
-        """Fills in a texture.
+        """Generate or load a texture, unless it already exists.
 
         Raises:
-            DamagedFile: A picture that can't be read.
+            DamagedFile: An image cannot be read.
         """
         if self._made[number]:
             return
@@ -59,10 +60,10 @@ class TextureBank:
 
 @lru_cache(maxsize=4)
 def texture_bank(seed: tuple[int, ...], folder: str = "") -> TextureBank:
-    """The textures of a seed, or the pictures of a folder; shared by all scenes of a process.
+    """Return the bank of a seed's textures or a folder's images. All scenes of a process share it.
 
     Raises:
-        ValueError: A folder without pictures.
+        ValueError: The folder contains no images.
     """
     return TextureBank(seed, folder)
 
@@ -72,13 +73,13 @@ def _pictures(folder: str) -> tuple[Path, ...]:
     found = sorted(path for path in root.rglob("*") if path.suffix.lower() in _PICTURE_SUFFIXES)
     if not found:
         raise ValueError(
-            f"--data.shapes.textures {folder}: no picture there; it takes a folder of jpg, png or ppm files"
+            f"--data.shapes.textures {folder}: no images found; expected a folder of jpg, png or ppm files"
         )
     return tuple(found)
 
 
 def _periodic_picture(path: Path) -> UInt8[np.ndarray, "512 512 3"]:
-    """The middle of a picture at 512x512, its borders faded into each other."""
+    """Crop an image to a central 512x512 texture, and cross-fade its borders so that it tiles."""
     fade = 64
     image = read_image(path)
     side = min(image.shape[:2])
@@ -94,7 +95,7 @@ def _periodic_picture(path: Path) -> UInt8[np.ndarray, "512 512 3"]:
 
 
 def _fill_levels(base: UInt8[np.ndarray, "side side C"], texels: UInt8[np.ndarray, "texels C"]) -> None:
-    """All halvings of a texture, the first softened a little: bilinear reading must not alias."""
+    """Write all mip levels of a texture. The first is blurred slightly so that sampling does not alias."""
     level = cv2.GaussianBlur(_wrapped(base.astype(np.float32), 4), (0, 0), 0.45)[4:-4, 4:-4]
     for number in range(LEVELS):
         side = SIDE >> number
@@ -113,7 +114,7 @@ def _to_bytes(values: Tile) -> UInt8[np.ndarray, "side side"]:
 
 
 def _texture(rng: np.random.Generator) -> Tile:
-    """A texture of any kind, about 0..1, with fine noise of its own as all surfaces have."""
+    """Generate a texture of a random kind, roughly in 0..1, with some fine noise added."""
     kinds = (_noise, _leaves, _leaves, _pattern, _cells, _veins, _lettering, _mixture, _mixture, _spots)
     tile = kinds[int(rng.integers(len(kinds)))](rng)
     return np.asarray(tile + _one_of(rng, 0.0, 0.02, 0.06) * (4 * _spectral(rng, 0.7)), np.float32)
@@ -124,11 +125,11 @@ def _one_of(rng: np.random.Generator, *values: float) -> float:
 
 
 def _spectral(rng: np.random.Generator, exponent: float, stretch: float = 1.0) -> Tile:
-    """Periodic noise of mean 0 and deviation 0.25 whose amplitude falls as frequency ** -exponent."""
+    """Generate periodic noise with mean 0, standard deviation 0.25 and amplitude frequency ** -exponent."""
     frequencies = np.fft.rfftfreq(SIDE, 1 / SIDE)
     radius = np.hypot(frequencies[:, None] * stretch, frequencies) + 1e-9
     half = np.where(radius < 1, 0, np.maximum(radius, 1) ** -exponent).astype(np.float32)
-    amplitude = np.concatenate([half, half[-2:0:-1]])  # Negative frequencies have that of positive ones.
+    amplitude = np.concatenate([half, half[-2:0:-1]])  # The amplitude is symmetric in the frequency.
     shape = amplitude.shape
     white = rng.standard_normal((2, *shape), dtype=np.float32)
     tile = np.fft.irfft2(amplitude * (white[0] + 1j * white[1]), (SIDE, SIDE))
@@ -141,18 +142,19 @@ def _noise(rng: np.random.Generator) -> Tile:
 
 
 def _veins(rng: np.random.Generator) -> Tile:
-    """Ridges of noise: veins, cracks, bark."""
+    """Generate ridge noise, which resembles veins, cracks or bark."""
     ridge = 1 - 3 * np.abs(_spectral(rng, rng.uniform(1.3, 2.0), float(2 ** rng.uniform(0, 2))))
     return np.asarray(np.clip(ridge, 0, 1) ** rng.uniform(1, 4) + 0.3 * _spectral(rng, 1.2), np.float32)
 
 
 def _leaves(rng: np.random.Generator) -> Tile:
-    """Dead leaves: opaque pieces of all sizes over each other, as many as their area is small."""
+    """Generate a dead-leaves texture: overlapping opaque shapes, of which the small ones are most
+    frequent."""
     tile = np.zeros((SIDE, SIDE), np.float32)
     smallest, largest = rng.uniform(3, 14), rng.uniform(60, 160)
     shape = int(rng.integers(4))
     levels = rng.random(int(rng.integers(3, 12)))
-    # Radii of density r ** -3, from the largest: the last drawn are on top.
+    # The radii have a density proportional to r ** -3. Later shapes are drawn on top.
     share = rng.random(int(rng.integers(500, 1500)))
     radii = (smallest**-2 + share * (largest**-2 - smallest**-2)) ** -0.5
     for radius in radii:
@@ -162,7 +164,7 @@ def _leaves(rng: np.random.Generator) -> Tile:
 
 
 def _stamp(tile: Tile, rng: np.random.Generator, radius: float, grey: float, shape: int) -> None:
-    """Draws an ellipse, a box or a triangle anywhere, and its copies across the borders."""
+    """Draw an ellipse, a box or a triangle at a random position, wrapping around the borders."""
     x, y, angle = rng.uniform(0, SIDE), rng.uniform(0, SIDE), rng.uniform(0, 360)
     narrow = radius * rng.uniform(0.35, 1)
     kind = int(rng.integers(3)) if shape == 3 else shape
@@ -183,7 +185,7 @@ def _copies(place: float, radius: float) -> list[float]:
 
 
 def _pattern(rng: np.random.Generator) -> Tile:
-    """Stripes, checks or bricks with soft or hard edges, bent a little and uneven."""
+    """Generate slightly distorted stripes, checks, bricks or a grid, with soft or hard edges."""
     y, x = np.mgrid[:SIDE, :SIDE].astype(np.float32) / SIDE
     bend = _one_of(rng, 0.0, 0.02, 0.06) * 4
     x = x + bend * _spectral(rng, 2.2)
@@ -191,11 +193,11 @@ def _pattern(rng: np.random.Generator) -> Tile:
     along, across = rng.integers(2, 40, 2)
     hardness = _one_of(rng, 1.0, 3.0, 20.0)
     kind = int(rng.integers(4))
-    if kind == 0:  # Stripes, perhaps of two frequencies and at an angle.
+    if kind == 0:  # Stripes, optionally slanted and with a second frequency.
         turn = int(rng.integers(-3, 4))
         second = _one_of(rng, 0.0, 0.6) * np.sin(2 * np.pi * (across * x + rng.random()))
         wave = np.sin(2 * np.pi * (along * x + turn * y)) + second
-    elif kind == 1:  # Checks.
+    elif kind == 1:  # A checkerboard.
         wave = np.sin(2 * np.pi * along * x) * np.sin(2 * np.pi * across * y)
     elif kind == 2:  # Bricks: every other row is shifted by half a brick.
         rows = 2 * max(1, int(across) // 2)
@@ -211,7 +213,7 @@ def _pattern(rng: np.random.Generator) -> Tile:
 
 
 def _cells(rng: np.random.Generator) -> Tile:
-    """Stones, leather or fields: the nearest of random points decides the grey; joints between."""
+    """Generate a Voronoi pattern with a random gray per cell, which resembles stones, leather or fields."""
     count = int(2 ** rng.uniform(4, 10))
     points = rng.integers(0, SIDE, (count, 2))
     margin = SIDE // 4
@@ -222,7 +224,7 @@ def _cells(rng: np.random.Generator) -> Tile:
     )
     inner = slice(margin, margin + SIDE)
     grey = np.zeros(int(label.max()) + 1, np.float32)
-    # Copies of one point across the borders have labels of their own, but the point's grey.
+    # The wrapped copies of a point have separate labels but must get the same gray.
     rows, columns = np.nonzero(_wrapped(seeds, margin) == 0)
     of_point = rng.random((SIDE, SIDE), dtype=np.float32)
     grey[label[rows, columns]] = of_point[(rows - margin) % SIDE, (columns - margin) % SIDE]
@@ -233,7 +235,7 @@ def _cells(rng: np.random.Generator) -> Tile:
 
 
 def _lettering(rng: np.random.Generator) -> Tile:
-    """Lines of letters of one to three sizes on a plain or uneven ground."""
+    """Generate lines of random letters in several sizes, on a plain or uneven background."""
     ground, ink = rng.random(2)
     letters = np.zeros((SIDE, SIDE), np.uint8)
     top = 0.0
@@ -250,7 +252,7 @@ def _lettering(rng: np.random.Generator) -> Tile:
 
 
 def _spots(rng: np.random.Generator) -> Tile:
-    """Gravel, foliage, sand: noise of a narrow band of frequencies, soft or hard."""
+    """Generate soft or hard band-pass noise, which resembles gravel, foliage or sand."""
     fine = _spectral(rng, 0.3)
     width = 2 ** rng.uniform(0.2, 3)
     band: np.ndarray = cv2.GaussianBlur(_wrapped(fine, 64), (0, 0), width)[64:-64, 64:-64]
@@ -260,7 +262,7 @@ def _spots(rng: np.random.Generator) -> Tile:
 
 
 def _mixture(rng: np.random.Generator) -> Tile:
-    """One texture where another, thresholded, is high, and a third elsewhere."""
+    """Blend two random textures with a mask of thresholded noise."""
     kinds: list[Callable[[np.random.Generator], Tile]] = [_noise, _leaves, _pattern, _cells, _veins, _spots]
     first, second = (kinds[int(number)](rng) for number in rng.integers(len(kinds), size=2))
     mask = np.tanh(_one_of(rng, 3.0, 40.0) * _spectral(rng, rng.uniform(1.6, 2.4))) / 2 + 0.5

@@ -1,4 +1,4 @@
-"""Flow and occlusion of layered scenes, from the layers themselves: exact, both ways."""
+"""Exact forward and backward flow and occlusion of layered scenes, computed from the layers' geometry."""
 
 from typing import no_type_check
 
@@ -15,10 +15,14 @@ from semraft.kernels.compiled import njit
 def flow_and_occlusion(
     layers: Layers, frame: int, seen: Rendered, other: Rendered, outlines: OutlineBank
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"], Bool[np.ndarray, "H W"]]:
-    """Flow from a frame (0 or 1) to the other; where its end is hidden or out of frame; where it is in it.
+    """Compute the flow from frame 0 or 1 to the other frame.
 
-    A point is covered if any layer in front of its own is there. The outlines decide, except where the
-    nearest pixel of the other frame is far from every border and decides alone.
+    A point is hidden if any layer in front of its layer covers it. The outlines are tested only near borders.
+    Elsewhere, the layer at the nearest pixel of the other frame gives the answer.
+
+    Returns:
+        The flow, the mask of matches that are hidden or out of frame, and the mask of matches inside the
+            frame.
     """
     flow = np.empty((*seen.layer.shape, 2), np.float32)
     occluded, stays = np.empty(seen.layer.shape, bool), np.empty(seen.layer.shape, bool)
@@ -39,13 +43,17 @@ def flow_and_occlusion(
 def _follow(
     frame, to_plane, from_plane, shears, shear_count, layer, other_layer, near, flow, occluded, stays, asked
 ):  # fmt: skip
-    """Follows every pixel, runs of those that see one layer together. Returns how many ends are near borders;
-    `asked` has them: column and row from the middle of the frame, the number of the pixel, and its layer."""
+    """Compute every pixel's flow, processing runs of pixels on the same layer together.
+
+    The matches near a border are written to `asked` as (centered column, centered row, pixel index, layer),
+    and their count is returned.
+    """
     height, width = layer.shape
     middle_x, middle_y = (width - 1) / 2, (height - 1) / 2
     x, y = np.empty(width), np.empty(width)
     run_x, run_y = np.empty(width), np.empty(width)
-    columns = np.arange(width).astype(np.float32)  # Without AVX-512 loops that convert them have no vectors.
+    # Without AVX-512, a loop that converts them is not vectorized.
+    columns = np.arange(width).astype(np.float32)
     questions = 0
     at, half = np.empty(width, np.int32), np.float32(0.5)
     last_x, last_y = np.float32(width - 1), np.float32(height - 1)
@@ -69,7 +77,7 @@ def _follow(
             u, v = np.float32(x[i] - (columns[i] - middle_x)), np.float32(y[i] - (row - middle_y))
             vectors[2 * i], vectors[2 * i + 1] = u, v
         for i in range(width):
-            # By the flow as it is stored, so that both agree at the frame's border.
+            # Use the stored float32 flow, so that flow and mask agree at the frame's border.
             end_x, end_y = columns[i] + vectors[2 * i], np.float32(row) + vectors[2 * i + 1]
             inside = (end_x >= 0) & (end_x <= last_x) & (end_y >= 0) & (end_y <= last_y)
             in_frame[i] = inside
@@ -90,7 +98,7 @@ def _follow(
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def _cover(frame, to_plane, shears, shear_count, boxes, outline, form, fields, asked, occluded):
-    """Marks the pixels whose end, as asked, is behind any layer in front of their own."""
+    """Mark as occluded each pixel in `asked` whose match is covered by a layer in front of its layer."""
     count = asked.shape[1]
     points, places, behind = np.empty((3, count)), np.empty(count, np.int64), np.empty(count, np.bool_)
     middle_x, middle_y = (boxes[frame, -1, 3] - 1) / 2, (boxes[frame, -1, 1] - 1) / 2
@@ -98,7 +106,7 @@ def _cover(frame, to_plane, shears, shear_count, boxes, outline, form, fields, a
         top, bottom = boxes[frame, j, 0] - middle_y, boxes[frame, j, 1] - middle_y
         left, right = boxes[frame, j, 2] - middle_x, boxes[frame, j, 3] - middle_x
         inside = 0
-        for i in range(count):  # Without branches, so that it uses vectors.
+        for i in range(count):  # This loop has no branches, so it is vectorized.
             x, y = asked[0, i], asked[1, i]
             behind[i] = (asked[3, i] > j) & (left <= x) & (x < right) & (top <= y) & (y < bottom)
         for i in range(count):
@@ -110,4 +118,4 @@ def _cover(frame, to_plane, shears, shear_count, boxes, outline, form, fields, a
         for i in range(inside):
             if points[2, i] < 0:
                 occluded[np.int64(asked[2, places[i]])] = True
-                asked[3, places[i]] = -1  # One layer in front is enough.
+                asked[3, places[i]] = -1  # Skip this pixel for the remaining layers.

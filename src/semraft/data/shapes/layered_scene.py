@@ -1,8 +1,8 @@
-"""Layered scenes: their layers, front to back, drawn from (split, seed, index) and the size.
+"""Random layered scenes, determined by (split, seed, index) and the image size.
 
-Coordinates are pixels from the middle of the frame. A layer has a plane of its own: a homography from each
-frame to it, then shears. In frame 1 only those of its form act, in frame 2 first those of its motion are
-undone. On its plane lie its outline and its texture.
+Coordinates are in pixels from the frame's center. Each layer has a plane that carries its outline and its
+texture. A frame maps to that plane by a homography followed by shears. Frame 1 uses only the shears that
+deform the layer's shape. Frame 2 first inverts the shears of the layer's motion.
 """
 
 import math
@@ -21,25 +21,26 @@ from semraft.data.shapes.shadows import Shadows, draw_shadows
 from semraft.kernels.compiled import njit
 
 SHEARS = 2
-"""Most shears that a layer's motion has, and that its form has."""
+"""Maximum number of shears in a layer's motion, and in its shape."""
 
 
 class Layers(NamedTuple):
-    """The layers of a scene, front to back; the last is the background."""
+    """The layers of a scene, front to back. The last layer is the background."""
 
     to_plane: Float64[np.ndarray, "2 N 3 3"]
-    """From each frame to the plane before its form's shears."""
+    """The homography from each frame to each layer's plane, before the shears."""
     from_plane: Float64[np.ndarray, "2 N 3 3"]
     shears: Float64[np.ndarray, "N 4 5"]
-    """k_x, k_y, phase, u_x, u_y: two of the motion from frame 1 to 2, then two of the form."""
+    """Each shear's (k_x, k_y, phase, u_x, u_y): two for the motion from frame 1 to 2, then two for the
+    shape."""
     shear_count: Int64[np.ndarray, "N 2"]
     boxes: Int64[np.ndarray, "2 N 4"]
-    """Rows and columns of each frame that a layer can touch: top, bottom, left, right."""
+    """Each layer's bounding box in each frame: top, bottom, left, right."""
     outline: Int64[np.ndarray, " N"]
-    """A field's number, EVERYWHERE or BARS."""
+    """The index of a signed distance field, or `EVERYWHERE` or `BARS`."""
     form: Float64[np.ndarray, "N 4"]
-    """A field's shift and half width of its rim (0: solid); bars' half length, half width, period, and how
-    many there are beyond the middle one on each side."""
+    """Shape parameters. For a field: its offset and the half width of its rim, which is 0 for a solid shape.
+    For bars: half length, half width, period, and the number of bars on each side of the middle one."""
     texture: Int64[np.ndarray, " N"]
     to_texel: Float64[np.ndarray, "N 2 3"]
     palette: Float32[np.ndarray, "N 256 3"]
@@ -48,7 +49,7 @@ class Layers(NamedTuple):
 
 
 class Scene(NamedTuple):
-    """A scene before it is seen."""
+    """A scene before rendering."""
 
     layers: Layers
     light: Light
@@ -71,7 +72,7 @@ class _View(NamedTuple):
     height: int
     width: int
     side: float
-    """Side of the square of the same area, in pixels."""
+    """Side of a square with the frame's area, in pixels."""
     speed_px: float
     camera: layer_motion.Matrix
 
@@ -84,10 +85,10 @@ def draw_scene(
     outlines: OutlineBank,
     textures: TextureBank,
 ) -> Scene:
-    """Draws a scene and makes sure that the banks hold what it needs."""
+    """Sample a scene, and generate the outlines and textures that it uses."""
     height, width = size
     side = math.sqrt(height * width)
-    # Some scenes are slow as a whole and some fast, and all lengths occur in each.
+    # Mix slow and fast scenes. Within each scene, the speeds of the objects vary too.
     speed_px = motion_px * rng.expovariate(1) * rng.choices((0.12, 0.8, 2.4), (0.3, 0.35, 0.35))[0]
     camera_px = min(speed_px * rng.uniform(0.2, 1.8), 0.6 * side)
     camera = layer_motion.draw_motion(rng, camera_px, 0.41 * side, (0.0, 0.0), 1.0)
@@ -96,7 +97,7 @@ def draw_scene(
     count = 2 + min(int(rng.expovariate(1 / 8)), 18)
     layers += [_object(rng, view, count, outlines) for _ in range(count)]
     layers.sort(key=lambda layer: layer.depth)
-    # Of their own generator: a scene without effects is the same scene.
+    # Effects use a separate generator, so that disabling them leaves the scene unchanged.
     of_effects = random.Random(rng.getrandbits(64))
     light = draw_light(rng)
     if effects:
@@ -133,7 +134,7 @@ def _object(rng: random.Random, view: _View, count: int, outlines: OutlineBank) 
     middle = rng.uniform(-0.55, 0.55) * view.width, rng.uniform(-0.55, 0.55) * view.height
     depth = rng.uniform(0.25, 1.0)
     moves, own_motion = _object_motion(rng, view, depth, middle, radius_px)
-    # The middle is half-way: neither frame sees more of the object than the other.
+    # `middle` is the midpoint of the motion, so that neither frame shows more of the object on average.
     x, y = layer_motion.apply(moves, *middle)
     shift = (middle[0] - x) / 2, (middle[1] - y) / 2
     start = middle[0] + shift[0], middle[1] + shift[1]
@@ -169,7 +170,7 @@ def _object(rng: random.Random, view: _View, count: int, outlines: OutlineBank) 
 def _object_motion(
     rng: random.Random, view: _View, depth: float, middle: tuple[float, float], radius_px: float
 ) -> tuple[layer_motion.Matrix, bool]:
-    """From frame 1 to frame 2, and whether that is more than the camera's motion."""
+    """Sample an object's motion from frame 1 to frame 2, and return whether it moves independently."""
     still = rng.random() < 0.4
     nearness = 1.0 if rng.random() < 0.3 else min(1 / depth, 2.5)
     moves = layer_motion.part_of(view.camera, nearness)
@@ -192,7 +193,7 @@ def _object_motion(
 
 
 def _sound(moves: layer_motion.Matrix, view: _View) -> bool:
-    """True where no part of a frame, nor of its surroundings of twice the size, is behind a camera."""
+    """Return whether a motion is well behaved: no point within twice the frame's size is behind a camera."""
     for matrix in (moves / moves[2, 2], layer_motion.inverse(moves)):
         lean = abs(matrix[2, 0]) * view.width + abs(matrix[2, 1]) * view.height
         (a, b, _), (c, d, _), _ = matrix.tolist()
@@ -202,7 +203,7 @@ def _sound(moves: layer_motion.Matrix, view: _View) -> bool:
 
 
 def _motion_shears(rng: random.Random, length: float, period: float) -> list[layer_motion.Shear]:
-    """One or two shears that move points by about a length, and fold nothing."""
+    """Sample one or two shears that move points by about `length` without folding the layer."""
     shears = []
     for _ in range(rng.randint(1, SHEARS)):
         of_period = period * rng.uniform(1, 4)
@@ -214,7 +215,7 @@ def _motion_shears(rng: random.Random, length: float, period: float) -> list[lay
 def _draw_outline(
     rng: random.Random, bars: bool, units_per_px: float, outlines: OutlineBank
 ) -> tuple[int, tuple[float, float, float, float], tuple[float, float]]:
-    """An outline's number, its form, and how far it goes along x and y."""
+    """Sample an outline, and return its index, its shape parameters and its extent along x and y."""
     if bars:
         half_width = max(rng.choice((0.6, 1.0, 1.8, 4.0)) * rng.uniform(1, 1.8) * units_per_px, 0.2)
         period = half_width * rng.uniform(3, 12)
@@ -224,7 +225,7 @@ def _draw_outline(
     number = rng.randrange(len(outlines.fields))
     outlines.make(number)
     reach_x, reach_y = outlines.reach[number]
-    if rng.random() < 0.12:  # Only a thin rim of it is there.
+    if rng.random() < 0.12:  # Keep only a thin rim of the shape.
         half_width = rng.choice((0.6, 0.9, 1.5, 3.0)) * rng.uniform(1, 1.5) * units_per_px
         return number, (0.0, half_width, 0.0, 0.0), (reach_x + half_width, reach_y + half_width)
     return number, (0.0, 0.0, 0.0, 0.0), (reach_x, reach_y)
@@ -249,7 +250,7 @@ def _packed(
         textures.make(number)
     extent = np.array([layer.extent for layer in layers])
     from_plane, boxes = _place(to_plane, extent, shears, view.height, view.width)
-    boxes[:, -1] = 0, view.height, 0, view.width  # The background is everywhere.
+    boxes[:, -1] = 0, view.height, 0, view.width  # The background covers the whole frame.
     return Layers(
         to_plane=to_plane,
         from_plane=from_plane,
@@ -270,7 +271,8 @@ def _packed(
 
 
 def _draw_texel(rng: random.Random, texel_per_unit: float) -> Float64[np.ndarray, "2 3"]:
-    """From the plane to texels: 0.6 to 4.2 texels a pixel of frame 1, at any angle, a little stretched."""
+    """Sample the affine map from plane to texels: 0.6 to 4.2 texels per pixel, rotated and slightly
+    stretched."""
     scale = texel_per_unit * 0.6 * 7 ** rng.random()
     turn = rng.uniform(0, 2 * math.pi) if rng.random() < 0.7 else 0.0
     narrow = 2 ** rng.gauss(0, 0.3)
@@ -282,7 +284,7 @@ def _draw_texel(rng: random.Random, texel_per_unit: float) -> Float64[np.ndarray
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def _place(to_plane, extent, shears, height, width):
-    """The way back from each layer's plane, and its `boxes`: a border of two pixels is included."""
+    """Compute each layer's inverse homography and its bounding boxes, which include a two-pixel margin."""
     from_plane, boxes = np.empty_like(to_plane), np.zeros((*to_plane.shape[:2], 4), np.int64)
     for frame in range(2):
         for n in range(len(extent)):

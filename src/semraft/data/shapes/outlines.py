@@ -1,7 +1,7 @@
-"""Outlines of the objects: signed distance fields of polygons, blobs, thin, hollow and pierced things.
+"""Object outlines as signed distance fields: polygons, blobs, and thin, hollow and perforated shapes.
 
-A field is negative inside. Objects read it bilinearly, so the interpolated field is what the outline is:
-renderer and ground truth need no other description. Fields are made when they are first asked for.
+A field is negative inside the shape. The bilinearly interpolated field defines the outline for both the
+renderer and the ground truth. Fields are generated on first use.
 """
 
 import math
@@ -12,31 +12,31 @@ import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
 COUNT = 240
-"""Outlines that a bank holds."""
+"""Number of outlines in a bank."""
 SIDE = 128
-"""Samples along each side of a field."""
+"""Number of samples along each side of a field."""
 REACH = 54.0
-"""An outline stays within this distance of its field's centre, in samples."""
+"""Maximum distance of an outline from its field's center, in samples."""
 EVERYWHERE, BARS = -1, -2
-"""Instead of an outline's number: a layer without end; parallel bars."""
+"""Special outline indices for an unbounded layer and for parallel bars."""
 _FINE = 4
-"""Outlines are drawn at so many pixels a sample."""
+"""Supersampling factor at which outlines are drawn."""
 
 Mask = UInt8[np.ndarray, "512 512"]
 
 
 class OutlineBank:
-    """The outlines of one seed: `fields[n]` and `reach[n]` are right once `make(n)` was called."""
+    """The outlines of one seed. `fields[n]` and `reach[n]` are valid after `make(n)` has been called."""
 
     def __init__(self, seed: tuple[int, ...]) -> None:
         self.seed = seed
         self.fields: Float32[np.ndarray, "N 128 128"] = np.zeros((COUNT, SIDE, SIDE), np.float32)
         self.reach = np.zeros((COUNT, 2))
-        """The farthest that an outline goes from the centre along x and y, in samples."""
+        """Each outline's extent from the center along x and y, in samples."""
         self._made: Bool[np.ndarray, " N"] = np.zeros(COUNT, bool)
 
     def make(self, number: int) -> None:
-        """Fills in an outline: a function of the bank's seed and its number."""
+        """Generate an outline from the bank's seed and the outline's index, unless it already exists."""
         if self._made[number]:
             return
         rng = np.random.default_rng((*self.seed, number))
@@ -52,22 +52,22 @@ class OutlineBank:
 
 @lru_cache(maxsize=4)
 def outline_bank(seed: tuple[int, ...]) -> OutlineBank:
-    """The outlines of a seed, shared by all scenes of a process."""
+    """Return the bank of a seed's outlines. All scenes of a process share it."""
     return OutlineBank(seed)
 
 
 def _signed_distance(mask: Mask) -> Float32[np.ndarray, "128 128"]:
     inside, outside = _distance(mask), _distance(1 - mask)
-    # A pixel's distance is to the nearest centre on the other side: half a pixel beyond the border.
+    # The distance is to the nearest pixel center on the other side, which is half a pixel past the border.
     fine = np.where(mask > 0, 0.5 - inside, outside - 0.5).astype(np.float32)
     return np.asarray(cv2.resize(fine, (SIDE, SIDE), interpolation=cv2.INTER_AREA) / _FINE)
 
 
 def _distance(mask: Mask) -> Float32[np.ndarray, "512 512"]:
-    """The distance of each pixel to the nearest one that is 0, in pixels.
+    """Compute each pixel's distance to the nearest zero pixel.
 
-    Without Intel's IPP, which OpenCV takes where it has one thread, as in a loader's worker: its last bits
-    are others, and differ from process to process.
+    Intel IPP is disabled for the call. OpenCV uses it when running on one thread, as in a loader worker, and
+    its results differ in the last bits, even between processes.
     """
     used = cv2.ipp.useIPP()
     cv2.ipp.setUseIPP(False)
@@ -78,7 +78,7 @@ def _distance(mask: Mask) -> Float32[np.ndarray, "512 512"]:
 
 
 def _filled(*contours: np.ndarray) -> Mask:
-    """The even-odd inside of contours, in samples from the centre."""
+    """Fill contours with the even-odd rule. Their coordinates are in samples from the center."""
     mask = np.zeros((SIDE * _FINE, SIDE * _FINE), np.uint8)
     points = [np.rint((contour + SIDE / 2) * _FINE * 16).astype(np.int32) for contour in contours]
     cv2.fillPoly(mask, points, 1, shift=4)
@@ -86,7 +86,7 @@ def _filled(*contours: np.ndarray) -> Mask:
 
 
 def _scaled(contour: np.ndarray, reach: float = REACH) -> np.ndarray:
-    """The contour about its centre, its farthest point at `reach`."""
+    """Center a contour and scale it so that its farthest point is at distance `reach`."""
     contour = contour - (contour.min(0) + contour.max(0)) / 2
     return np.asarray(contour * (reach / np.hypot(*contour.T).max()))
 
@@ -97,7 +97,7 @@ def _radial(radii: np.ndarray, angles: np.ndarray) -> np.ndarray:
 
 def _polygon_contour(rng: np.random.Generator) -> np.ndarray:
     corners = int(rng.integers(3, 10))
-    if rng.random() < 0.3:  # A box, of any proportion.
+    if rng.random() < 0.3:  # A rectangle with a random aspect ratio.
         width, height = 1.0, rng.uniform(0.2, 1)
         return _scaled(np.array([(-width, -height), (width, -height), (width, height), (-width, height)]))
     angles = np.sort(rng.uniform(0, 2 * math.pi, corners))
@@ -127,7 +127,7 @@ def _blob(rng: np.random.Generator) -> Mask:
 
 
 def _star(rng: np.random.Generator) -> Mask:
-    """A star, a gear or a leaf with teeth."""
+    """Generate a star, a gear or a serrated leaf."""
     teeth = int(rng.integers(4, 16))
     angles = np.linspace(0, 2 * math.pi, 2 * teeth, endpoint=False)
     depth = rng.uniform(0.3, 0.9)
@@ -136,7 +136,7 @@ def _star(rng: np.random.Generator) -> Mask:
 
 
 def _pierced(rng: np.random.Generator) -> Mask:
-    """A shape with one to nine holes."""
+    """Generate a shape with one to nine holes."""
     mask = _filled(_contour(rng))
     for _ in range(int(rng.integers(1, 10))):
         hole = _scaled(_contour(rng), rng.uniform(5, 22)) + rng.uniform(-0.6, 0.6, 2) * REACH
@@ -145,13 +145,13 @@ def _pierced(rng: np.random.Generator) -> Mask:
 
 
 def _hollow(rng: np.random.Generator) -> Mask:
-    """A frame: a shape without its inside."""
+    """Generate a hollow shape, like a frame."""
     outer = _contour(rng)
     return _filled(outer, outer * rng.uniform(0.55, 0.9))
 
 
 def _branches(rng: np.random.Generator) -> Mask:
-    """A tree of straight limbs, each thinner than the one it grows from."""
+    """Generate a tree of straight branches, each thinner than its parent."""
     mask = np.zeros((SIDE * _FINE, SIDE * _FINE), np.uint8)
 
     def grow(x: float, y: float, angle: float, length: float, width: float) -> None:
@@ -169,7 +169,7 @@ def _branches(rng: np.random.Generator) -> Mask:
 
 
 def _letter(rng: np.random.Generator) -> Mask:
-    """One letter or digit, thick."""
+    """Generate one bold capital letter."""
     mask = np.zeros((SIDE * _FINE, SIDE * _FINE), np.uint8)
     text, font = chr(int(rng.integers(ord("A"), ord("Z") + 1))), cv2.FONT_HERSHEY_SIMPLEX
     thickness = int(rng.integers(20, 60))

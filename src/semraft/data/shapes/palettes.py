@@ -1,4 +1,4 @@
-"""Colours and light of the layered scenes: palettes of moderate saturation, fog, exposure, blur and noise."""
+"""Colors and lighting of the layered scenes: palettes, fog, exposure, blur and noise."""
 
 import colorsys
 import math
@@ -15,29 +15,31 @@ _LEVELS = np.linspace(0, 1, 256)
 
 
 class Light(NamedTuple):
-    """Light and exposure of a scene: common to its frames, or one value for each frame."""
+    """The lighting and exposure of a scene. Pairs hold one value per frame, except for `smear_px`."""
 
     brightness: float
     contrast: float
     tint: Color
     fog_frac: float
-    """Share of fog in the light of the background."""
+    """Fraction of fog in the background's color."""
     fog_color: Color
     blur_px: tuple[float, float]
-    """Deviation of each frame's blur."""
+    """Standard deviation of each frame's Gaussian blur."""
     gain: tuple[float, float]
     offset: tuple[float, float]
     slope: tuple[Color, Color]
-    """Each frame's relative change of brightness across its width and its height, and to its corners."""
+    """Each frame's relative change in brightness across its width, across its height, and toward its
+    corners."""
     smear_px: tuple[float, float]
-    """Along x and y, how far both frames moved while the shutter was open."""
+    """Length of the motion blur along x and y, the same in both frames."""
     noise: float
-    """Deviation of the noise in grey levels, where it is brightest: half of it in the dark."""
+    """Noise level in gray levels. The standard deviation grows with brightness, from half this value at
+    black."""
     noise_seed: int
 
 
 def draw_light(rng: random.Random) -> Light:
-    """Draws the light of a clear scene: the same in both frames."""
+    """Sample the lighting of a clear scene, which is the same in both frames."""
     brightness = rng.choices((rng.uniform(0.75, 1.2), rng.uniform(0.35, 0.75)), (0.85, 0.15))[0]
     warm = rng.gauss(0, 0.06)
     blur_px = rng.uniform(0.4, 0.7)
@@ -58,10 +60,10 @@ def draw_light(rng: random.Random) -> Light:
 
 
 def with_effects(light: Light, rng: random.Random, camera_px: tuple[float, float]) -> Light:
-    """The light with what spoils it: fog, blur, smear, exposure, uneven light, noise; each in some scenes.
+    """Randomly add fog, blur, motion blur, exposure changes, uneven lighting and noise to the lighting.
 
     Args:
-        camera_px: The motion of the frame's middle.
+        camera_px: The flow at the frame's center.
     """
     fog = rng.uniform(90, 230)
     change, offset = (rng.gauss(0, 0.06), rng.gauss(0, 4)) if rng.random() < 0.4 else (0.0, 0.0)
@@ -91,10 +93,11 @@ def with_effects(light: Light, rng: random.Random, camera_px: tuple[float, float
 
 
 def draw_palette(rng: random.Random, channels: int) -> Float64[np.ndarray, "256 3"]:
-    """The colours of a texture's grey levels (of pictures: of each channel's), before light; any values.
+    """Sample a palette that maps a texture's levels to unlit, unclamped colors (per channel for RGB
+    textures).
 
-    A palette leads through two to four colours that lie around one of the surface's own; low contrast is as
-    frequent as high, and saturation moderate, as in photographs.
+    A palette interpolates two to four colors around a base color. As in photographs, low and high contrast
+    are equally frequent and the saturation is moderate.
     """
     if channels == 3:
         contrast, offset = rng.uniform(0.5, 1.2), rng.gauss(0, 15)
@@ -122,7 +125,7 @@ def draw_palette(rng: random.Random, channels: int) -> Float64[np.ndarray, "256 
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def _along(places, path):
-    """The colours at all levels between those of `path`, as by `np.interp`, which takes longer to call."""
+    """Interpolate the colors of `path` at all levels. This equals `np.interp` but has less call overhead."""
     colors = np.empty((_LEVELS.size, 3))
     for channel in range(3):
         start = 0
@@ -137,9 +140,10 @@ def _along(places, path):
 def lit(
     colors: Float64[np.ndarray, "N 256 3"], depths: Float64[np.ndarray, " N"], light: Light
 ) -> Float32[np.ndarray, "N 256 3"]:
-    """The palettes of layers at depths of 0 to 1 in the scene's light and fog, 0 to 255.
+    """Apply the scene's lighting and fog to the palettes of layers at depths of 0 to 1. The result is 0 to
+    255.
 
-    Dark and bright fade out as in a film, so that no large part of a picture is black or white.
+    A film-like tone curve compresses shadows and highlights, so that no large area is pure black or white.
     """
     toned = 125 + 120 * np.tanh(light.contrast / 130 * (colors - 125))
     seen = toned * (light.brightness * np.array(light.tint))

@@ -1,4 +1,4 @@
-"""From a scene's light to a picture: blur, uneven light, exposure, noise, eight bits."""
+"""Camera simulation for rendered frames: blur, uneven lighting, exposure, noise and 8-bit quantization."""
 
 import math
 from functools import cache
@@ -15,7 +15,7 @@ _NOISE_LENGTH = 1 << 19
 
 
 def develop(color: Float32[np.ndarray, "H W 3"], light: Light, frame: int) -> UInt8[np.ndarray, "H W 3"]:
-    """The picture of frame 0 or 1."""
+    """Convert the rendered color of frame 0 or 1 to an 8-bit image with the camera effects of `light`."""
     if math.hypot(*light.smear_px) >= 1:
         color = cv2.filter2D(color, -1, _line(*light.smear_px))
     sigma = light.blur_px[frame]
@@ -40,7 +40,7 @@ def develop(color: Float32[np.ndarray, "H W 3"], light: Light, frame: int) -> UI
 
 
 def _line(x: float, y: float) -> Float32[np.ndarray, "side side"]:
-    """The kernel that smears a picture evenly along a line through its middle."""
+    """Return a motion blur kernel: a uniform line of extent (x, y) through the center."""
     reach = math.ceil(max(abs(x), abs(y)) / 2)
     places = np.arange(-reach, reach + 1)
     along = np.linspace(-0.5, 0.5, 65)[:, None]
@@ -51,7 +51,7 @@ def _line(x: float, y: float) -> Float32[np.ndarray, "side side"]:
 
 @cache
 def _noise_table() -> np.ndarray:
-    """Normal numbers of deviation 32, rounded: made once, read from any start."""
+    """Return a cached table of rounded Gaussian noise with standard deviation 32."""
     table = np.random.default_rng(0).normal(0, 32, _NOISE_LENGTH)
     return np.rint(np.clip(table, -127, 127)).astype(np.int8)
 
@@ -71,7 +71,7 @@ def _expose(color, gain, offset, slope, table, start, strength, picture):
         along_y = gain * (1 + slope[1] * y + slope[2] * (2 * y * y - 0.33))
         for i in range(np.uint64(width)):
             bright[i] = along_x[i] + along_y
-        # Lines start anywhere in the table, so that no pattern repeats down the picture.
+        # Each row starts at a different offset in the table, so that no pattern repeats vertically.
         first = np.uint64((start + row * 7919) % (table.size - width))
         for i in range(np.uint64(width)):
             value = color[row, i] * bright[i] + offset

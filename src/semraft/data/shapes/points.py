@@ -1,7 +1,6 @@
-"""Points from frames to layers and back: compiled functions on lists of points, in place.
+"""Numba functions that map arrays of points between frames and layers, in place.
 
-Lists, because loops over a list use the processor's vectors.
-Every operation is the same for a point whatever list it stands in.
+They take arrays so that their loops are vectorized. A point's result does not depend on the other points.
 """
 
 from typing import no_type_check
@@ -12,13 +11,13 @@ from semraft.data.shapes.outlines import BARS, EVERYWHERE, SIDE
 from semraft.kernels.compiled import njit
 
 inlined = njit(cache=True, nogil=True, error_model="numpy", forceinline=True)
-"""Compiles a function into its callers: a call with many arrays costs as much as several points."""
+"""Decorator that inlines a function, because a call with many arrays costs as much as several points."""
 
 
 @inlined
 @no_type_check
 def project(planes, frame, k, x, y, count):
-    """Points through the homography of a frame and a layer."""
+    """Apply the homography of a frame and layer `k` to the points."""
     a, b, c = planes[frame, k, 0, 0], planes[frame, k, 0, 1], planes[frame, k, 0, 2]
     d, e, f = planes[frame, k, 1, 0], planes[frame, k, 1, 1], planes[frame, k, 1, 2]
     g, h, w = planes[frame, k, 2, 0], planes[frame, k, 2, 1], planes[frame, k, 2, 2]
@@ -30,9 +29,9 @@ def project(planes, frame, k, x, y, count):
 @inlined
 @no_type_check
 def bend(shears, k, number, sign, x, y, count):
-    """Points through a shear of a layer, or with sign -1 back.
+    """Apply one shear of layer `k` to the points, or invert it if `sign` is -1.
 
-    The wave is a polynomial: odd, of period 1, with a slope of 1 at 0, and smooth to its second derivative.
+    The wave is an odd piecewise polynomial with period 1, slope 1 at 0, and a continuous second derivative.
     """
     k_x, k_y, phase = shears[k, number, 0], shears[k, number, 1], shears[k, number, 2]
     u_x, u_y = sign * shears[k, number, 3], sign * shears[k, number, 4]
@@ -47,7 +46,7 @@ def bend(shears, k, number, sign, x, y, count):
 @inlined
 @no_type_check
 def move(shears, shear_count, frame, k, x, y, count):
-    """Points of a layer's plane through the shears of its motion, from a frame to the other."""
+    """Apply the motion shears of layer `k` to points of its plane, from one frame to the other."""
     shears_of_motion = shear_count[k, 0]
     for i in range(shears_of_motion):
         if frame == 0:
@@ -59,7 +58,7 @@ def move(shears, shear_count, frame, k, x, y, count):
 @inlined
 @no_type_check
 def onto_surface(to_plane, shears, shear_count, frame, k, x, y, count):
-    """Points of a frame to the places on a layer's surface that they show."""
+    """Map points of a frame to their positions on the surface of layer `k`."""
     project(to_plane, frame, k, x, y, count)
     if frame == 1:
         move(shears, shear_count, 1, k, x, y, count)
@@ -70,7 +69,7 @@ def onto_surface(to_plane, shears, shear_count, frame, k, x, y, count):
 @inlined
 @no_type_check
 def distances(outline, form, fields, k, a, b, signed, count):
-    """Signed distances from places on a layer's surface to its outline, negative inside."""
+    """Compute the signed distance, negative inside, from points on a layer's surface to its outline."""
     number = outline[k]
     shift, half_width, period, beyond = form[k, 0], form[k, 1], form[k, 2], form[k, 3]
     if number == EVERYWHERE:
@@ -88,20 +87,21 @@ def distances(outline, form, fields, k, a, b, signed, count):
         column, row = a[i] + middle, b[i] + middle
         inside_x, inside_y = max(0.0, min(SIDE - 1.001, column)), max(0.0, min(SIDE - 1.001, row))
         left, top = np.floor(inside_x), np.floor(inside_y)
-        at = np.uint64(np.int64(top * SIDE + left))  # Floats to unsigned numbers are slow without AVX-512.
+        # Converting floats to unsigned integers is slow without AVX-512.
+        at = np.uint64(np.int64(top * SIDE + left))
         share_x, share_y = inside_x - left, inside_y - top
         upper, lower = np.float64(field[at]), np.float64(field[at + down])
         upper += share_x * (field[at + right] - upper)
         lower += share_x * (field[at + down + right] - lower)
         value = upper + share_y * (lower - upper)
-        value += max(abs(column - inside_x), abs(row - inside_y))  # Beyond the field: at least so far away.
+        value += max(abs(column - inside_x), abs(row - inside_y))  # Outside the field, this is a lower bound.
         signed[i] = abs(value - shift) - half_width if half_width > 0 else value
 
 
 @inlined
 @no_type_check
 def slopes(to_plane, shears, shear_count, frame, k, x, y, steep, count):
-    """As `onto_surface`, with the derivatives of each place by its point: da/dx, da/dy, db/dx, db/dy."""
+    """Map points like `onto_surface`, and also write the Jacobian: da/dx, da/dy, db/dx, db/dy."""
     of_x, of_y = to_plane[frame, k, 0], to_plane[frame, k, 1]
     g, h, w = to_plane[frame, k, 2, 0], to_plane[frame, k, 2, 1], to_plane[frame, k, 2, 2]
     for i in range(np.uint64(count)):

@@ -1,6 +1,7 @@
-"""Shadows: soft patches of less light that move over the layers in a way of their own, and are no motion.
+"""Soft shadows that move independently over the layers without contributing to the flow.
 
-Real frames have them wherever something moves; a network that never saw one takes it for an object.
+Moving objects cast such shadows in real images, and a network that has never seen one mistakes it for an
+object.
 """
 
 import math
@@ -17,21 +18,21 @@ from semraft.kernels.compiled import njit
 
 
 class Shadows(NamedTuple):
-    """The shadows of a scene; perhaps none."""
+    """The shadows of a scene. There may be none."""
 
     to_plane: Float64[np.ndarray, "2 S 3 3"]
-    """From each frame, in pixels from its middle, to the samples of the outline's field."""
+    """The map from each frame's centered pixel coordinates to the samples of the outline's field."""
     outline: Int64[np.ndarray, " S"]
     softness: Float64[np.ndarray, " S"]
-    """Over how many samples of the field the border fades."""
+    """Width of the soft border, in samples of the field."""
     light: Float64[np.ndarray, " S"]
-    """The share of light that is left within."""
+    """Fraction of the light that remains in the shadow."""
 
 
 def draw_shadows(
     rng: random.Random, probability: float, size: tuple[int, int], speed_px: float, outlines: OutlineBank
 ) -> Shadows:
-    """Draws one to three shadows, with a probability, each moving by about a speed."""
+    """With the given probability, sample one to three shadows that each move by about `speed_px`."""
     count = rng.randint(1, 3) if rng.random() < probability else 0
     to_plane = np.zeros((2, count, 3, 3))
     outline, softness, light = np.zeros(count, np.int64), np.zeros(count), np.zeros(count)
@@ -53,7 +54,7 @@ def draw_shadows(
 
 
 def cast(shadows: Shadows, frame: int, outlines: OutlineBank, color: Float32[np.ndarray, "H W 3"]) -> None:
-    """Darkens frame 0 or 1, in place."""
+    """Cast the shadows on frame 0 or 1, in place."""
     form = np.zeros((len(shadows.outline), 4))
     arrays = shadows.to_plane, shadows.outline, shadows.softness, shadows.light
     _darken(frame, *arrays, form, outlines.fields, color)
@@ -65,8 +66,8 @@ def _darken(frame, to_plane, outline, softness, light, form, fields, color):
     height, width, _ = color.shape
     points = np.empty((3, width))
     for k in range(outline.size):
-        # Around where the plane's middle is seen, no shadow is farther away than the outline and its border.
-        # A field knows distances within it; beyond, they may be too short by the square root of 2.
+        # The shadow lies within a circle that contains the outline and its soft border. Outside the field,
+        # distances may be underestimated by a factor of sqrt(2), so the circle then grows by that factor.
         c, s = to_plane[frame, k, 0, 0], to_plane[frame, k, 0, 1]
         a, b = to_plane[frame, k, 0, 2], to_plane[frame, k, 1, 2]
         square = c * c + s * s

@@ -1,4 +1,4 @@
-"""Data set `shapes`: layered scenes as pairs, made when they are read."""
+"""The dataset `shapes`: image pairs of layered scenes, rendered on demand."""
 
 import random
 from functools import partial
@@ -17,18 +17,18 @@ from semraft.data.shapes.shadows import cast
 from semraft.sample import OPTIONAL_FIELDS, FlowDataset, FlowSample, Pair
 
 VALIDATION_SCENES = 1000
-"""Number of held-out scenes to draw from."""
+"""Number of held-out scenes."""
 _SPLITS = ("train", "val")
 
 
 def index(shapes: ShapesConfig, split: str) -> FlowDataset:
-    """Layered scenes for pre-training: objects of any outline over a background, everything known exactly.
+    """Layered scenes for pre-training: random objects over a background, with exact ground truth.
 
-    There are `shapes.scenes` for training and VALIDATION_SCENES for validation, whose outlines and textures
-    are others. Nothing is rendered before it is read; a scene is the same every time.
+    The training split has `shapes.scenes` scenes. The validation split has `VALIDATION_SCENES` scenes, with
+    different outlines and textures. A scene is rendered each time it is read, always with the same result.
 
     Raises:
-        ValueError: A folder of textures without pictures.
+        ValueError: The texture folder contains no images.
     """
     count = shapes.scenes if split == "train" else VALIDATION_SCENES
     if shapes.textures:
@@ -45,16 +45,16 @@ def index(shapes: ShapesConfig, split: str) -> FlowDataset:
 
 
 def scene(shapes: ShapesConfig, index: int, split: str = "train") -> FlowSample:
-    """One image pair of a size of at least 64 px, with all that can be known about it.
+    """Render one image pair, at least 64 px per side, with all of its ground truth.
 
-    Instances are numbered from 1, the nearest first; 0 is the background. Every pixel has flow.
+    Instances are numbered from 1, nearest first, and 0 is the background. Every pixel has valid flow.
 
     Raises:
-        ValueError: A negative index.
-        DamagedFile: A picture that can't be read, where textures are pictures.
+        ValueError: The index is negative.
+        DamagedFile: A texture image cannot be read.
     """
     if index < 0:
-        raise ValueError(f"index: expected a number from 0 up, got {index}")
+        raise ValueError(f"index: expected 0 or more, got {index}")
     rng = random.Random(f"shapes/{split}/{shapes.seed}/{index}")
     bank_seed = (shapes.seed, _SPLITS.index(split))
     outlines, textures = outline_bank(bank_seed), texture_bank(bank_seed, shapes.textures)
@@ -68,7 +68,7 @@ def scene(shapes: ShapesConfig, index: int, split: str = "train") -> FlowSample:
     for frame, seen in enumerate((first, second)):
         cast(shadows, frame, outlines, seen.color)
         pictures.append(develop(seen.color, light, frame))
-    # No instance behind the last object: the background is none.
+    # The last layer is the background, which is not an instance.
     instances = [(seen.layer + 1) * (seen.layer < len(layers.outline) - 1) for seen in (first, second)]
     valid = np.ones(shapes.size, bool)
     name = f"{split}/{index:06d}"
