@@ -113,7 +113,7 @@ def largest_over_processes(
     return largest
 
 
-def gathered(own: Item, group: torch.distributed.ProcessGroup | None = None) -> list[Item]:
+def all_gather_objects(own: Item, group: torch.distributed.ProcessGroup | None = None) -> list[Item]:
     """The items of all processes in the order of their ranks, exchanged by `group` or by all."""
     if process_count() == 1:
         return [own]
@@ -218,3 +218,4 @@ def _is_of_an_exchange(error: RuntimeError) -> bool:
 # Names of release 0.1.0.
 Ending = StopReason
 WentWrong = TrainingFailed
+gathered = all_gather_objects

@@ -44,12 +44,12 @@ def read_upgraded(path: Path) -> dict[str, Any]:
     if path.name == "config.json":  # Every reader of a run directory starts with this file.
         check_json_format(path.with_name("environment.json"), "run")
     try:
-        return ADDED | upgraded(read_json(path, dict))
+        return ADDED | upgrade_config(read_json(path, dict))
     except (AttributeError, KeyError, TypeError) as error:
         raise DamagedFile(path, f"is not a run configuration: {error}") from error
 
 
-def upgraded(config: dict[str, Any]) -> dict[str, Any]:
+def upgrade_config(config: dict[str, Any]) -> dict[str, Any]:
     """Convert the content of a config.json to the current format. `config` may be modified."""
     altered = list(config.get("altered", ()))
     fault = config.pop("fault", None) or {"kind": "none"}
@@ -76,3 +76,7 @@ def upgraded(config: dict[str, Any]) -> dict[str, Any]:
         if changed:
             term["options"] = term.get("options", {}) | changed
     return {**config, "altered": altered} if altered else config
+
+
+# Names of release 0.1.0.
+upgraded = upgrade_config

@@ -10,7 +10,7 @@ import torch.distributed
 from torch import nn
 
 from semraft.config import Precision, RunConfig
-from semraft.distributed import Processes, by_all, gathered, process_count
+from semraft.distributed import Processes, all_gather_objects, by_all, process_count
 from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs, write_per_sample
 from semraft.inference.api import EARLY_UPDATES, Finish, Start, apply_fusion, run_model, to_estimate
 from semraft.models.network import FlowNetwork
@@ -106,7 +106,7 @@ def validate(
                 damaged=config.data.damaged,
                 progress=processes.is_main,
             )
-    shares = gathered(own, processes.patient)
+    shares = all_gather_objects(own, processes.patient)
     return {
         split: pooled(dataset, [share[split] for share in shares])
         for split, (dataset, _) in validation.items()

@@ -49,7 +49,7 @@ def prepare(
         laid_out = torch.preserve_format if like.device.type == "cpu" else fast_format(like)
         weight = weight.to(dtype, memory_format=laid_out)
         return Kernel(weight, None if bias is None else bias.to(dtype))
-    mirrored = winograd.spectrum(winograd.mirrored(weight.detach())) if torch.is_grad_enabled() else None
+    mirrored = winograd.spectrum(winograd.flip_kernel(weight.detach())) if torch.is_grad_enabled() else None
     return Kernel(weight, bias, winograd.spectrum(weight), mirrored)
 
 

@@ -10,7 +10,7 @@ from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, over_refinements
 from semraft.ops.distance import distances_by_class, distances_to_others, signed_distances_by_class
-from semraft.ops.labels import present
+from semraft.ops.labels import unique_labels
 from semraft.ops.warp import warp, warp_channel
 from semraft.sample import IGNORE_LABEL
 
@@ -146,7 +146,7 @@ def _loss(
     gamma: float | None,
 ) -> Loss:
     """Sample a per-class map of frame 2 at each target, and for signed distances subtract frame 1's."""
-    classes, own = present(labels1)
+    classes, own = unique_labels(labels1)
     before: Tensor | None = None
     if measure == "mismatch":
         maps2 = (labels2[:, None] != classes[:, None, None]).float()

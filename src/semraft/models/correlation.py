@@ -64,10 +64,10 @@ def pyramid(
     features1: Float[Tensor, "B C h w"], features2: Float[Tensor, "B C h w"], levels: int
 ) -> list[Float[Tensor, "N 1 _ _"]]:
     """The all-pairs volume with its frame 2 averaged over 1, 2, 4, ... cells; N = B h w cells of frame 1."""
-    return averaged(all_pairs(features1, features2).flatten(0, 2)[:, None], levels)
+    return pool_pyramid(all_pairs(features1, features2).flatten(0, 2)[:, None], levels)
 
 
-def averaged(maps: Float[Tensor, "B C h w"], levels: int) -> list[Float[Tensor, "B C _ _"]]:
+def pool_pyramid(maps: Float[Tensor, "B C h w"], levels: int) -> list[Float[Tensor, "B C _ _"]]:
     """Maps averaged over 1, 2, 4, ... cells."""
     found = [maps]
     while len(found) < levels:
@@ -131,7 +131,7 @@ def make_lookup(
     on_demand = choose(kind, features1, num_updates) == "on-demand"
     make_read = _products_on_demand if on_demand else _stored_volume
     # Products with averaged features are averages of products.
-    read = make_read(kernels, features1, averaged(features2, levels), radius)
+    read = make_read(kernels, features1, pool_pyramid(features2, levels), radius)
     token = _share(read, *read.tensors)
     batch, _, height, width = features1.shape
     rows = (batch, height * width, 2) if on_demand else (batch * height * width, 2)
@@ -261,3 +261,7 @@ def _products_on_demand(kernels: ModuleType, features1: Tensor, averaged2: list[
             slope, read[0], read[1:], points, radius, sums[0], sums[1:]
         ),
     )
+
+
+# Names of release 0.1.0.
+averaged = pool_pyramid

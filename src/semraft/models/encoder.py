@@ -32,7 +32,7 @@ def make_shortcut(in_channels: int, out_channels: int, stride: int, norm: Norm) 
     return nn.Sequential(Convolution(in_channels, out_channels, 1, stride), make_norm(norm, out_channels))
 
 
-def convolved(
+def conv_norm_relu(
     x: Float[Tensor, "B C H W"], convolution: Convolution, norm: nn.Module, rectify: bool = True
 ) -> Float[Tensor, "B D h w"]:
     """norm(convolution(x)), rectified unless told otherwise.
@@ -84,7 +84,7 @@ def shortcut(x: Float[Tensor, "B C H W"], layers: nn.Module) -> Float[Tensor, "B
     if isinstance(layers, nn.Identity):
         return x
     convolution, norm = cast(nn.Sequential, layers)
-    return convolved(x, cast(Convolution, convolution), norm, rectify=False)
+    return conv_norm_relu(x, cast(Convolution, convolution), norm, rectify=False)
 
 
 def _rectified_sum(y: Float[Tensor, "B C H W"], other: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
@@ -107,8 +107,8 @@ class ResidualBlock(nn.Module):
         self.shortcut = make_shortcut(in_channels, out_channels, stride, norm)
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
-        y = convolved(x, self.conv1, self.norm1)
-        y = convolved(y, self.conv2, self.norm2)
+        y = conv_norm_relu(x, self.conv1, self.norm1)
+        y = conv_norm_relu(y, self.conv2, self.norm2)
         return _rectified_sum(y, shortcut(x, self.shortcut))
 
 
@@ -127,9 +127,9 @@ class BottleneckBlock(nn.Module):
         self.shortcut = make_shortcut(in_channels, out_channels, stride, norm)
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
-        y = convolved(x, self.conv1, self.norm1)
-        y = convolved(y, self.conv2, self.norm2)
-        y = convolved(y, self.conv3, self.norm3)
+        y = conv_norm_relu(x, self.conv1, self.norm1)
+        y = conv_norm_relu(y, self.conv2, self.norm2)
+        y = conv_norm_relu(y, self.conv3, self.norm3)
         return _rectified_sum(y, shortcut(x, self.shortcut))
 
 
@@ -162,7 +162,7 @@ class Encoder(nn.Module):
                 nn.init.kaiming_normal_(module.weight, mode="fan_out", nonlinearity="relu")
 
     def forward(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
-        x = convolved(image, self.stem, self.stem_norm)
+        x = conv_norm_relu(image, self.stem, self.stem_norm)
         features: Tensor = self.project(self.stages(x))
         return features
 
@@ -178,3 +178,7 @@ def pad_to_multiple(images: Float[Tensor, "B C H W"], multiple: int) -> Float[Te
     height, width = images.shape[-2:]
     below, right = -height % multiple, -width % multiple
     return F.pad(images, (0, right, 0, below), mode="replicate") if below or right else images
+
+
+# Names of release 0.1.0.
+convolved = conv_norm_relu

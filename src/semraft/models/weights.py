@@ -209,12 +209,12 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
         and arch in CUSTOM_ARCHITECTURES
         and isinstance(tensors, Mapping)
     ):
-        model = load_custom(arch, unwrapped(tensors, prefixes=PREFIXES[:2]))
+        model = load_custom(arch, unwrap_state_dict(tensors, prefixes=PREFIXES[:2]))
     else:
         found, state = load_state(tensors)
         if broken := [name for name, tensor in state.items() if not tensor.isfinite().all()]:
             raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken)}: take an earlier checkpoint")
-        model = bare(found, extras_of(state))
+        model = build_empty_model(found, extras_of(state))
         model.load_state_dict(state)
     if "semraft" in tensors:  # Entries of these names in other code's checkpoints mean something else.
         model.validation_updates = tensors.get("validation_updates", model.validation_updates)
@@ -224,7 +224,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
     return model
 
 
-def bare(arch: str, extras: Extras) -> RAFT:
+def build_empty_model(arch: str, extras: Extras) -> RAFT:
     """A network before its weights are loaded."""
     return ARCHITECTURES[arch]().add_heads(extras.heads, seed=0).condition_on(extras.conditioning)
 
@@ -246,7 +246,7 @@ def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, T
     if not isinstance(source, Mapping):
         raise ValueError(f"expected a dictionary of tensors, got {type(source).__name__}")
     if "semraft" not in source:
-        return convert(unwrapped(source))
+        return convert(unwrap_state_dict(source))
     checkpoint = checked_checkpoint("the checkpoint", source, Checkpoint)
     if checkpoint["arch"] not in ARCHITECTURES:
         raise ValueError(f"the checkpoint is of the custom architecture {checkpoint['arch']!r}, not of RAFT")
@@ -266,7 +266,7 @@ def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
     return validate_schema(Path(path), source, shape)
 
 
-def unwrapped(source: Mapping[str, Any], prefixes: tuple[str, ...] = PREFIXES) -> Mapping[str, Any]:
+def unwrap_state_dict(source: Mapping[str, Any], prefixes: tuple[str, ...] = PREFIXES) -> Mapping[str, Any]:
     """The state dict inside a checkpoint of other code, without prefixes that all its names share."""
     for _ in WRAPPERS:  # Not as long as there is one: a dictionary may hold itself.
         source = next((source[name] for name in WRAPPERS if isinstance(source.get(name), Mapping)), source)
@@ -327,7 +327,7 @@ def aliases(layout: Layout, arch: str) -> dict[str, str]:
 @functools.cache
 def our_shapes(arch: str, extras: Extras = PLAIN) -> dict[str, torch.Size]:
     with torch.device("meta"):
-        model = bare(arch, extras)
+        model = build_empty_model(arch, extras)
     return {name: tensor.shape for name, tensor in model.state_dict().items()}
 
 
@@ -368,3 +368,8 @@ def shorten(keys: Any) -> str:
     """The first eight names, sorted, and how many more there are."""
     listed = sorted(map(str, keys))
     return ", ".join(listed[:8]) + (f" and {len(listed) - 8} more" if len(listed) > 8 else "")
+
+
+# Names of release 0.1.0.
+bare = build_empty_model
+unwrapped = unwrap_state_dict

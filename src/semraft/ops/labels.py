@@ -27,7 +27,7 @@ def segment_ids(
     return labels + INSTANCE_STEP * torch.where(things, instances, 0)
 
 
-def present(labels: Int64[Tensor, "B H W"]) -> tuple[Int64[Tensor, " K"], Int64[Tensor, "B H W"]]:
+def unique_labels(labels: Int64[Tensor, "B H W"]) -> tuple[Int64[Tensor, " K"], Int64[Tensor, "B H W"]]:
     """Return the sorted ids that occur, except `IGNORE_LABEL`, and each pixel's index into them.
 
     Ignored pixels get index 0 and must be masked out by the caller.
@@ -54,3 +54,7 @@ def largest_segments(
     number_at = np.full(ids.size, -1, np.int32)
     number_at[kept] = np.arange(len(kept))
     return number_at[first].reshape(ids.shape), ids.ravel()[kept].astype(np.int64)
+
+
+# Names of release 0.1.0.
+present = unique_labels

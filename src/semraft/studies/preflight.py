@@ -31,7 +31,7 @@ class StudyStopped(RuntimeError):
     """Runs of a study that may not be compared; the message names them and the reason."""
 
 
-def begun(jobs: Sequence[Job]) -> list[Job]:
+def started_jobs(jobs: Sequence[Job]) -> list[Job]:
     """Those of the jobs whose runs have begun."""
     return [job for job in jobs if (job.run / ENVIRONMENT).exists()]
 
@@ -43,7 +43,7 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
         ValueError: A run is of another protocol, on other data, or does not say what it started from.
         StudyStopped: Two seeds are one, or variants of one seed don't share what they should.
     """
-    runs = {job: load_run(job.run) for job in begun(jobs)}
+    runs = {job: load_run(job.run) for job in started_jobs(jobs)}
     wanted = {job: settings_of(load_config(job.config)) for job in runs}
     for job, run in runs.items():
         refuse_extended(run)
@@ -111,3 +111,7 @@ def _advice(one: Run, other: Run) -> str:
         if field.startswith(CHOOSE_PAIRS) and value != other.config.get(field):
             return f"give all variants the same {field}, and choose another --out"
     return "put its files back, and remove the folder of the run that began without them, to run it again"
+
+
+# Names of release 0.1.0.
+begun = started_jobs

@@ -27,7 +27,7 @@ from semraft.runs.directory import write_text
 from semraft.storage.records import DamagedFile
 from semraft.studies import ray_cluster
 from semraft.studies.job import Engine, Job, Submit, complaint, is_done, is_running, last_step, run_job
-from semraft.studies.preflight import begun, check_comparable
+from semraft.studies.preflight import check_comparable, started_jobs
 from semraft.studies.ray_cluster import WORKERS_ON_RAY, ray_engine
 from semraft.studies.study import JOBS, START, Study, settle
 
@@ -101,7 +101,7 @@ def _watch(jobs: Sequence[Job], futures: dict[Future[int], Job], base: str) -> N
     with tqdm(total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study") as bar:
         while going:
             _, going = wait(going, WATCH_S, FIRST_COMPLETED)
-            if (count := len(begun(jobs))) > checked or not going:
+            if (count := len(started_jobs(jobs))) > checked or not going:
                 checked = count
                 check_comparable(jobs, base)
             failed = sum(future.done() and bool(_failure(future, job)) for future, job in futures.items())

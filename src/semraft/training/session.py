@@ -26,7 +26,7 @@ from semraft.training.clearml_tracker import ClearMLSession
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.score_lines import progress_text, validation_line
-from semraft.training.state import TrainingState, link_checkpoint, numbered
+from semraft.training.state import TrainingState, checkpoint_name, link_checkpoint
 from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import add_step, window_metrics
 
@@ -91,7 +91,7 @@ class Session:
         if step == 0:
             is_due = bool(config.model.weights and config.validate_start and self.validation)
         last = self.run / directory.CHECKPOINTS / "last.pt"
-        validated = last.with_name(numbered(step))
+        validated = last.with_name(checkpoint_name(step))
         if not is_due or (validated.exists() and directory.is_same_file(validated, last)):
             return
         for name in (directory.METRICS, directory.SKIPPED) if self.processes.is_main else ():
@@ -175,7 +175,7 @@ class Session:
             if self.tracker is not None:
                 score = write_validation(scored, self.run, state.step, self.tracker)
                 improved, state.best = score < state.best, min(score, state.best)
-                path = self.run / directory.CHECKPOINTS / numbered(state.step)
+                path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
                 state.save(path, config)
                 # Studies take a run for done when last.pt is its last checkpoint: it comes last.
                 for name in ("best.pt", "last.pt") if improved else ("last.pt",):

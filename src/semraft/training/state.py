@@ -266,7 +266,7 @@ def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
     raise DamagedFile(last, f"{reason}: no other checkpoint is sound, start again")
 
 
-def numbered(step: int) -> str:
+def checkpoint_name(step: int) -> str:
     """The name of the checkpoint of a validated step."""
     return f"step-{step:06d}.pt"
 
@@ -289,3 +289,7 @@ def link_checkpoint(path: Path, name: str) -> None:
         return
     os.replace(partial, path.with_name(name))
     partial.unlink(missing_ok=True)  # Between two names of one file a rename does nothing.
+
+
+# Names of release 0.1.0.
+numbered = checkpoint_name

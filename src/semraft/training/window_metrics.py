@@ -8,7 +8,7 @@ from jaxtyping import Float32
 from torch import Tensor
 
 from semraft.config import LossConfig, RunConfig
-from semraft.distributed import gathered, mean_over_processes
+from semraft.distributed import all_gather_objects, mean_over_processes
 from semraft.losses.auxiliary_term import option_values
 from semraft.losses.motion import motion_model_by_class
 from semraft.losses.objective import changing_weights, term_inputs
@@ -77,7 +77,7 @@ def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:
     *before, last = prediction.flows
     arrays = _to_numpy(last), _to_numpy(batch.flow), batch.valid.cpu().numpy()
     records = [measure(*pair) for pair in zip(*arrays, strict=True)]
-    parts = gathered((records, endpoint_error_sums(before, batch.flow, batch.valid)))
+    parts = all_gather_objects((records, endpoint_error_sums(before, batch.flow, batch.valid)))
     pooled = pool([record for records, _ in parts for record in records])
     valid_pixels = pooled["valid"] or math.nan
     sums_px = zip(*(errors_px for _, errors_px in parts), strict=True)

@@ -300,7 +300,7 @@ def test_a_frame_is_the_middle_of_a_larger_one() -> None:
 def test_pictures_of_a_folder_are_textures_in_their_own_colours(tmp_path: Path) -> None:
     """Red when: red and blue change places; a grey palette is laid over pictures."""
     shapes = dataclasses.replace(CLEAN, textures=str(tmp_path))
-    with pytest.raises(ValueError, match="--data.shapes.textures"):
+    with pytest.raises(ValueError, match=r"--data\.shapes\.textures"):
         open_dataset("shapes", None, "train", WorldConfig(), shapes)
     picture = np.zeros((300, 400, 3), np.uint8) + np.array([200, 60, 20], np.uint8)
     write_image(tmp_path / "red.png", picture)

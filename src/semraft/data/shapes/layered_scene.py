@@ -16,7 +16,7 @@ from semraft.data.shapes import layer_motion
 from semraft.data.shapes.layer_textures import SIDE as TEXTURE_SIDE
 from semraft.data.shapes.layer_textures import TextureBank
 from semraft.data.shapes.outlines import BARS, EVERYWHERE, REACH, OutlineBank
-from semraft.data.shapes.palettes import Light, draw_light, draw_palette, lit, with_effects
+from semraft.data.shapes.palettes import Light, apply_light, draw_light, draw_palette, with_effects
 from semraft.data.shapes.shadows import Shadows, draw_shadows
 from semraft.kernels.compiled import njit
 
@@ -261,7 +261,7 @@ def _packed(
         form=np.array([layer.form for layer in layers]),
         texture=texture,
         to_texel=to_texel,
-        palette=lit(
+        palette=apply_light(
             np.stack([draw_palette(rng, textures.channels) for _ in layers]),
             np.array([layer.depth for layer in layers]),
             light,

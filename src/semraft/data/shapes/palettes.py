@@ -137,7 +137,7 @@ def _along(places, path):
     return colors
 
 
-def lit(
+def apply_light(
     colors: Float64[np.ndarray, "N 256 3"], depths: Float64[np.ndarray, " N"], light: Light
 ) -> Float32[np.ndarray, "N 256 3"]:
     """Apply the scene's lighting and fog to the palettes of layers at depths of 0 to 1. The result is 0 to
@@ -151,3 +151,7 @@ def lit(
         fog = light.fog_frac * depths[:, None, None] ** 1.5
         seen = (1 - fog) * seen + fog * np.array(light.fog_color)
     return np.asarray(np.clip(seen, 0, 255), np.float32)
+
+
+# Names of release 0.1.0.
+lit = apply_light

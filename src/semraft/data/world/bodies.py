@@ -82,7 +82,7 @@ class Scene:
         return red, green, blue
 
 
-def dimmed(color: Vector, factor: Number) -> Vector:
+def scale_color(color: Vector, factor: Number) -> Vector:
     return color[0] * factor, color[1] * factor, color[2] * factor
 
 
@@ -267,5 +267,9 @@ def _torso(scene: Scene, body: Body, hip: Number, height: Number, z: Number = 0.
     scene.place(body, trunk, "cloth", tint=tint, tile_m=1.2)
     shoulders = upright(0, hip + height * 0.35, 0.56, height * 0.66, z - 0.04)
     scene.place(body, shoulders, "cloth", tint=tint, tile_m=1.2, ellipse=True)
-    skin = dimmed((250, 230, 220), rng.uniform(0.45, 1))
+    skin = scale_color((250, 230, 220), rng.uniform(0.45, 1))
     scene.place(body, upright(0, hip + height, 0.22, 0.28, z - 0.06), "head", tint=skin, ellipse=True)
+
+
+# Names of release 0.1.0.
+dimmed = scale_color

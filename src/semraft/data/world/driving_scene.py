@@ -62,7 +62,7 @@ def stage(seed: int, index: int, split: Split, interval_s: float = 0.1) -> Stage
     brightness *= rng.uniform(0.85, 1.1)
     toward_sun = np.array([rng.gauss(0, 1), -1.2, rng.gauss(0, 1)])
     exposures = (1.0, rng.uniform(0.985, 1.015))
-    patches, ego = layout.after(interval_s, *layout.build(rng, texture_bank(split)))
+    patches, ego = layout.rescale_motion(interval_s, *layout.build(rng, texture_bank(split)))
     lit = layout.sunlight(patches, toward_sun / np.linalg.norm(toward_sun), ambient)
     lit[patches["label"] == SKY] = min(1 / brightness, 1.0)
     return Stage(

@@ -26,7 +26,7 @@ from semraft.data.world.bodies import (
     add_people,
     add_traffic,
     box_faces,
-    dimmed,
+    scale_color,
     upright,
 )
 from semraft.data.world.geometry import PATCH
@@ -60,7 +60,7 @@ def build(rng: random.Random, bank: TextureBank) -> tuple[Shaped[np.ndarray, " Q
     return np.array(scene.rows, dtype=PATCH), ego
 
 
-def after(
+def rescale_motion(
     interval_s: float, patches: Shaped[np.ndarray, " Q"], ego: Ego
 ) -> tuple[Shaped[np.ndarray, " Q"], Ego]:
     """Rescale all motion, which is sampled for 0.1 s, linearly to an interval of `interval_s` seconds."""
@@ -174,7 +174,7 @@ def _pavement(scene: Scene, edge: Number, side: int, width: Number) -> None:
     top = ((near, -0.14, 300.0), (width, 0.0, 0.0), (0.0, 0.0, -310.0))
     scene.place(body, top, "slabs", tint=tint, tile_m=4.0)
     kerb = ((edge, -0.14, -10.0), (0.0, 0.0, 310.0), (0.0, 0.16, 0.0))
-    scene.place(body, kerb, "plain", tint=dimmed(tint, 0.8), tile_m=3)
+    scene.place(body, kerb, "plain", tint=scale_color(tint, 0.8), tile_m=3)
 
 
 def _barrier_line(scene: Scene, x: Number, height: Number) -> None:
@@ -195,7 +195,7 @@ def _tree(scene: Scene, x: Number, z: Number) -> None:
         width, height = crown * rng.uniform(0.9, 1.6), crown * rng.uniform(0.9, 1.6)
         shift, rise, depth = (crown * rng.uniform(*span) for span in ((-0.6, 0.6), (0.2, 1.0), (-0.5, 0.5)))
         edges = upright(shift, trunk + rise - 0.3 * height, width, height, z=depth)
-        leaves = dimmed(tint, rng.uniform(0.75, 1.1))
+        leaves = scale_color(tint, rng.uniform(0.75, 1.1))
         scene.place(body, edges, "foliage", tint=leaves, tile_m=3, ellipse=True)
 
 
@@ -213,7 +213,7 @@ def _pole(scene: Scene, x: Number, z: Number, side: int) -> None:
     """Add a lamp post, a sign or a traffic light."""
     rng = scene.rng
     body = _static(x, z, THIN)
-    grey = dimmed((220, 220, 220), rng.uniform(0.4, 1))
+    grey = scale_color((220, 220, 220), rng.uniform(0.4, 1))
     sort = rng.randrange(3)
     height = (rng.uniform(5, 8), rng.uniform(2.2, 3.2), rng.uniform(3, 4.5))[sort]
     scene.place(body, upright(0, -0.1, rng.uniform(0.09, 0.2), height), "plain", tint=grey, tile_m=2)
@@ -259,3 +259,7 @@ def sunlight(
     return np.asarray(
         ambient + (1 - ambient) * np.where(patches["closed"], np.maximum(facing, 0), np.abs(facing))
     )
+
+
+# Names of release 0.1.0.
+after = rescale_motion

@@ -64,7 +64,7 @@ def spectrum(weight: Float[Tensor, "K C kh kw"]) -> Float[Tensor, "points C K"]:
     return (both @ taps).view(-1, weight.shape[1], weight.shape[0])
 
 
-def mirrored(weight: Float[Tensor, "K C kh kw"]) -> Float[Tensor, "C K kh kw"]:
+def flip_kernel(weight: Float[Tensor, "K C kh kw"]) -> Float[Tensor, "C K kh kw"]:
     """Return the flipped and transposed kernel, which maps the output's gradient to the input's gradient."""
     return weight.flip(2, 3).transpose(0, 1)
 
@@ -79,7 +79,7 @@ def convolve(
     """Apply `conv2d` with same padding to the concatenation of `parts` along the channels.
 
     The result is differentiable with respect to the parts, the spectrum and the bias. The gradient for the
-    parts requires `mirrored_spectrum`, the spectrum of the `mirrored` kernel.
+    parts requires `mirrored_spectrum`, the spectrum of `flip_kernel(weight)`.
     """
     parts = [part.contiguous(memory_format=torch.channels_last) for part in parts]
     return _apply(kernel_size, spectrum, mirrored_spectrum, bias, *parts)
@@ -210,3 +210,7 @@ def count_tiles(shape: torch.Size, kernel_size: tuple[int, int]) -> tuple[int, i
         -(-size // TILE) if taps > 1 else size for size, taps in zip(shape[2:], kernel_size, strict=True)
     )
     return rows, columns
+
+
+# Names of release 0.1.0.
+mirrored = flip_kernel
