@@ -4,8 +4,6 @@ A predictor is a function from a sample to its flows, such as a network or a cla
 read ahead and predictions are scored in background threads. The metrics are defined in `semraft.metrics`.
 """
 
-import csv
-import io
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -43,6 +41,7 @@ from semraft.ops.warp import warp
 from semraft.runtime import own_cores
 from semraft.sample import DamagedFile, Estimate, FlowDataset, FlowSample, Problem
 from semraft.storage.atomic import json_ready, write_text
+from semraft.storage.spreadsheet import format_csv
 
 Predict = Callable[[FlowSample], Sequence[Float32[np.ndarray, "H W 2"]] | Estimate]
 """A function from a sample to its flows. The last flow is the prediction, and earlier iterations are
@@ -118,11 +117,8 @@ def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
     ordered = dict.fromkeys(name for scored in evaluations.values() for name in scored.metrics)
     columns = ["split", "id", "scene", *(name for name in ordered if name in found)]
     columns += sorted(found.difference(columns))
-    text = io.StringIO()
-    writer = csv.DictWriter(text, columns, restval="")
-    writer.writeheader()
-    writer.writerows(rows)
-    write_text(path, text.getvalue())
+    cells = ([row.get(name, "") for name in columns] for row in rows)
+    write_text(path, format_csv([columns, *cells], line_end="\r\n"))
 
 
 class Scores(NamedTuple):
