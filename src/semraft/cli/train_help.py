@@ -14,6 +14,7 @@ from semraft.config import RunConfig, TermConfig, term_text
 USUAL = {
     "data": (
         *("data.root", "data.train", "data.validation", "data.split", "data.crop", "data.validation-pairs"),
+        *("data.train-split", "data.validate-on-train"),
         *("data.train-pairs", "data.truth", "data.truth-frac", "data.label-table", "data.damaged"),
         *("data.missing", "data.small-frames", "data.workers"),
     ),

@@ -155,6 +155,11 @@ class DataConfig:
     and a run stops if the files clearly hold the ids of another table."""
     train_pairs: int | None = None
     """Train on so many pairs of each set only, drawn once by `draw_seed` (overfitting studies)."""
+    train_split: Literal["train", "all"] = "train"
+    """The pairs of each dataset to train on: its training split, or `all` to add its validation split."""
+    validate_on_train: bool = False
+    """Also score up to `validation_pairs` training pairs of each dataset at every validation, as whole frames
+    without augmentation. They are reported as the split NAME-train."""
     truth: Literal["all", "static"] = "all"
     """The flow truth that is trained on: `static` hides that of objects that move: KITTI 2012 has none."""
     truth_frac: float = 1.0

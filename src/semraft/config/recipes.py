@@ -228,11 +228,16 @@ def _study_recipes() -> dict[str, Recipe]:
         "virtual-kitti": ("virtual-kitti", ("virtual-kitti", "kitti")),
         "viper+virtual-kitti": ("viper:0.5,virtual-kitti:0.5", ("viper", "virtual-kitti", "kitti")),
     }
+    descriptions = {
+        "viper": "VIPER, as the original study did",
+        "virtual-kitti": "Virtual KITTI without Scene02, with the settings of viper-baseline",
+        "viper+virtual-kitti": "VIPER and Virtual KITTI mixed 50:50, with the settings of viper-baseline",
+    }
     recipes: dict[str, Recipe] = {}
     for name, (train, validation) in mixtures.items():
         base = changed(STUDY, data={"train": train, "validation": validation})
         overfit = changed(base, data={"train_pairs": 100}, optim={"steps": 5000}, validate_every=1000)
-        what = f"fine-tune RAFT on {name.replace('+', ' and ')} for 100,000 steps; needs --model.weights"
+        what = f"fine-tune RAFT for 100,000 steps on {descriptions[name]}; needs --model.weights"
         few = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
         recipes |= {
             f"{name}-baseline": Recipe(what, base),
@@ -242,7 +247,21 @@ def _study_recipes() -> dict[str, Recipe]:
                 f"{name}-overfit-100 with semantic smoothness V1", _with_v1(overfit)
             ),
         }
-    return recipes
+    name = "viper-then-virtual-kitti"
+    second_stage = changed(
+        STUDY,
+        data={"train": "virtual-kitti", "train_split": "all", "validation": ("kitti",)},
+        loss={"gamma": 0.8},
+        optim={"weight_decay": 1e-4},
+    )
+    return recipes | {
+        f"{name}-baseline": Recipe(
+            "the original study's second stage: 100,000 steps on all five scenes of Virtual KITTI; needs a "
+            "checkpoint of viper-baseline as --model.weights",
+            second_stage,
+        ),
+        f"{name}-semantic-v1": Recipe(f"{name}-baseline with semantic smoothness V1", _with_v1(second_stage)),
+    }
 
 
 def _files_recipes() -> dict[str, Recipe]:

@@ -49,6 +49,7 @@ def _demo(*terms: str) -> RunConfig:
 
 _MOVING_OBJECTS = "Does a semantic loss improve the flow of moving objects that have no ground truth?"
 _FIVE = (0, 1, 2, 3, 4)
+_ORIGINAL_SEEDS = (0, 42, 1234)
 _IDEAS = (
     "semantic-v1",
     "v1-instance",
@@ -162,9 +163,23 @@ STUDIES = {
             seeds=(0, 1, 2),
         ),
         Study(
+            name="overfit",
+            about="the original study's first check: base and V1 on 100 VIPER pairs, with the error on those "
+            "pairs; needs --data.root and --model.weights",
+            question="Can both losses fit 100 pairs of VIPER?",
+            variants={
+                variant: changed(
+                    RECIPES[f"viper-overfit-100{suffix}"].config, data={"validate_on_train": True}
+                )
+                for variant, suffix in (("base", ""), ("semantic-v1", "-semantic-v1"))
+            },
+            base="base",
+            seeds=(0,),
+        ),
+        Study(
             name="origin",
-            about="the original study: base and V1 on VIPER, Virtual KITTI and both; about 24 GPU hours per "
-            "run; needs --data.root and --model.weights",
+            about="the original study's base and V1 on VIPER, and the same settings on Virtual KITTI and on "
+            "a mixture of both; about 24 GPU hours per run; needs --data.root and --model.weights",
             question="Does semantic smoothness V1 improve RAFT when fine-tuning on synthetic driving data?",
             variants={
                 f"{data}-{variant}": RECIPES[f"{data}-{recipe}"].config
@@ -172,11 +187,32 @@ STUDIES = {
                 for variant, recipe in (("base", "baseline"), ("semantic-v1", "semantic-v1"))
             },
             base="viper-base",
-            seeds=(0, 42, 1234),
+            seeds=_ORIGINAL_SEEDS,
             may_differ=("loss", "data.train", "data.validation"),
             against={
                 f"{data}-semantic-v1": f"{data}-base" for data in ("virtual-kitti", "viper+virtual-kitti")
             },
+        ),
+        Study(
+            name="origin-sequential",
+            about="the original study's two stages: base on VIPER, then base and V1 on Virtual KITTI; about "
+            "24 GPU hours per run; needs --data.root and --model.weights",
+            question="Does semantic smoothness V1 improve RAFT on Virtual KITTI after training on VIPER?",
+            variants={
+                variant: changed(
+                    RECIPES[f"viper-then-virtual-kitti-{recipe}"].config, model={"weights": START}
+                )
+                for variant, recipe in (("base", "baseline"), ("semantic-v1", "semantic-v1"))
+            },
+            base="base",
+            seeds=_ORIGINAL_SEEDS,
+            start=Study(
+                name="origin-sequential-start",
+                about="the first stage of origin-sequential: base on VIPER",
+                variants={"viper-base": RECIPES["viper-baseline"].config},
+                base="viper-base",
+                seeds=_ORIGINAL_SEEDS,
+            ),
         ),
     )
 }

@@ -119,6 +119,7 @@ def _prepare(
         check_credentials()
     training, weights = run_data.checked_training_data(config)
     validation, left_out = run_data.checked_validation_data(config)
+    validation = {**validation, **run_data.training_draws(config.data, training)}
     if resume and processes.is_main and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
         run_data.require_same_data(recorded, training, validation, config.data.damaged)

@@ -14,6 +14,7 @@ from semraft.data import MADE, needs_root, open_dataset
 from semraft.data.held_out import part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, limit_pairs, validation_draw
+from semraft.data.merged_splits import merge_splits
 from semraft.data.overlap import split_overlaps
 from semraft.data.requirements import (
     doubtful_table,
@@ -26,7 +27,7 @@ from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
-from semraft.runs.schema import RunData, condition_of
+from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
 from semraft.sample import FlowDataset, Pair
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
@@ -78,6 +79,9 @@ def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["tra
     table = config.table_of(name)
     split = "train" if rule else part
     dataset = open_dataset(name, root, split, config.world, config.shapes, table)
+    if split == "train" and config.train_split == "all":
+        others = open_dataset(name, root, "val", config.world, config.shapes, table)
+        dataset = merge_splits(dataset, others)
     refuse_problems(dataset, config.damaged, config.missing, "--data.")
     if table is None:
         refuse_doubtful_table(dataset)
@@ -135,6 +139,18 @@ def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:
     return validation, left_out
 
 
+def training_draws(config: DataConfig, training: list[FlowDataset]) -> Validation:
+    """Return the training pairs that `validate_on_train` scores, by split name (`viper-train`)."""
+    return {
+        dataset.name + TRAIN_SUFFIX: (
+            dataset,
+            validation_draw(dataset, config.validation_pairs, config.draw_seed),
+        )
+        for dataset in training
+        if config.validate_on_train and dataset.name not in config.pictures_only
+    }
+
+
 def data_record(
     training: list[FlowDataset],
     validation: Validation,
@@ -184,7 +200,7 @@ def data_record(
                 f"{split}: {count} of {len(validation[split][1])} validation pairs are trained on too: its "
                 "numbers are those of training pairs (--data.split holds some out)"
                 for split, count in trained_on.items()
-                if count
+                if count and not split.endswith(TRAIN_SUFFIX)
             ),
             *(
                 f"{split}: {line}"

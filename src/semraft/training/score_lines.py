@@ -8,7 +8,7 @@ from semraft.config import RunConfig
 from semraft.diagnosis.commands import evaluate_command
 from semraft.plugins.records import plugin_options_of
 from semraft.runs.directory import CHECKPOINTS, VERDICT
-from semraft.runs.schema import VerdictFile
+from semraft.runs.schema import TRAIN_SUFFIX, VerdictFile
 from semraft.runs.scores import EPE, ValidationScore, best_score, error_text, read_scores
 from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
@@ -58,7 +58,7 @@ def _next_command(run: Path, config: RunConfig, best: ValidationScore | None) ->
     """Suggest `diagnose` for an unhealthy run, `evaluate` if there is ground truth, or else `predict`."""
     if (run / VERDICT).is_file() and read_json(run / VERDICT, VerdictFile)["state"] != "healthy":
         return shell_command("semraft", "diagnose", run)
-    if best is not None and best.metric == EPE:
+    if best is not None and best.metric == EPE and not best.split.endswith(TRAIN_SUFFIX):
         return evaluate_command(config.data, best.split.removesuffix("-val"), "val", run)
     return shell_command(
         "semraft", "predict", "FRAMES", "--weights", run, "--out", "flow", *plugin_options_of(run)
