@@ -1,8 +1,9 @@
-"""Every metric, once: what is measured of a flow, in which part of the image, and how pairs are pooled.
+"""Flow metrics: their definitions, the strata that they are computed on, and their pooling over pairs.
 
-Arrays in, float64 inside. One pair becomes a record, `{stratum: Sums}`; any set of records is pooled exactly,
-in any order and grouping. Not for losses (semraft.losses), and not for finding the strata of a sample: masks
-and labels are arguments (semraft.evaluation.evaluate makes them).
+The inputs are arrays, and all sums are computed in float64. One pair gives a record, `{stratum: Sums}`.
+Records are pooled exactly, so the result does not depend on their order or grouping. Masks and labels are
+passed in as arguments, and `semraft.evaluation.evaluate` derives them from samples. The training losses are
+in `semraft.losses`.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -25,7 +26,7 @@ class TensorLike(Protocol):
 
 
 class Metric(NamedTuple):
-    """Definition of a metric: e is the endpoint error |flow - flow_gt| of a pixel in pixels."""
+    """The definition of a metric. In the formula, e is the endpoint error |flow - flow_gt| of a pixel."""
 
     formula: str
     unit: str
@@ -62,13 +63,13 @@ METRICS: dict[str, Metric] = {
     "valid": Metric("number of valid pixels", "pixels", "neither"),
     "non_finite": Metric("valid pixels with NaN or Inf predicted: counted as e = Inf", "pixels", "lower"),
 }
-"""Name without stratum -> definition, in the order of tables. Per cent is 0..100."""
+"""The definition of each metric by its name without a stratum, in the order of the printed tables."""
 
 OF_HEADS = ("miou_pct", "temporal_consistency_pct", "occlusion_f1_pct")
-"""Metrics of a network's heads."""
+"""The metrics that score a network's heads."""
 
 ALL = "all"
-"""The stratum of every valid pixel; its metrics carry no suffix."""
+"""The stratum of all valid pixels. The names of its metrics have no suffix."""
 
 STRATA: dict[str, str] = {
     "ground": "labelled sidewalk or terrain, which some data sets don't tell apart",
@@ -87,27 +88,27 @@ STRATA: dict[str, str] = {
     "speed_10_40": "|flow_gt| from 10 to below 40 px",
     "speed_40": "|flow_gt| of 40 px and more",
 }
-"""Stratum -> which pixels; the classes of the taxonomy are strata by their own names."""
+"""The pixels of each stratum. Each class of the taxonomy is also a stratum, under its class name."""
 
 SPEEDS = ("speed_0_10", "speed_10_40", "speed_40")
 SPEED_EDGES_PX = (10, 40)
-"""Bounds between the SPEEDS."""
+"""The boundaries between the strata in SPEEDS."""
 
 COMPLEMENTS = {"boundary": "interior", "moving": "static", "occluded": "visible", "foreground": "background"}
 """Pairs of strata that together cover all valid pixels."""
 
-_WAUC_POINTS_MAX = 5050  # The weights times 100 are the integers 100..1: sums of them are exact.
+_WAUC_POINTS_MAX = 5050  # The weights times 100 are the integers 100..1, so their sums are exact.
 _WAUC_LEVELS = np.arange(121)
-# A pixel whose smallest reached threshold is number k collects the weights of k..100.
+# A pixel that first meets threshold k gets the weights of the thresholds k..100.
 _WAUC_POINTS = np.where(
     _WAUC_LEVELS > 100, 0, (101 - _WAUC_LEVELS.clip(1)) * (102 - _WAUC_LEVELS.clip(1)) // 2
 )
-# 0.05 as float32 is above 0.05: an error in float32 flow that equals a threshold must reach it.
+# 0.05 rounds up in float32. An error that equals a threshold in float32 must still meet that threshold.
 _WAUC_THRESHOLDS_PX = np.maximum(_WAUC_LEVELS / 20, (_WAUC_LEVELS / 20).astype(np.float32))
 
 
 class Sums(NamedTuple):
-    """Sums over pixels of a pair, from which every metric follows; all but `error_px` are exact integers."""
+    """Sums over a pair's pixels from which all metrics follow. All except `error_px` are exact integers."""
 
     valid: int
     non_finite: int
@@ -118,25 +119,39 @@ class Sums(NamedTuple):
     above_3px: int
     fl_outliers: int
     wauc_points: int
-    """Sum over pixels of the weights (101 - i) of the thresholds i/20 px that the error does not exceed."""
+    """The sum over pixels of the weights (101 - i) of all thresholds i/20 px that the error does not
+    exceed."""
 
 
 Record = dict[str, Sums]
-"""One pair, measured: stratum -> sums. Every stratum the data knows of is there, if only with `valid` 0."""
+"""The sums of one pair by stratum. A stratum that the data defines is present even if it has no valid
+pixel."""
 
 
 def evaluate_flow(
     flow: Flow | TensorLike, flow_gt: Flow | TensorLike, valid: Mask | TensorLike
 ) -> dict[str, float]:
-    """Scores one flow against ground truth on its valid pixels.
+    """Score a flow against the ground truth on the valid pixels.
 
-    Flow is H W 2 in pixels, `[..., 0]` right, `[..., 1]` down; `valid` is H W. `epe` in px; `1px`, `3px`,
-    `5px` are fractions of valid pixels with an error BELOW that; `fl` and `wauc` are 0..100. Nothing at an
-    invalid pixel is read. NaN or Inf predicted at a valid pixel is an infinite error. Without a valid pixel
-    all are NaN.
+    Values at invalid pixels are not read. A NaN or Inf in the prediction at a valid pixel counts as an
+    infinite error. The pixels of a batch are pooled.
+
+    Args:
+        flow: The prediction in pixels, as an array (H, W, 2) or a tensor (2, H, W) or (B, 2, H, W).
+        flow_gt: The ground truth, in one of the same forms.
+        valid: A bool mask (H, W) or (B, H, W). With tensors it may also be a float mask.
+
+    Returns:
+        `epe` in pixels; `1px`, `3px` and `5px`, the fractions of pixels with an error below that threshold;
+        and `fl` and `wauc`, from 0 to 100. All values are NaN if no pixel is valid.
 
     Raises:
-        ValueError: Shapes differ, `valid` is not bool, or ground truth is not finite where valid.
+        ValueError: The shapes or types do not match, or the ground truth is not finite at a valid pixel.
+
+    Example:
+        >>> flow_gt = torch.tensor([3.0, 4.0]).view(2, 1, 1).expand(2, 4, 6)
+        >>> semraft.evaluate_flow(torch.zeros(2, 4, 6), flow_gt, torch.ones(4, 6))["epe"]
+        5.0
     """
     arrays: tuple[Any, Any, Any] = flow, flow_gt, valid
     if any(isinstance(value, TensorLike) for value in arrays):
@@ -166,9 +181,10 @@ def _to_arrays(*arguments: Any) -> tuple[Flow, Flow, Mask]:
 
 
 def endpoint_error(flow: Flow, flow_gt: Flow, valid: Mask) -> Float64[np.ndarray, " N"]:
-    """The length of the difference at each valid pixel in raster order, in px; Inf where not finite.
+    """Compute the endpoint error of each valid pixel in raster order. A non-finite error becomes Inf.
 
-    Refuses what `evaluate_flow` refuses.
+    Raises:
+        ValueError: See `evaluate_flow`.
     """
     for name, array, kinds in (("flow", flow, "fi"), ("flow_gt", flow_gt, "fi"), ("valid", valid, "b")):
         if not isinstance(array, np.ndarray) or array.dtype.kind not in kinds:
@@ -183,7 +199,7 @@ def endpoint_error(flow: Flow, flow_gt: Flow, valid: Mask) -> Float64[np.ndarray
     truth = _at(flow_gt, valid)
     if not np.isfinite(truth).all():
         raise ValueError("flow_gt holds NaN or Inf at valid pixels: a reader must mark them invalid")
-    with np.errstate(over="ignore"):  # The square of an absurd float64 is Inf, and counted as such.
+    with np.errstate(over="ignore"):  # A huge value overflows to Inf, and is counted as infinite.
         difference = _at(flow, valid) - truth
         error: Float64[np.ndarray, " N"] = np.sqrt(difference[:, 0] ** 2 + difference[:, 1] ** 2)
     error[~np.isfinite(error)] = np.inf
@@ -199,18 +215,21 @@ def measure(
     labels: Labels | None = None,
     class_names: Sequence[str] = (),
 ) -> Record:
-    """Measures one pair in every stratum: all, speeds, out of frame, each mask (and its complement), classes.
+    """Compute the sums of one pair for all pixels, each speed, each mask and its complement, and each class.
 
-    `masks` are named as in STRATA. `labels` index `class_names`; a label beyond them belongs to no class.
-    Refuses what `evaluate_flow` refuses.
+    The stratum `out_of_frame` is always added. `masks` are named as in STRATA. `labels` are indices into
+    `class_names`, and a larger label belongs to no class.
+
+    Raises:
+        ValueError: See `evaluate_flow`.
     """
     error = endpoint_error(flow, flow_gt, valid)
     truth = _at(flow_gt, valid)
     index = np.flatnonzero(valid)
     length = np.sqrt(truth[:, 0] ** 2 + truth[:, 1] ** 2)
 
-    # Strata overlap: quantities are summed in a table with an axis for each way of dividing the image, and a
-    # stratum is a slice of it.
+    # Strata overlap, so the quantities are summed in a table with one axis for each way of dividing the
+    # image. Each stratum is a slice of that table.
     divisions: list[tuple[np.ndarray, tuple[str | None, ...]]] = [
         (np.digitize(length, SPEED_EDGES_PX), SPEEDS)
     ]
@@ -230,7 +249,7 @@ def measure(
         "below_3px": error < 3,
         "below_5px": error < 5,
         "above_3px": error > 3,
-        "fl_outliers": (error > 3) & (error > 0.05 * length),  # No division: |gt| = 0 is an outlier.
+        "fl_outliers": (error > 3) & (error > 0.05 * length),  # Multiplied out, so |gt| = 0 is an outlier.
         "wauc_points": _wauc_points(error),
     }
     sums = [np.bincount(cell, quantities[name], prod(shape)).reshape(shape) for name in Sums._fields]
@@ -246,11 +265,11 @@ def measure(
 
 
 Ratio = tuple[float, float]
-"""Denominator and numerator of a ratio for one pair; the sums of both over pairs are pooled."""
+"""The denominator and numerator of a ratio for one pair. Pooling sums each of them over the pairs."""
 
 
 def label_overlap(predicted: Labels, labels: Labels, class_names: Sequence[str]) -> dict[str, Ratio]:
-    """`iou_pct` of each class as a ratio; a label beyond `class_names` is not known, and does not count."""
+    """Compute `iou_pct` of each class as a ratio. Pixels with a label beyond `class_names` are ignored."""
     size = len(class_names)
     known = labels < size
     pairs = np.bincount(labels[known].astype(np.intp) * size + predicted[known], minlength=size**2)
@@ -264,13 +283,13 @@ def label_overlap(predicted: Labels, labels: Labels, class_names: Sequence[str])
 
 
 def mean_over_classes(scores: Mapping[str, float]) -> dict[str, float]:
-    """`miou_pct` of the `iou_pct_CLASS` among some scores; nothing where there is none."""
+    """Average the `iou_pct_CLASS` scores to `miou_pct`. The result is empty if there are no such scores."""
     classes = [value for name, value in scores.items() if name.startswith("iou_pct_")]
     return {"miou_pct": fsum(classes) / len(classes)} if classes else {}
 
 
 def label_consistency(predicted1: Labels, predicted2: Labels, flow_gt: Flow, visible: Mask) -> Ratio:
-    """`temporal_consistency_pct` as a ratio, by the pixel nearest to where flow_gt leads."""
+    """Compute `temporal_consistency_pct` as a ratio, using the pixel nearest to each ground-truth target."""
     y, x = np.nonzero(visible & ~leaves_frame(flow_gt))
     target_x, target_y = np.rint(flow_gt[y, x] + np.stack([x, y], axis=-1)).astype(np.intp).T
     same = predicted1[y, x] == predicted2[target_y, target_x]
@@ -278,7 +297,7 @@ def label_consistency(predicted1: Labels, predicted2: Labels, flow_gt: Flow, vis
 
 
 def occlusion_overlap(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mask) -> dict[str, Ratio]:
-    """`occlusion_f1_pct` as ratios, of all pixels and by kind; no kind is known without valid flow."""
+    """Compute `occlusion_f1_pct` as ratios, overall and by kind of occlusion. The kind needs valid flow."""
     outside, found = leaves_frame(flow_gt), {}
     for kind, pixels in {
         ALL: occluded,
@@ -292,7 +311,7 @@ def occlusion_overlap(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mas
 
 
 def leaves_frame(flow: Flow) -> Mask:
-    """True where the flow leads outside the pixel centres of the image."""
+    """Return the mask of the pixels whose flow target lies outside the outermost pixel centers."""
     height, width = flow.shape[:2]
     x = flow[..., 0] + np.arange(width)
     y = flow[..., 1] + np.arange(height)[:, None]
@@ -301,7 +320,7 @@ def leaves_frame(flow: Flow) -> Mask:
 
 
 def pair_metrics(record: Record) -> dict[str, float]:
-    """The metrics of one pair by their flat names (`epe`, `epe_moving`, ...), non-empty strata only."""
+    """Return the metrics of one pair by name (`epe`, `epe_moving`, ...), without the empty strata."""
     return {
         metric_name(metric, stratum): value
         for stratum, sums in record.items()
@@ -311,10 +330,11 @@ def pair_metrics(record: Record) -> dict[str, float]:
 
 
 def pool(records: Sequence[Record]) -> dict[str, float]:
-    """The metrics of one pair or more: pooled over pixels, and where named so, the mean over pairs.
+    """Pool the records of one or more pairs over pixels. Metrics named `_image_mean` are averaged over pairs.
 
-    The same for any order of the pairs; names in the order all, STRATA, classes. A stratum without a valid
-    pixel in any pair has no metrics; a pair without one in a stratum does not count in its mean over pairs.
+    The result does not depend on the order of the pairs. It lists the metrics of all pixels first, then
+    STRATA, then the classes. A stratum without a valid pixel in any pair has no metrics. A pair without a
+    valid pixel in a stratum is left out of that stratum's mean over pairs.
     """
     flat: dict[str, float] = {}
     classes = [stratum for record in records for stratum in record]
@@ -332,19 +352,22 @@ def pool(records: Sequence[Record]) -> dict[str, float]:
 
 
 def metric_name(metric: str, stratum: str) -> str:
-    """The name in files and trackers: the metric alone, or with the stratum behind it."""
+    """Return a metric's name in files and trackers, with the stratum as a suffix unless it is ALL."""
     return metric if stratum == ALL else f"{metric}_{stratum}"
 
 
 def pixels_name(name: str) -> str:
-    """The column of per_sample.csv with the pixels below the line of a score of heads, by which it pools."""
+    """Return the column of per_sample.csv that holds the denominator by which a head's score is pooled."""
     return f"pixels_{name}"
 
 
 def split_metric_name(name: str) -> tuple[str, str]:
-    """The inverse of `metric_name`: `1px_speed_10_40` -> (`1px`, `speed_10_40`); `epe` -> (`epe`, `all`).
+    """Split a name into metric and stratum: `1px_speed_10_40` gives (`1px`, `speed_10_40`).
 
-    A name that begins with no metric of METRICS is a ValueError.
+    A name without a suffix has the stratum `all`.
+
+    Raises:
+        ValueError: The name does not start with a metric of METRICS.
     """
     for metric in sorted(METRICS, key=len, reverse=True):
         if f"{name}_".startswith(f"{metric}_"):
@@ -358,14 +381,14 @@ def _at(flow: Flow, valid: Mask) -> Float64[np.ndarray, "N 2"]:
 
 def _wauc_points(error: Float64[np.ndarray, " N"]) -> Int[np.ndarray, " N"]:
     level = np.ceil(20 * np.minimum(error, 5.5)).astype(np.intp)
-    # The product is rounded up even from a rounding error: ask the threshold below for itself.
+    # A rounding error in the product can raise the level by one, so check the threshold below directly.
     level -= error <= _WAUC_THRESHOLDS_PX[np.maximum(level - 1, 0)]
     points: Int[np.ndarray, " N"] = _WAUC_POINTS[level.clip(0)]
     return points
 
 
 def _scores(sums: Sums) -> dict[str, float]:
-    count = sums.valid or nan  # Nothing to divide by: every score is NaN.
+    count = sums.valid or nan  # Without a valid pixel, every score is NaN.
     return {
         "epe": sums.error_px / count,
         "1px": sums.below_1px / count,
@@ -380,7 +403,7 @@ def _scores(sums: Sums) -> dict[str, float]:
 
 
 def _add(parts: Iterable[Sums]) -> Sums:
-    # fsum rounds once, so that the order of the pairs can't show in the last digit.
+    # fsum rounds only once, so the order of the pairs cannot change the last digit.
     return _sums([fsum(column) for column in zip(*parts, strict=True)])
 
 

@@ -1,8 +1,9 @@
-"""The currency between rooms: what is read, what is trained on, what is predicted.
+"""Data types shared by datasets, models and losses: samples, batches and predictions.
 
-Conventions (docs/conventions.md says them in full): flow component 0 is u (right +), 1 is v (down +), in
-pixels of that array, from frame 1 to frame 2, on frame 1's grid; `valid` is bool and always there; invalid
-flow is stored as 0 and never read; labels are in the common taxonomy with 255 ignored; instance 0 is none.
+Flow is in pixels, from frame 1 to frame 2, on the grid of frame 1. Component 0 points right and component 1
+points down. `valid` is always present and bool. Invalid flow is stored as 0 and is never read. Labels use
+semraft's common classes, with 255 for ignored pixels. Instance id 0 means no instance. docs/conventions.md
+has the details.
 """
 
 import dataclasses
@@ -20,13 +21,13 @@ from jaxtyping import Bool, Float, Float32, Int32, Int64, UInt8
 from semraft.storage.records import DamagedFile as DamagedFile
 
 Image = UInt8[np.ndarray, "H W 3"]
-"""A frame, H W 3: RGB, uint8, 0 to 255."""
+"""An RGB image as a uint8 array (H, W, 3)."""
 Flow = Float32[np.ndarray, "H W 2"]
-"""Flow, H W 2: float32, in pixels, component 0 to the right, 1 down."""
+"""A flow in pixels as a float32 array (H, W, 2). Component 0 points right and component 1 points down."""
 Mask = Bool[np.ndarray, "H W"]
-"""One bool for each pixel, H W."""
+"""A bool array (H, W)."""
 Labels = UInt8[np.ndarray, "H W"]
-"""The class of each pixel, H W: uint8."""
+"""The class id of each pixel as a uint8 array (H, W)."""
 
 LabelTable = Literal[
     "label-ids",
@@ -41,11 +42,11 @@ LabelTable = Literal[
     "bdd100k-panoptic",
     "common-ids",
 ]
-"""Names of the tables by which label files are read (`data.taxonomy.LABEL_TABLES`)."""
+"""The names of the tables that map the values in label files to classes (`data.taxonomy.LABEL_TABLES`)."""
 
 
 class SourceClass(NamedTuple):
-    """A class of a data set: its id, name and colour (RGB) there, and its common id."""
+    """A class as a dataset defines it: its id, name and RGB color, and the common class that it maps to."""
 
     id: int
     name: str
@@ -54,46 +55,46 @@ class SourceClass(NamedTuple):
 
 
 class OwnTable(NamedTuple):
-    """A label table that a file of the user's describes, for label files of ids or of colours."""
+    """A label table that the user describes in a file, for label images of ids or of colors."""
 
     path: str
     classes: tuple[SourceClass, ...]
     by_color: bool
     stuff: tuple[int, ...] = ()
-    """Ids of classes whose pixels belong to no instance."""
+    """The ids of the classes that have no instances."""
     channel: str = ""
     """The color channel that holds the ids in RGB label files: `red`, `green` or `blue`."""
 
 
 AnyTable = LabelTable | OwnTable
-"""The label table of a data set: one of the public ones by name, or the user's own."""
+"""The label table of a dataset: the name of a built-in table, or a table that the user defines."""
 
 IGNORE_LABEL = 255
-"""The label that never counts, in arrays and tensors alike."""
+"""The label of pixels that losses and metrics ignore."""
 MAX_FLOW_PX = 400.0
-"""Ground truth at least so long is not trained on (RAFT's own limit)."""
+"""Ground truth of at least this length is not trained on, as in RAFT."""
 
 Item = TypeVar("Item")
 
 
 def spread(items: Sequence[Item], most: int) -> list[Item]:
-    """So many of the items, or all, evenly spread."""
+    """Select up to `most` evenly spaced items."""
     count = min(most, len(items))
     return [items[index * len(items) // count] for index in range(count)]
 
 
 def required(field: Item | None) -> Item:
-    """An optional field that was checked to be there, or that this data always has."""
+    """Return an optional field that is known to be present, without None in its type."""
     assert field is not None, "an optional field is missing; a loss term must list it in `needs` or `heads`"
     return field
 
 
 class WrongSize(DamagedFile):
-    """A file that is sound by itself, but whose height and width are not those of its pair."""
+    """A file that is valid by itself, but whose height and width differ from the rest of its pair."""
 
 
 class Window(NamedTuple):
-    """A part of a frame, in pixels of the frame."""
+    """A rectangle within a frame, in pixels."""
 
     top: int
     left: int
@@ -101,52 +102,52 @@ class Window(NamedTuple):
     width: int
 
     def of(self, array: np.ndarray) -> np.ndarray:
-        """The window's part of an array, not copied."""
+        """Return a view of the part of an array that lies inside the window."""
         return array[self.top : self.top + self.height, self.left : self.left + self.width]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class View:
-    """A part of a frame, scaled and perhaps mirrored, in pixels of the frame but for `size` (`ops.views`).
+    """A scaled and optionally flipped crop of a frame (`ops.crops`). Offsets are in pixels of the frame.
 
-    Without mirroring its pixel (i, j) is the frame's point (top + i / scale, left + j / scale).
+    Without flipping, pixel (i, j) of the view is the point (top + i / scale, left + j / scale) of the frame.
     """
 
     size: tuple[int, int]
-    """Its own height and width."""
+    """The height and width of the view, in pixels of the view."""
     top_px: float
     left_px: float
     scale: float
-    """Its pixels per pixel of the frame."""
+    """The number of view pixels per frame pixel."""
     upside_down: bool = False
     left_to_right: bool = False
 
 
 Choose = Callable[[tuple[int, int]], Window]
-"""Height and width of a frame -> the window of it that is wanted."""
+"""A function from the height and width of a frame to the window that is to be read."""
 
 
 class FramePart(NamedTuple):
-    """Part of every file of a pair that is to be read."""
+    """The window that is to be read from every file of a pair."""
 
     window: Window
     frame: tuple[int, int]
-    """Height and width that every file of the pair must have."""
+    """The height and width that every file of the pair must have."""
     measured: str
-    """Name of the file with this size."""
+    """The name of the file that `frame` was read from, for error messages."""
 
     def within(self, path: Path, size: tuple[int, int]) -> Window:
-        """The window, for a file of this height and width; as in `require_size`."""
+        """Return the window, after checking the size of a file with `require_size`."""
         require_size(path, size, self.frame, self.measured)
         return self.window
 
     def of(self, path: Path, array: np.ndarray) -> np.ndarray:
-        """The window of what a file holds, not copied; as in `require_size`."""
+        """Return a view of the window in a file's array, after checking its size with `require_size`."""
         return self.within(path, array.shape[:2]).of(array)
 
 
 def require_size(path: Path, size: tuple[int, int], frame: tuple[int, int], measured: str) -> None:
-    """Raises WrongSize for a file without a frame's height and width, which are those of `measured`."""
+    """Raise WrongSize if a file's size differs from `frame`, which is the size of the file `measured`."""
     (rows, columns), (height, width) = size, frame
     if (rows, columns) != (height, width):
         raise WrongSize(path, f"is {columns}x{rows} (width x height), but {measured} is {width}x{height}")
@@ -154,12 +155,16 @@ def require_size(path: Path, size: tuple[int, int], frame: tuple[int, int], meas
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowSample:
-    """One image pair and all that is known about it, as numpy arrays of one height and width.
+    """An image pair and its annotations, as NumPy arrays of one height and width.
 
-    `occluded1` is True where the point seen in frame 1 is not visible in frame 2: covered, or out of frame
-    (`occluded2`: the same from frame 2 to frame 1). `moving1` marks pixels of objects that move on their own.
-    `valid_noc` is KITTI's: valid and with the match inside frame 2. `sparse` ground truth must never be
-    interpolated. None: the data has none.
+    An optional field is None if the dataset does not have it.
+
+    Attributes:
+        sparse: Whether the ground truth is sparse, as from lidar. Sparse flow is never interpolated.
+        valid_noc: KITTI's mask of the valid pixels whose match lies inside frame 2.
+        occluded1: The pixels of frame 1 that are covered or outside the image in frame 2.
+        occluded2: The pixels of frame 2 that are not visible in frame 1.
+        moving1: The pixels of frame 1 that belong to independently moving objects.
     """
 
     id: str
@@ -182,7 +187,7 @@ class FlowSample:
     moving1: Mask | None = None
 
     def part(self, window: Window) -> "FlowSample":
-        """The window of every array, not copied; nothing is judged anew."""
+        """Crop every array to a window without copying. The occlusion masks are not updated."""
         parts: dict[str, Any] = {
             field.name: window.of(array)
             for field in dataclasses.fields(self)
@@ -192,12 +197,12 @@ class FlowSample:
 
 
 OPTIONAL_FIELDS = tuple(field.name for field in dataclasses.fields(FlowSample) if field.default is None)
-"""The fields of a sample or batch that may be None; a dataset's `provides` is a subset of these."""
+"""The fields of a sample or batch that may be None. A dataset's `provides` is a subset of them."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowBatch:
-    """Samples stacked as tensors. Images are RGB, float 0..255. A field is None if any sample lacks it."""
+    """Samples stacked as tensors. Images are float RGB in 0..255. A field is None if any sample lacks it."""
 
     ids: tuple[str, ...]
     image1: Float[torch.Tensor, "B 3 H W"]
@@ -219,7 +224,7 @@ class FlowBatch:
     )
 
     def trusted(self, max_flow_px: float = MAX_FLOW_PX) -> Bool[torch.Tensor, "B H W"]:
-        """`trusted_pixels` of the batch, computed once: losses, monitor and metrics share the mask."""
+        """Return the batch's `trusted_pixels`. The mask is cached, because losses and monitoring share it."""
         if max_flow_px not in self._trusted:
             self._trusted[max_flow_px] = trusted_pixels(self.flow, self.valid, max_flow_px)
         return self._trusted[max_flow_px]
@@ -246,20 +251,26 @@ def trusted_pixels(
     valid: Bool[torch.Tensor, "B H W"],
     max_flow_px: float = MAX_FLOW_PX,
 ) -> Bool[torch.Tensor, "B H W"]:
-    """The V of the definitions: valid in the file, finite, and shorter than `max_flow_px`."""
-    # A comparison with NaN or infinity is False, so this is also the test for finite.
+    """Return the mask of the pixels whose ground truth is valid, finite and shorter than `max_flow_px`."""
+    # The comparison is false for NaN and infinity, so it also checks that the flow is finite.
     return valid & (flow_gt.square().sum(dim=1) < max_flow_px**2)
 
 
 @dataclass(kw_only=True, slots=True)
 class Prediction:
-    """Output of a network for a pair. `flows` holds one full-resolution flow per refinement asked for.
+    """The output of a network for a batch of image pairs. All fields except `flows` are optional.
 
-    `features1`, `features2` are the 1/8 features that the correlation volume compares (unpadded size rounded
-    up to a multiple of 8), for the `matching` term. `occlusion` (logits, positive is occluded) and
-    `segmentation1`, `segmentation2` (class logits) are None where the network has no such head.
-    None unless a loss term asks for it: `backward_flow`, the last flow from frame 2 to frame 1, in pixels of
-    frame 2; `still`, the output for a frame and itself; `viewed`, the output for a view.
+    Attributes:
+        flows: One full-resolution flow per returned iteration, in pixels.
+        features1: The features of frame 1 that the correlation compares, at 1/8 of the size (rounded up). The
+            `matching` term reads them.
+        features2: The features of frame 2.
+        occlusion: The logits of an occlusion head. Positive means occluded.
+        segmentation1: The class logits of a segmentation head for frame 1.
+        segmentation2: The class logits for frame 2.
+        backward_flow: The final flow from frame 2 to frame 1. Training adds it if a loss term needs it.
+        still: The output for frame 1 paired with itself. Training adds it if a loss term needs it.
+        viewed: The output for a transformed crop. Training adds it if a loss term needs it.
     """
 
     flows: list[Float[torch.Tensor, "B 2 H W"]]
@@ -273,7 +284,7 @@ class Prediction:
     viewed: "Viewed | None" = None
 
     def detached(self) -> "Prediction":
-        """The same without the graph behind it, and without `still` and `viewed`."""
+        """Return a copy that is detached from the autograd graph, without `still` and `viewed`."""
         own: dict[str, Any] = {
             field.name: made.detach()
             for field in dataclasses.fields(self)
@@ -284,12 +295,12 @@ class Prediction:
 
     @property
     def flow(self) -> Float[torch.Tensor, "B 2 H W"]:
-        """The last refinement's flow, in pixels."""
+        """The flow of the last iteration, in pixels."""
         return self.flows[-1]
 
 
 class Viewed(NamedTuple):
-    """A view of a pair, and the flow that the network gives it after each refinement, in its own pixels."""
+    """A view of a pair and the network's flow for it at each iteration, in pixels of the view."""
 
     view: View
     flows: list[Float[torch.Tensor, "B 2 h w"]]
@@ -297,24 +308,28 @@ class Viewed(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Estimate:
-    """Output of a network for one pair as arrays: a `Prediction` decided. None: it has no such head."""
+    """A prediction for one pair as NumPy arrays, with class ids and a binary mask in place of logits.
+
+    The output of a head is None if the network does not have that head.
+    """
 
     flows: Sequence[Flow]
-    """After each refinement asked for, the last one being the prediction."""
+    """The flow of each requested iteration. The last one is the prediction."""
     errors_px: Sequence[float] | None = None
-    """Sums of the endpoint error over valid pixels after each refinement but the last, where they were taken
-    on the device; `flows` is the last one alone then."""
+    """The endpoint error summed over the valid pixels for each iteration except the last, if it was computed
+    on the device. `flows` then holds only the last flow."""
     backward_flow: Flow | None = None
-    """From frame 2 to frame 1, where it was asked for."""
+    """The flow from frame 2 to frame 1, if it was requested."""
     occluded1: Mask | None = None
     labels1: Labels | None = None
     labels2: Labels | None = None
 
 
 class Problem(NamedTuple):
-    """Reason why a pair can't be used: the pair, the file, and what is wrong with the file.
+    """The reason why a pair cannot be used: the pair, the file, and what is wrong with the file.
 
-    A misfit is truth that is not that of the pair's frames; copied are the frames of another pair.
+    The kind `misfit` means that the ground truth does not match the frames. The kind `copied` means that the
+    frames duplicate another pair.
     """
 
     pair_id: str
@@ -325,10 +340,11 @@ class Problem(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Pair:
-    """One pair before anything is opened: its id, its scene, its files by role (`image1`, `flow`, ...).
+    """An entry of a dataset's index: the id, the scene, and the files by role (`image1`, `flow`, ...).
 
-    `id` is unique within (dataset, split) and stable across machines; `scene` groups pairs that are not
-    independent of each other (a sequence), which is what a bootstrap resamples.
+    `id` must be unique within the split and the same on every machine. `scene` groups pairs that are not
+    independent, such as the pairs of one video. Confidence intervals and `--data.split` treat a scene as one
+    unit.
     """
 
     id: str
@@ -345,10 +361,11 @@ class Pair:
 
 @contextmanager
 def unreadable_is_damaged(pair: Pair) -> Iterator[None]:
-    """Turns the system's refusal to read a file of a pair into a damaged file, which may be skipped.
+    """Convert an OSError from reading a pair to DamagedFile, so that the pair can be skipped.
 
-    Deleted, no permission, a disk or network that fails. Not a lack of the process's own: it has no memory or
-    too many open files. Where the system does not name the file, it is the pair's first one.
+    This covers deleted files, missing permissions and failing disks or networks. Errors of the process itself
+    (out of memory, too many open files) are not converted. If the error names no file, the first file of the
+    pair is reported.
     """
     try:
         yield
@@ -360,36 +377,37 @@ def unreadable_is_damaged(pair: Pair) -> Iterator[None]:
 
 
 class Origin(NamedTuple):
-    """Identity of the files of a pair."""
+    """The identity of a pair's original files."""
 
     sizes: dict[str, int]
-    """Role -> bytes of its file."""
+    """The size in bytes of the file of each role."""
     image1_sha256: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowDataset:
-    """The usable pairs of one split, how to read one, and what could not be used."""
+    """One split of a dataset: its usable pairs, the function that reads a pair, and the unusable pairs."""
 
     name: str
     split: str
     pairs: tuple[Pair, ...]
     read: Callable[[Pair], FlowSample]
-    """Raises DamagedFile for a file that does not hold what it should."""
+    """The function that reads a pair. It raises DamagedFile for a corrupt file."""
     provides: frozenset[str] = frozenset()
-    """The optional fields (OPTIONAL_FIELDS) that every one of its samples has."""
+    """The optional fields of `FlowSample` that every sample has, such as "labels1"."""
     sparse: bool = False
     problems: tuple[Problem, ...] = ()
     read_window: Callable[[Pair, Choose], tuple[FlowSample, tuple[int, int]]] | None = None
-    """Implementation of `read_part` that does not read the whole pair, where there is one."""
+    """An optional implementation of `read_part` that avoids reading the whole pair."""
     hide: Callable[[FlowSample], FlowSample] | None = None
-    """Takes out of an augmented sample what the training is not to see; None: it sees all."""
+    """An optional function that removes from an augmented sample what training must not see."""
     origin: Callable[[Pair], Origin] | None = None
-    """Original files of a pair of a copied data set; None: these are the originals."""
+    """For a packed dataset, the function that identifies a pair's original files."""
     label_table: AnyTable | None = None
-    """The table by which its label files are read; None: it has none."""
+    """The table that maps the values in the label files to classes, or None if there are no label files."""
     reading: str = ""
-    """Classes and encodings that a user's tables give its files: with others it is another data set."""
+    """A description of the classes and encodings that the user's tables specify. It is part of the dataset's
+    fingerprint."""
 
     def __len__(self) -> int:
         return len(self.pairs)
@@ -399,12 +417,12 @@ class FlowDataset:
             return self.read(self.pairs[index])
 
     def read_part(self, pair: Pair, choose: Choose) -> tuple[FlowSample, tuple[int, int]]:
-        """The window that `choose` takes of a pair, as in `read`; and height and width of the whole frame.
+        """Read the window of a pair that `choose` selects. Also return the height and width of the frame.
 
-        Labels and values outside the window are not judged.
+        Labels and values outside the window may not be validated.
 
         Raises:
-            DamagedFile: As `read`, of what is read.
+            DamagedFile: The part that was read is corrupt.
         """
         with unreadable_is_damaged(pair):
             if self.read_window is not None:

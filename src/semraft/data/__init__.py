@@ -1,4 +1,4 @@
-"""Everything that can be trained and scored on, by name."""
+"""The datasets for training and evaluation, by name."""
 
 import functools
 import os
@@ -58,15 +58,14 @@ DATASETS: dict[str, Callable[..., FlowDataset]] = {
     "world": world_dataset.index,
     "shapes": shapes_scenes.index,
 }
-"""Name -> its index function, of root and split (those in MADE: of their configuration and split).
-
-The first line of the function's docstring describes the data set."""
+"""The index function of each dataset. It takes the root and the split, or for the datasets in MADE a
+configuration and the split. The first line of its docstring describes the dataset in listings."""
 
 
 WITH_IDS = ("viper", "kitti", "kitti-2012", "files")
-"""Data sets whose label files hold ids, which can be of several tables."""
+"""The datasets whose label files hold ids that can follow one of several label tables."""
 MADE = ("world", "shapes")
-"""Data sets without files: their scenes are made when they are read."""
+"""The synthetic datasets. They have no files, and render a scene when it is read."""
 
 
 def needs_root(name: str) -> bool:
@@ -83,14 +82,17 @@ def open_dataset(
     label_table: IdTable | None = None,
     may_be_empty: bool = False,
 ) -> FlowDataset:
-    """The pairs of a data set's split (`train` or `val`): their files exist and are not empty.
+    """Index the split `train` or `val` of a dataset. The files of the returned pairs exist and are not empty.
 
-    `root` is the data set's folder; `world` and `shapes` need none and are made by their configurations, or
-    by default ones. `label_table` is the table of the ids in label files, if not the data set's own.
+    Args:
+        root: The folder of the dataset. `world` and `shapes` need none.
+        world: The configuration of `world`.
+        shapes: The configuration of `shapes`. Default: `ShapesConfig()`.
+        label_table: The table of the ids in the label files, if it is not the dataset's usual one.
+        may_be_empty: Return a dataset without usable pairs instead of raising. `problems` lists the reasons.
 
     Raises:
-        ValueError: No such data set or split; none of its folders at the root; no usable pair, unless that
-            `may_be_empty`: `problems` has the reasons.
+        ValueError: The name or split is unknown, the root lacks the dataset's folders, or no pair is usable.
     """
     if name not in DATASETS:
         raise ValueError(describe_missing("dataset", name, (), list(DATASETS)))

@@ -1,8 +1,8 @@
-"""Random geometry and colour of a training pair, everything known about it kept true.
+"""Random geometric and color augmentation of a training pair, which keeps all annotations consistent.
 
-A window of the frame is cut at whole pixels and resized to the crop, so that only the pixels a crop needs are
-touched. Resizing is affine: the point x of the window is at (x + 1/2) f - 1/2 in the crop, f = crop / window
-being the realised factor that flow is multiplied with. Both frames go through the same window.
+A window is cut from the frame at whole pixels and resized to the crop, so only the pixels that the crop needs
+are processed. The point x of the window maps to (x + 1/2) f - 1/2 in the crop, where f = crop / window is
+also the factor that the flow is multiplied by. Both frames use the same window.
 """
 
 import dataclasses
@@ -18,17 +18,18 @@ from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import IGNORE_LABEL, FlowSample, Window, required
 
 BLEND_TOLERANCE_PX = 0.5
-"""Flow is interpolated only where that moves it less than this, in pixels of the frame, from its nearest
-neighbour's. Mean error in pixels of an analytic road with a box moving across it, enlarged by 1.15, inside a
-motion and beside the border of two: nearest neighbour 0.055 and 0.051; bilinear 0.0005 and 0.63 (flow that no
-object has); this rule 0.002 and 0.009, and the same within a tenth for tolerances from 0.25 to 1."""
+"""Flow is interpolated only where the result is within this many frame pixels of the nearest neighbor.
+
+On an analytic road with a moving box, enlarged by 1.15, the mean errors inside a motion and next to a motion
+boundary are 0.055 and 0.051 px for nearest-neighbor sampling, 0.0005 and 0.63 px for bilinear interpolation,
+and 0.002 and 0.009 px for this rule. They vary by less than 10% for tolerances from 0.25 to 1."""
 
 GREY = np.array([0.299, 0.587, 0.114])
-"""Shares of red, green and blue in a pixel's grey (ITU-R BT.601, as in torchvision)."""
+"""The weights of red, green and blue in a gray value (ITU-R BT.601, as in torchvision)."""
 
 
 class Colour(NamedTuple):
-    """A change of colour: factors of brightness, contrast and saturation, and a turn of the colour circle."""
+    """A color change: factors for brightness, contrast and saturation, and a hue shift in turns."""
 
     brightness: float
     contrast: float
@@ -37,7 +38,8 @@ class Colour(NamedTuple):
 
 
 Resize = Callable[[FlowSample, tuple[int, int]], FlowSample]
-"""Every array of a sample to height and width of a crop: `resize`, or one altered by an experiment."""
+"""A function that resizes every array of a sample to the crop. Experiments replace `resize` with their
+own."""
 
 
 def augment(
@@ -49,20 +51,24 @@ def augment(
     rng: np.random.Generator,
     resized: Resize,
 ) -> FlowSample:
-    """A random crop of the pair, resized, flipped and recoloured as `config` says; the sample is not changed.
+    """Return a randomly resized, flipped and recolored crop of a pair. The input sample is not modified.
 
-    Labels, instances and all masks come from the nearest pixel; flow too, interpolated where its neighbours
-    are valid and agree (`BLEND_TOLERANCE_PX`). Sparse ground truth is never interpolated: each measurement
-    moves to its nearest new pixel. The crop is the new frame: what leaves it is occluded, and not in
-    `valid_noc`. Boxes erased in frame 2 lose label, instance and backward flow, and occlude what moves there.
+    Labels, instances and masks use nearest-neighbor sampling. Flow is interpolated where its neighbors are
+    valid and agree (`BLEND_TOLERANCE_PX`), and uses the nearest neighbor elsewhere. Sparse ground truth is
+    never interpolated: each measurement moves to its nearest new pixel. Pixels that leave the crop are marked
+    as occluded and removed from `valid_noc`. Boxes that are erased in frame 2 lose their labels, instances
+    and backward flow, and occlude the pixels that move there.
 
-    Differs from RAFT's augmentor: the window lies at whole pixels of the frame, not of the resized frame; the
-    contrast's mean grey and the eraser's colour are the crop's, not the frame's.
+    Unlike in RAFT's augmentor, the window lies at whole pixels of the original frame rather than of the
+    resized frame. The mean gray for the contrast and the color of the eraser come from the crop rather than
+    the frame.
 
     Args:
-        part: The `window`, drawn by `draw_window`, of a pair whose height and width are `frame`.
-        crop: Height and width of the result in pixels. A frame too small for it is enlarged.
-        rng: All that is random is drawn from here: equal generators give equal results.
+        part: The part of a pair inside `window`.
+        frame: The height and width of the whole pair.
+        window: The window that `draw_window` returned.
+        crop: The height and width of the result in pixels. A frame that is too small is enlarged.
+        rng: The source of all randomness. Equal generators give equal results.
     """
     result = _hide_outside(resized(part, crop))
     if not config.enabled:
@@ -85,10 +91,10 @@ def augment(
 def draw_window(
     size: tuple[int, int], crop: tuple[int, int], config: AugmentConfig, rng: np.random.Generator
 ) -> Window:
-    """Draws how much of a frame of `size` (height, width) becomes the crop, and where it lies.
+    """Sample the size and position of the window that becomes the crop, in a frame of `size` (H, W).
 
-    As in RAFT: the scale is 2^U(min, max), stretched along each axis by a 2^U(-s, s) of its own, and raised
-    to what lets the crop fit in both directions.
+    As in RAFT, the scale is 2^U(min, max), and each axis is stretched by an independent 2^U(-s, s). The scale
+    is raised if the crop would not fit otherwise.
     """
     scale = np.ones(2)
     if config.enabled and rng.random() < config.scale_probability:
@@ -102,7 +108,7 @@ def draw_window(
 
 
 def resize(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
-    """Every array resized to `crop`, flow in pixels of the crop; nothing is judged anew."""
+    """Resize every array to `crop` and scale the flow accordingly. The occlusion masks are not updated."""
     height, width = sample.valid.shape
     changes: dict[str, Any] = {
         name: _resize(getattr(sample, name), crop, cv2.INTER_LINEAR) for name in ("image1", "image2")
@@ -130,10 +136,10 @@ def resize(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
 
 
 def erase(sample: FlowSample, erased: Bool[np.ndarray, "H W"]) -> FlowSample:
-    """Paints `erased` pixels of frame 2 with its mean colour, and marks as occluded the points behind them.
+    """Fill the `erased` pixels of frame 2 with its mean color, and update the annotations.
 
-    There frame 2 has no label, no instance and no backward flow any more, and what of frame 1 has its match
-    there (rounded to the nearest pixel) is occluded. Flow and labels of frame 1 stay true and stay.
+    The erased pixels lose their label, instance and backward flow. Pixels of frame 1 whose rounded match is
+    erased become occluded. The flow and labels of frame 1 remain correct and are kept.
     """
     if not erased.any():
         return sample
@@ -155,7 +161,7 @@ def erase(sample: FlowSample, erased: Bool[np.ndarray, "H W"]) -> FlowSample:
 
 
 def flip(sample: FlowSample, axis: int) -> FlowSample:
-    """Mirrors both frames: axis 1 swaps left and right and negates u, axis 0 swaps up and down, negates v."""
+    """Flip both frames horizontally (axis 1) or vertically (axis 0), and negate that flow component."""
     changes: dict[str, Any] = {}
     for field in dataclasses.fields(sample):
         array = getattr(sample, field.name)
@@ -167,11 +173,11 @@ def flip(sample: FlowSample, axis: int) -> FlowSample:
 
 
 def recolour(image: UInt8[np.ndarray, "H W 3"], colour: Colour) -> UInt8[np.ndarray, "H W 3"]:
-    """Changes brightness b, contrast c, saturation s, and hue.
+    """Change the brightness b, contrast c, saturation s and hue of an image.
 
-    x' = b (c (s x + (1 - s) grey(x)) + (1 - c) mean grey), torchvision's three adjustments, which give the
-    same in any order as long as nothing is clipped: one matrix, rounded and clipped once. Then the hue (in
-    256 steps of the circle) is turned at equal HSV saturation and value.
+    The result is b (c (s x + (1 - s) gray(x)) + (1 - c) mean gray). These are torchvision's three
+    adjustments, which commute as long as nothing is clipped. They are therefore applied as one matrix, with
+    one rounding and clipping. The hue is then rotated in HSV space, in steps of 1/256 of a turn.
     """
     brightness, contrast, saturation, hue_turns = colour
     linear = brightness * contrast * (saturation * np.eye(3) + (1 - saturation) * GREY)
@@ -181,7 +187,7 @@ def recolour(image: UInt8[np.ndarray, "H W 3"], colour: Colour) -> UInt8[np.ndar
     hue = np.uint8(round(hue_turns * 256) % 256)
     if hue:
         result = cv2.cvtColor(result, cv2.COLOR_RGB2HSV_FULL)
-        result[..., 0] += hue  # Wraps around, as the circle does.
+        result[..., 0] += hue  # uint8 wraps around, like the hue circle.
         result = cv2.cvtColor(result, cv2.COLOR_HSV2RGB_FULL)
     return np.asarray(result, np.uint8)
 
@@ -201,7 +207,7 @@ def _draw_boxes(
     sides_px: tuple[int, int],
     rng: np.random.Generator,
 ) -> Bool[np.ndarray, "H W"]:
-    """One or two boxes drawn over the whole frame, as RAFT does, seen through the window."""
+    """Sample one or two boxes in the whole frame, as RAFT does, and return their mask within the crop."""
     erased = np.zeros(crop, bool)
     origin, factor = np.array(window[:2]), np.array(crop) / window[2:]
     for _ in range(rng.integers(1, 3)):
@@ -215,7 +221,7 @@ def _draw_boxes(
 def _blend(
     flow: Float32[np.ndarray, "h w 2"], valid: Bool[np.ndarray, "h w"], nearest: Float32[np.ndarray, "H W 2"]
 ) -> Float32[np.ndarray, "H W 2"]:
-    """Bilinear flow where every pixel it comes from is valid and near the nearest one's, else the nearest."""
+    """Use bilinear flow where all source pixels are valid and it is close to `nearest`, else `nearest`."""
     crop = nearest.shape[:2]
     blend = _resize(flow, crop, cv2.INTER_LINEAR)
     invalid_share = _resize((~valid).astype(np.float32), crop, cv2.INTER_LINEAR)
@@ -228,9 +234,9 @@ def _blend(
 def _moved(
     valid: Bool[np.ndarray, "h w"], crop: tuple[int, int]
 ) -> tuple[tuple[Int64[np.ndarray, " N"], ...], tuple[Int64[np.ndarray, " N"], ...]]:
-    """Rows and columns of the measured pixels of a window, before and after it is resized.
+    """Return the rows and columns of a window's valid pixels before and after resizing.
 
-    Of several that meet in one pixel the nearest to its centre is kept, of equally near ones the first.
+    If several land on one pixel, the one nearest to its center is kept. Ties go to the first one.
     """
     source = np.stack(np.nonzero(valid), 1)
     place = (source + 0.5) * (np.array(crop) / valid.shape) - 0.5
@@ -242,7 +248,7 @@ def _moved(
 
 
 def _hide_outside(sample: FlowSample) -> FlowSample:
-    """Makes the crop the frame: what has its match outside is occluded and leaves `valid_noc`."""
+    """Mark the pixels whose match lies outside the crop as occluded, and remove them from `valid_noc`."""
     changes: dict[str, Any] = {}
     if sample.occluded1 is not None or sample.valid_noc is not None:
         stays = in_frame(*match_positions(sample.flow))
@@ -257,7 +263,7 @@ def _hide_outside(sample: FlowSample) -> FlowSample:
 
 
 def _as_one(flow: Float32[np.ndarray, "H W 2"]) -> Complex64[np.ndarray, "H W"]:
-    """The same memory as one number a pixel, u + iv, for speed: NumPy is slow along an axis of two."""
+    """View a flow as one complex number u + iv per pixel, because NumPy is slow along an axis of size 2."""
     return np.asarray(flow.view(np.complex64)[..., 0])
 
 
@@ -268,7 +274,7 @@ def _resize(
 
 
 def _as_bytes(function: Callable[[np.ndarray], np.ndarray], array: np.ndarray) -> np.ndarray:
-    """Applies an OpenCV function, which takes no bool, to any array."""
+    """Apply an OpenCV function to an array. Bool arrays, which OpenCV rejects, are viewed as uint8."""
     if array.dtype == bool:
         return np.asarray(function(array.view(np.uint8))).view(bool)
     return np.asarray(function(array))

@@ -1,8 +1,8 @@
-"""A batch as one block of bytes: from a loader process, through pinned memory, to the device.
+"""A batch as one block of bytes, for the transfer from a loader worker through pinned memory to the device.
 
-Fields keep the small types of their samples on the way: as float32 and int64 they are two and a half times
-the bytes, and a loader process, pinned memory and the bus are held up by every one. One block, because each
-tensor that comes from another process costs its receiver a connection, and a descriptor until it is freed.
+The fields keep the compact types of the samples during the transfer, because float32 and int64 would take 2.5
+times as many bytes. They share one block, because every tensor from another process costs the receiver a
+connection and a file descriptor.
 """
 
 from collections.abc import Collection, Sequence
@@ -18,7 +18,7 @@ from torch import Tensor
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, FlowSample
 
 ALIGNED_BYTES = 64
-"""Fields begin at multiples of it: a device reads no number across its own unit of memory."""
+"""Fields start at multiples of this size, because devices require aligned reads."""
 BYTES_PER_PIXEL = {
     **{"image1": 3, "image2": 3, "flow": 8, "valid": 1, "valid_noc": 1, "backward_flow": 8},
     **{"backward_valid": 1, "labels1": 1, "labels2": 1, "instances1": 4, "instances2": 4},
@@ -28,33 +28,33 @@ BYTES_PER_PIXEL = {
 
 
 class Place(NamedTuple):
-    """The place of a field in a block."""
+    """The position, shape and type of a field in a block."""
 
     first_byte: int
     shape: tuple[int, ...]
     dtype: torch.dtype
 
     def of(self, content: UInt8[Tensor, " N"]) -> Tensor:
-        """The field, not copied."""
+        """Return the field as a view of the block's content."""
         size = prod(self.shape) * self.dtype.itemsize
         return content[self.first_byte : self.first_byte + size].view(self.dtype).view(self.shape)
 
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """Samples of one size, stacked field by field in their own types, channels last."""
+    """Samples of one size, stacked field by field in their original types with the channels last."""
 
     ids: tuple[str, ...]
     content: UInt8[Tensor, " N"]
     places: dict[str, Place]
-    """Field -> where it lies; a field that is not asked for, or that any sample lacks, is not there."""
+    """The position of each field. A field is omitted if it was not requested or if any sample lacks it."""
 
     def pin_memory(self) -> "Block":
-        """The same in page-locked memory. DataLoader calls it, in a thread of the training process."""
+        """Return the block in page-locked memory. DataLoader calls this in its pinning thread."""
         return replace(self, content=self.content.pin_memory())
 
     def on(self, device: torch.device) -> FlowBatch:
-        """The batch on a device: channels first and float32, or int64, or bool; converted there."""
+        """Copy the block to a device, and convert it there to float32, int64 and bool, channels first."""
         content, fields = self.content.to(device, non_blocking=is_pinned_for(device)), dict[str, Any]()
         for name, place in self.places.items():
             field = place.of(content)
@@ -67,7 +67,7 @@ class Block:
 
 
 def is_pinned_for(device: torch.device) -> bool:
-    """True where batches wait in page-locked memory, which CUDA copies from while it computes."""
+    """Return whether batches for a device use page-locked memory, which CUDA can copy while it computes."""
     return device.type == "cuda"
 
 
@@ -78,7 +78,7 @@ def block_bytes(samples: int, size: tuple[int, int], optional: Collection[str]) 
 
 
 def block_of(samples: Sequence[FlowSample], optional: Collection[str] = OPTIONAL_FIELDS) -> Block:
-    """Stacks samples of one size; of the optional fields those that are named."""
+    """Stack samples of one size into a block, including only the `optional` fields that are named."""
     places, end = dict[str, Place](), 0
     for name in ("image1", "image2", "flow", "valid", *optional):
         arrays = [getattr(sample, name) for sample in samples]

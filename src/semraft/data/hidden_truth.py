@@ -1,4 +1,4 @@
-"""Hidden flow truth: a data set as if it had none in places, for studies of learning from labels alone."""
+"""Removal of ground-truth flow from a dataset, for studies of what a network learns from labels only."""
 
 import dataclasses
 from collections.abc import Collection
@@ -19,15 +19,20 @@ def hide_truth(
     draw_seed: int,
     no_truth_in: Collection[str] = (),
 ) -> FlowDataset:
-    """The data set for a training without the flow truth of moving objects (`static`), of all but a part of
-    its pairs, and of the conditions `no_truth_in`.
+    """Return a training dataset with part of its ground-truth flow removed.
 
-    Pictures, labels and occlusion stay as they are. So truth is taken out of augmented samples alone
-    (`FlowDataset.hide`): by it augmentation knows what leaves the crop. No data set marks what moves in frame
-    2: where anything is hidden, backward flow is left out.
+    Images, labels and occlusion are unchanged. The flow is removed after augmentation (`FlowDataset.hide`),
+    because the augmentation needs it to find the pixels that leave the crop. If anything is removed, the
+    backward flow is dropped too, because no dataset marks the moving objects of frame 2.
+
+    Args:
+        truth: "static" removes the ground truth of moving objects.
+        truth_frac: The fraction of the pairs that keep their ground truth.
+        draw_seed: The seed that selects these pairs.
+        no_truth_in: The conditions, such as "night", whose pairs lose their ground truth.
 
     Raises:
-        ValueError: `static`, and the data set does not mark moving objects.
+        ValueError: `truth` is "static" and the dataset does not mark moving objects.
     """
     if truth == "all" and truth_frac == 1 and not no_truth_in:
         return dataset
@@ -41,16 +46,17 @@ def hide_truth(
     with_truth = {pair.id for pair in drawn if condition_of(pair.id) not in no_truth_in}
     return dataclasses.replace(
         dataset,
-        # A function of the module, no closure: a loader process that is spawned gets it pickled.
+        # A partial rather than a closure, because spawned loader workers receive it pickled.
         hide=partial(_without_truth, with_truth, truth),
         provides=dataset.provides - {"backward_flow", "backward_valid"},
     )
 
 
 def pictures_only(dataset: FlowDataset) -> FlowDataset:
-    """The data set for a training on its pictures alone: no valid flow, no occlusion, every label ignored.
+    """Return a training dataset with images only: no valid flow, no occlusion, and all labels ignored.
 
-    It has labels even if its files have none, so that the other sets of a mixture keep theirs.
+    It provides label fields even if it has no label files, so that the other datasets of a mixture keep their
+    labels.
     """
     return dataclasses.replace(dataset, hide=_pictures_of, provides=frozenset({"labels1", "labels2"}))
 
@@ -71,7 +77,7 @@ def _pictures_of(sample: FlowSample) -> FlowSample:
 
 
 def _without_truth(with_truth: set[str], truth: Literal["all", "static"], sample: FlowSample) -> FlowSample:
-    """A sample with the flow truth that it may keep: none, all, or that of what stands; none backwards."""
+    """Keep all, none or only the static part of a sample's ground-truth flow, and drop its backward flow."""
     known = np.full_like(sample.valid, sample.id in with_truth)
     if truth == "static":
         known &= ~required(sample.moving1)

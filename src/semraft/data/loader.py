@@ -1,8 +1,8 @@
-"""Training batches from a list of data sets, and validation draws.
+"""Loading of training batches from a mixture of datasets, and selection of validation subsets.
 
-Every training sample is a function of (seed, sample number): its pair, its crop, its colours. Step s of a run
-uses the numbers s * batch ... s * batch + batch - 1, so neither the workers, nor a resume, nor the number of
-processes changes what is trained on. No random state is kept anywhere.
+The pair, crop and colors of a training sample depend only on the seed and the sample number. Step s uses the
+numbers from s * batch to (s + 1) * batch - 1. The training data therefore does not depend on the number of
+workers or processes, or on resuming, and no random state needs to be saved.
 """
 
 import dataclasses
@@ -38,13 +38,13 @@ from semraft.storage.user_code import PluginError
 
 CPU = torch.device("cpu")
 WORLD_MEMORY_MB = 4000.0
-"""Scenes of the procedural world are made once and kept, up to this size."""
+"""The size of the cache for rendered scenes of the dataset `world`."""
 ATTEMPTS = 20
-"""Pairs tried for one sample before damaged files are taken for the rule rather than the exception."""
+"""The number of pairs that are tried for one sample before corrupt files stop the run."""
 
 
 class Skipped(TypedDict):
-    """A damaged pair that a training sample should have come from: a line of the run's skipped.jsonl."""
+    """A line of skipped.jsonl: a corrupt pair that was replaced in a training sample."""
 
     sample_number: int
     dataset: str
@@ -54,14 +54,14 @@ class Skipped(TypedDict):
 
 
 class TrainingSample(NamedTuple):
-    """A sample, and the damaged pairs passed over for it."""
+    """A sample, and the corrupt pairs that were skipped while loading it."""
 
     sample: FlowSample
     skipped: tuple[Skipped, ...]
 
 
 class TrainingBatch(NamedTuple):
-    """A batch, and the damaged pairs passed over for it."""
+    """A batch, and the corrupt pairs that were skipped while loading it."""
 
     batch: FlowBatch
     skipped: tuple[Skipped, ...]
@@ -75,13 +75,13 @@ def training_sample(
     config: DataConfig,
     resized: Resize = resize,
 ) -> TrainingSample:
-    """Training sample `number` of a run with `seed`, read and augmented.
+    """Read and augment training sample `number` of a run with `seed`.
 
-    With `config.damaged == "skip"` a damaged pair is replaced by another of the same data set, drawn from
-    (seed, number, attempt), and named in the result.
+    If `config.damaged` is "skip", a corrupt pair is listed in the result and replaced by another pair of the
+    same dataset. The replacement depends only on the seed, the sample number and the attempt.
 
     Raises:
-        DamagedFile: With "refuse", a damaged pair; with "skip", the last of `ATTEMPTS` that all were.
+        DamagedFile: A pair is corrupt and `config.damaged` is "refuse", or `ATTEMPTS` pairs in a row are.
     """
     which, pair = sample_address(number, seed, [len(dataset) for dataset in datasets], weights)
     dataset = datasets[which]
@@ -106,7 +106,7 @@ def training_sample(
 def _augmented(
     dataset: FlowDataset, pair: Pair, config: DataConfig, generator: np.random.Generator, resized: Resize
 ) -> FlowSample:
-    """`augment` of the pair, of which only what becomes the crop is read."""
+    """Read only the window of a pair that becomes the crop, and augment it."""
     drawn: list[Window] = []
 
     def choose(frame: tuple[int, int]) -> Window:
@@ -136,18 +136,19 @@ def training_batches(
     device: torch.device = CPU,
     resized: Resize = resize,
 ) -> Generator[TrainingBatch, None, None]:
-    """The batches of steps `first_step` ... `optim.steps` - 1, loaded ahead by `config.workers` processes.
+    """Return the batches from `first_step` to the last step, prefetched by `config.workers` processes.
 
     Args:
-        config: With a number of workers, not `auto`.
-        first_step: 0, or the number of steps that a resumed run has done.
-        rank: This process of `processes`, which gets its contiguous part of every batch of `optim.batch`.
-        device: Where the batches' tensors are.
-        resized: Resizes a sample to the crop.
+        config: The data configuration, with `workers` resolved to a number.
+        first_step: 0, or the number of steps that a resumed run has completed.
+        rank: The index of this process among `processes`. It gets a contiguous part of every batch.
+        device: The device of the returned tensors.
+        resized: The function that resizes a sample to the crop.
 
     Raises:
-        ValueError: A batch that the processes can't share evenly, an empty data set, or a weight too small.
-        DamagedFile: As in `training_sample`; the same one whether workers load or not.
+        ValueError: The batch size is not a multiple of the number of processes, a dataset is empty, or a
+            mixture weight is too small.
+        DamagedFile: See `training_sample`. The error is the same with and without workers.
         ChildProcessError: A worker was killed.
     """
     assert config.workers != "auto"
@@ -171,7 +172,8 @@ def training_batches(
         num_workers=usable_workers(datasets, config, share),
         worker_init_fn=_start_worker,
         pin_memory=is_pinned_for(device),
-        generator=torch.Generator(),  # DataLoader draws a seed for its workers: not from the global one.
+        # Keeps DataLoader from drawing its workers' seed from the global generator.
+        generator=torch.Generator(),
     )
     return _on_their_way(loader, device)
 
@@ -189,25 +191,25 @@ def _common_fields(datasets: Sequence[FlowDataset]) -> tuple[str, ...]:
 
 
 class _Loaded(NamedTuple):
-    """One process's part of a batch as a worker sends it, and the damaged pairs passed over for it."""
+    """The part of a batch that a worker sends to one process, and the corrupt pairs that were skipped."""
 
     block: Block
     skipped: Sequence[Skipped]
 
 
 _Result = _Loaded | DamagedFile | PluginError | OSError
-"""Result of a worker for a step. An error is a value: DataLoader would raise another, with a traceback."""
+"""A worker's result for one step. Errors are returned, because DataLoader would add a traceback to them."""
 
 
 @dataclasses.dataclass(frozen=True)
 class _Steps(Dataset[_Result]):
-    """One process's part of the batch of each step."""
+    """A dataset whose item s is this process's part of the batch of step s."""
 
     sample: Callable[[int], TrainingSample]
     batch: int
     part: range
     optional: tuple[str, ...]
-    """The optional fields that a batch has."""
+    """The optional fields that are included in a batch."""
 
     def __getitem__(self, step: int) -> _Result:
         try:
@@ -233,7 +235,7 @@ def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[
     before = signal.getsignal(signal.SIGCHLD) if hasattr(signal, "SIGCHLD") else None  # Not on Windows.
     batches: Any = iter(loader)
     if before is not None and threading.current_thread() is threading.main_thread():
-        # DataLoader's own handler would raise in the midst of a step, wherever a worker's death is heard of.
+        # DataLoader's handler would raise an exception in the middle of a step when a worker dies.
         signal.signal(signal.SIGCHLD, before)
     try:
         while (loaded := _next_loaded(batches)) is not None:
@@ -242,17 +244,17 @@ def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[
             yield TrainingBatch(loaded.block.on(device), tuple(loaded.skipped))
     finally:
         if hasattr(batches, "_shutdown_workers"):
-            # Not left to the garbage collector: an error's traceback keeps the iterator, and Python would
-            # wait for ever at its end for workers that SIGTERM does not end.
+            # Shut down explicitly. A traceback can keep the iterator alive, and Python would then wait
+            # forever at exit for workers that ignore SIGTERM.
             batches._shutdown_workers()
 
 
 def _next_loaded(batches: Iterator[_Result]) -> _Result | None:
-    """The next batch or the error in it, None after the last; a worker's death is an error too."""
+    """Return the next batch or its error, or None after the last batch. A dead worker is also an error."""
     try:
         return next(batches, None)
     except (RuntimeError, OSError, EOFError) as error:
-        # DataLoader's own error, or that of the socket which a batch comes by: errors of reading are values.
+        # This error comes from DataLoader or from its socket, because read errors are returned as values.
         workers = getattr(batches, "_workers", ())
         if isinstance(error, RuntimeError) and all(worker.is_alive() for worker in workers):
             raise
@@ -263,21 +265,23 @@ def _next_loaded(batches: Iterator[_Result]) -> _Result | None:
 
 
 def _start_worker(worker: int) -> None:
-    # One core each. Not 1: a forked OpenCV would wait for ever for the threads that its parent had.
+    # Use one core per worker. With the value 1, a forked OpenCV would wait forever for its parent's threads.
     cv2.setNumThreads(0)
-    # Ctrl-C, torchrun and SLURM signal the workers too: the training stops when it has saved, and ends them.
+    # Ctrl-C, torchrun and SLURM also signal the workers. The training process saves first and then stops
+    # them.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
 
 
 def validation_draw(dataset: FlowDataset, pairs: int, draw_seed: int) -> tuple[int, ...]:
-    """Indices of `pairs` pairs drawn at random, all if there are no more, in the order of their ids.
+    """Select a fixed random subset of at most `pairs` pairs, and return their indices in the order of ids.
 
-    Those whose SHA-256 of seed and id is smallest: the same in every run, on every machine and with every
-    NumPy, whatever order the pairs are listed in; a pair that one machine lacks changes one place only.
+    The subset consists of the pairs with the smallest SHA-256 of seed and id. It is therefore the same on
+    every machine, with every NumPy version and for any order of the pairs. A pair that is missing on one
+    machine changes only one element.
 
     Raises:
-        ValueError: Fewer than 1 pair asked for.
+        ValueError: `pairs` is below 1.
     """
     if pairs < 1:
         raise ValueError(f"pairs to draw from {dataset.name}: expected 1 or more, got {pairs}")
@@ -288,22 +292,22 @@ def validation_draw(dataset: FlowDataset, pairs: int, draw_seed: int) -> tuple[i
 
 
 def limit_pairs(dataset: FlowDataset, pairs: int, draw_seed: int) -> FlowDataset:
-    """The data set of `pairs` pairs only, those of `validation_draw`."""
+    """Restrict a dataset to the `pairs` pairs that `validation_draw` selects."""
     kept = validation_draw(dataset, pairs, draw_seed)
     return dataclasses.replace(dataset, pairs=tuple(dataset.pairs[index] for index in kept))
 
 
 def keep_in_memory(dataset: FlowDataset, max_mb: float) -> FlowDataset:
-    """The data set with samples read once and kept, until they take `max_mb` (10^6 bytes).
+    """Return a dataset that caches the samples it reads, up to `max_mb` megabytes (10^6 bytes).
 
-    Every loader process keeps its own, so that the memory is up to `max_mb` for each worker.
+    Each loader worker has a separate cache of that size.
     """
     return dataclasses.replace(dataset, read=_KeptInMemory(dataset.read, max_mb), read_window=None)
 
 
 @dataclasses.dataclass(slots=True)
 class _KeptInMemory:
-    """A data set's `read` with a memory. No closure: a loader process that is spawned gets it pickled."""
+    """A caching `read` function. It is a class, because spawned loader workers receive it pickled."""
 
     read: Callable[[Pair], FlowSample]
     max_mb: float

@@ -1,6 +1,6 @@
-"""Order of training samples: the shares of data sets in a mixture, and the order of their pairs.
+"""The order of the training samples: which dataset of a mixture and which of its pairs each one uses.
 
-Sample number n of a run is a function of its seed and n; nothing is drawn one after another.
+Sample n depends only on the run's seed and on n, so samples can be computed in any order.
 """
 
 from collections.abc import Sequence
@@ -10,26 +10,26 @@ import numpy as np
 from jaxtyping import Int64
 
 BLOCK = 100
-"""Samples over which the shares of a mixture are exact."""
-# The last number of a seed, so that no two kinds of draw share a generator. A sample's own generator has the
-# seed (seed, sample number), which NumPy pads with zeros.
+"""The number of consecutive samples within which the proportions of a mixture are exact."""
+# These values end a seed sequence, so that each kind of random choice has a separate generator. The generator
+# of a sample is seeded with (seed, sample number), which NumPy pads with zeros.
 PAIR_ORDER, MIXTURE_ORDER, REPLACEMENT = 1, 2, 3
 
 
 def sample_address(
     number: int, seed: int, lengths: Sequence[int], weights: Sequence[float]
 ) -> tuple[int, int]:
-    """Which data set, and which pair of it, training sample `number` comes from.
+    """Return the index of the dataset and the index of the pair for training sample `number`.
 
-    Of every `BLOCK` samples each data set gives its exact share (largest remainder), in random order; the
-    pairs of a data set are all used once, in random order, before any is used again.
+    Every `BLOCK` samples contain each dataset in its exact proportion (largest remainder method), in random
+    order. All pairs of a dataset are used once, in random order, before any pair is repeated.
 
     Args:
-        lengths: Number of pairs of each data set.
-        weights: Share of each, in any unit.
+        lengths: The number of pairs of each dataset.
+        weights: The relative weight of each dataset.
 
     Raises:
-        ValueError: A weight too small for one sample in a block.
+        ValueError: A weight is too small to give one sample per block.
     """
     block, place = divmod(number, BLOCK)
     order = _block_order(seed, block, block_shares(tuple(weights)))
@@ -40,10 +40,10 @@ def sample_address(
 
 
 def block_shares(weights: tuple[float, ...]) -> tuple[int, ...]:
-    """Samples of each data set in a block: rounded down, the rest to the largest remainders.
+    """Divide the samples of a block among the datasets by the largest remainder method.
 
     Raises:
-        ValueError: A weight that comes out at no sample at all.
+        ValueError: A weight is too small to give one sample.
     """
     exact = BLOCK * np.array(weights) / np.sum(weights)
     shares = np.floor(exact).astype(int)

@@ -1,4 +1,4 @@
-"""Requirements of a run on its data: usable files, the right label table, labels for the network."""
+"""Checks of a run's data: usable files, the right label table, and the labels that the network needs."""
 
 from collections.abc import Iterable
 
@@ -8,13 +8,13 @@ from semraft.sample import DamagedFile, FlowDataset
 
 
 def refuse_problems(dataset: FlowDataset, damaged: str, missing: str, prefix: str = "--") -> None:
-    """Refuses a data set with damaged or missing files, unless they may be skipped.
+    """Raise an error if a dataset has corrupt or missing files that may not be skipped.
 
-    `damaged` and `missing` are "refuse" or "skip", chosen by the options `prefix`damaged and `prefix`missing.
-    Missing files are normal in VIPER, where the partner of some frames was never published.
+    `damaged` and `missing` are "refuse" or "skip". `prefix` is the start of their options in the message.
+    Missing files are normal in VIPER, where the second frame of some pairs was never published.
 
     Raises:
-        DamagedFile: The first of them, with their number and the option that skips them.
+        DamagedFile: The message names the first such file, their number, and the option that skips them.
     """
     for is_missing, choice, option in ((False, damaged, "damaged"), (True, missing, "missing")):
         bad = [problem for problem in dataset.problems if (problem.kind == "missing") is is_missing]
@@ -27,26 +27,26 @@ def refuse_problems(dataset: FlowDataset, damaged: str, missing: str, prefix: st
 
 
 def doubtful_table(dataset: FlowDataset) -> str:
-    """A line about label files that clearly hold the ids of another table than they are read by, or ""."""
+    """Return a warning if the label files clearly follow another label table, or else an empty string."""
     line = contradiction(count_ids(label_files(dataset)), dataset.label_table)
     return line and f"{dataset.name} {dataset.split}: {line}"
 
 
 def refuse_doubtful_table(dataset: FlowDataset) -> None:
-    """Refuses label files that clearly hold the ids of another table than they are read by.
+    """Raise an error if the label files clearly follow another label table than the one in use.
 
     Raises:
-        ValueError: One line: what they hold, an example, and the option that reads them so.
+        ValueError: The message names the likely table, an example, and the option that selects the table.
     """
     if line := doubtful_table(dataset):
         raise ValueError(line)
 
 
 def require_labels(conditioning: Conditioning, datasets: Iterable[FlowDataset]) -> None:
-    """Refuses data without labels for a network that is conditioned on true labels.
+    """Check that the datasets have labels if the network is conditioned on ground-truth labels.
 
     Raises:
-        ValueError: One line: the data set, and what it lacks.
+        ValueError: A dataset lacks labels.
     """
     for dataset in datasets:
         missing = [name for name in ("labels1", "labels2") if name not in dataset.provides]

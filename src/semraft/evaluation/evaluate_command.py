@@ -118,7 +118,7 @@ def score_network(
 
 
 def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
-    """Return the sorted `data.draw_seed` values of the checkpoints' runs, or the default if there is no run."""
+    """Return the sorted `data.draw_seed` values of the checkpoints' runs, or else the default."""
     files = (Path(checkpoint).absolute() for checkpoint in checkpoints)
     runs = [(file if file.is_dir() else file.parent.parent) / CONFIG for file in files if file.exists()]
     default = DataConfig().draw_seed
