@@ -103,17 +103,19 @@ def open_dataset(
         return index(world if name == "world" else shapes or ShapesConfig(), split)
     root = None if root is None else Path(root).expanduser()
     if root is None and needs_root(name):
-        raise ValueError(f"{name}: no root given, the folder that the data set was unpacked into")
+        raise ValueError(f"{name}: no root given: pass the folder that the dataset was unpacked into")
     if root is not None and not root.is_dir():
-        raise ValueError(f"{name}: the root {root} is no folder")
+        raise ValueError(f"{name}: the root {root} is not a folder")
     if root is not None and packed.is_pack(root):
         if label_table:
-            raise ValueError(f"{root} is a pack, which holds common classes: choose the table when packing")
+            raise ValueError(
+                f"{root} is a packed dataset with mapped labels: pass the label table to `semraft data pack`"
+            )
         dataset = packed.index(name, root, split)
     else:
         dataset = index(root, split, *([label_table] if label_table and name in WITH_IDS else []))
     if not dataset.pairs and not may_be_empty:
-        why = "its folders are there, but hold no file with the name of a first frame or flow"
+        why = "its folders exist, but no file is named like a first frame or a flow"
         if dataset.problems:
             examples = ", ".join(f"{bad.path} ({bad.kind})" for bad in dataset.problems[:3])
             why = f"{len(dataset.problems)} files are missing or empty, for example {examples}"

@@ -38,8 +38,8 @@ def hide_truth(
         return dataset
     if truth == "static" and "moving1" not in dataset.provides:
         raise ValueError(
-            f"--data.truth static: data set {dataset.name!r} does not mark moving objects: train on world or "
-            f"virtual-kitti, which do"
+            f"--data.truth static: dataset {dataset.name!r} does not mark moving objects: train on world or "
+            "virtual-kitti"
         )
     pairs = round(truth_frac * len(dataset))
     drawn = limit_pairs(dataset, pairs, draw_seed).pairs if pairs else ()

@@ -114,7 +114,7 @@ def _augmented(
             raise WrongSize(
                 pair.files.get("image1", Path(pair.id)),
                 f"is {frame[1]}x{frame[0]} (width x height), smaller than the crop of {config.crop[1]}x"
-                f"{config.crop[0]}: take a smaller --data.crop, or --data.small-frames enlarge",
+                f"{config.crop[0]}: use a smaller --data.crop, or --data.small-frames enlarge",
             )
         drawn.append(draw_window(frame, config.crop, config.augment, generator))
         return drawn[-1]
@@ -154,7 +154,7 @@ def training_batches(
     assert config.workers != "auto"
     if optim.batch % processes:
         raise ValueError(
-            f"batch {optim.batch} can't be shared by {processes} processes: take a multiple of it"
+            f"batch {optim.batch} cannot be divided among {processes} processes: use a multiple of {processes}"
         )
     for dataset in datasets:
         if not len(dataset):

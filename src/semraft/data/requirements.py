@@ -22,7 +22,7 @@ def refuse_problems(dataset: FlowDataset, damaged: str, missing: str, prefix: st
             raise DamagedFile(
                 bad[0].path,
                 f"{bad[0].kind} {bad[0].detail} ({len(bad)} such files in {dataset.name} {dataset.split}): "
-                f"`semraft data check` names them, {prefix}{option} skip leaves their pairs out",
+                f"`semraft data check` lists them, and {prefix}{option} skip skips their pairs",
             )
 
 
@@ -52,7 +52,7 @@ def require_labels(conditioning: Conditioning, datasets: Iterable[FlowDataset]) 
         missing = [name for name in ("labels1", "labels2") if name not in dataset.provides]
         if conditioning == "truth" and missing:
             raise ValueError(
-                f"a network conditioned on true labels needs {' and '.join(missing)}, which data set "
+                f"a network conditioned on true labels needs {' and '.join(missing)}, which dataset "
                 f"{dataset.name!r} ({dataset.split}) does not have: leave it out, or train with "
                 f"--model.conditioning decoder"
             )

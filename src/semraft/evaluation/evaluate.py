@@ -277,7 +277,7 @@ class _Score(NamedTuple):
 def head_scores(
     sample: FlowSample, found: Estimate, masks: Mapping[str, Bool[np.ndarray, "H W"]]
 ) -> dict[str, Ratio]:
-    """Score the heads for which the sample has ground truth. Derived occlusion is not used as ground truth."""
+    """Score the heads for which the sample has ground truth. Derived occlusion does not count."""
     scores: dict[str, Ratio] = {}
     frames = ((found.labels1, sample.labels1), (found.labels2, sample.labels2))
     if known := [(own, true) for own, true in frames if own is not None and true is not None]:
@@ -339,7 +339,7 @@ def _pool(scores: Sequence[_Score]) -> dict[str, float]:
 def readable(
     dataset: FlowDataset, indices: Sequence[int], damaged: Literal["refuse", "skip"], skipped: list[Problem]
 ) -> Iterator[FlowSample]:
-    """Yield the samples in order, reading ahead. A corrupt sample raises an error or is added to `skipped`."""
+    """Yield the samples in order, reading ahead. A corrupt sample raises or is added to `skipped`."""
 
     def read(index: int) -> FlowSample | Problem:
         try:

@@ -66,8 +66,8 @@ def score(
     if held_out:
         if len(draw_seeds) > 1:
             raise ValueError(
-                f"--held-out: these runs held out other pairs each, by --data.draw-seed "
-                f"{' and '.join(map(str, draw_seeds))}: score them one by one"
+                f"--held-out: these runs held out different pairs (--data.draw-seed "
+                f"{' and '.join(map(str, draw_seeds))}): evaluate them separately"
             )
         dataset = part_of_split(dataset, held_out, draw_seeds[0], "val")
     if dataset_name == "world" and len(checkpoints) > 1:
@@ -131,11 +131,11 @@ def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, star
     own = model.validation_updates, model.validation_precision
     if (num_updates, precision, start, finish) == (*own, model.validation_start, model.validation_finish):
         return ""
-    first = "" if start == model.validation_start else f" from a first flow that is {start}"
+    first = "" if start == model.validation_start else f" and --start {start}"
     last = "" if finish == model.validation_finish else f" and --finish {finish}"
     return (
-        f"scored with {num_updates} refinements{first}{last} in {precision}; its own validation takes "
-        f"{model.validation_updates} in {model.validation_precision} and gives other numbers"
+        f"scored with {num_updates} iterations{first}{last} in {precision}; its validation uses "
+        f"{model.validation_updates} in {model.validation_precision} and gives different numbers"
     )
 
 
@@ -164,15 +164,17 @@ def table(evaluations: dict[str, Evaluation]) -> str:
         if of.unlike_validation:
             lines.append(f"! {name}: {of.unlike_validation}")
         if missing := int(of.metrics["non_finite"]):
-            lines.append(f"! {name}: {missing} pixels with truth have no flow: an infinite error each")
+            lines.append(
+                f"! {name}: {missing} valid pixels have no finite flow and count as an infinite error"
+            )
     fused = [name for name, of in evaluations.items() if of.finish == "fused"]
     if fused and len(evaluations) > 1:
         lines.append(
-            f"! {' and '.join(fused)}: the network's flow fused with a classical one (DIS); --start zero "
-            "--finish none scores it alone"
+            f"! {' and '.join(fused)}: the network's flow is fused with a classical flow (DIS); "
+            "--start zero --finish none scores only the network"
         )
     if not first.metrics["valid"]:
-        lines.append("! no pair has flow truth: there is nothing to score flow by")
+        lines.append("! no pair has ground-truth flow, so the flow cannot be scored")
     if published := PUBLISHED.get(first.dataset):
         lines.append(f"  published for all training pairs, trained on other data: {published}")
     lines += [f"  {name}: {METRICS[name].formula}, {METRICS[name].unit}" for name in SHOWN]
@@ -188,11 +190,11 @@ def table(evaluations: dict[str, Evaluation]) -> str:
             lines.append(f"  {stratum:22}{row}{first.metrics[f'valid_{stratum}']:12.0f}")
         if steps := [value for name, value in first.metrics.items() if name.startswith("epe_iter_")]:
             last = ", the last one fused" if first.finish == "fused" else ""
-            lines += ["", f"epe by refinement{last}: {' '.join(f'{epe:.3f}' for epe in steps)}"]
+            lines += ["", f"epe by iteration{last}: {' '.join(f'{epe:.3f}' for epe in steps)}"]
             if min(steps) < FEWER_FRAC * steps[-1]:
                 count = steps.index(min(steps)) + 1
                 lines.append(
-                    f"! {len(steps)} refinements are worse than {count}: {steps[-1]:.3f} px after the last, "
+                    f"! {len(steps)} iterations are worse than {count}: {steps[-1]:.3f} px after the last, "
                     f"{min(steps):.3f} px with --num-updates {count}"
                 )
     return "\n".join(lines)

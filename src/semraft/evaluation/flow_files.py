@@ -37,12 +37,12 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
         owners = known.of(path)
         if len(owners) > 1:
             raise ValueError(
-                f"--flow {folder}: {path} may be of {owners[0]} or of {owners[1]}: name its folder"
+                f"--flow {folder}: {path} matches both {owners[0]} and {owners[1]}: add scene folders"
             )
         for owner in owners:
             if owner in found:
                 raise ValueError(
-                    f"--flow {folder}: {found[owner].relative_to(folder)} and {path} may both be of {owner}: "
+                    f"--flow {folder}: {found[owner].relative_to(folder)} and {path} both match {owner}: "
                     "give a folder with one flow file for each pair"
                 )
             found[owner] = folder / path

@@ -46,7 +46,7 @@ def test_a_pixel_without_flow_is_wrong(tmp_path: Path, kitti: FlowDataset) -> No
     assert found.metrics["non_finite"] == unknown.sum() > 0
     assert found.metrics["1px"] == pytest.approx(1 - unknown.sum() / sample.valid.sum())
     said = table({"flow": found, "small": replace(found, finish="fused")})
-    assert f"flow: {unknown.sum()} pixels with truth have no flow" in said
+    assert f"flow: {unknown.sum()} valid pixels have no finite flow" in said
     assert "small: the network's flow fused with a classical one" in said
 
 
@@ -86,7 +86,7 @@ def test_a_pair_with_two_flow_files_is_refused(tmp_path: Path, kitti: FlowDatase
             write_flow(tmp_path / "one" / f"{sample.id}_10{name}.flo", flow)
     assert evaluate(flow_files(tmp_path / "one", kitti, range(3)), kitti).metrics["epe"] == 0
     (tmp_path / "one" / "000001_10_backward.flo").rename(tmp_path / "one" / "000001_10_new.flo")
-    with pytest.raises(ValueError, match=r"000001_10\.flo and 000001_10_new\.flo may both be of 000001_10"):
+    with pytest.raises(ValueError, match=r"000001_10\.flo and 000001_10_new\.flo both match 000001_10"):
         flow_files(tmp_path / "one", kitti, range(3))
 
 

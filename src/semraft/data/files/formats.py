@@ -51,6 +51,12 @@ def read_flow(
     Raises:
         ValueError: A .png without encoding, a .flo5 without h5py, or a suffix that is none of the six.
         DamagedFile: Truncated, wrong magic or size, 8-bit png, npz keys or shapes that are no flow.
+
+    Example:
+        >>> _ = semraft.write_flow("flow.png", np.full((4, 6, 2), 1.5, np.float32), encoding="kitti")
+        >>> flow, valid = semraft.read_flow("flow.png", "kitti")
+        >>> flow[0, 0].tolist(), bool(valid.all())
+        ([1.5, 1.5], True)
     """
     path = Path(path)
     valid: Bool[np.ndarray, "H W"] | None = None
@@ -107,6 +113,10 @@ def write_flow(
     Raises:
         ValueError: Wrong shape, a .png without encoding, a .flo5 without h5py, an unknown suffix, NaN or Inf
             called valid.
+
+    Example:
+        >>> semraft.write_flow("flow.flo", np.zeros((4, 6, 2), np.float32))
+        24
     """
     path = Path(path)
     flow, valid = _check_flow(flow, valid)
@@ -270,6 +280,10 @@ def _largest_component(flow: Float[np.ndarray, "H W 2"]) -> Float[np.ndarray, "H
 def _check_flow(
     flow: Float[np.ndarray, "H W C"], valid: Bool[np.ndarray, "H W"] | None
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
+    given: dict[str, object] = {"flow": flow} if valid is None else {"flow": flow, "valid": valid}
+    for name, array in given.items():
+        if not isinstance(array, np.ndarray):
+            raise ValueError(f"{name}: expected a NumPy array, got {type(array).__name__}")
     if flow.ndim != 3 or flow.shape[2] != 2 or flow.size == 0:
         raise ValueError(f"flow: shape {flow.shape}, expected (H, W, 2)")
     finite = np.isfinite(flow).all(-1)

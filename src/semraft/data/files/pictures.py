@@ -41,6 +41,12 @@ def read_image(
     Raises:
         WrongSize: Not of the frame's size.
         DamagedFile: Undecodable, cut off, not 8 bits a channel, of another kind, or larger than MAX_PIXELS.
+
+    Example:
+        >>> import cv2
+        >>> _ = cv2.imwrite("frame.png", np.full((4, 6), 7, np.uint8))
+        >>> semraft.read_image("frame.png")[0, 0].tolist()
+        [7, 7, 7]
     """
     path = Path(path)
     return decode_image(path, read_bytes(path), chosen(path, part), bits)
