@@ -1,4 +1,4 @@
-"""Data of a run: the part of its configuration about training and validation data."""
+"""Configuration of a run's training and validation data."""
 
 import math
 import re
@@ -25,17 +25,17 @@ FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "rela
 """Names of the encodings of flow files. `semraft.data.files.flow_units` converts them to pixels."""
 
 CORES = "SEMRAFT_CORES"
-"""Environment variable with the number of cores that a study gives to a run (`data.workers`)."""
+"""The environment variable through which a study tells a run how many cores it may use."""
 
 
 def require(ok: bool, option: str, value: object, expected: str) -> None:
-    """Refuses a value of a field, by its name on the command line."""
+    """Raise a ValueError that names the command-line option and its expected values, unless `ok` is true."""
     if not ok:
         raise ValueError(f"--{option} is {value}: expected {expected}")
 
 
 def require_range(owner: object, prefix: str, low: int, high: int | float, *names: str) -> None:
-    """Refuses fields of a part of the configuration that are not numbers from `low` to `high`."""
+    """Raise a ValueError unless the named fields of `owner` are finite numbers from `low` to `high`."""
     expected = f"{low:g} or more" if math.isinf(high) else f"{low:g} to {high:g}"
     for name in names:
         value = getattr(owner, name)
@@ -46,38 +46,38 @@ def require_range(owner: object, prefix: str, low: int, high: int | float, *name
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AugmentConfig:
-    """Random geometry and colour of a training pair; the defaults are the study's."""
+    """Random geometric and color augmentation of training pairs. The defaults follow the original study."""
 
     enabled: bool = True
-    """Off: a random crop only."""
+    """Apply augmentation. If disabled, pairs are only cropped at random."""
     scale_probability: float = 0.8
-    """How often a pair is resized at all."""
+    """Probability of resizing a pair."""
     min_log2_scale: float = -0.5
-    """Smallest resize, as a power of two. A crop that would not fit raises it for that pair."""
+    """Minimum scale factor, as a power of two. It is raised for a pair in which the crop would not fit."""
     max_log2_scale: float = 0.2
-    """Largest resize, as a power of two."""
+    """Maximum scale factor, as a power of two."""
     stretch_probability: float = 0.8
-    """How often a resize differs between width and height."""
+    """Probability of scaling the width and the height by different factors."""
     max_log2_stretch: float = 0.2
-    """Largest difference, as a power of two, in either direction."""
+    """Maximum stretch of either axis, as a power of two."""
     horizontal_flip_probability: float = 0.5
-    """How often left and right change places."""
+    """Probability of a horizontal flip."""
     vertical_flip_probability: float = 0.1
-    """How often up and down change places."""
+    """Probability of a vertical flip."""
     brightness: float = 0.4
-    """Largest relative change of brightness."""
+    """Maximum relative change in brightness."""
     contrast: float = 0.4
-    """Largest relative change of contrast."""
+    """Maximum relative change in contrast."""
     saturation: float = 0.4
-    """Largest relative change of saturation."""
+    """Maximum relative change in saturation."""
     hue_turns: float = 0.5 / 3.141592653589793
-    """Largest shift of hue, in turns of the colour circle."""
+    """Maximum hue shift, as a fraction of the color circle."""
     asymmetric_probability: float = 0.2
-    """How often the two frames get different colours."""
+    """Probability of applying different color changes to the two frames."""
     eraser_probability: float = 0.5
-    """How often one or two boxes of frame 2 are painted over with its mean colour."""
+    """Probability of filling one or two boxes in frame 2 with its mean color."""
     eraser_size_px: tuple[int, int] = (50, 100)
-    """Smallest and largest side of an erased box."""
+    """Minimum and maximum side of an erased box, in pixels."""
 
     def __post_init__(self) -> None:
         often = [field.name for field in fields(self) if field.name.endswith("_probability")]
@@ -91,19 +91,19 @@ class AugmentConfig:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class WorldConfig:
-    """The procedural driving world, for the data set called `world`."""
+    """Settings of the dataset `world`, the procedural driving world."""
 
     size: tuple[int, int] = (128, 256)
     """Height and width of a frame in pixels."""
     seed: int = 0
-    """The world's own seed; the run's seed does not change the scenes."""
+    """Seed of the scenes. The run's seed does not change them."""
     scenes: int = 320
     """Number of training scenes."""
     interval_s: float = 0.1
-    """Time between the frames in seconds: twice the time is about twice the motion."""
+    """Time between the two frames in seconds. The motion is roughly proportional to it."""
     photographs: bool = False
-    """Frames as a camera takes them: surfaces of little contrast, shadows on the ground, reflections on wet
-    roads and glass, noise, blur, and uneven light and exposure that change between the frames."""
+    """Add photographic effects: low-contrast surfaces, shadows, reflections on wet roads and glass, noise,
+    blur, and lighting and exposure that change between the frames."""
 
     def __post_init__(self) -> None:
         require_range(self, "data.world.", 64, 16384, "size")
@@ -114,21 +114,21 @@ class WorldConfig:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ShapesConfig:
-    """Layered scenes for pre-training, for the data set called `shapes`."""
+    """Settings of the dataset `shapes`, layered scenes for pre-training."""
 
     size: tuple[int, int] = (256, 320)
-    """Height and width of a frame in pixels: little more than the crop, as nothing else is used."""
+    """Height and width of a frame in pixels. Keep it close to the crop size, since the rest is discarded."""
     seed: int = 0
-    """The scenes' own seed; the run's seed does not change them."""
+    """Seed of the scenes. The run's seed does not change them."""
     scenes: int = 100_000
     """Number of training scenes."""
     motion_px: float = 15.0
-    """About the mean length of flow in pixels; scenes differ much, and no object moves by more than half of
-    the frame."""
+    """Approximate mean flow magnitude in pixels. It varies widely between scenes, but no object moves by more
+    than half the frame."""
     effects: bool = True
-    """Noise, fog, shadows, uneven light, and blur and exposure that change between the frames."""
+    """Add noise, fog, shadows, uneven lighting, and blur and exposure that change between the frames."""
     textures: str = ""
-    """A folder of pictures (jpg, png, ppm) to take as textures; procedural ones without it."""
+    """A folder of images (jpg, png, ppm) to use as textures. Default: procedural textures."""
 
     def __post_init__(self) -> None:
         require_range(self, "data.shapes.", 64, 16384, "size")
@@ -141,62 +141,66 @@ class DataConfig:
     """Training and validation data."""
 
     train: str = "world"
-    """Data sets, with weights when there are several: `viper:0.7,virtual-kitti:0.3`."""
+    """The training dataset, or several with sampling weights: `viper:0.7,virtual-kitti:0.3`."""
     root: str = ""
-    """Where the data lies: a folder, or one for each set: `viper=/data/viper,kitti=/data/kitti2015`."""
+    """The data folder, or one folder per dataset: `viper=/data/viper,kitti=/data/kitti2015`."""
     split: str = ""
-    """Pairs of the training data that are held out and validated on instead of the set's own: a share of
-    them, by whole scenes (`0.2`), or a file with an id or scene on each line; for all sets that are trained
-    on, or by name (`kitti=0.2,viper=held-out.txt`)."""
+    """Hold out training pairs and validate on them instead of the dataset's validation split. Give a fraction
+    of the scenes (`0.2`), or a file with one pair id or scene per line. The value applies to all training
+    datasets, or per dataset: `kitti=0.2,viper=held-out.txt`."""
     label_table: str = ""
     """Label table of the label files: `label-ids` or `train-ids` (Cityscapes), `viper-ids`, `carla-0.9.13`,
     `carla-0.9.14`, `synthia`, `synthia-seqs`, `bdd100k`, `bdd100k-panoptic` or `common-ids`. Give one table
     for all datasets, or one per dataset (`kitti=train-ids`). By default each dataset uses its standard table,
     and a run stops if the files clearly hold the ids of another table."""
     train_pairs: int | None = None
-    """Train on so many pairs of each set only, drawn once by `draw_seed` (overfitting studies)."""
+    """Train on only this many pairs of each dataset, chosen by `draw_seed`, for example to test
+    overfitting."""
     train_split: Literal["train", "all"] = "train"
     """The pairs of each dataset to train on: its training split, or `all` to add its validation split."""
     validate_on_train: bool = False
     """Also score up to `validation_pairs` training pairs of each dataset at every validation, as whole frames
     without augmentation. They are reported as the split NAME-train."""
     truth: Literal["all", "static"] = "all"
-    """The flow truth that is trained on: `static` hides that of objects that move: KITTI 2012 has none."""
+    """The ground-truth flow to train on. `static` hides it on moving objects, as in KITTI 2012."""
     truth_frac: float = 1.0
-    """The part of the training pairs of each set, drawn by `draw_seed`, that have flow truth; the others have
-    pictures and labels alone."""
+    """Fraction of each dataset's training pairs that keep their ground-truth flow, chosen by `draw_seed`. The
+    other pairs provide only images and labels."""
     no_truth_in: tuple[str, ...] = ()
-    """Conditions of scenes, as their ids name them (`night`, `fog`, `rain`), whose training pairs have
-    pictures and labels alone: a domain that nobody has measured flow in."""
+    """Conditions in the pair ids, such as `night`, `fog` or `rain`, whose training pairs provide only images
+    and labels. This simulates a domain without ground-truth flow."""
     pictures_only: tuple[str, ...] = ()
-    """Training sets of which only the pictures are used: no flow truth, and every label is ignored. Terms
-    with `where=unsupervised` learn from them."""
+    """Training datasets that provide only their images, with flow and labels ignored. Loss terms with
+    `where=unsupervised` learn from them."""
     validation: tuple[str, ...] = ("world",)
-    """Data sets to validate on; one without a root is left out with a warning."""
+    """The validation datasets. A dataset without a root is skipped with a warning."""
     validation_pairs: int = 200
-    """Pairs in the validation draw of each set; KITTI is always taken whole."""
+    """Size of the validation subset of each dataset. KITTI is always used in full."""
     draw_seed: int = 0
-    """The seed of the validation draw, the same in every run whatever its own seed."""
+    """Seed that selects the validation subset, independently of the run's seed."""
     crop: tuple[int, int] = (288, 960)
     """Height and width of a training crop in pixels."""
     damaged: Literal["refuse", "skip"] = "refuse"
-    """A damaged training pair stops the run, or is skipped, counted and named in skipped.jsonl."""
+    """What to do with a corrupt training pair: `refuse` stops the run, `skip` drops the pair and records it
+    in skipped.jsonl."""
     missing: Literal["skip", "refuse"] = "skip"
-    """A file that a pair lacks (its second frame, a label file) costs that pair, or stops the run."""
+    """What to do when a pair has a missing file, such as its second frame: `skip` drops the pair, `refuse`
+    stops the run."""
     small_frames: Literal["refuse", "enlarge"] = "refuse"
-    """A frame smaller than the crop stops the run as a damaged pair does, or is enlarged."""
+    """What to do with a frame that is smaller than the crop: `refuse` treats the pair as corrupt, `enlarge`
+    upscales it."""
     workers: int | Literal["auto"] = "auto"
-    """Loader processes; 0 loads in the training process. `auto` goes by the device and by the cores that the
-    process may use; a run's environment.json has their number. The samples are the same."""
+    """Number of data loader workers. 0 loads in the training process, and `auto` chooses by the device and
+    the available cores. The number is recorded in environment.json and does not affect the samples."""
     augment: AugmentConfig = field(default_factory=AugmentConfig)
-    """Augmentation."""
+    """Augmentation of the training pairs."""
     world: WorldConfig = field(default_factory=WorldConfig)
-    """The procedural world."""
+    """Settings of the dataset `world`."""
     shapes: ShapesConfig = field(default_factory=ShapesConfig)
-    """The layered scenes."""
+    """Settings of the dataset `shapes`."""
 
     def table_of(self, name: str) -> IdTable | None:
-        """The label table chosen for a data set; None: its own."""
+        """Return the label table selected for a dataset, or None if it uses its standard table."""
         chosen = by_name(self.label_table, [name], "data.label-table").get(name)
         return next((table for table in ID_TABLES if table == chosen), None)
 
@@ -214,10 +218,11 @@ class DataConfig:
 
 
 def parse_mixture(text: str) -> tuple[tuple[str, float], ...]:
-    """Reads `viper` or `viper,kitti` (equal weights) or `viper:0.7,virtual-kitti:0.3`, in the order written.
+    """Parse `viper`, `viper,kitti` (equal weights) or `viper:0.7,virtual-kitti:0.3` into (name, weight)
+    pairs.
 
     Raises:
-        ValueError: Not of this form, a data set twice, or a weight that is not a positive number.
+        ValueError: The text is malformed, repeats a dataset, or has a weight that is not a positive number.
     """
     form = "expected NAME or NAME:WEIGHT,NAME:WEIGHT,..."
     mixture: dict[str, float] = {}
@@ -241,18 +246,18 @@ def parse_mixture(text: str) -> tuple[tuple[str, float], ...]:
 
 
 _NAME = re.compile(r"(?:^|,)\s*([a-z][\w-]*)\s*=")
-"""The start of NAME=VALUE."""
+"""Matches the start of a NAME=VALUE entry."""
 
 
 def by_name(text: str, names: Sequence[str] | None, option: str) -> dict[str, str]:
-    """The value of an option for each of the data sets `names`; a name is missing where there is none.
+    """Parse an option into one value per dataset in `names`. Datasets without a value are omitted.
 
-    `text` is one value for all, or NAME=VALUE,NAME=VALUE,... for some or all of the names and perhaps others.
-    A value may be a path with `=` and `,` in it, as far as no data set of `names` is called like a part of it
-    or the path exists. Without `names` the values of all names there are.
+    `text` is either one value for all datasets or NAME=VALUE,NAME=VALUE,... Entries for other names are
+    ignored, unless `names` is None, which returns all entries. A value may be an existing path that contains
+    `=` or `,`, provided that no part of it looks like an entry for one of `names`.
 
     Raises:
-        ValueError: A value is empty, or a name there twice.
+        ValueError: A value is empty, or a name occurs twice.
     """
     if not is_by_name(text):
         return dict.fromkeys(["all"] if names is None else names, text) if text else {}
@@ -277,18 +282,18 @@ def _exists(path: str) -> bool:
 
 
 def is_by_name(text: str) -> bool:
-    """True where an option's text has a value for each data set rather than one for all."""
+    """Return whether an option gives one value per dataset, as opposed to one value for all."""
     return _NAME.match(text) is not None and not _exists(text)
 
 
 def parse_roots(text: str, names: Sequence[str]) -> dict[str, Path | None]:
-    """The folder of each of the data sets `names`, None where `text` has none.
+    """Return the folder of each dataset in `names`, or None where `text` gives none.
 
-    `text` is as in `by_name`. In a folder for all, a data set is in the subfolder of its name if there is
-    one, else in the folder itself.
+    `text` has the form that `by_name` describes. If it is a single folder, each dataset uses the subfolder
+    with its name if that exists, and otherwise the folder itself.
 
     Raises:
-        ValueError: As `by_name`.
+        ValueError: See `by_name`.
     """
     folders = {name: Path(value).expanduser() for name, value in by_name(text, names, "data.root").items()}
     if not is_by_name(text):

@@ -1,6 +1,6 @@
-"""Named runs: recipe name -> complete configuration. The study's scenarios, RAFT's stages, the small world.
+"""Recipes: named run configurations for the original study, RAFT's stages, synthetic data and user data.
 
-A recipe is a value; what differs from it on the command line is recorded in the run's config.json.
+A recipe is a complete `RunConfig`. A run's config.json records it together with any command-line overrides.
 """
 
 from dataclasses import dataclass, replace
@@ -33,17 +33,18 @@ class Recipe:
 
 
 V1 = TermConfig(name="semantic-v1", weight=0.5)
-"""The study's semantic loss at the weight its notes give."""
+"""The semantic smoothness loss of the original study, with that study's weight."""
 MATCHING = TermConfig(name="matching", weight=0.5)
-"""Short runs from scratch need it: 2.41 px after 250 steps, 2.82 without (one seed, docs/experiments.md)."""
+"""A loss that speeds up short runs from scratch: the EPE after 250 steps is 2.41 px with it and 2.82 px
+without it (one seed)."""
 
 STUDY = RunConfig(
-    # 100 pairs of VIPER, the least that the study took, and KITTI whole: 1.7 % of the time, with 200 2.8 %.
+    # 100 VIPER pairs, the original study's minimum, and all of KITTI take 1.7 % of the time. 200 take 2.8 %.
     data=DataConfig(crop=(288, 960), validation=("viper", "kitti"), validation_pairs=100),
     loss=LossConfig(gamma=0.85),
     optim=OptimConfig(steps=100_000, batch=6, learning_rate=1e-4, weight_decay=1e-5),
 )
-"""The protocol of the study (the runs that got worse): what its scenarios share."""
+"""The protocol that all scenarios of the original study share, as used in its runs that got worse."""
 
 WORLD = RunConfig(
     data=DataConfig(
@@ -61,9 +62,9 @@ WORLD = RunConfig(
     log_every=25,
     validate_every=500,
     checkpoint_every=50,
-    saved_pairs=32,  # Small ones: the report shows those with the largest gains and losses.
+    saved_pairs=32,  # The pairs are small, and the report shows the largest gains and losses.
 )
-"""A study in minutes on a laptop: the tiny network on the procedural driving world."""
+"""The tiny network on the procedural driving world, which trains in minutes on a laptop."""
 
 CHAIRS = RunConfig(
     data=DataConfig(
@@ -75,7 +76,7 @@ CHAIRS = RunConfig(
     optim=OptimConfig(batch=10, learning_rate=4e-4, weight_decay=1e-4),
     validation_updates=32,
 )
-"""RAFT's own pre-training, judged on Sintel: its first stage."""
+"""The first stage of RAFT's pre-training, validated on Sintel."""
 
 
 def _with_v1(config: RunConfig) -> RunConfig:
@@ -85,21 +86,24 @@ def _with_v1(config: RunConfig) -> RunConfig:
 def _on_the_world(
     *terms: str, heads: tuple[Head, ...] = (), conditioning: Conditioning = "none"
 ) -> RunConfig:
-    """world-base with further terms, heads, and classes in the context."""
+    """Return the configuration of `world-base` with additional loss terms, heads and conditioning."""
     return changed(with_terms(WORLD, *terms), model={"heads": heads, "conditioning": conditioning})
 
 
 _RAMPED = "measure-after=50,ramp=150"
-"""From scratch a term enters once flow is more than noise; the rate warms up over 25 of the 500 steps."""
+"""From scratch, a term starts once the flow is more than noise. The warm-up takes 25 of the 500 steps."""
 
 
 def along_the_flow(signed_distance: float, census: float, options: str) -> tuple[str, str]:
-    """Two terms by their shares: pixels stay as deep inside their class along the flow, and look the same."""
+    """Return the signed-distance and census terms with these gradient-norm ratios and shared options.
+
+    Together they require that a pixel and its match are equally deep inside their class and look alike.
+    """
     return f"signed-distance:share={signed_distance},{options}", f"census:share={census},{options}"
 
 
 def _idea_recipes() -> dict[str, Recipe]:
-    """The ideas of the study's notes at the world's scale; weights are first guesses, not tuned."""
+    """Build one recipe per idea proposed in the original study, on the world. The weights are not tuned."""
     decoder = "segmentation:0.5"
     consistency = f"temporal-consistency:share=0.1,{_RAMPED}"
     warp, there = f"label-warp:share=0.4,where=things,{_RAMPED}", "mask=forward-backward"
@@ -153,7 +157,7 @@ def _idea_recipes() -> dict[str, Recipe]:
 
 
 def _few_truths_recipes() -> dict[str, Recipe]:
-    """A part of the pairs with flow truth, the others with labels and nothing else that is exact."""
+    """Build the recipes in which only some pairs have ground-truth flow and the others have only labels."""
     few = {"truth_frac": 0.25}
     what = "ground truth for a quarter of the pairs"
     by_itself = "where=unsupervised,mask=forward-backward,measure-after=150,ramp=100"
@@ -167,7 +171,7 @@ def _few_truths_recipes() -> dict[str, Recipe]:
 
 
 def _go_on(config: RunConfig) -> RunConfig:
-    """250 steps more from a checkpoint, at a third of the rate."""
+    """Configure 250 steps of fine-tuning from a checkpoint, at a third of the learning rate."""
     return changed(
         config,
         optim={"steps": 250, "learning_rate": 8e-4},
@@ -177,9 +181,9 @@ def _go_on(config: RunConfig) -> RunConfig:
 
 
 def _movers_recipes() -> dict[str, Recipe]:
-    """No flow truth on what moves, as in KITTI 2012: from scratch, then three ways on from there.
+    """Build the recipes without ground truth on moving objects: one from scratch and three that fine-tune it.
 
-    Shares were chosen on scenes of world seed 1 (docs/experiments.md); these are other scenes.
+    The gradient-norm ratios were chosen on world seed 1, and these recipes use other seeds.
     """
 
     def go_on(config: RunConfig) -> RunConfig:
@@ -208,10 +212,10 @@ def _movers_recipes() -> dict[str, Recipe]:
 
 
 def _divergence_recipes() -> dict[str, Recipe]:
-    """Does V1 get worse where the base loss does not, and what of the original code makes it so?
+    """Build the recipes that test whether V1 makes training worse (docs/divergence.md).
 
-    docs/divergence.md says what that did. It had no matching term, so none is here. World seed 4 is for
-    choosing, 5 for reporting.
+    Like the original code, they have no matching term. World seed 4 is for choosing settings, and seed 5 is
+    for reporting results.
     """
     clean = _go_on(changed(WORLD, data={"world": {"seed": 5}}, loss={"terms": ()}))
     return {
@@ -265,9 +269,9 @@ def _study_recipes() -> dict[str, Recipe]:
 
 
 def _files_recipes() -> dict[str, Recipe]:
-    """Fine-tuning on files of one's own: a short run, and the terms that helped most in the studies.
+    """Build the recipes for short fine-tuning runs on the user's files, with the most effective loss terms.
 
-    Few have occlusion maps: the mask is by the network's own forward and backward flow.
+    Few datasets have occlusion maps, so the terms use the forward-backward check on the predicted flow.
     """
     base = changed(
         STUDY,
@@ -323,7 +327,7 @@ def _unsupervised_recipes(base: RunConfig) -> dict[str, Recipe]:
 
 
 def named(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
-    """The recipes with their names in their configurations."""
+    """Return the recipes with each one's name stored in the `recipe` field of its configuration."""
     return {
         name: replace(recipe, config=replace(recipe.config, recipe=name)) for name, recipe in recipes.items()
     }
@@ -375,4 +379,4 @@ RECIPES = named(
         },
     }
 )
-"""Every recipe by name."""
+"""All recipes by name."""
