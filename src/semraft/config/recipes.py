@@ -326,14 +326,14 @@ def _unsupervised_recipes(base: RunConfig) -> dict[str, Recipe]:
     }
 
 
-def named(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
+def assign_recipe_names(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
     """Return the recipes with each one's name stored in the `recipe` field of its configuration."""
     return {
         name: replace(recipe, config=replace(recipe.config, recipe=name)) for name, recipe in recipes.items()
     }
 
 
-RECIPES = named(
+RECIPES = assign_recipe_names(
     {
         "world-base": Recipe("train a tiny RAFT from scratch; takes a few minutes on two cores", WORLD),
         "world-semantic-v1": Recipe("world-base with semantic smoothness V1", _with_v1(WORLD)),
@@ -380,3 +380,7 @@ RECIPES = named(
     }
 )
 """All recipes by name."""
+
+
+# Names of release 0.1.0.
+named = assign_recipe_names

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from semraft.config import LossConfig, WorldConfig, parse_term
-from semraft.config.recipes import MATCHING, RECIPES, V1, WORLD, Recipe, named
+from semraft.config.recipes import MATCHING, RECIPES, V1, WORLD, Recipe, assign_recipe_names
 from semraft.experiments.faults.fault_config import FAULTS, FaultConfig
 
 
@@ -54,5 +54,5 @@ def _as_it_was_recipes() -> dict[str, Recipe]:
     }
 
 
-ALTERED_RECIPES = named({**_as_it_was_recipes(), **_fault_recipes()})
+ALTERED_RECIPES = assign_recipe_names({**_as_it_was_recipes(), **_fault_recipes()})
 """All altered recipes by name."""
