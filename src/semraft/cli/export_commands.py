@@ -77,35 +77,40 @@ def export(
 
 
 def submit(
-    benchmark: Positional[Literal["kitti", "sintel", "spring", "viper"]],
+    benchmark: Positional[Literal["kitti", "kitti-2012", "sintel", "spring", "viper"]],
     root: Positional[Path],
     /,
     out: Path,
     weights: Weights = "",
-    num_updates: NumUpdates = None,
+    num_updates: int | None = None,
     start: Literal["as-validated", "zero", "previous"] = "as-validated",
     device: Device = "auto",
+    partial: bool = False,
 ) -> None:
-    """Write the flow of a benchmark's test frames in the files that its server takes.
+    """Predict the flow of a benchmark's test frames and write it in the format of its server.
 
-    Goes on where it was interrupted.
+    An interrupted submission resumes when you run the same command again.
 
     Args:
-        benchmark: Whose server.
-        root: The folder of its data, with the test frames.
-        out: KITTI: a .zip file. Others: a folder, which the benchmark's own program packs.
-        start: First flow of the refinements: as the weights were validated, zero, or that of the pair before
-            in the same sequence, carried forward (Sintel, Spring).
+        benchmark: The benchmark. `kitti` is KITTI 2015, unless the folder holds KITTI 2012.
+        root: The folder of the dataset, with the test frames.
+        out: For KITTI, a .zip file. For the other benchmarks, a folder that their own program packs.
+        num_updates: Number of flow update iterations. Default: the value stored with the weights; if they
+            store none, 32 for Sintel and 24 otherwise, as in RAFT's submissions.
+        start: Initial flow: as the weights were validated, zero, or a warm start from the previous pair of
+            the sequence (Sintel and Spring).
+        partial: Accept an incomplete test set, for a trial run. The server rejects such a submission.
     """
     from semraft import inference, runtime
-    from semraft.export.submission import PACKED_BY, write_submission
+    from semraft.export.benchmark_files import identify_benchmark
+    from semraft.export.submission import packing_command, write_submission
 
     if out.suffix == ".zip":
         require_writable(out)
     model = inference.load(weights or None).to(runtime.choose_device(device))
-    count = write_submission(benchmark, model, root, out, num_updates, start)
-    print(f"submission: {out} ({count} files)")
-    if packer := PACKED_BY[benchmark].format(out=out):
+    count = write_submission(benchmark, model, root, out, num_updates, start, partial)
+    print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
+    if packer := packing_command(benchmark, out):
         print(f"pack it with the benchmark's own program: {packer}")
 
 

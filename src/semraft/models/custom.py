@@ -37,6 +37,7 @@ class CustomNetwork(FlowNetwork):
         self.module = module
         self.training = module.training
         self.validation_updates = _default_updates(module) or self.validation_updates
+        self.has_validation_updates = bool(_default_updates(module))
         self.plugin = plugin
         self._plugin_file = plugin["name"] if plugin else ""
         self.location = locate(module.forward, CodeLocation(self._plugin_file or self.arch))

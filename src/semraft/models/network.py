@@ -24,6 +24,7 @@ class FlowNetwork(nn.Module):
         arch: Name of the architecture, as given to `--model.arch`.
         validation_updates: Number of iterations that the weights were validated with. With more iterations
             the flow may drift.
+        has_validation_updates: Whether the weights stated that number, rather than leaving the default.
         validation_precision: Precision that the weights were validated in.
         validation_start: Initial flow that the weights were validated with (`inference.Start`).
         validation_finish: Post-processing that the weights were validated with (`inference.Finish`).
@@ -34,6 +35,7 @@ class FlowNetwork(nn.Module):
         self.arch = arch
         self.batch_norm_is_frozen = False
         self.validation_updates, self.validation_precision = 24, "float32"  # As in the RAFT paper.
+        self.has_validation_updates = False
         self.validation_start: Literal["zero", "coarse"] = "zero"
         self.validation_finish: Literal["none", "fused"] = "none"
 

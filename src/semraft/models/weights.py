@@ -193,7 +193,7 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
     if file is not None and is_shipped(file):  # Their layout, the public one, has no place for these.
         validated = card(file.stem)
         model.validation_updates, model.validation_start = validated["refinements"], validated["start"]
-        model.validation_finish = validated["finish"]
+        model.validation_finish, model.has_validation_updates = validated["finish"], True
     return model
 
 
@@ -218,6 +218,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
         model.load_state_dict(state)
     if "semraft" in tensors:  # Entries of these names in other code's checkpoints mean something else.
         model.validation_updates = tensors.get("validation_updates", model.validation_updates)
+        model.has_validation_updates = "validation_updates" in tensors
         model.validation_precision = tensors.get("precision", model.validation_precision)
         model.validation_start = tensors.get("start", "zero")
         model.validation_finish = "fused" if tensors.get("finish") == "fused" else "none"

@@ -14,13 +14,16 @@ import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.pictures import read_image
+from semraft.export import benchmark_files, submission
 from semraft.export.submission import wanted_files
 from semraft.inference.api import carried_forward
 from semraft.models.weights import build_model
 
+pytestmark = pytest.mark.filterwarnings("default:.*not the complete test set")
 SIZE = (64, 72)
 FRAMES = {
     "kitti": [f"testing/image_2/00000{scene}_{frame}.png" for scene in (0, 7) for frame in (10, 11)],
+    "kitti-2012": [f"testing/colored_0/00000{scene}_{frame}.png" for scene in (0, 7) for frame in (10, 11)],
     "sintel": [
         f"test/{rendering}/{scene}/frame_000{frame}.png"
         for rendering in ("clean", "final")
@@ -37,6 +40,7 @@ FRAMES = {
 }
 FILES = {
     "kitti": ["flow/000000_10.png", "flow/000007_10.png"],
+    "kitti-2012": ["000000_10.png", "000007_10.png"],
     "sintel": [
         f"{rendering}/{scene}/frame_0001.flo"
         for rendering in ("clean", "final")
@@ -70,7 +74,7 @@ def make_frames(root: Path, benchmark: str) -> None:
 
 def read_independently(benchmark: str, out: Path, name: str) -> np.ndarray:
     """A flow file as the benchmark's server reads it."""
-    if benchmark == "kitti":
+    if benchmark.startswith("kitti"):
         with zipfile.ZipFile(out) as archive:
             stored = cv2.imdecode(np.frombuffer(archive.read(name), np.uint8), cv2.IMREAD_UNCHANGED)
         assert stored.dtype == np.uint16
@@ -94,17 +98,26 @@ def test_submissions_are_read_back(
 ) -> None:
     """Red when: a file is called otherwise, a direction or camera is missing, or u and v are exchanged."""
     make_frames(tmp_path / "data", benchmark)
-    out = tmp_path / ("out.zip" if benchmark == "kitti" else "out")
-    command = ["submit", benchmark, str(tmp_path / "data"), "--out", str(out), "--weights", str(weights)]
+    out = tmp_path / ("out.zip" if benchmark.startswith("kitti") else "out")
+    command = [
+        "submit",
+        benchmark,
+        str(tmp_path / "data"),
+        "--out",
+        str(out),
+        "--weights",
+        str(weights),
+        "--partial",
+    ]
     assert run([*command, "--num-updates", "1", "--device", "cpu"]) == 0
     assert f"({len(FILES[benchmark])} files)" in capsys.readouterr().out
-    if benchmark == "kitti":
+    if benchmark.startswith("kitti"):
         found = zipfile.ZipFile(out).namelist()
     else:
         found = [str(path.relative_to(out)) for path in sorted(out.rglob("*.flo*"))]
     assert sorted(found) == sorted(FILES[benchmark])
     model = semraft.load(weights)
-    padding = "none" if benchmark == "kitti" else "half"
+    padding = "none" if benchmark.startswith("kitti") else "half"
     for name, image1, image2 in wanted_files(benchmark, tmp_path / "data"):
         frames = read_image(image1), read_image(image2)
         expected = semraft.predict(model, *frames, 1, "float32", top_padding=padding)
@@ -116,7 +129,16 @@ def test_an_interrupted_submission_goes_on(weights: Path, tmp_path: Path) -> Non
     name has a dot is refused."""
     make_frames(tmp_path / "data", "sintel")
     out = tmp_path / "small-1.2"
-    command = ["submit", "sintel", str(tmp_path / "data"), "--out", str(out), "--weights", str(weights)]
+    command = [
+        "submit",
+        "sintel",
+        str(tmp_path / "data"),
+        "--out",
+        str(out),
+        "--weights",
+        str(weights),
+        "--partial",
+    ]
     assert run([*command, "--num-updates", "1"]) == 0
     kept, lost = (out / name for name in FILES["sintel"][:2])
     kept.write_bytes(b"kept")
@@ -133,7 +155,7 @@ def test_files_of_another_call_are_not_handed_in(
     for benchmark in ("sintel", "kitti"):
         make_frames(tmp_path / benchmark, benchmark)
     command = ["submit", "sintel", str(tmp_path / "sintel"), "--out", str(tmp_path / "s")]
-    command += ["--weights", str(weights), "--num-updates"]
+    command += ["--weights", str(weights), "--partial", "--num-updates"]
     assert run([*command, "1"]) == 0
     assert run([*command, "2"]) == 2
     assert "holds flow of other weights, options or frames" in capsys.readouterr().err
@@ -149,7 +171,7 @@ def test_files_of_another_call_are_not_handed_in(
     ("benchmark", "lost", "message"),
     [
         ("sintel", "test/clean/wall/frame_0002.png", "missing between frame_0001.png and frame_0003.png"),
-        ("sintel", "test/final/wall", "wall is in one of clean and final alone"),
+        ("sintel", "test/final/wall", "wall is in only one"),
     ],
 )
 def test_a_test_set_with_a_hole_is_refused(benchmark: str, lost: str, message: str, tmp_path: Path) -> None:
@@ -186,7 +208,16 @@ def test_a_pair_starts_from_the_flow_before(
     first, second = (files.format(frame) for frame in ((1, 2) if benchmark == "sintel" else (3, 2)))
     make_frames(tmp_path / "data", benchmark)
     out = tmp_path / "out"
-    command = ["submit", benchmark, str(tmp_path / "data"), "--out", str(out), "--weights", str(weights)]
+    command = [
+        "submit",
+        benchmark,
+        str(tmp_path / "data"),
+        "--out",
+        str(out),
+        "--weights",
+        str(weights),
+        "--partial",
+    ]
     command += ["--num-updates", "1", "--device", "cpu", "--start", "previous"]
     assert run(command) == 0
     model, wanted = (
@@ -220,6 +251,7 @@ def test_single_pairs_have_no_flow_before(
         str(tmp_path / "out.zip"),
         "--weights",
         str(weights),
+        "--partial",
     ]
     assert run([*command, "--start", "previous"]) == 2
     assert "no pair of kitti's test frames follows another" in capsys.readouterr().err
@@ -235,6 +267,102 @@ def test_single_pairs_have_no_flow_before(
 def test_wrong_calls(
     benchmark: str, out: str, says: str, weights: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    command = ["submit", benchmark, str(tmp_path), "--out", str(tmp_path / out), "--weights", str(weights)]
+    command = [
+        "submit",
+        benchmark,
+        str(tmp_path),
+        "--out",
+        str(tmp_path / out),
+        "--weights",
+        str(weights),
+        "--partial",
+    ]
     assert run(command) == 2
     assert says in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("benchmark", FRAMES)
+def test_an_incomplete_test_set_is_rejected_before_any_prediction(benchmark, weights, tmp_path, capsys):
+    make_frames(tmp_path / "data", benchmark)
+    out = tmp_path / ("out.zip" if benchmark.startswith("kitti") else "out")
+    assert (
+        run(["submit", benchmark, str(tmp_path / "data"), "--out", str(out), "--weights", str(weights)]) == 2
+    )
+    assert "--partial" in capsys.readouterr().err
+    assert [path.name for path in tmp_path.iterdir()] == ["data"]
+
+
+VIPER_PAIRS = [f"{number % 60 + 1:03d}_{number // 60:05d}" for number in range(2340)]
+COMPLETE = {
+    "kitti": (200, [f"testing/image_2/{n:06d}_{frame}.png" for n in range(200) for frame in (10, 11)]),
+    "kitti-2012": (195, [f"testing/colored_0/{n:06d}_{frame}.png" for n in range(195) for frame in (10, 11)]),
+    "sintel": (
+        48,
+        [
+            f"test/{rendering}/{scene}/frame_{frame:04d}.png"
+            for rendering in ("clean", "final")
+            for scene in benchmark_files.SINTEL_SCENES
+            for frame in (1, 2, 3)
+        ],
+    ),
+    "spring": (
+        3960,
+        [
+            f"spring/test/{scene:04d}/frame_{camera}/frame_{camera}_{frame + 1:04d}.png"
+            for scene, count in benchmark_files.SPRING_FRAMES.items()
+            for camera in ("left", "right")
+            for frame in range(count)
+        ],
+    ),
+    "viper": (
+        2340,
+        [f"test/img/{n:03d}/{n:03d}_{frame:05d}.jpg" for n in range(1, 61) for frame in range(40)],
+    ),
+}
+
+
+@pytest.mark.parametrize("benchmark", COMPLETE)
+def test_one_missing_frame_makes_a_test_set_incomplete(benchmark, tmp_path):
+    count, frames = COMPLETE[benchmark]
+    (tmp_path / "flow_frames.txt").write_text("\n".join(VIPER_PAIRS))
+    for name in frames:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    wanted = list(wanted_files(benchmark, tmp_path))
+    assert (len(wanted), benchmark_files.describe_missing(benchmark, wanted)) == (count, "")
+    (tmp_path / frames[-1]).unlink()
+    assert benchmark_files.describe_missing(benchmark, list(wanted_files(benchmark, tmp_path)))
+
+
+@pytest.fixture
+def iterations(monkeypatch):
+    """Replace the network by a flow of (600, -600) px, and record the requested numbers of iterations."""
+    requested = []
+
+    def predict(model, image1, image2, num_updates, **options):
+        requested.append(num_updates or model.validation_updates)
+        return np.full((*SIZE, 2), (600, -600), np.float32)
+
+    monkeypatch.setattr(submission, "predict", predict)
+    return requested
+
+
+def test_kitti_2012_behind_a_link_gets_its_own_layout_and_fast_flow_is_clipped(weights, tmp_path, iterations):
+    make_frames(tmp_path, "kitti-2012")
+    (tmp_path / "testing/image_2").symlink_to("colored_0")
+    submission.write_submission("kitti", semraft.load(weights), tmp_path, tmp_path / "a.zip", partial=True)
+    flow = read_independently("kitti", tmp_path / "a.zip", "000007_10.png")
+    assert (flow == (512 - 1 / 64, -512)).all()
+    assert set(iterations) == {24}
+
+
+def test_sintel_gets_32_iterations_unless_the_weights_state_a_number(weights, tmp_path, iterations):
+    make_frames(tmp_path, "sintel")
+    submission.write_submission("sintel", semraft.load(weights), tmp_path, tmp_path / "a", partial=True)
+    shipped = semraft.load()
+    submission.write_submission("sintel", shipped, tmp_path, tmp_path / "b", partial=True)
+    assert iterations == [32] * 4 + [shipped.validation_updates] * 4 != [32] * 8
+
+
+def test_the_packing_command_is_quoted():
+    assert submission.packing_command("spring", Path("my flow; x")) == "flow_subsampling 'my flow; x'"
