@@ -14,6 +14,7 @@ from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import atomic_write as atomic_write
 from semraft.storage.atomic import whole_file as whole_file
 from semraft.storage.atomic import write_text as write_text
+from semraft.storage.quoting import shell_command
 from semraft.storage.records import DamagedFile, read_lines
 
 CONFIG = "config.json"
@@ -61,14 +62,13 @@ def require_new_run(run: Path, config: str) -> None:
     Raises:
         ValueError: The folder holds a run with a checkpoint, or a run with another configuration.
     """
+    resume = shell_command("semraft", "train", "--resume", run)
     if (run / CHECKPOINTS / "last.pt").exists():
-        raise ValueError(
-            f"{run} holds a run already: go on with `semraft train --resume {run}` or choose another --output"
-        )
+        raise ValueError(f"{run} already holds a run: resume it with `{resume}`, or choose another --output")
     if (run / CONFIG).exists() and not _holds_config(run / CONFIG, config):
         raise ValueError(
-            f"{run} holds a run of another configuration, without a checkpoint: begin that one again with "
-            f"`semraft train --resume {run}`, delete it or choose another --output"
+            f"{run} holds a run of another configuration, without a checkpoint: restart that run with "
+            f"`{resume}`, delete it, or choose another --output"
         )
 
 

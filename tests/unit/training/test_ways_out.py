@@ -266,7 +266,7 @@ def test_a_run_without_a_checkpoint_begins_again(
     assert main.run(["train", "--resume", str(run)]) == 0
     assert "has no checkpoint" in capsys.readouterr().err
     assert_same(run, undisturbed)
-    with pytest.raises(ValueError, match="go on with `semraft train --resume"):
+    with pytest.raises(ValueError, match="`semraft train --resume"):
         loop.train(CONFIG, run)
 
 

@@ -15,6 +15,7 @@ from semraft.distributed import StopReason
 from semraft.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
 from semraft.experiments.faults.fault_config import FaultConfig, fault_of
 from semraft.experiments.faults.faulty_batches import faulty_batches
+from semraft.models.raft import ARCHITECTURES, RAFT
 from semraft.sample import FlowBatch
 from semraft.training import loop
 from semraft.training.state import TrainingState
@@ -36,6 +37,10 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
     if "grey-labels" in altered and learnt:
         raise ValueError(
             "--altered grey-labels creates invalid classes: use a run that does not learn classes"
+        )
+    if fault.kind == "half-overflow" and config.model.arch not in ("auto", *ARCHITECTURES):
+        raise ValueError(
+            f"--altered half-overflow needs RAFT's correlations, which {config.model.arch} lacks"
         )
     if fault.step > config.optim.steps:
         print(
@@ -95,7 +100,7 @@ def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunCo
     elif fault.kind == "batch-norm" and state.model.batch_norm_is_frozen:
         state.model.batch_norm_is_frozen = False
         state.model.train()
-    elif fault.kind == "half-overflow" and step == fault.step:
+    elif fault.kind == "half-overflow" and step == fault.step and isinstance(state.model, RAFT):
         # Prepend the hook, so that the monitor's hooks see the overflow.
         state.model.update_block.motion_encoder.register_forward_pre_hook(_through_half, prepend=True)
     return replace(config, loss=loss, optim=optim)
