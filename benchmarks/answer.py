@@ -28,7 +28,7 @@ from semraft.analysis.summary import compare, summarize_study
 from semraft.config import load_config
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.validate import network_predictor
-from semraft.export.conversion import mixed
+from semraft.export.conversion import mix_weights
 from semraft.inference.api import load
 from semraft.training.run_data import validation_data
 
@@ -80,7 +80,7 @@ def mixed_runs(folder: Path, start: Path, start_frac: float, variants: Sequence[
     entries = []
     for run in (run for variant in variants for run in sorted(folder.glob(f"runs/{variant}-seed*"))):
         config = load_config(run / "config.json")
-        model = mixed(load(run / "checkpoints" / "last.pt"), load(start), start_frac)
+        model = mix_weights(load(run / "checkpoints" / "last.pt"), load(start), start_frac)
         predict = network_predictor(model, config.validation_updates, config.precision)
         for split, (dataset, indices) in validation_data(config.data)[0].items():
             metrics = evaluate(predict, dataset, indices).metrics

@@ -32,12 +32,12 @@ def convert(
         mix_frac: Their share in the mean, 0 to 1.
     """
     require_writable(out, source, mix_with)
-    from semraft.export.conversion import convert_weights, mixed
+    from semraft.export.conversion import convert_weights, mix_weights
     from semraft.inference.api import load
 
     model = load(source)
     if mix_with:
-        model = mixed(model, load(mix_with), mix_frac)
+        model = mix_weights(model, load(mix_with), mix_frac)
     difference_px, lost = convert_weights(model, out, layout)
     if lost:
         print(f"! {lost}", file=sys.stderr)

@@ -23,7 +23,7 @@ PARITY_PX = 1e-3
 """Largest difference of flow, anywhere, between a network and its copy."""
 
 
-def mixed(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> FlowNetwork:
+def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> FlowNetwork:
     """A network with the mean of two networks' weights, each with its share (Wortsman et al., CVPR 2022).
 
     Refuses networks that differ in architecture or heads, and a share that is not within 0 and 1.
@@ -124,3 +124,7 @@ def made_pair() -> list[UInt8[np.ndarray, "128 160 3"]]:
     noise = np.random.default_rng(0).integers(0, 256, (136, 168, 3), np.uint8)
     texture = cv2.normalize(cv2.GaussianBlur(noise, (0, 0), 2), None, 0, 255, cv2.NORM_MINMAX)  # type: ignore[call-overload]
     return [np.ascontiguousarray(texture[y : y + 128, x : x + 160]) for y, x in ((0, 0), (2, 3))]
+
+
+# Names of release 0.1.0.
+mixed = mix_weights
