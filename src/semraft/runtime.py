@@ -1,4 +1,4 @@
-"""The machine a run sees: device, precision, and the record of what it ran on."""
+"""The machine that a run uses: its device, its precision, and the record of its environment."""
 
 import ctypes
 import os
@@ -28,24 +28,23 @@ from semraft.models.weights import build_model
 from semraft.storage.versions import FORMAT_VERSIONS
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
-"""Loader processes that `auto` starts at most beside a GPU, and for a training on the CPU."""
+"""Maximum number of loader workers that `auto` starts for training on a GPU and on a CPU."""
 TRIAL_TOLERANCE = 0.05
-"""Relative distance of flow and gradient from the CPU's; rounding to TF32 stays well below it."""
+"""Allowed relative difference from the CPU's flow and gradient. TF32 rounding stays well below it."""
 
 KEPT_KERNELS = 128
-"""Kernels that oneDNN keeps: those of one size of frames are 15 to 30."""
+"""Number of kernels that oneDNN caches. One frame size needs 15 to 30."""
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
-"""Names of mallopt(3)'s parameters in malloc.h."""
+"""Parameters of mallopt(3), as defined in malloc.h."""
 _LARGEST_THRESHOLD = 32 << 20
-"""Bytes: glibc takes no larger one, and above it a block is better given back than left as a hole."""
+"""The largest threshold in bytes that glibc accepts. Larger blocks are better returned to the system."""
 
 
 def keep_freed_memory() -> None:
-    """Has the C library keep blocks of up to 32 MiB that were freed, for the next tensor of their size.
+    """Make glibc keep freed blocks of up to 32 MiB for reuse. Other C libraries are left unchanged.
 
-    By default every large tensor is asked from the system and given back: the pages of each are cleared and
-    mapped anew, a tenth of a training step on the CPU (docs/performance.md). Does nothing where the library
-    is not glibc.
+    By default, every large tensor is requested from the system and returned to it. Clearing and mapping its
+    pages takes a tenth of a training step on the CPU (docs/performance.md).
     """
     if platform.libc_ver()[0] == "glibc":
         library = ctypes.CDLL(None)
@@ -54,10 +53,10 @@ def keep_freed_memory() -> None:
 
 
 def bound_kernel_caches() -> None:
-    """Has oneDNN keep KEPT_KERNELS kernels on the CPU instead of 1024, if no convolution ran yet.
+    """Limit oneDNN's cache to KEPT_KERNELS kernels instead of 1024. Call this before the first convolution.
 
-    It keeps a kernel for each layer and size of frames: frames of ever new sizes took 25 to 55 MB more memory
-    for every 100 (docs/reliability.md). A size needs some 30, a training step fewer than all.
+    oneDNN caches a kernel for each layer and frame size, which adds 25 to 55 MB per 100 different sizes
+    (docs/reliability.md). All kernels of a training step still fit into the smaller cache.
     """
     for name in ("ONEDNN_PRIMITIVE_CACHE_CAPACITY", "LRU_CACHE_CAPACITY"):
         os.environ.setdefault(name, str(KEPT_KERNELS))
@@ -189,8 +188,8 @@ def misfit(device: torch.device) -> str:
 
 
 def _trial(device: torch.device, images: Sequence[Tensor]) -> dict[str, Tensor]:
-    """A small network's flow and gradient, on the CPU."""
-    # In float64 on the CPU: as exact as it gets, and by plain operations, without the CPU's compiled loops.
+    """Compute a small network's flow and gradient on a device, and return both on the CPU."""
+    # The reference runs in float64, which is more accurate and bypasses the Numba kernels.
     dtype = torch.float64 if device.type == "cpu" else torch.float32
     with torch.inference_mode(False), torch.enable_grad():
         model = build_model(ModelConfig(arch="tiny"), seed=0).to(device, dtype)
@@ -203,7 +202,7 @@ def _trial(device: torch.device, images: Sequence[Tensor]) -> dict[str, Tensor]:
 
 
 def device_name(device: torch.device) -> str:
-    """The hardware's own name, where torch knows it."""
+    """Return the name of a device's hardware, if torch knows it, and otherwise its type."""
     if device.type == "cpu":
         return platform.machine()
     ask = getattr(torch.get_device_module(device), "get_device_name", None)
@@ -211,10 +210,10 @@ def device_name(device: torch.device) -> str:
 
 
 def own_cores() -> int:
-    """Cores that this process may use: those it is bound to, shared with its peers on the machine.
+    """Count the CPU cores that are available to this process.
 
-    torchrun's processes share the machine's. A task of SLURM has cores of its own, also where it is not bound
-    to them; so has a run of a study (`CORES`).
+    The count is limited by the process's affinity, by SLURM's CPUs per task, and by the cores that a study
+    assigns to a run (`CORES`). The processes that torchrun starts on one machine divide it among them.
     """
     bound = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     given = [int(os.environ[name]) for name in ("SLURM_CPUS_PER_TASK", CORES) if name in os.environ]
@@ -222,10 +221,10 @@ def own_cores() -> int:
 
 
 def loader_workers(asked: int | Literal["auto"], device: torch.device) -> int:
-    """Loader processes of a training on `device`.
+    """Resolve the number of loader workers for training on `device`.
 
-    A step on a CPU takes all its cores, and many times longer than loading. Beside a GPU one core is the
-    training's own, and all others load: the GPU waits for them.
+    On a CPU, a step uses all cores and takes much longer than loading. With a GPU, one core runs the training
+    loop and all others load data, so that the GPU does not wait.
     """
     if asked != "auto":
         return asked
@@ -235,9 +234,12 @@ def loader_workers(asked: int | Literal["auto"], device: torch.device) -> int:
 
 
 def choose_precision(name: str, device: torch.device) -> Precision:
-    """The precision called `name`; `auto` is bfloat16 where the hardware multiplies it natively.
+    """Resolve a precision name. `auto` is bfloat16 if the hardware multiplies it natively.
 
-    float16 is refused on a CPU, where it has no advantage and no gradient scaler was tested.
+    Otherwise `auto` is float16 on a CUDA device and float32 elsewhere.
+
+    Raises:
+        ValueError: The name is unknown, or it is float16 on a CPU, where float16 has no advantage.
     """
     if name == "auto":
         if device.type == "cuda":
@@ -260,13 +262,13 @@ def _cpu_has_bfloat16() -> bool:
 
 
 def synchronize(device: torch.device) -> None:
-    """Waits until the device has done what it was told; the CPU always has."""
+    """Wait until the device has finished all queued work. This does nothing on a CPU."""
     if device.type != "cpu":
         torch.accelerator.synchronize(device)
 
 
 def environment_record(device: torch.device, precision: str, processes: Processes) -> dict[str, Any]:
-    """The environment of a run: versions, commit, hardware. JSON-ready."""
+    """Describe a run's versions, commit and hardware in a JSON-serializable dict."""
     return {
         "format": FORMAT_VERSIONS["run"],
         "semraft": semraft.__version__,
@@ -293,13 +295,13 @@ def _version(package: str) -> str | None:
 
 
 def _commit() -> str | None:
-    """The commit of the checkout semraft runs from; None where it is installed as a package."""
+    """Return the commit of the checkout that semraft runs from, or None for an installed package."""
     git = ["git", "-C", str(Path(__file__).resolve().parent)]
     described = ["describe", "--always", "--abbrev=40", "--exclude=*", "--dirty=+changes"]
     try:
         for arguments in (["ls-files", "--error-unmatch", __file__], described):
             found = subprocess.run([*git, *arguments], capture_output=True, text=True, check=True)
-    except (OSError, subprocess.CalledProcessError):  # No git on this machine, or no checkout.
+    except (OSError, subprocess.CalledProcessError):  # git is missing, or this is not a checkout.
         return None
     return found.stdout.strip()
 

@@ -1,8 +1,9 @@
-"""Conditioning of a RAFT's context on the classes of both frames.
+"""Conditioning of RAFT's context features on the semantic classes of both frames.
 
-After SemARFlow (Yuan et al., "SemARFlow: Injecting Semantics into Unsupervised Optical Flow Estimation for
-Autonomous Driving", ICCV 2023). Differs from it: the classes join the context encoder's output at 1/8, not
-its input, so that public weights can be conditioned later and at first give the same flow.
+This follows SemARFlow (Yuan et al., "SemARFlow: Injecting Semantics into Unsupervised Optical Flow Estimation
+for Autonomous Driving", ICCV 2023), with one difference: the classes are added to the context encoder's
+output at 1/8 resolution, not to its input. Pretrained weights can therefore be conditioned later, and
+initially give the same flow.
 """
 
 from collections.abc import Iterable
@@ -18,18 +19,19 @@ from semraft.models.encoder import STRIDE, pad_to_multiple
 from semraft.ops.classes import CLASSES
 
 PREFIX = "label_conditioning."
-"""Start of the names of its tensors in a network."""
+"""The prefix of the conditioning layer's tensors in a state dict."""
 
 
 class LabelConditioning(nn.Module):
-    """Classes of both frames to an addition to the context, zero with the first weights.
+    """Maps the classes of both frames to a term that is added to the context features.
 
-    The layer is named by the source of the classes, `truth` or `decoder`, which weights thereby record.
+    The weights are initialized to zero. The layer is named after the source of the classes, `truth` or
+    `decoder`, so that a state dict records that source.
     """
 
     def __init__(self, conditioning: Conditioning, out_channels: int) -> None:
         super().__init__()
-        with torch.random.fork_rng(devices=[]):  # A convolution draws weights, replaced below.
+        with torch.random.fork_rng(devices=[]):  # Keep the global random state unchanged.
             layer = Convolution(2 * len(CLASSES), out_channels, 3)
         for parameter in layer.parameters():
             nn.init.zeros_(parameter)
@@ -44,7 +46,7 @@ class LabelConditioning(nn.Module):
 
 
 def conditioning_of(names: Iterable[str]) -> Conditioning:
-    """The source of a network's classes, by the names of its tensors."""
+    """Determine the source of a network's classes from the names of its tensors."""
     kinds = {name.removeprefix(f"{PREFIX}layers.").split(".")[0] for name in names if name.startswith(PREFIX)}
     if not kinds:
         return "none"
@@ -52,12 +54,12 @@ def conditioning_of(names: Iterable[str]) -> Conditioning:
 
 
 def classes_of_labels(labels: Int64[Tensor, "B H W"]) -> Float[Tensor, "B K h w"]:
-    """The fraction of each cell's pixels in each class; ignored pixels are in none."""
+    """Compute the fraction of each class in every 8x8 block. Ignored pixels count for no class."""
     return torch.cat([_cells((labels == entry.id)[:, None].float()) for entry in CLASSES], dim=1)
 
 
 def classes_of_logits(logits: Float[Tensor, "B K H W"]) -> Float[Tensor, "B K h w"]:
-    """Each cell's mean probability of a class; no gradient reaches the logits."""
+    """Compute the mean class probabilities of every 8x8 block, without gradients."""
     return _cells(logits.detach().float().softmax(dim=1))
 
 

@@ -1,12 +1,12 @@
-"""Correlation of all cells of two frames, and windows of it around points.
+"""The all-pairs correlation of two feature maps, and the lookup of windows in it.
 
-`pyramid` and `lookup` define both by tensor operations. `make_lookup` gives the same by a device's kernel:
-either the all-pairs volume is stored and read, or the products of a window are computed on demand: memory
-then grows with the pixels, not with their square. Without a kernel (`correlation_kernels`) it takes the
-definition.
+`pyramid` and `lookup` define both with tensor operations. `make_lookup` computes the same values with a
+device's kernels, in one of two ways. It either stores the all-pairs volume, or computes the products of each
+window on demand, so that memory grows linearly with the number of pixels. Without working kernels it uses the
+plain definition.
 
-Everything here is in float32 (or the features' own float64) whatever the autocast type: a product of
-256-channel half-precision features overflows, and half-precision coordinates are off by whole pixels.
+Everything here runs in float32 (or in float64 for float64 features), also under autocast. In half precision,
+the product of 256-channel features overflows and coordinates are off by whole pixels.
 """
 
 from collections.abc import Callable
@@ -29,24 +29,26 @@ from semraft.models.kernel_choice import describe_error, kernels_work, prefers_p
 from semraft.models.memory import volumes_fit
 
 CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
-"""Cells for each refinement above which products on demand take less time than the volume, on a CPU.
+"""Feature-map locations per iteration above which the on-demand lookup is faster on a CPU.
 
-Building a volume grows with the square of the cells, a window with their number (docs/performance.md)."""
+The cost of the volume is quadratic in the number of locations, and the cost of a lookup is linear
+(docs/performance.md).
+"""
 
 Tensors = tuple[Tensor, ...]
 
 Lookup = Callable[[Float[Tensor, "B 2 h w"]], Float[Tensor, "B D h w"]]
-"""Correlation windows around points (x, y) in cells of frame 2; channels run over level, then x, then y."""
+"""Maps points (x, y) in the feature map of frame 2 to windows. Channels are ordered by level, x, then y."""
 
 
 def all_pairs(
     features1: Float[Tensor, "B C h w"], features2: Float[Tensor, "B C h w"]
 ) -> Float[Tensor, "B h w h w"]:
-    """The scaled dot product f1(p) . f2(q) / sqrt(C) of every cell p of frame 1 with every cell q of frame 2.
+    """Compute the scaled dot product f1(p) . f2(q) / sqrt(C) for all locations p and q of two feature maps.
 
-    `[b, i, j]` is the map over frame 2 for cell (i, j) of frame 1; its entries are the logits of a softmax
-    over matches. The features are scaled before the product, so that it stays in range (paper, section 3.2,
-    which scales after it).
+    Entry `[b, i, j]` is the map over frame 2 for location (i, j) of frame 1, and holds the logits of a
+    softmax over matches. The features are scaled before the product to keep it in range. The RAFT paper
+    (section 3.2) scales afterwards.
     """
     batch, channels, height, width = features1.shape
     with torch.autocast(features1.device.type, enabled=False):
@@ -56,19 +58,19 @@ def all_pairs(
 
 
 def in_full_precision(values: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape"]:
-    """Half precision becomes float32; float32 and float64 stay."""
+    """Convert half precision to float32, and leave float32 and float64 unchanged."""
     return values.to(torch.promote_types(values.dtype, torch.float32))
 
 
 def pyramid(
     features1: Float[Tensor, "B C h w"], features2: Float[Tensor, "B C h w"], levels: int
 ) -> list[Float[Tensor, "N 1 _ _"]]:
-    """The all-pairs volume with its frame 2 averaged over 1, 2, 4, ... cells; N = B h w cells of frame 1."""
+    """Build the all-pairs volume, pooled over frame 2 by 1, 2, 4, ... N = B h w indexes frame 1."""
     return pool_pyramid(all_pairs(features1, features2).flatten(0, 2)[:, None], levels)
 
 
 def pool_pyramid(maps: Float[Tensor, "B C h w"], levels: int) -> list[Float[Tensor, "B C _ _"]]:
-    """Maps averaged over 1, 2, 4, ... cells."""
+    """Average-pool maps by factors of 1, 2, 4, ..."""
     found = [maps]
     while len(found) < levels:
         found.append(F.avg_pool2d(found[-1], 2))
@@ -78,11 +80,12 @@ def pool_pyramid(maps: Float[Tensor, "B C h w"], levels: int) -> list[Float[Tens
 def lookup(
     volumes: list[Float[Tensor, "N 1 _ _"]], points: Float[Tensor, "B 2 h w"], radius: int
 ) -> Float[Tensor, "B D h w"]:
-    """Bilinear samples of each level in a window around each point; outside the frame they are zero.
+    """Sample each level bilinearly in a window around each point. Samples outside the frame are zero.
 
-    `points` are (x, y) in cells of frame 2, integers at cell centres. Level l is sampled around points / 2^l,
-    at steps of its own cells, from -radius to radius. The D = levels (2 radius + 1)^2 channels run over
-    level, then x, then y: the order of the published weights (paper, section 3.2).
+    `points` are (x, y) in the feature map of frame 2, with integers at the centers of its locations. Level l
+    is sampled around points / 2^l, at offsets from -radius to radius in that level's units. The D = levels (2
+    radius + 1)^2 channels are ordered by level, then x, then y, as the published weights expect (RAFT,
+    section 3.2).
     """
     batch, _, height, width = points.shape
     centres = points.permute(0, 2, 3, 1).reshape(-1, 1, 1, 2)
@@ -90,9 +93,9 @@ def lookup(
     window = torch.stack(torch.meshgrid(steps, steps, indexing="ij"), dim=-1)  # x along rows, y along columns
     samples = []
     for level, volume in enumerate(volumes):
-        # grid_sample without align_corners puts pixel x at (2x + 1) / size - 1, sound down to one pixel;
-        # with it at 2x / (size - 1) - 1: the NaN of public code on images below 128 pixels.
-        # new_tensor would fix the frame's size in an exported network.
+        # Without align_corners, pixel x is at (2x + 1) / size - 1, which also works for a size of 1. With it,
+        # the position is 2x / (size - 1) - 1, which gives NaN for images below 128 pixels.
+        # new_tensor would turn the frame size into a constant of an exported network.
         size = torch.stack([points.new_ones(()) * volume.shape[side] for side in (-1, -2)])
         grid = ((2 * centres / 2**level + 1) / size - 1) + 2 * window / size
         sampled = F.grid_sample(volume, grid, align_corners=False)
@@ -108,14 +111,19 @@ def make_lookup(
     num_updates: int,
     kind: CorrelationKind = "auto",
 ) -> Lookup:
-    """The lookup in the correlation of two frames; gradients go to the features.
+    """Create the correlation lookup for two feature maps. Gradients flow to the features.
 
     Args:
-        features1: In float32, or float64, as are those of frame 2.
-        num_updates: Number of lookups, for `auto`.
+        features1: Features of frame 1, in float32 or float64.
+        features2: Features of frame 2, with the same type.
+        levels: Number of pyramid levels.
+        radius: Radius of the window.
+        num_updates: Number of lookups that will follow. `auto` uses it to choose the faster method.
+        kind: Whether to store the volume or to compute products on demand. The plain lookup, whether selected
+            or used as a fallback, always stores the volume.
 
     Raises:
-        ValueError: `on-demand` where there is no kernel for it.
+        ValueError: `kind` is "on-demand", but there is no kernel for this type and device.
     """
     device = features1.device
     kernels = None if prefers_plain(device) else correlation_kernels(features1)
@@ -125,12 +133,12 @@ def make_lookup(
     if kernels is None:
         if kind == "on-demand" and not prefers_plain(device):
             where = f"{features1.dtype} on {features1.device.type}"
-            raise ValueError(f"correlation on demand has no kernel for {where}: take all-pairs or auto")
+            raise ValueError(f"correlation on demand has no kernel for {where}: use all-pairs or auto")
         volumes = pyramid(features1, features2, levels)
         return lambda points: lookup(volumes, points, radius)
     on_demand = choose(kind, features1, num_updates) == "on-demand"
     make_read = _products_on_demand if on_demand else _stored_volume
-    # Products with averaged features are averages of products.
+    # Pooling the features of frame 2 is equivalent to pooling the volume.
     read = make_read(kernels, features1, pool_pyramid(features2, levels), radius)
     token = _share(read, *read.tensors)
     batch, _, height, width = features1.shape
@@ -146,7 +154,7 @@ def make_lookup(
 def choose(
     kind: CorrelationKind, features: Float[Tensor, "B C h w"], num_updates: int
 ) -> Literal["all-pairs", "on-demand"]:
-    """The kind itself, or the meaning of `auto` for features of this size and device."""
+    """Resolve `auto` for features of this size and device. Other kinds are returned unchanged."""
     if kind != "auto":
         return kind
     batch, _, height, width = features.shape
@@ -162,20 +170,21 @@ def choose(
 
 @dataclass
 class Read:
-    """A function of tensors and of points, with one gradient in the tensors for all its calls.
+    """A function of fixed tensors and varying points, whose calls share one gradient for the tensors.
 
-    Each refinement reads the correlation volume. Handed back by each on its own, a gradient as large as the
-    volume would cost more than the lookups. A dummy scalar, which `_share` makes of the tensors and every
-    `_read_once` takes, has autograd hand back the sum once, after the backward passes of all reads.
+    Every iteration reads the correlation volume. If each read returned its own volume-sized gradient, that
+    would cost more than the lookups. Instead, `_share` derives a dummy scalar from the tensors and every
+    `_read_once` takes it as an input. Autograd then returns the summed gradient once, after the backward
+    passes of all reads.
     """
 
     tensors: Tensors
     forward: Callable[[Tensors, Tensor], Tensor]
-    """From the tensors and the points of one read."""
+    """Computes one read from the tensors and the points."""
     backward: Callable[[Tensor, Tensors, Tensor, Tensors], None]
-    """Adds the gradient in the tensors to its last argument, from that of the result, tensors and points."""
+    """Takes the output gradient, the tensors and the points, and adds to the sums in its last argument."""
     sums: Tensors = ()
-    """Gradients of the reads so far, in the backward pass."""
+    """The gradients accumulated so far during the backward pass."""
 
 
 class _Share(torch.autograd.Function):
@@ -215,7 +224,7 @@ _read_once: Callable[..., Tensor] = _ReadOnce.apply
 
 
 def correlation_kernels(features: Tensor) -> ModuleType | None:
-    """The module that looks up correlations of such features: Numba's, Triton's, or none."""
+    """Return the module with the kernels for these features (Numba or Triton), or None."""
     if has_cpu_kernel(features):
         from semraft.kernels.cpu import correlation_numba
 

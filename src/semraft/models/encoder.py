@@ -1,4 +1,4 @@
-"""Convolutional encoder of RAFT: features of an image at 1/8 of its size, for matching or as context."""
+"""The convolutional encoder of RAFT, which computes matching or context features at 1/8 resolution."""
 
 from itertools import pairwise
 from typing import Literal, cast
@@ -13,20 +13,20 @@ from semraft.kernels.conv2d import Convolution, Kernel, convolve, direct, prepar
 from semraft.kernels.cpu.normalization import normalize
 
 STRIDE = 8
-"""Pixels of the image for one cell of the features, in each direction."""
+"""Image pixels per feature-map location, in each direction."""
 
 Norm = Literal["instance", "batch", "none"]
 
 
 def make_norm(norm: Norm, channels: int) -> nn.Module:
-    """A normalisation layer; `instance` has neither weights nor statistics, as in RAFT."""
+    """Create a normalization layer. As in RAFT, `instance` has no weights or running statistics."""
     if norm == "instance":
         return nn.InstanceNorm2d(channels)
     return nn.BatchNorm2d(channels) if norm == "batch" else nn.Identity()
 
 
 def make_shortcut(in_channels: int, out_channels: int, stride: int, norm: Norm) -> nn.Module:
-    """The shortcut of a block: the identity, or a projection where the size changes."""
+    """Create the shortcut of a block: the identity, or a projection if the block is strided."""
     if stride == 1:
         return nn.Identity()
     return nn.Sequential(Convolution(in_channels, out_channels, 1, stride), make_norm(norm, out_channels))
@@ -35,9 +35,9 @@ def make_shortcut(in_channels: int, out_channels: int, stride: int, norm: Norm) 
 def conv_norm_relu(
     x: Float[Tensor, "B C H W"], convolution: Convolution, norm: nn.Module, rectify: bool = True
 ) -> Float[Tensor, "B D h w"]:
-    """norm(convolution(x)), rectified unless told otherwise.
+    """Apply a convolution, a normalization and, if `rectify` is set, a ReLU.
 
-    Batch norm with frozen statistics is a scale and a shift, folded into the convolution's weights.
+    Batch norm with frozen statistics is only a scale and a shift, so it is folded into the convolution.
     """
     if isinstance(norm, nn.BatchNorm2d) and not norm.training:
         y = _convolve_scaled(x, convolution, norm)
@@ -45,7 +45,7 @@ def conv_norm_relu(
         y = convolution(x)
         if not isinstance(norm, nn.Identity) and has_cpu_kernel(y, (torch.float32, torch.bfloat16)):
             return _normalized_by_loops(y, norm, rectify)
-        # One channel a group is instance norm too, and the faster one in channels_last memory.
+        # Group norm with one channel per group equals instance norm, and is faster in channels_last.
         in_groups = y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d)
         y = F.group_norm(y, y.shape[1]) if in_groups else norm(y)
     return F.relu(y, inplace=True) if rectify else y
@@ -62,7 +62,7 @@ def _convolve_scaled(x: Tensor, convolution: Convolution, norm: nn.BatchNorm2d) 
 
 
 def _normalized_by_loops(y: Tensor, norm: nn.Module, rectify: bool) -> Tensor:
-    """y is overwritten where no gradient is needed."""
+    """Normalize `y` with the Numba kernels, in place if no gradient is needed."""
     inplace = not torch.is_grad_enabled()
     if isinstance(norm, nn.BatchNorm2d):
         y, mean, variance = normalize(y, norm.weight, norm.bias, norm.eps, False, rectify, inplace)
@@ -80,7 +80,7 @@ def _normalized_by_loops(y: Tensor, norm: nn.Module, rectify: bool) -> Tensor:
 
 
 def shortcut(x: Float[Tensor, "B C H W"], layers: nn.Module) -> Float[Tensor, "B D h w"]:
-    """The shortcut of a block, applied to its input."""
+    """Apply the shortcut of a block to the block's input."""
     if isinstance(layers, nn.Identity):
         return x
     convolution, norm = cast(nn.Sequential, layers)
@@ -88,14 +88,14 @@ def shortcut(x: Float[Tensor, "B C H W"], layers: nn.Module) -> Float[Tensor, "B
 
 
 def _rectified_sum(y: Float[Tensor, "B C H W"], other: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
-    """relu(y + other), in place of y where no gradient needs it: a new tensor takes longer than the sum."""
+    """Compute relu(y + other), in place if no gradient is needed, because allocation is the larger cost."""
     return F.relu(y + other if torch.is_grad_enabled() else y.add_(other), inplace=True)
 
 
 class ResidualBlock(nn.Module):
-    """Two 3x3 convolutions beside a shortcut. Differs from ResNet: the second is rectified before the sum.
+    """Two 3x3 convolutions and a shortcut. Unlike in ResNet, a ReLU also precedes the sum.
 
-    The convolutions have biases, which act only without a norm or with a frozen batch norm.
+    The convolutions have biases, which have an effect only without normalization or with frozen batch norm.
     """
 
     def __init__(self, in_channels: int, out_channels: int, stride: int, norm: Norm) -> None:
@@ -113,7 +113,7 @@ class ResidualBlock(nn.Module):
 
 
 class BottleneckBlock(nn.Module):
-    """1x1, 3x3 and 1x1 convolutions through a quarter of the channels: the block of RAFT small."""
+    """The block of RAFT small: 1x1, 3x3 and 1x1 convolutions through a quarter of the channels."""
 
     def __init__(self, in_channels: int, out_channels: int, stride: int, norm: Norm) -> None:
         super().__init__()
@@ -134,10 +134,10 @@ class BottleneckBlock(nn.Module):
 
 
 class Encoder(nn.Module):
-    """A stem at 1/2, stages of two blocks, a 1x1 projection (paper, section 3.1 and appendix A).
+    """A stem at 1/2 resolution, stages of two blocks, and a 1x1 projection (RAFT, section 3.1, appendix A).
 
-    `widths` are the channels of the stem and of each stage: the last two stages halve the size, any before
-    keep it.
+    `widths` gives the channels of the stem and of each stage. The last two stages halve the resolution, and
+    earlier stages keep it.
     """
 
     def __init__(
@@ -157,7 +157,7 @@ class Encoder(nn.Module):
             self.stages.append(nn.Sequential(*blocks))
         self.project = Convolution(widths[-1], out_channels, 1)
         for module in self.modules():
-            # For a network of shapes alone torch would import its compiler here, which takes a second.
+            # Initializing a meta tensor would import torch's compiler, which takes a second.
             if isinstance(module, nn.Conv2d) and not module.weight.is_meta:
                 nn.init.kaiming_normal_(module.weight, mode="fan_out", nonlinearity="relu")
 
@@ -168,12 +168,12 @@ class Encoder(nn.Module):
 
 
 def pad_to_multiple(images: Float[Tensor, "B C H W"], multiple: int) -> Float[Tensor, "B C P Q"]:
-    """Repeats the last row and column until height and width are multiples of `multiple`.
+    """Repeat the last row and column until the height and width are multiples of `multiple`.
 
-    Only right and below, so that pixel (y, x) stays pixel (y, x), cell (i, j) of the stride-8 features covers
-    pixels 8i..8i+7 and 8j..8j+7, and `padded[..., :H, :W]` is the input again. Differs from RAFT's own
-    padder, which splits the padding between the two sides and so moves the cells: its flow is another one, by
-    whole pixels in places. Whoever wants published figures pads in its way (`inference.estimate`).
+    Only the right and bottom sides are padded. Pixel (y, x) keeps its position, feature-map location (i, j)
+    covers pixels 8i..8i+7 and 8j..8j+7, and `padded[..., :H, :W]` is the input. The original RAFT code splits
+    the padding between both sides, which shifts the feature grid and can change the flow by whole pixels.
+    `inference.estimate` pads in that way, to reproduce published scores.
     """
     height, width = images.shape[-2:]
     below, right = -height % multiple, -width % multiple

@@ -1,6 +1,6 @@
-"""Optional heads of a RAFT: occlusion of frame 1, and segmentation of both frames.
+"""Optional heads of RAFT: occlusion in frame 1, and segmentation of both frames.
 
-Their losses are in `losses.occlusion_head` and `losses.segmentation`, their scores in `metrics`.
+Their losses are in `losses.occlusion_head` and `losses.segmentation`, and their scores are in `metrics`.
 """
 
 from collections.abc import Iterable
@@ -18,13 +18,13 @@ from semraft.models.encoder import STRIDE, ResidualBlock
 from semraft.ops.classes import CLASSES
 
 MAX_WIDTH = 128
-"""Most channels of a head; fewer if its input has fewer."""
+"""Maximum number of channels of a head. A head is never wider than its input."""
 FURTHER_STAGES = 2
-"""Stages of `decoder-down` below 1/8."""
+"""Number of stages of `decoder-down` below 1/8 resolution."""
 
 
 class OcclusionHead(nn.Module):
-    """The hidden state to one logit a cell, positive where frame 1 can't be seen in frame 2."""
+    """Predicts one logit per feature-map location, positive where frame 1 is not visible in frame 2."""
 
     def __init__(self, hidden_channels: int) -> None:
         super().__init__()
@@ -39,10 +39,10 @@ class OcclusionHead(nn.Module):
 
 
 class SegmentationDecoder(nn.Module):
-    """Features of a frame at 1/8 to class logits of its pixels.
+    """Predicts per-pixel class logits from the features of a frame at 1/8 resolution.
 
-    With `further_stages` a U-Net: so many stages down by 2 and up again, with skip connections. No norm: a
-    frame's classes depend on no other frame of its batch.
+    With `further_stages`, the decoder is a U-Net that halves the resolution that many times and has skip
+    connections. It has no normalization, so a frame's classes do not depend on the other frames in the batch.
     """
 
     def __init__(self, feature_channels: int, further_stages: int = 0) -> None:
@@ -65,12 +65,12 @@ class SegmentationDecoder(nn.Module):
         for merge in self.up:
             finer = levels.pop()
             x = merge(finer + F.interpolate(x, finer.shape[-2:], mode="bilinear", align_corners=False))
-        # A cell lies over the same pixels everywhere: aligned corners would stretch the frame by a cell.
+        # Each location must cover its own 8x8 pixels. Aligned corners would stretch the map by 8 pixels.
         return F.interpolate(self.classify(x), scale_factor=STRIDE, mode="bilinear", align_corners=False)
 
 
 def make_head(head: Head, hidden_channels: int, feature_channels: int, seed: int) -> nn.Module:
-    """A head with weights that its name and `seed` determine, whatever else is made with that seed."""
+    """Create a head whose initial weights depend only on its name and on `seed`."""
     own = np.random.SeedSequence((seed, HEADS.index(head))).generate_state(1)
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(int(own[0]))
@@ -80,19 +80,19 @@ def make_head(head: Head, hidden_channels: int, feature_channels: int, seed: int
 
 
 def is_of_head(name: str) -> bool:
-    """Whether a tensor of a network, by its name, belongs to a head or to the conditioning on classes."""
+    """Check whether a tensor name belongs to a head or to the class conditioning."""
     return name.startswith(("occlusion_head.", "decoder.", conditioning.PREFIX))
 
 
 def given_by(heads: Iterable[Head]) -> frozenset[str]:
-    """The optional fields of a prediction that heads fill."""
+    """Return the optional fields of a prediction that these heads fill."""
     segmentation = {"segmentation1", "segmentation2"}
     fields = {"occlusion": {"occlusion"}, "decoder": segmentation, "decoder-down": segmentation}
     return frozenset(field for head in heads for field in fields[head])
 
 
 def heads_of(names: Iterable[str]) -> tuple[Head, ...]:
-    """The heads of a network, by the names of its tensors."""
+    """Determine the heads of a network from the names of its tensors."""
     parts = {tuple(name.split(".")[:2]) for name in names if is_of_head(name)}
     heads: list[Head] = ["occlusion"] if ("occlusion_head", "layers") in parts else []
     if any(part[0] == "decoder" for part in parts):

@@ -1,4 +1,4 @@
-"""Memory for activations: how much a device has, and what is recomputed or not stored where it is short."""
+"""Activation memory: how much a device has free, and what to recompute when it is not enough."""
 
 from collections.abc import Callable
 from contextlib import nullcontext
@@ -14,26 +14,28 @@ from semraft.config import Recompute
 from semraft.kernels.conv2d import computed_in
 
 RecomputeMode = Literal["nothing", "ends", "everything"]
-"""Activations recomputed for the gradients instead of kept: `config.Recompute` without `auto`."""
+"""The activations that are recomputed in the backward pass: `config.Recompute` without `auto`."""
 
 KEPT_FRAC = 1 / 2
-"""Part of the free memory for kept activations; losses and the backward pass need the rest."""
+"""Fraction of the free memory for stored activations. The losses and the backward pass need the rest."""
 VOLUME_FRAC = 1 / 4
-"""Part of the free memory for a stored correlation volume and its gradient."""
+"""Fraction of the free memory for a stored correlation volume and its gradient."""
 DETERMINISTIC_FRAC = 3 / 4
 """Fraction of the total memory that counts as free with deterministic algorithms, whatever is in use."""
 KEPT_BYTES_PX: dict[RecomputeMode, dict[str, tuple[int, int]]] = {
     "nothing": {"large": (3450, 290), "small": (1490, 95), "tiny": (450, 95)},
     "ends": {"large": (90, 230), "small": (65, 95), "tiny": (55, 55)},
 }
-"""Bytes that a training step in float32 keeps for its gradients, for each pixel of a pair of frames: once,
-and for each refinement. Without correlation volumes; in half precision about half as many."""
+"""Bytes per pixel that a float32 training step stores for its backward pass: once, and per iteration.
+
+Correlation volumes are not included. Half precision needs about half as much.
+"""
 
 
 def free_bytes(device: torch.device) -> int | None:
-    """Bytes for new tensors: free memory of the device and unused memory of torch's allocator.
+    """Return the bytes available for new tensors, including memory that torch has cached but does not use.
 
-    None for the CPU, and for a device without that information.
+    The result is None for the CPU and for devices that do not report their memory.
     """
     if device.type == "cpu":
         return None
@@ -55,11 +57,11 @@ def free_bytes(device: torch.device) -> int | None:
 def choose_recompute(
     kind: Recompute, arch: str, images: Float[Tensor, "B 3 P Q"], num_updates: int
 ) -> RecomputeMode:
-    """The kind itself, or the meaning of `auto` for a step on so many pairs of images.
+    """Resolve `auto` for a training step on a batch of images. Other kinds are returned unchanged.
 
-    On the CPU, where memory limits the size of frames: both ends, 7 % of a step's time for a third of its
-    memory (docs/performance.md). Elsewhere the least recomputation with kept activations of at most KEPT_FRAC
-    of the free memory.
+    On a CPU, `auto` recomputes the encoders and the upsampling, which takes 7 % more time and needs a third
+    of the memory (docs/performance.md). On other devices it recomputes as little as possible while the stored
+    activations fit into KEPT_FRAC of the free memory.
     """
     if kind != "auto" or not torch.is_grad_enabled():
         return "nothing" if kind == "auto" else kind
@@ -75,9 +77,9 @@ def choose_recompute(
 
 
 def volumes_fit(batch: int, cells: int, trains: bool, device: torch.device) -> bool:
-    """Whether the correlation volumes of a batch take at most VOLUME_FRAC of a device's free memory.
+    """Check whether the correlation volumes of a batch fit into VOLUME_FRAC of a device's free memory.
 
-    All levels, in float32; a step of training adds up a gradient as large.
+    All levels are counted, in float32. Training also needs a gradient of the same size.
     """
     volumes = 4 * batch * cells**2 * 4 / 3
     free = free_bytes(device)
@@ -85,7 +87,7 @@ def volumes_fit(batch: int, cells: int, trains: bool, device: torch.device) -> b
 
 
 def maybe_checkpoint(model: nn.Module, again: bool, function: Callable[..., Any], *arguments: Any) -> Any:
-    """function(*arguments) of a part of `model`; if `again`, only the arguments are kept for gradients."""
+    """Call `function`, a part of `model`, with activation checkpointing if `again` is set."""
     if not again or not torch.is_grad_enabled():
         return function(*arguments)
     return checkpoint(
@@ -98,11 +100,11 @@ def maybe_checkpoint(model: nn.Module, again: bool, function: Callable[..., Any]
 
 
 class FrozenRunningStats:
-    """Context in which batch norm updates copies of its running statistics, not themselves a second time.
+    """A context in which batch norm updates copies of its running statistics instead of the originals.
 
-    Copies rather than no update: torch's norms keep the statistics for the gradient, and recomputation must
-    make all kept tensors again. May be entered several times: measuring a term's share takes several backward
-    passes through one graph.
+    The update cannot simply be skipped, because torch saves the statistics for the backward pass and
+    recomputation must reproduce all saved tensors. The context may be entered repeatedly, because measuring a
+    term's gradient ratio takes several backward passes through one graph.
     """
 
     def __init__(self, model: nn.Module) -> None:

@@ -30,18 +30,22 @@ from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Prediction, required
 
 MIN_SIZE_PX = 64
-"""Smallest height and width: with a row or column of cells less, the coarsest of four levels is empty."""
+"""Minimum height and width. For smaller images, the coarsest of the four pyramid levels is empty."""
 
 
 class RAFT(FlowNetwork):
-    """RAFT of any size: two encoders, a correlation lookup, a recurrent update block, an upsampling.
+    """The RAFT network: two encoders, a correlation lookup, a recurrent update block and upsampling.
 
-    Flow, coordinates and correlation are float32 under autocast. `unit_features` scales every feature vector
-    to the length sqrt(C): a correlation is then sqrt(C) times a cosine, bounded, and soft enough to train on.
-    Without a `mask_head` flow is upsampled bilinearly. Heads (`add_heads`) and classes for the context
-    (`condition_on`) are made after all other weights.
-    `correlation` (`make_lookup`) and `recompute` (`memory.choose_recompute`) may be changed at any time and
-    change no number beyond rounding.
+    Flow, coordinates and correlation stay in float32 under autocast. Heads (`add_heads`) and class
+    conditioning (`condition_on`) are created after all other weights.
+
+    Args:
+        mask_head: The head for convex upsampling. If None, the flow is upsampled bilinearly.
+        unit_features: Scale every feature vector to length sqrt(C). A correlation is then sqrt(C) times a
+            cosine, which is bounded and soft enough to train on.
+        correlation: The lookup method (see `make_lookup`).
+        recompute: The activations to recompute (see `memory.choose_recompute`). This attribute and
+            `correlation` may be changed at any time, and affect the results only by rounding.
     """
 
     def __init__(
@@ -83,17 +87,21 @@ class RAFT(FlowNetwork):
         labels2: Int64[Tensor, "B H W"] | None = None,
         keep: Literal["all", "last"] | int = "all",
     ) -> Prediction:
-        """The flow from image1 to image2 after each of `num_updates` refinements.
+        """Predict the flow from image1 to image2 after each of `num_updates` iterations.
 
         Args:
-            image1: RGB, 0..255, of any size from 64 x 64, as is image2.
-            flow_init: Start of the recurrence at 1/8 of the size, rounded up, in units of 8 pixels.
-            labels1: Read only by a network that is conditioned on true labels, as are labels2.
-            keep: "last" upsamples and returns the last refinement alone: the same numbers for less work. A
-                number, from 1, adds that refinement.
+            image1: RGB images with values in 0..255, at least 64 x 64 pixels.
+            image2: The second frames, with the same shape.
+            num_updates: Number of flow update iterations.
+            flow_init: Initial flow at 1/8 of the size (rounded up), in units of 8 pixels.
+            labels1: Class labels of frame 1. Only a network conditioned on ground-truth labels reads them.
+            labels2: Class labels of frame 2.
+            keep: The iterations to upsample and return: "all", or "last", which is faster. A number, counted
+                from 1, returns that iteration and the last one.
 
         Raises:
-            ValueError: Sizes that differ or are too small, no refinement, or no labels where they are read.
+            ValueError: The sizes differ or are too small, `num_updates` is below 1, or required labels are
+                missing.
         """
         check_inputs(image1, image2, num_updates, flow_init)
         self._check_range(image1)
@@ -101,8 +109,8 @@ class RAFT(FlowNetwork):
         image1, image2 = _prepared(image1), _prepared(image2)
         again = choose_recompute(self.recompute, self.arch, image1, num_updates)
         at_ends = partial(maybe_checkpoint, self, again != "nothing")
-        # One frame after the other on the CPU, whose caches hold the activations of one; else both together,
-        # because small kernels leave a GPU idle and an exported graph is smaller.
+        # A CPU encodes one frame at a time, so that the activations fit its caches. Otherwise both frames are
+        # batched, which keeps a GPU busy and makes an exported graph smaller.
         if image1.device.type == "cpu" and not torch.compiler.is_exporting():
             features1, features2 = at_ends(self.features, image1), at_ends(self.features, image2)
         else:
@@ -146,7 +154,10 @@ class RAFT(FlowNetwork):
         keep: Literal["all", "last"] | int,
         again: RecomputeMode,
     ) -> Iterator[Float[Tensor, "B D P Q"]]:
-        """The flow of the padded frames after each refinement; a third channel of the last is occlusion."""
+        """Yield the flow of the padded frames after each kept iteration.
+
+        With an occlusion head, the last result has the occlusion logits as a third channel.
+        """
         lookup = make_lookup(features1, features2, self.levels, self.radius, num_updates, self.correlation)
         at_ends = partial(maybe_checkpoint, self, again != "nothing")
         between = partial(maybe_checkpoint, self, again == "everything")
@@ -183,10 +194,10 @@ class RAFT(FlowNetwork):
         flow_init: Float[Tensor, "B 2 h w"] | None = None,
         image1: Float[Tensor, "B 3 H W"] | None = None,
     ) -> Float[Tensor, "B 2 H W"]:
-        """The last flow from image2 to image1, without gradient, after `prediction` was made of both.
+        """Predict the final flow from image2 to image1 without gradients, given the forward `prediction`.
 
-        Equal to that of the exchanged frames, but features are taken from the prediction: only frame 2's
-        context is encoded, and `image1` is not read.
+        The result equals a forward pass with the frames swapped. The features are reused from `prediction`,
+        so only the context of frame 2 is encoded and `image1` is not read.
         """
         height, width = image2.shape[-2:]
         features1, features2 = (
@@ -200,14 +211,14 @@ class RAFT(FlowNetwork):
         return pixels[:, :2, :height, :width]
 
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
-        """The features that the correlation compares, in full precision."""
+        """Compute the matching features of an image, in full precision."""
         features = in_full_precision(self.feature_encoder(image))
         return F.normalize(features) * features.shape[1] ** 0.5 if self.unit_features else features
 
     def upsample(
         self, cells: Float[Tensor, "B C h w"], hidden: Float[Tensor, "B D h w"], kernels: Kernels
     ) -> Float[Tensor, "B C 8*h 8*w"]:
-        """Values of cells to values of pixels, all channels by the same mask."""
+        """Upsample values from 1/8 to full resolution, with the same mask for all channels."""
         if self.mask_head is None:
             return upsample_bilinear(cells)
         return upsample_convex(cells, self.mask_head(hidden, kernels))
@@ -218,10 +229,10 @@ class RAFT(FlowNetwork):
         labels1: Int64[Tensor, "B H W"] | None,
         labels2: Int64[Tensor, "B H W"] | None,
     ) -> list[Float[Tensor, "B K h w"]]:
-        """The classes of both frames for the context; empty without conditioning.
+        """Return the class maps of both frames for the context, or an empty list without conditioning.
 
         Raises:
-            ValueError: It is conditioned on true labels, and there are none.
+            ValueError: The network is conditioned on ground-truth labels, and none were given.
         """
         if self.conditioning == "none":
             return []
@@ -230,18 +241,18 @@ class RAFT(FlowNetwork):
             return [classes_of_logits(logits) for logits in decoded if logits is not None]
         if labels1 is None or labels2 is None:
             raise ValueError(
-                "the network is conditioned on true labels (--model.conditioning truth) and gives no flow "
-                "without those of both frames: take data that has them, or train with conditioning decoder"
+                "the network is conditioned on true labels (--model.conditioning truth) and needs them for "
+                "both frames: use data with labels, or train with --model.conditioning decoder"
             )
         return [classes_of_labels(labels1), classes_of_labels(labels2)]
 
     @property
     def heads(self) -> tuple[Head, ...]:
-        """The names of its heads."""
+        """The names of the network's heads."""
         return heads_of(name for name, _ in self.named_parameters())
 
     def add_heads(self, heads: Sequence[Head], seed: int) -> "RAFT":
-        """Adds the heads that it lacks, with weights that `seed` determines."""
+        """Add the given heads if they are missing, with initial weights determined by `seed`."""
         widths = self.update_block.channels[0], self.feature_encoder.project.out_channels
         for head in heads:
             if head not in self.heads:
@@ -251,24 +262,28 @@ class RAFT(FlowNetwork):
 
     @property
     def conditioning(self) -> Conditioning:
-        """Source of the classes in its context."""
+        """The source of the classes that the context is conditioned on."""
         return "none" if self.label_conditioning is None else self.label_conditioning.conditioning
 
     def condition_on(self, conditioning: Conditioning) -> "RAFT":
-        """Adds classes to its context, if there are none; with their first weights they change nothing."""
+        """Add class conditioning if it is missing. The new layer starts at zero and leaves the flow
+        unchanged."""
         if conditioning not in ("none", self.conditioning):
             self.label_conditioning = LabelConditioning(conditioning, sum(self.update_block.channels))
         return self
 
     def train_heads(self, fields: Collection[str]) -> None:
-        """Trains the heads that fill one of these fields of a prediction, and no other: processes that train
-        together would wait for the gradients of heads without a loss."""
+        """Enable gradients only for the heads that fill one of these fields of a prediction.
+
+        In distributed training, the processes would otherwise wait for the gradients of a head without a
+        loss.
+        """
         for head, gives in ((self.occlusion_head, "occlusion"), (self.decoder, "segmentation1")):
             if head is not None:
                 head.requires_grad_(gives in fields)
 
     def optional_parameters(self) -> list[nn.Parameter]:
-        """The parameters that train of its heads and of its conditioning on classes."""
+        """Return the trainable parameters of the heads and of the class conditioning."""
         added = (self.occlusion_head, self.decoder, self.label_conditioning)
         parameters = (parameter for part in added if part is not None for parameter in part.parameters())
         return [parameter for parameter in parameters if parameter.requires_grad]
@@ -278,7 +293,7 @@ class RAFT(FlowNetwork):
 
 
 def _prepared(image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:
-    """An image for the encoders: -1..1, padded to whole cells."""
+    """Scale an image to -1..1 and pad it to a multiple of 8 for the encoders."""
     return in_fast_format(pad_to_multiple(2 * (image / 255) - 1, STRIDE))
 
 
@@ -298,7 +313,7 @@ def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Te
             f"images are {height} x {width} px, the smallest is {MIN_SIZE_PX} x {MIN_SIZE_PX}: enlarge them"
         )
     if num_updates < 1:
-        raise ValueError(f"num_updates is {num_updates}, at least one refinement is needed")
+        raise ValueError(f"num_updates is {num_updates}, but at least one iteration is needed")
     cells = (image1.shape[0], 2, -(-height // STRIDE), -(-width // STRIDE))
     if flow_init is not None and flow_init.shape != cells:
         raise ValueError(
@@ -307,7 +322,7 @@ def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Te
 
 
 def cell_positions(features: Float[Tensor, "B C h w"]) -> Float[Tensor, "B 2 h w"]:
-    """The (x, y) of every cell of the features, integers."""
+    """Return the integer coordinates (x, y) of every location of a feature map."""
     batch, _, height, width = features.shape
     y = torch.arange(height, device=features.device, dtype=features.dtype)
     x = torch.arange(width, device=features.device, dtype=features.dtype)

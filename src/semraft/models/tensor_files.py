@@ -1,4 +1,4 @@
-"""Files of tensors: of torch, without any other object in their pickles, and .safetensors."""
+"""Safe reading of weights from torch files and .safetensors files. No pickled code is run."""
 
 import argparse
 import hashlib
@@ -19,11 +19,11 @@ from semraft.storage.versions import check_format_version
 
 
 def read_tensors(path: Path | str) -> Any:
-    """The content of a file of tensors and plain values; of .safetensors tensors alone.
+    """Read a torch file that holds only tensors and plain values, or a .safetensors file.
 
     Raises:
-        DamagedFile: A file that torch can't read, or that holds more than that.
-        ValueError: A folder; the message lists the files of tensors in it.
+        DamagedFile: The file cannot be read, or it holds other objects.
+        ValueError: `path` is a folder. The message lists the weights files in it.
     """
     if Path(path).is_dir():
         inside = sorted(str(file) for file in Path(path).rglob("*.pt"))
@@ -34,20 +34,20 @@ def read_tensors(path: Path | str) -> Any:
         if zipfile.is_zipfile(path):
             with zipfile.ZipFile(path) as archive:
                 deflated = any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist())
-            if deflated:  # A few bytes could become gigabytes.
-                raise DamagedFile(path, "not a file of tensors: torch does not deflate what it writes")
-        # Options that torchvision's training adds.
+            if deflated:  # A few compressed bytes could expand to gigabytes.
+                raise DamagedFile(path, "not a file of tensors: it is compressed, unlike torch's files")
+        # torchvision's training script stores its arguments in the checkpoint.
         with torch.serialization.safe_globals([argparse.Namespace]):
             return _check_version(path, torch.load(path, map_location="cpu", weights_only=True))
     except (
         *(pickle.UnpicklingError, EOFError, RuntimeError, ValueError, TypeError, AttributeError),
         *(LookupError, ArithmeticError, AssertionError, MemoryError, OSError, zipfile.BadZipFile),
-    ) as error:  # All of them seen of altered files.
+    ) as error:  # Corrupt files can raise any of these.
         if isinstance(error, DamagedFile) or (isinstance(error, OSError) and error.filename is not None):
             raise
         reason = next(iter(str(error).splitlines()), "it is empty")
-        if isinstance(error, pickle.UnpicklingError):  # torch's own words advise to load it all the same.
-            reason = "it is damaged, or holds objects, which could run code"
+        if isinstance(error, pickle.UnpicklingError):  # torch's message recommends an unsafe load.
+            reason = "it is corrupt, or it holds objects that could run code"
         raise DamagedFile(path, f"not a file of tensors: {reason}") from error
 
 
@@ -59,7 +59,7 @@ def _check_version(path: Path | str, content: Any) -> Any:
 
 
 def _read_safetensors(path: Path) -> dict[str, Any]:
-    """The tensors of a file; a checkpoint of ours where its metadata say so (`products.conversion`)."""
+    """Read a .safetensors file, as a semraft checkpoint if its metadata marks it as one."""
     try:
         with safetensors.safe_open(path, framework="pt") as file:
             notes, tensors = file.metadata() or {}, {name: file.get_tensor(name) for name in file.keys()}  # noqa: SIM118
@@ -76,7 +76,7 @@ def _read_safetensors(path: Path) -> dict[str, Any]:
 
 
 def digest_of(tensors: Mapping[str, Tensor]) -> str:
-    """A digest of names, types, shapes and values."""
+    """Compute a digest of the names, types, shapes and values of tensors."""
     digest = hashlib.sha256()
     for name, tensor in tensors.items():
         array = np.ascontiguousarray(tensor.detach().cpu().numpy())

@@ -1,7 +1,7 @@
-"""Update block of RAFT: correlation and flow in, a change of flow out, and the mask for upsampling.
+"""RAFT's update block, which maps correlation and flow to a flow update, and the upsampling of the flow.
 
-In half precision every convolution of the flow reads it `in_parts`: bfloat16 alone rounds 200 px to whole
-pixels.
+In half precision, every convolution reads the flow split by `in_parts`, because bfloat16 rounds a flow of 200
+px to whole pixels.
 """
 
 from collections.abc import Iterable, Mapping
@@ -28,13 +28,13 @@ from semraft.kernels.cpu import upsampling_numba
 from semraft.models.encoder import STRIDE
 
 Kernels = Mapping[nn.Module, Kernel]
-"""Convolutions with their prepared weights (`prepare_all`)."""
+"""Maps each convolution to its prepared weights (see `prepare_all`)."""
 
 
 class MotionEncoder(nn.Module):
-    """Features of the correlation window and the flow so far; the last two channels are the flow itself.
+    """Encodes the correlation window and the current flow. The last two output channels are the flow.
 
-    In half precision the flow is `in_parts`, and six channels.
+    In half precision the flow is split by `in_parts` and takes six channels.
     """
 
     def __init__(
@@ -69,14 +69,14 @@ class MotionEncoder(nn.Module):
 
 
 def run(layers: nn.Module, x: Float[Tensor, "B C h w"], kernels: Kernels) -> Float[Tensor, "B D h w"]:
-    """A sequence of layers, its convolutions with their prepared weights."""
+    """Apply a sequence of layers, using the prepared weights for its convolutions."""
     for layer in layers.children():
         x = convolve(x, kernels[layer]) if isinstance(layer, Convolution) else layer(x)
     return x
 
 
 class GateConstants(NamedTuple):
-    """Constants of a ConvGRU for a pair: weights of hidden state and motion, and the context's share."""
+    """The parts of a ConvGRU that are constant for a pair: prepared weights and the context's contribution."""
 
     gates: Kernel
     gates_share: Tensor
@@ -85,10 +85,11 @@ class GateConstants(NamedTuple):
 
 
 class ConvGRU(nn.Module):
-    """A gated recurrent unit of convolutions over hidden state, context and motion features, in that order.
+    """A convolutional gated recurrent unit over hidden state, context and motion features, in that order.
 
-    A convolution is linear in its input channels and the context is the same at every refinement: its share
-    of the three convolutions, biases included, is computed once (`prepare`) and added at each.
+    A convolution is linear in its input channels, and the context is the same in every iteration. The
+    context's contribution to the three convolutions, including the biases, is therefore computed once by
+    `prepare` and added in each iteration.
     """
 
     def __init__(
@@ -126,14 +127,14 @@ class ConvGRU(nn.Module):
 
 
 class UpdateConstants(NamedTuple):
-    """Constants of all refinements of a pair: prepared weights, and each recurrent unit's constants."""
+    """The values that all iterations of a pair share: prepared weights and each ConvGRU's constants."""
 
     kernels: Kernels
     units: list[GateConstants]
 
 
 class UpdateBlock(nn.Module):
-    """Motion encoder, one recurrent unit per kernel, and the head that reads the change of flow."""
+    """A motion encoder, one ConvGRU per kernel size, and the head that predicts the flow update."""
 
     def __init__(
         self,
@@ -157,7 +158,7 @@ class UpdateBlock(nn.Module):
         )
 
     def prepare(self, context: Float[Tensor, "B C h w"]) -> UpdateConstants:
-        """The constants of a pair, from its context."""
+        """Compute the constants of a pair from its context features."""
         units = [unit.prepare(context) for unit in cast(Iterable[ConvGRU], self.recurrent_units)]
         kernels = prepare_all(self.motion_encoder, context) | prepare_all(self.flow_head, context)
         return UpdateConstants(kernels, units)
@@ -169,7 +170,7 @@ class UpdateBlock(nn.Module):
         correlation: Float[Tensor, "B D h w"],
         flow: Float[Tensor, "B 2 h w"],
     ) -> tuple[Float[Tensor, "B H h w"], Float[Tensor, "B 2 h w"]]:
-        """The new hidden state, and the change of the flow, in cells."""
+        """Return the new hidden state and the flow update, in units of 8 pixels."""
         motion = self.motion_encoder(correlation, flow, constants.kernels)
         for unit, unit_constants in zip(self.recurrent_units, constants.units, strict=True):
             hidden = unit(hidden, motion, unit_constants)
@@ -177,7 +178,7 @@ class UpdateBlock(nn.Module):
 
 
 class MaskHead(nn.Module):
-    """The weights of convex upsampling from the hidden state, as logits: 9 neighbours of 8x8 pixels."""
+    """Predicts the logits of convex upsampling from the hidden state: 9 neighbors for each of 8x8 pixels."""
 
     def __init__(self, hidden_channels: int, width: int) -> None:
         super().__init__()
@@ -188,17 +189,18 @@ class MaskHead(nn.Module):
         )
 
     def forward(self, hidden: Float[Tensor, "B H h w"], kernels: Kernels) -> Float[Tensor, "B 576 h w"]:
-        # RAFT's own factor, to balance this branch's gradients; the weights rely on it.
+        # RAFT uses this factor to balance the gradients, and the public weights depend on it.
         return 0.25 * run(self.layers, hidden, kernels)
 
 
 def upsample_convex(
     cells: Float[Tensor, "B C h w"], mask: Float[Tensor, "B 576 h w"]
 ) -> Float[Tensor, "B C 8*h 8*w"]:
-    """Each pixel of the 8 times larger result is a convex combination of its cell's 3x3 neighbours.
+    """Upsample by 8, so that each pixel is a convex combination of the 3x3 nearest coarse values.
 
-    The mask's channels run over the neighbour (row, column), then the pixel in its cell (row, column);
-    neighbours outside are zero. Values are not scaled: multiply flow by 8 before (paper, appendix B).
+    The mask's channels are ordered by neighbor (row, column), then by pixel within the 8x8 block (row,
+    column). Neighbors outside the map are zero. Values are not scaled, so multiply a flow by 8 first (RAFT,
+    appendix B).
     """
     if has_cpu_kernel(cells):
         return upsampling_numba.upsample_convex(cells, mask)
@@ -210,5 +212,5 @@ def upsample_convex(
 
 
 def upsample_bilinear(cells: Float[Tensor, "B C h w"]) -> Float[Tensor, "B C 8*h 8*w"]:
-    """Bilinear upsampling by 8 with the corner cells on the corner pixels, as RAFT small was trained with."""
+    """Upsample bilinearly by 8 with aligned corners, as RAFT small was trained."""
     return F.interpolate(cells, scale_factor=STRIDE, mode="bilinear", align_corners=True)

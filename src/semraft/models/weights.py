@@ -1,8 +1,8 @@
-"""Networks with weights: random ones, semraft's checkpoints, the public RAFT .pth files, torchvision's RAFT.
+"""Creation of networks with random weights, or from semraft, RAFT or torchvision checkpoints.
 
-Loading is strict. A layout differs from ours in the names of tensors alone, one to one. Heads and the
-conditioning on classes exist in our layout only and are recognised by their tensors: each is there whole or
-not at all. A semraft checkpoint is a dictionary with `semraft` (the version, 1), `arch` and `model` (our
+Loading is strict. The public layouts differ from semraft's only in their tensor names, which map one to one.
+Heads and class conditioning exist only in semraft's layout and are recognized by their tensors, which must be
+complete. A semraft checkpoint is a dict with the keys `semraft` (the format version), `arch` and `model` (the
 state dict), and the entries that training adds.
 """
 
@@ -32,11 +32,11 @@ from semraft.storage.user_code import PluginError, PluginRecord
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 
 CHECKPOINT_VERSION = FORMAT_VERSIONS["checkpoint"]
-"""Version of a checkpoint's layout, under the key `semraft` that marks a file as ours."""
+"""The format version of a checkpoint. It is stored under the key `semraft`, which identifies the file."""
 
 
 class Checkpoint(TypedDict, total=False):
-    """The entries of a semraft checkpoint that a network is made of."""
+    """The entries of a semraft checkpoint that are needed to build its network."""
 
     semraft: Required[int]
     arch: Required[str]
@@ -51,7 +51,7 @@ C = TypeVar("C")
 
 
 class Extras(NamedTuple):
-    """Optional parts of a network beside those of a RAFT."""
+    """The optional parts that a network has in addition to RAFT's."""
 
     heads: tuple[Head, ...] = ()
     conditioning: Conditioning = "none"
@@ -62,7 +62,7 @@ PLAIN = Extras()
 Layout = Literal["semraft", "princeton", "torchvision"]
 
 RENAMES = (
-    # Ours, princeton, torchvision.
+    # semraft, princeton, torchvision.
     ("feature_encoder.", "fnet.", "feature_encoder."),
     ("context_encoder.", "cnet.", "context_encoder."),
     ("stem.", "conv1.", "convnormrelu.0."),
@@ -93,11 +93,11 @@ RENAMES = (
     ("mask_head.layers.0.", "update_block.mask.0.", "mask_predictor.convrelu.0."),
     ("mask_head.layers.2.", "update_block.mask.2.", "mask_predictor.conv."),
 )
-"""A part of our names, and the same part in the public layouts; replaced in this order."""
+"""Fragments of semraft's tensor names and their equivalents in the public layouts, replaced in this order."""
 WRAPPERS = ("model", "state_dict", "model_state_dict")
-"""Entries of a checkpoint with the state dict: of torchvision's training, of Lightning, and others."""
+"""Keys under which torchvision, Lightning and other training code store the state dict."""
 PREFIXES = ("module.", "_orig_mod.", "raft.", "model.")
-"""Prefixes of all names: of DistributedDataParallel, torch.compile, and networks inside another module."""
+"""Name prefixes added by DistributedDataParallel, torch.compile and enclosing modules."""
 
 CANDIDATES: tuple[tuple[Layout, str], ...] = (
     *(("semraft", arch) for arch in ARCHITECTURES),
@@ -109,7 +109,7 @@ CANDIDATES: tuple[tuple[Layout, str], ...] = (
 
 
 def settle_batch_norm(config: ModelConfig) -> ModelConfig:
-    """The configuration with `batch_norm=auto` resolved: frozen for given weights, else trained."""
+    """Resolve `batch_norm="auto"`: statistics are frozen for given weights, and trained otherwise."""
     resolved: Literal["train", "freeze"] = "freeze" if config.weights else "train"
     return replace(config, batch_norm=resolved) if config.batch_norm == "auto" else config
 
@@ -126,25 +126,25 @@ def resolve_arch(config: ModelConfig) -> ModelConfig:
 
 
 def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
-    """The network a run starts from: given weights, or random ones that `seed` determines.
+    """Build the network that a run starts from, with the given weights or random ones determined by `seed`.
 
     Raises:
-        ValueError: The weights are for another architecture, don't fit strictly, or have a head or a
-            conditioning that the configuration does not name.
+        ValueError: The weights have another architecture, do not match it exactly, or have a head or
+            conditioning that the configuration does not list.
     """
     if config.weights:
         model = load_model(config.weights, arch=None if config.arch == "auto" else config.arch)
-        # A run is validated as RAFT's own were, whatever it starts from.
+        # Every run is validated with RAFT's protocol, regardless of its initial weights.
         model.validation_start, model.validation_finish = "zero", "none"
         if unnamed := [head for head in model.heads if head not in config.heads]:
             raise ValueError(
                 f"{config.weights} has the head {' and '.join(unnamed)}, which --model.heads "
-                f"({' '.join(config.heads) or 'empty'}) does not name: name it, or take other weights"
+                f"({' '.join(config.heads) or 'empty'}) does not list: add it, or use other weights"
             )
         if model.conditioning not in ("none", config.conditioning):
             raise ValueError(
                 f"{config.weights} is conditioned on classes of {model.conditioning}: give "
-                f"--model.conditioning {model.conditioning}, or take other weights"
+                f"--model.conditioning {model.conditioning}, or use other weights"
             )
     else:
         with torch.random.fork_rng(devices=[]):
@@ -162,16 +162,16 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
 
 
 def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) -> FlowNetwork:
-    """The network of the given weights, in training mode.
+    """Load a network from weights, in training mode.
 
     Args:
-        source: A name that `semraft weights` lists ("" is the default), a file, a file's content, or a run
-            directory, which stands for its last checkpoint.
-        arch: The architecture that the weights must have, if given.
+        source: A name that `semraft weights` lists ("" is the default), a file, the content of a file, or a
+            run folder for its last checkpoint.
+        arch: If given, the architecture that the weights must have.
 
     Raises:
         DamagedFile: See `load_state`.
-        ValueError: See `load_state`; or the weights are of another architecture than `arch`, or not finite.
+        ValueError: See `load_state`. Also raised if the weights do not match `arch` or are not finite.
         OSError: Public weights cannot be downloaded.
     """
     file = resolve_checkpoint(weights_file(str(source))) if isinstance(source, str | Path) else None
@@ -190,7 +190,7 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
             f"{whose}: the architecture is {model.arch}, but {arch} was requested; omit --model.arch (in "
             "Python: `arch`) to read it from the weights"
         )
-    if file is not None and is_shipped(file):  # Their layout, the public one, has no place for these.
+    if file is not None and is_shipped(file):  # The public layout cannot store these.
         validated = card(file.stem)
         model.validation_updates, model.validation_start = validated["refinements"], validated["start"]
         model.validation_finish, model.has_validation_updates = validated["finish"], True
@@ -213,10 +213,10 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
     else:
         found, state = load_state(tensors)
         if broken := [name for name, tensor in state.items() if not tensor.isfinite().all()]:
-            raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken)}: take an earlier checkpoint")
+            raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken)}: use an earlier checkpoint")
         model = build_empty_model(found, extras_of(state))
         model.load_state_dict(state)
-    if "semraft" in tensors:  # Entries of these names in other code's checkpoints mean something else.
+    if "semraft" in tensors:  # In third-party checkpoints, these keys may mean something else.
         model.validation_updates = tensors.get("validation_updates", model.validation_updates)
         model.has_validation_updates = "validation_updates" in tensors
         model.validation_precision = tensors.get("precision", model.validation_precision)
@@ -226,21 +226,24 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
 
 
 def build_empty_model(arch: str, extras: Extras) -> RAFT:
-    """A network before its weights are loaded."""
+    """Build a network with the given optional parts, ready for its weights to be loaded."""
     return ARCHITECTURES[arch]().add_heads(extras.heads, seed=0).condition_on(extras.conditioning)
 
 
 def extras_of(state: Mapping[str, Any]) -> Extras:
-    """The optional parts of a network, by the names of its tensors in our layout."""
+    """Determine the optional parts of a network from its state dict in semraft's layout."""
     return Extras(heads_of(state), conditioning_of(state))
 
 
 def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
-    """The architecture and our state dict of a file, of a checkpoint or of a state dict in any layout.
+    """Read a file, a checkpoint or a state dict in any layout.
+
+    Returns:
+        The architecture, and the state dict in semraft's layout.
 
     Raises:
-        DamagedFile: A file that torch can't read, or that holds more than tensors and plain values.
-        ValueError: Tensors missing, unexpected or of another shape than the network's, by name.
+        DamagedFile: The file cannot be read, or it holds more than tensors and plain values.
+        ValueError: Tensors are missing, unexpected or of the wrong shape. The message lists them.
     """
     if isinstance(source, str | Path):
         source = read_tensors(source)
@@ -256,20 +259,20 @@ def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, T
 
 
 def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
-    """The content of a checkpoint, of this version and shape.
+    """Validate the content of a checkpoint against the schema `shape`, and return it.
 
     Raises:
-        DamagedFile: Another version or shape.
+        DamagedFile: The checkpoint has another version or does not match the schema.
     """
     if not isinstance(source, Mapping) or "semraft" not in source:
-        raise DamagedFile(path, "is no semraft checkpoint")
+        raise DamagedFile(path, "is not a semraft checkpoint")
     check_format_version(path, "checkpoint", source["semraft"])
     return validate_schema(Path(path), source, shape)
 
 
 def unwrap_state_dict(source: Mapping[str, Any], prefixes: tuple[str, ...] = PREFIXES) -> Mapping[str, Any]:
-    """The state dict inside a checkpoint of other code, without prefixes that all its names share."""
-    for _ in WRAPPERS:  # Not as long as there is one: a dictionary may hold itself.
+    """Extract the state dict from a third-party checkpoint, and strip prefixes that all its names share."""
+    for _ in WRAPPERS:  # The loop is bounded, because a dict may contain itself.
         source = next((source[name] for name in WRAPPERS if isinstance(source.get(name), Mapping)), source)
     source = {str(name): value for name, value in source.items()}
     while shared := [prefix for prefix in prefixes if source and all(n.startswith(prefix) for n in source)]:
@@ -278,7 +281,11 @@ def unwrap_state_dict(source: Mapping[str, Any], prefixes: tuple[str, ...] = PRE
 
 
 def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
-    """Recognises layout and architecture by names and shapes; gives the architecture and our state dict.
+    """Convert a state dict to semraft's layout. Its layout and architecture are recognized by names and
+    shapes.
+
+    Returns:
+        The architecture and the converted state dict.
 
     Raises:
         ValueError: See `load_state`.
@@ -295,14 +302,14 @@ def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
 
 
 def revert(state: Mapping[str, Tensor], layout: Layout, arch: str) -> dict[str, Tensor]:
-    """Our state dict in another layout: the inverse of `convert`."""
+    """Convert a state dict from semraft's layout to another one. This is the inverse of `convert`."""
     theirs = {name: state[ours] for ours, name in names(layout, arch).items()}
     return theirs | {alias: theirs[name] for alias, name in aliases(layout, arch).items()}
 
 
 @functools.cache
 def names(layout: Layout, arch: str, extras: Extras = PLAIN) -> dict[str, str]:
-    """Our name of every tensor -> the layout's name."""
+    """Map semraft's name of every tensor to its name in `layout`."""
     if layout == "semraft":
         return {name: name for name in our_shapes(arch, extras)}
     renamed = {}
@@ -310,7 +317,7 @@ def names(layout: Layout, arch: str, extras: Extras = PLAIN) -> dict[str, str]:
         theirs = ours
         for part, princeton, torchvision in RENAMES:
             theirs = theirs.replace(part, princeton if layout == "princeton" else torchvision)
-        if (layout, arch) == ("princeton", "small"):  # Its only recurrent unit is not numbered.
+        if (layout, arch) == ("princeton", "small"):  # Its single GRU is not numbered.
             theirs = re.sub(r"gru\.(conv[zrq])1\.", r"gru.\1.", theirs)
         renamed[ours] = theirs
     return renamed
@@ -318,7 +325,7 @@ def names(layout: Layout, arch: str, extras: Extras = PLAIN) -> dict[str, str]:
 
 @functools.cache
 def aliases(layout: Layout, arch: str) -> dict[str, str]:
-    """Second names of one tensor: RAFT registers a shortcut's batch norm in the block and in the shortcut."""
+    """Map duplicate names to their tensor. The original RAFT registers each shortcut's batch norm twice."""
     if layout != "princeton":
         return {}
     shortcuts = [name for name in names(layout, arch).values() if "downsample.1." in name]
@@ -339,7 +346,7 @@ def expected_shapes(layout: Layout, arch: str, extras: Extras = PLAIN) -> dict[s
 
 
 def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
-    """Raises ValueError unless the state dict has exactly the layout's tensors, aliases equal."""
+    """Raise a ValueError unless the state dict has exactly the layout's tensors, and its aliases are equal."""
     expected = expected_shapes(layout, arch, extras_of(state) if layout == "semraft" else PLAIN)
     faults = []
     if missing := expected.keys() - state.keys():
@@ -359,14 +366,14 @@ def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
 
 
 def _is_plain(name: str, tensor: Tensor) -> bool:
-    """Whether it has values here, real ones; counts of batches are whole numbers."""
+    """Check that a tensor holds dense real values: integers for batch counters, and floats otherwise."""
     is_count = name.endswith("num_batches_tracked")
     has_values = tensor.layout == torch.strided and tensor.device.type != "meta" and not tensor.is_quantized
     return has_values and not tensor.is_complex() and tensor.is_floating_point() != is_count
 
 
 def shorten(keys: Any) -> str:
-    """The first eight names, sorted, and how many more there are."""
+    """List the first eight names in sorted order, and count the rest."""
     listed = sorted(map(str, keys))
     return ", ".join(listed[:8]) + (f" and {len(listed) - 8} more" if len(listed) > 8 else "")
 

@@ -89,7 +89,7 @@ BOMBS: dict[str, tuple[str, bytes, Callable[[Path], object], str]] = {
     ),
     "npz by LZMA": ("a.npz", npz_of((3, 4), 24, zipfile.ZIP_LZMA), read_flow, "numpy does not use"),
     "pfm of many digits": ("a.pfm", b"PF\n" + b"9" * 5000 + b" 1\n-1.0\n", read_flow, "no header"),
-    "checkpoint": ("a.pt", deflated_checkpoint(), load_model, "torch does not deflate"),
+    "checkpoint": ("a.pt", deflated_checkpoint(), load_model, "compressed"),
 }
 
 

@@ -124,7 +124,7 @@ def test_predict_writes_the_overlay(
         (["--overlay", "a.mp4", "--frames", "3", "3"], "leave 1, two are needed"),
         (["--overlay", "a.mp4", "--every", "0"], "--every is 0"),
         (["--overlay", "CLIP"], "is the video itself"),
-        (["--overlay", "a.mp4", "--num-updates", "0"], "at least one refinement"),
+        (["--overlay", "a.mp4", "--num-updates", "0"], "at least one"),
     ],
 )
 def test_wrong_calls(

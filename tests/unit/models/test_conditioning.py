@@ -117,7 +117,7 @@ def test_classes_of_cells() -> None:
 
 
 def test_no_flow_without_the_labels_it_needs() -> None:
-    with pytest.raises(ValueError, match="gives no flow without those of both"):
+    with pytest.raises(ValueError, match=r"--model\.conditioning truth"):
         tiny("truth")(*images(), 1, labels1=labels()[0])
     with pytest.raises(ValueError, match=r"model\.conditioning is decoder: expected a decoder among"):
         ModelConfig(conditioning="decoder", heads=("occlusion",))

@@ -201,7 +201,7 @@ def test_float64_is_sampled_by_the_definition_and_has_no_kernel_on_demand() -> N
     look = make_lookup(*features, LEVELS, RADIUS, num_updates=1)
     expected = correlation.lookup(correlation.pyramid(*features, LEVELS), points, RADIUS)
     assert torch.equal(look(points), expected)
-    with pytest.raises(ValueError, match=r"no kernel for torch\.float64 on cpu: take all-pairs or auto"):
+    with pytest.raises(ValueError, match=r"no kernel for torch\.float64 on cpu: .*all-pairs"):
         make_lookup(*features, LEVELS, RADIUS, num_updates=1, kind="on-demand")
 
 

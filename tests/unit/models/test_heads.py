@@ -137,9 +137,7 @@ def test_weights_with_and_without_heads(tmp_path: Path) -> None:
         for name, value in build_model(whole, 9).state_dict().items()
     )
     for named in ((), ("occlusion",), ("occlusion", "decoder-down")):
-        with pytest.raises(
-            ValueError, match=r"has the head .*decoder, which --model\.heads .* does not name"
-        ):
+        with pytest.raises(ValueError, match=r"has the head .*decoder, which --model\.heads"):
             build_model(replace(whole, heads=named), 9)
 
 

@@ -97,5 +97,5 @@ def test_a_checkpoint_is_read_to_the_cpu_and_another_file_refused(tmp_path: Path
     initial_state(replaced, CPU).save(path, replaced)
     assert set(devices(load_checkpoint(path)["model"]).values()) == {"cpu"}
     torch.save({"state_dict": {}}, path)
-    with pytest.raises(ValueError, match="is no semraft checkpoint"):
+    with pytest.raises(ValueError, match="semraft checkpoint"):
         load_checkpoint(path)
