@@ -40,7 +40,11 @@ METRICS: dict[str, Metric] = {
     "3px": Metric("valid pixels with e < 3 px / valid pixels", "fraction", "higher"),
     "5px": Metric("valid pixels with e < 5 px / valid pixels", "fraction", "higher"),
     "fl": Metric("valid pixels with e > 3 px and e > 0.05 |flow_gt| (KITTI 2015)", "per cent", "lower"),
-    "outliers_3px_pct": Metric("valid pixels with e > 3 px (KITTI 2012 Out)", "per cent", "lower"),
+    "outliers_1px_pct": Metric("valid pixels with e > 1 px (Spring's 1px)", "per cent", "lower"),
+    "outliers_3px_pct": Metric("valid pixels with e > 3 px, of all pairs together", "per cent", "lower"),
+    "outliers_3px_pct_image_mean": Metric(
+        "mean over pairs of the pair's outliers_3px_pct (KITTI 2012 Out)", "per cent", "lower"
+    ),
     "wauc": Metric("100 sum_i w_i mean(e <= i/20 px) / sum_i w_i, w_i = (101 - i)/100", "0..100", "higher"),
     "wauc_image_mean": Metric("mean over pairs of the pair's wauc", "0..100", "higher"),
     "flow_px": Metric("mean length of the predicted flow, where there is no ground truth", "px", "neither"),
@@ -84,6 +88,7 @@ STRATA: dict[str, str] = {
     "noc": "KITTI's non-occluded ground truth",
     "foreground": "KITTI's object map (Fl-fg)",
     "background": "outside KITTI's object map (Fl-bg)",
+    "invalid_as_zero": "VIPER only: all pixels, with zero flow as the ground truth of invalid pixels",
     "speed_0_10": "|flow_gt| below 10 px",
     "speed_10_40": "|flow_gt| from 10 to below 40 px",
     "speed_40": "|flow_gt| of 40 px and more",
@@ -121,6 +126,7 @@ class Sums(NamedTuple):
     wauc_points: int
     """The sum over pixels of the weights (101 - i) of all thresholds i/20 px that the error does not
     exceed."""
+    above_1px: int = 0
 
 
 Record = dict[str, Sums]
@@ -248,6 +254,7 @@ def measure(
         "below_1px": error < 1,
         "below_3px": error < 3,
         "below_5px": error < 5,
+        "above_1px": error > 1,
         "above_3px": error > 3,
         "fl_outliers": (error > 3) & (error > 0.05 * length),  # Multiplied out, so |gt| = 0 is an outlier.
         "wauc_points": _wauc_points(error),
@@ -344,7 +351,7 @@ def pool(records: Sequence[Record]) -> dict[str, float]:
         if not filled and stratum != ALL:
             continue
         scores = _scores(_add(parts))
-        for metric in ("epe", "wauc"):
+        for metric in ("epe", "outliers_3px_pct", "wauc"):
             means = [_scores(part)[metric] for part in filled]
             scores[f"{metric}_image_mean"] = fsum(means) / len(means) if means else nan
         flat |= {metric_name(metric, stratum): scores[metric] for metric in METRICS if metric in scores}
@@ -395,6 +402,7 @@ def _scores(sums: Sums) -> dict[str, float]:
         "3px": sums.below_3px / count,
         "5px": sums.below_5px / count,
         "fl": 100 * sums.fl_outliers / count,
+        "outliers_1px_pct": 100 * sums.above_1px / count,
         "outliers_3px_pct": 100 * sums.above_3px / count,
         "wauc": 100 * sums.wauc_points / (_WAUC_POINTS_MAX * count),
         "valid": sums.valid,

@@ -22,7 +22,7 @@ LESS = shlex.split(
     "--validation-updates 1 --validate-every 1 --log-every 1 --data.validation-pairs 1 --saved-pairs 0"
 )
 """Options that make any training short; those of the page stay."""
-MORE_OF = {"train": LESS, "predict": ["--num-updates", "1"], "submit": ["--num-updates", "1"]}
+MORE_OF = {"train": LESS, "predict": ["--num-updates", "1"], "submit": ["--num-updates", "1", "--partial"]}
 STANDS_FOR = {"/data": "data/viper", "ROOT": "data/kitti2015", "20000": "1"}
 """Words of the pages -> words of the test; other paths below /data lose their first stroke."""
 
@@ -35,7 +35,10 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
         pairs = ["--train", "2", "--val", "1", "--size", "96", "160"]
         assert main.run(["data", "synthesize", str(folder / "data" / name), "--layout", layout, *pairs]) == 0
     for benchmark in FRAMES:
-        make_frames(folder / "data" / benchmark.replace("kitti", "kitti2015"), benchmark)
+        name = {"kitti": "kitti2015", "kitti-2012": "kitti2012"}.get(benchmark, benchmark)
+        make_frames(folder / "data" / name, benchmark)
+    for first in list((folder / "data" / "sintel").rglob("frame_0001.png")):  # A warm start needs two pairs.
+        shutil.copy(first, first.with_name("frame_0003.png"))
     (folder / "my-frames").mkdir()
     for number in range(4):
         noise = np.random.default_rng(number).integers(0, 256, (64, 72, 3), dtype=np.uint8)
@@ -64,6 +67,7 @@ def done_on_less(command: list[str]) -> list[str]:
         "submit.md",
     ],
 )
+@pytest.mark.filterwarnings("default:.*not the complete test set")
 def test_the_commands_of_a_page_do_what_it_says(
     page: str, made: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -46,6 +46,7 @@ def loop_scores(pairs: list[dict[str, Any]], belongs: Any) -> dict[str, float]:
             weighted += (1 - (i - 1) / 100) * reached / len(values)
         return 100 * weighted / 50.5
 
+    image_outliers: list[float] = []
     for pair in pairs:
         image_errors: list[float] = []
         height, width = pair["valid"].shape
@@ -62,6 +63,7 @@ def loop_scores(pairs: list[dict[str, Any]], belongs: Any) -> dict[str, float]:
         if image_errors:
             image_epes.append(sum(image_errors) / len(image_errors))
             image_waucs.append(wauc(image_errors))
+            image_outliers.append(100 * sum(e > 3 for e in image_errors) / len(image_errors))
         errors += image_errors
     count = len(errors)
     return {
@@ -72,7 +74,9 @@ def loop_scores(pairs: list[dict[str, Any]], belongs: Any) -> dict[str, float]:
         "3px": sum(e < 3 for e in errors) / count,
         "5px": sum(e < 5 for e in errors) / count,
         "fl": 100 * outliers / count,
+        "outliers_1px_pct": 100 * sum(e > 1 for e in errors) / count,
         "outliers_3px_pct": 100 * above_3px / count,
+        "outliers_3px_pct_image_mean": sum(image_outliers) / len(image_outliers),
         "wauc": wauc(errors),
         "wauc_image_mean": sum(image_waucs) / len(image_waucs),
         "non_finite": 0,

@@ -41,7 +41,6 @@ def _accepting_strings(index: Callable[..., FlowDataset]) -> Callable[..., FlowD
 _ON_DISK: dict[str, Callable[..., FlowDataset]] = {
     "viper": viper.index,
     "virtual-kitti": virtual_kitti.index,
-    "virtual-kitti-all": virtual_kitti.index_all,
     "kitti": kitti.index,
     "kitti-2012": kitti.index_2012,
     "flying-chairs": flying_chairs.index,

@@ -304,6 +304,8 @@ def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
     )
     if sample.dataset == "kitti" and "moving" in record:  # The KITTI devkit's names for these strata.
         record |= {"foreground": record["moving"], "background": record["static"]}
+    if sample.dataset == "viper":  # The original study scored invalid pixels too, against zero flow.
+        record["invalid_as_zero"] = measure(flows[-1], sample.flow, np.ones_like(sample.valid))[ALL]
     of_heads = head_scores(sample, found, masks)
     means = {**of_heads}
     if sample.labels1 is not None:

@@ -28,7 +28,6 @@ from tests.unit.data.fake_trees import (
 
 def test_names() -> None:
     assert set(DATASETS) == {
-        "virtual-kitti-all",
         "viper",
         "virtual-kitti",
         "kitti",

@@ -42,7 +42,7 @@ READERS: pairs.Readers = {
 }
 
 
-def index(root: Path, split: str, cameras: tuple[int, ...] = (0,), all_scenes: bool = False) -> FlowDataset:
+def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDataset:
     """Virtual KITTI 2: rendered driving in ten variants, everything known for both frames.
 
     `val` is VALIDATION_SCENES, `train` the other scenes, in all variants. Root holds Scene01, Scene02, ...,
@@ -68,7 +68,7 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,), all_scenes: b
         (scene.name, variant.name)
         for home in (homes["rgb"], homes["forwardFlow"])
         for scene in pairs.subfolders(home, r"Scene\d\d")
-        if (scene.name in VALIDATION_SCENES) == (split == "val") or (all_scenes and split == "train")
+        if (scene.name in VALIDATION_SCENES) == (split == "val")
         for variant in pairs.subfolders(scene)
     }
     listing, candidates = pairs.new_listing(), []
@@ -89,16 +89,7 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,), all_scenes: b
                 files["moving1"] = boxes / scene / variant / "bbox.txt"
             name = f"{scene}/{variant}/Camera_{camera}/{frame:05d}"
             candidates.append(Pair(id=name, scene=f"virtual-kitti/{scene}", files=files))
-    dataset = "virtual-kitti-all" if all_scenes else "virtual-kitti"
-    return pairs.make_dataset(dataset, split, candidates, listing, _read, label_table=LABEL_TABLE)
-
-
-def index_all(root: Path, split: str) -> FlowDataset:
-    """Virtual KITTI 2 with all five scenes for training, as in the original study.
-
-    The `val` split is then part of `train`, so validate on another dataset.
-    """
-    return index(root, split, all_scenes=True)
+    return pairs.make_dataset("virtual-kitti", split, candidates, listing, _read, label_table=LABEL_TABLE)
 
 
 def _home(root: Path, content: str, archive: str) -> Path | None:

@@ -173,12 +173,6 @@ def test_wrong_root(tmp_path: Path) -> None:
         virtual_kitti.index(tmp_path, "train")
 
 
-def test_all_scenes_can_be_trained_on(tmp_path: Path) -> None:
-    write_tree(one_root(tmp_path))
-    splits = [*virtual_kitti.index(tmp_path, "train").pairs, *virtual_kitti.index(tmp_path, "val").pairs]
-    assert ids(virtual_kitti.index_all(tmp_path, "train")) == sorted(pair.id for pair in splits)
-
-
 def test_boxes_with_0_and_1_in_a_folder_named_after_the_archive(tmp_path: Path) -> None:
     write_tree(root_for_each(tmp_path))
     expected = [sample.moving1.tolist() for sample in virtual_kitti.index(tmp_path, "train")]
