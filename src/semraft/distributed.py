@@ -1,9 +1,9 @@
-"""Training in several processes: joining them, exchanging values, and agreeing on the step to stop at.
+"""Distributed training: joining the process group, exchanging values, and agreeing on when to stop.
 
-Endings that can be foreseen are agreed on: a request to stop, a batch that can't be read, numbers that are
-not finite (`training.step.agreed_ending`, one exchange in every step), and work that fails in one process
-(`by_all`). A process that is killed agrees on nothing: the next exchange with it fails
-(`lost_processes_named`), or torchrun ends the others.
+The processes agree on every foreseeable reason to stop. Stop requests, unreadable batches and non-finite
+values are exchanged once per step (`training.step.agreed_ending`), and `by_all` handles work that fails in
+only one process. If a process is killed, the next collective operation fails (`lost_processes_named`), or
+torchrun terminates the other processes.
 """
 
 import os
@@ -23,21 +23,21 @@ from torch import Tensor
 Item = TypeVar("Item")
 
 STEP_WAIT = timedelta(minutes=10)
-"""Time limit of an exchange in a step: a process that comes later than that is taken for lost."""
+"""Timeout of the collective operations in a training step. A process that takes longer counts as lost."""
 PATIENCE = timedelta(hours=1)
-"""The same where processes validate, or wait while the first one writes. One that has ended is noticed at
-once."""
+"""Timeout while the processes validate or wait for rank 0 to write files. A process that has exited is
+detected immediately."""
 LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as docs/slurm.md has it"
 
 
 @dataclass(frozen=True, slots=True)
 class Processes:
-    """The place of this process among those that train together."""
+    """The rank of this process and the number of processes that train together."""
 
     rank: int = 0
     count: int = 1
     patient: torch.distributed.ProcessGroup | None = None
-    """All of them, exchanging tensors of the CPU, with PATIENCE. None: alone."""
+    """A gloo group of all processes for CPU tensors, with the timeout PATIENCE. None for a single process."""
 
     @property
     def is_main(self) -> bool:
@@ -48,9 +48,14 @@ class Processes:
 
 
 def join_processes(device: torch.device) -> Processes:
-    """Joins the processes that torchrun has started, each on its own `device`; alone without torchrun.
+    """Join the process group that torchrun has started, or run as a single process without torchrun.
 
-    Refuses a command that SLURM has started several times, and a type of device that processes can't share.
+    Args:
+        device: The device that this process trains on.
+
+    Raises:
+        ValueError: If srun has started the command several times, or the device type does not support
+            distributed training.
     """
     # SLURM_NTASKS describes the allocation: a batch script runs once, whatever that number is.
     tasks = int(os.environ.get("SLURM_STEP_NUM_TASKS", "1"))
@@ -77,10 +82,10 @@ def join_processes(device: torch.device) -> Processes:
 
 
 def leave_processes(processes: Processes) -> None:
-    """Leaves the process group, if there still is one, when all do.
+    """Wait for all processes and destroy the process group, if there is one.
 
-    A process that ends while a thread of gloo's still holds a tensor of the last exchange is aborted (pytorch
-    pull request 179291); the others' arrival, with no tensor in it, comes after that.
+    A process is aborted if it exits while a gloo thread still holds a tensor of the last collective operation
+    (PyTorch pull request 179291). The barrier involves no tensor, and completes after that one was released.
     """
     if torch.distributed.is_initialized():
         torch.distributed.barrier(processes.patient)
@@ -88,12 +93,12 @@ def leave_processes(processes: Processes) -> None:
 
 
 def process_count() -> int:
-    """Number of processes that train together; 1 without a process group."""
+    """Return the number of processes that train together, or 1 without a process group."""
     return torch.distributed.get_world_size() if torch.distributed.is_initialized() else 1
 
 
 def mean_over_processes(value: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape"]:
-    """The mean of a tensor over all processes, without gradient."""
+    """Return the mean of a tensor over all processes, detached from the graph."""
     value = value.detach()
     if process_count() == 1:
         return value
@@ -105,7 +110,7 @@ def mean_over_processes(value: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape
 def largest_over_processes(
     value: Float[Tensor, ""], group: torch.distributed.ProcessGroup | None = None
 ) -> Float[Tensor, ""]:
-    """The largest value over the processes of `group`, or over all."""
+    """Return the maximum of a scalar over the processes of `group` (default: all processes)."""
     if process_count() == 1:
         return value
     largest = value.clone()
@@ -114,7 +119,7 @@ def largest_over_processes(
 
 
 def all_gather_objects(own: Item, group: torch.distributed.ProcessGroup | None = None) -> list[Item]:
-    """The items of all processes in the order of their ranks, exchanged by `group` or by all."""
+    """Gather one object from each process of `group` (default: all processes), ordered by rank."""
     if process_count() == 1:
         return [own]
     everyone: list[Any] = [None] * process_count()
@@ -123,36 +128,37 @@ def all_gather_objects(own: Item, group: torch.distributed.ProcessGroup | None =
 
 
 class TrainingStopped(RuntimeError):
-    """The end of a training before its last step; the message has the reason and the way on."""
+    """Raised when training ends before its last step. The message gives the reason and how to continue."""
 
 
 class TrainingFailed(TrainingStopped):
-    """The end of a run that went wrong: what it has learnt since its last checkpoint is not kept."""
+    """Raised when a run has failed. The steps since its last checkpoint are not saved."""
 
 
 class OutOfTime(TrainingStopped):
-    """The end of a session because its time is up; the training is to be resumed."""
+    """Raised when the time limit of an invocation is reached. The run can be resumed."""
 
 
 class StopReason(IntEnum):
-    """The reason to end a training at a step; of several processes the gravest, the largest, counts."""
+    """The reason to stop training at a step. If processes have different reasons, the largest value wins."""
 
     NONE = 0
     ASKED = 1
-    """By a signal: the step is saved."""
+    """A signal requested the stop. The step is saved."""
     LATE = 2
-    """The minutes of the session are over: the step is saved."""
+    """The time limit of `--max-minutes` is reached. The step is saved."""
     UNREADABLE = 3
-    """The next batch can't be read."""
+    """The next batch cannot be read."""
     NOT_FINITE = 4
-    """Loss or gradient: the weights are not moved."""
+    """The loss or a gradient is not finite. The weights are not updated."""
 
 
 @contextmanager
 def joined_processes(device: torch.device, run: Path) -> Iterator[Processes]:
-    """The processes that train a run together, on `device` here; left when the work is done or stopped.
+    """Join the process group for a run, and leave it when training finishes or stops.
 
-    Another process that was lost, or never came, is a TrainingStopped.
+    Raises:
+        TrainingStopped: If another process fails to join or is lost later.
     """
     try:
         processes = join_processes(device)
@@ -166,7 +172,7 @@ def joined_processes(device: torch.device, run: Path) -> Iterator[Processes]:
     with lost_processes_named(processes, run):
         try:
             yield processes
-        except TrainingStopped:  # In every process.
+        except TrainingStopped:  # Every process raises it, so all reach the barrier.
             leave_processes(processes)
             raise
         leave_processes(processes)
@@ -174,16 +180,16 @@ def joined_processes(device: torch.device, run: Path) -> Iterator[Processes]:
 
 @contextmanager
 def by_all(processes: Processes) -> Iterator[None]:
-    """Work that has failed for all processes when it has failed in one of them.
+    """Make a block fail in all processes if it fails in any of them.
 
-    That one raises its own error, the others TrainingStopped. Those that are done wait for the others, for an
-    hour at most: the first process alone may work. Inside, processes must not exchange anything: who failed
-    would not take part in it.
+    The failing process raises its original error, and the others raise TrainingStopped. A process that
+    finishes the block waits up to an hour for the others, so the block may do its work only on rank 0. The
+    block must not contain collective operations, because a failed process would not take part in them.
     """
     try:
         yield
     except Exception:
-        with suppress(RuntimeError):  # Others are lost: what happened here is told all the same.
+        with suppress(RuntimeError):  # Report the local error even if other processes are lost.
             _has_failed(processes, True)
             leave_processes(processes)
         raise
@@ -192,13 +198,13 @@ def by_all(processes: Processes) -> Iterator[None]:
 
 
 def _has_failed(processes: Processes, here: bool) -> bool:
-    """Whether work has failed in any process. All come here, in their own time."""
+    """Return whether the block of `by_all` has failed in any process. Every process must call this."""
     return bool(largest_over_processes(torch.tensor(float(here)), processes.patient))
 
 
 @contextmanager
 def lost_processes_named(processes: Processes, run: Path) -> Iterator[None]:
-    """Turns the failure of an exchange, with a process that was killed or failed, into a TrainingStopped."""
+    """Convert the error of a collective operation with a lost process to TrainingStopped."""
     try:
         yield
     except RuntimeError as error:
@@ -211,7 +217,7 @@ def lost_processes_named(processes: Processes, run: Path) -> Iterator[None]:
 
 
 def _is_of_an_exchange(error: RuntimeError) -> bool:
-    """Whether processes could not reach each other; gloo's errors have no class of their own."""
+    """Return whether an error is a communication failure. gloo's errors have no specific class."""
     return isinstance(error, torch.distributed.DistError) or "gloo" in str(error).lower()
 
 
