@@ -1,4 +1,4 @@
-"""Studies: variants x seeds under one protocol, run job by job wherever there is room."""
+"""Studies: several variants trained with several seeds under one protocol, locally or on a cluster."""
 
 from semraft.studies.study import Study
 

@@ -1,7 +1,7 @@
-"""A job of a study: one configuration file, one run folder, one `semraft train` in a process of its own.
+"""The jobs of a study. Each job runs `semraft train` in a subprocess, with one configuration and run folder.
 
-A lock, held by the training's process itself, keeps two from writing into one folder: what a killed study or
-another machine left running is found and waited for.
+The training process holds a file lock, which keeps two processes from writing to the same folder. A study
+waits for a job that a killed study or another machine has left running.
 """
 
 import os
@@ -26,53 +26,54 @@ from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS
 
 STOPPED = -signal.SIGTERM
-"""The exit code of a job that was stopped because the study was."""
+"""The exit code of a job that did not start because the study was stopped."""
 GRACE_S = 40.0
-"""Seconds that a training has to finish its step and save: more than the 30 after which torchrun kills its
-processes, or they would outlive it."""
+"""Time for a run to finish its step and save. It exceeds the 30 s after which torchrun kills its workers,
+because they would otherwise outlive torchrun."""
 LAUNCHED = (
     *("RANK", "WORLD_SIZE", "LOCAL_RANK"),
     *("SLURM_NTASKS", "SLURM_STEP_NUM_TASKS", "SLURM_PROCID", "SLURM_LOCALID"),
 )
-"""Variables of a process that is one of several: not passed on to a job, which is a training of its own."""
+"""Environment variables that mark a process as one of several. A job without a launcher is a single process
+and does not inherit them."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Job:
-    """One run of a study and where its files are."""
+    """One run of a study, with the paths of its files."""
 
     study: Path
     variant: str
     seed: int
     steps: int
     start: Path | None = None
-    """The checkpoint it starts from, where the study has a start."""
+    """The checkpoint with the initial weights, if the study has a `start`."""
     plugins: tuple[str, ...] = ()
-    """The values of `--plugin` for its training."""
+    """The values of `--plugin` for the training command."""
 
     @property
     def name(self) -> str:
-        """VARIANT-seedK."""
+        """The name of the run: VARIANT-seedK."""
         return f"{self.variant}-seed{self.seed}"
 
     @property
     def run(self) -> Path:
-        """The run's folder."""
+        """The run directory."""
         return self.study / RUNS / self.name
 
     @property
     def config(self) -> Path:
-        """The configuration it starts from."""
+        """The configuration file that the run starts from."""
         return self.study / JOBS / f"{self.name}.json"
 
     @property
     def log(self) -> Path:
-        """The output of its trainings, one after another."""
+        """The log file, which collects the output of every attempt."""
         return self.study / JOBS / f"{self.name}.log"
 
     @property
     def lock(self) -> Path:
-        """Locked while a training writes into the run's folder."""
+        """The file that is locked while a process writes to the run directory."""
         return self.study / JOBS / f"{self.name}.lock"
 
     @property
@@ -82,31 +83,34 @@ class Job:
 
 
 Submit = Callable[[Job], Future[int]]
-"""Starts a job when there is room for it; the result is its exit code."""
+"""A function that queues a job and returns a future of its exit code."""
 Engine = Callable[[], AbstractContextManager[Submit]]
-"""Runs jobs. Leaving its context stops those that are still going."""
+"""A factory of context managers that run jobs. Leaving the context stops the jobs that are still running."""
 
 
 def is_done(job: Job) -> bool:
-    """Whether the run's last checkpoint is that of its last step: it is written when all else is."""
+    """Return whether a job is finished, which means that last.pt is the checkpoint of its final step.
+
+    A run writes last.pt after all its other files.
+    """
     final = job.last_checkpoint.with_name(f"step-{job.steps:06d}.pt")
     return final.exists() and job.last_checkpoint.exists() and is_same_file(final, job.last_checkpoint)
 
 
 def last_step(job: Job) -> int:
-    """The last step that the run has logged; 0 before the first."""
+    """Return the last step that a job has logged, or 0 if it has logged none."""
     path = job.run / METRICS
     if not path.exists():
         return 0
     with open(path, "rb") as file:
-        file.seek(max(0, path.stat().st_size - 65536))  # A few lines: a validation's are some kilobytes each.
-        # A line that is being written, or cut by the seek, counts as torn.
+        file.seek(max(0, path.stat().st_size - 65536))  # A validation line has a few kilobytes.
+        # A line that is still being written, or was cut by the seek, is ignored.
         records = lines_of(path, file.read(), MetricsLine).records
     return records[-1]["step"] if records else 0
 
 
 def is_running(job: Job) -> bool:
-    """Whether a training holds the job's lock."""
+    """Return whether a training process holds the job's lock."""
     if not job.lock.exists():
         return False
     with open(job.lock, "a") as lock:
@@ -114,16 +118,16 @@ def is_running(job: Job) -> bool:
 
 
 def complaint(job: Job) -> str:
-    """The last line that the job's last training printed."""
+    """Return the error message of a job's last attempt, or else the last line that it printed."""
     text = job.log.read_text(errors="replace") if job.log.exists() else ""
-    text = text.rpartition("\n$ ")[2].partition("\n")[2]  # Without earlier trainings and its own command.
+    text = text.rpartition("\n$ ")[2].partition("\n")[2]  # Drop earlier attempts and the command line.
     lines = [line.strip() for line in text.replace("\r", "\n").splitlines() if line.strip()]
     said = [line for line in lines if line.startswith("semraft")]
     return (said or lines or ["nothing"])[-1]
 
 
 def training_command(job: Job) -> list[str]:
-    """The command that begins the run, or resumes it."""
+    """Return the command that starts a job's run, or resumes it if it has a checkpoint."""
     semraft = [sys.executable, "-m", "semraft", "train"]
     plugins = [word for name in job.plugins for word in ("--plugin", name)]
     if job.last_checkpoint.exists():
@@ -140,13 +144,18 @@ def run_job(
     launcher: Sequence[str] = (),
     stopped: Callable[[], bool] = lambda: False,
 ) -> int:
-    """Brings a job to its end, from wherever it was left; returns 0, or the exit code of its training.
+    """Start or resume a job and wait until it ends.
 
     Args:
-        environment: Variables that its training gets besides this process's own.
-        directory: The directory that relative paths of the configuration are relative to.
-        launcher: A command that starts the training's command, for example torchrun's or srun's.
-        stopped: Called a few times a second; once it is true, the training saves and ends.
+        job: The job to run.
+        environment: Environment variables to add for the training process.
+        directory: The working directory, against which relative paths in the configuration are resolved.
+        launcher: A command to put in front of the training command, such as torchrun or srun.
+        stopped: A function that is polled several times per second. When it returns True, the run saves a
+            checkpoint and stops.
+
+    Returns:
+        0 if the job is finished, and otherwise a nonzero exit code.
     """
     with open(job.lock, "a") as lock:
         while not _take(lock):
@@ -158,11 +167,11 @@ def run_job(
         if stopped():
             return STOPPED
         if not job.last_checkpoint.exists() and (job.run / CONFIG).exists():
-            shutil.rmtree(job.run)  # Killed before its first checkpoint: nothing to go on from.
+            shutil.rmtree(job.run)  # The run was killed before its first checkpoint, so it starts again.
         command = [*launcher, *training_command(job)]
         inherited = {name: value for name, value in os.environ.items() if launcher or name not in LAUNCHED}
         with open(job.log, "a") as log:
-            # The last output of a killed training, a progress bar perhaps, has no end of line.
+            # The output of a killed attempt may end without a newline, for example in a progress bar.
             print(f"\n$ {shlex.join(command)}", file=log, flush=True)
             process = subprocess.Popen(
                 [sys.executable, "-m", "semraft.studies.exit_with_parent", str(os.getpid()), *command],
@@ -171,8 +180,8 @@ def run_job(
                 stderr=log,
                 cwd=directory,
                 env={**inherited, **environment},
-                pass_fds=[lock.fileno()],  # The lock lives as long as any process that writes here.
-                start_new_session=True,  # A terminal's Ctrl-C is the study's to handle.
+                pass_fds=[lock.fileno()],  # The lock is held until the last writing process exits.
+                start_new_session=True,  # Ctrl-C in a terminal must reach only the study.
             )
         try:
             while process.poll() is None and not stopped():
@@ -183,7 +192,7 @@ def run_job(
 
 
 def _take(lock: IO[str]) -> bool:
-    """Takes a file's lock, unless another process has it."""
+    """Try to lock a file, and return False if another process holds the lock."""
     try:
         lock_file(lock, wait=False)
     except BlockingIOError:
@@ -199,7 +208,7 @@ def _take(lock: IO[str]) -> bool:
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """Ends a training that is still going: first asked, then killed, with all that it started."""
+    """Ask a training process to stop, and kill its process group if it has not exited after GRACE_S."""
     process.terminate()
     try:
         process.wait(GRACE_S)

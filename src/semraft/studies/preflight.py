@@ -1,6 +1,6 @@
-"""Checks of a study's runs before their statistics: one protocol, the same data, seeds that really differ.
+"""Checks that the runs of a study are comparable: same protocol, same data, and seeds that really differ.
 
-They are made as soon as runs have begun: a fault is found in minutes, not after days of training.
+The checks run as soon as a run has started, so a fault is found within minutes instead of after days.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,26 +22,27 @@ from semraft.studies.study import differing_fields, settings_of
 
 _WITHIN_STUDY = 5  # start/runs/VARIANT-seedK/checkpoints/last.pt
 SETTLED = ("precision", "model.batch_norm")
-"""Fields whose `auto` a run replaces by what it means on its machine."""
+"""The fields whose value `auto` is resolved by each run, depending on its machine and weights."""
 CHOOSE_PAIRS = ("data.split", "data.draw_seed", "data.validation_pairs", "data.world.", "data.shapes.")
-"""Fields, and groups of fields, that change the pairs of a data set."""
+"""The fields, and prefixes of fields, that determine which pairs of a dataset are used."""
 
 
 class StudyStopped(RuntimeError):
-    """Runs of a study that may not be compared; the message names them and the reason."""
+    """Raised when runs of a study are not comparable. The message names the runs and the reason."""
 
 
 def started_jobs(jobs: Sequence[Job]) -> list[Job]:
-    """Those of the jobs whose runs have begun."""
+    """Return the jobs whose runs have started."""
     return [job for job in jobs if (job.run / ENVIRONMENT).exists()]
 
 
 def check_comparable(jobs: Sequence[Job], base: str) -> None:
-    """Checks that the runs that have begun may be compared.
+    """Check that the runs that have started are comparable.
 
     Raises:
-        ValueError: A run is of another protocol, on other data, or does not say what it started from.
-        StudyStopped: Two seeds are one, or variants of one seed don't share what they should.
+        ValueError: If a run has a different protocol or different data, or has recorded no fingerprints.
+        StudyStopped: If two seeds produced the same run, or variants with the same seed differ in their
+            initial weights or batches.
     """
     runs = {job: load_run(job.run) for job in started_jobs(jobs)}
     wanted = {job: settings_of(load_config(job.config)) for job in runs}
@@ -76,7 +77,7 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
 
 def _same_protocol(job: Job, wanted: Mapping[str, Any]) -> None:
     found = settings_of(load_config(job.run / CONFIG))
-    # The weights may be those of the study's start, wherever the study lay when the run began.
+    # Compare only the end of the path to the start's checkpoint, because the study may have been moved.
     started = (
         job.start and job.start.parts[-_WITHIN_STUDY:] == Path(found["model.weights"]).parts[-_WITHIN_STUDY:]
     )
@@ -90,7 +91,7 @@ def _same_protocol(job: Job, wanted: Mapping[str, Any]) -> None:
 
 
 def _refuse_other_data(runs: Sequence[Run]) -> None:
-    """Refuses two data sets under one name."""
+    """Raise ValueError if two runs found different data under the same dataset name."""
     seen: dict[tuple[str, str], tuple[Run, Any]] = {}
     for run in runs:
         data = run.environment["data"]
@@ -106,7 +107,7 @@ def _refuse_other_data(runs: Sequence[Run]) -> None:
 
 
 def _advice(one: Run, other: Run) -> str:
-    """The way to equal data for two runs: by their options where these differ, else by their files."""
+    """Return advice on how to give two runs the same data, by changing an option or by restoring files."""
     for field, value in one.config.items():
         if field.startswith(CHOOSE_PAIRS) and value != other.config.get(field):
             return f"give all variants the same {field}, and choose another --out"

@@ -1,6 +1,6 @@
-"""Runs what is missing of a study, job by job, wherever an engine has room, and watches all of it.
+"""Run the unfinished jobs of a study and monitor their progress.
 
-A study's state is that of its run folders alone, so that it goes on after any interruption.
+The state of a study is derived only from its run directories, so it can be resumed after any interruption.
 """
 
 import os
@@ -35,7 +35,7 @@ WATCH_S = 1.0
 
 
 def jobs_of(study: Study, folder: Path) -> list[Job]:
-    """Every job, all variants of the first seed first, so that pairs to compare come early."""
+    """Return all jobs of a study, ordered by seed, so that comparable runs finish early."""
     folder = folder.resolve()
     begins = jobs_of(study.start, folder / START) if study.start else []
     starts = {job.seed: job.last_checkpoint for job in begins}
@@ -56,11 +56,11 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
 
 
 def prepare(study: Study, folder: Path) -> list[Job]:
-    """Writes study.json and a configuration for every job; returns the jobs.
+    """Write study.json and the configuration of every job, and return the jobs.
 
     Raises:
-        ValueError: A run in the folder is of another protocol.
-        StudyStopped: Runs in it may not be compared.
+        ValueError: If a run in the folder has a different protocol.
+        StudyStopped: If the runs in the folder are not comparable.
     """
     settle(folder, study)
     jobs = jobs_of(study, folder)
@@ -72,11 +72,12 @@ def prepare(study: Study, folder: Path) -> list[Job]:
 
 
 def run_jobs(jobs: Sequence[Job], base: str, engine: Engine) -> dict[str, str]:
-    """Runs the jobs that are not done; returns those that failed: name -> last line of the log.
+    """Run the unfinished jobs, and return the error message of each failed job by its name.
 
     Raises:
-        ValueError, StudyStopped: As in `check_comparable`, in the first steps of a run; all jobs end then.
-        KeyboardInterrupt: The study was asked to stop.
+        ValueError, StudyStopped: If `check_comparable` rejects a run that has just started. All jobs are
+            stopped.
+        KeyboardInterrupt: If the study was asked to stop.
     """
     missing = [job for job in jobs if not is_done(job)]
     if not missing:
@@ -95,7 +96,7 @@ def _failure(future: Future[int], job: Job) -> str:
 
 
 def _watch(jobs: Sequence[Job], futures: dict[Future[int], Job], base: str) -> None:
-    """Shows the steps of all jobs together until the last is done, and looks at each that has begun."""
+    """Show one progress bar for all jobs until they end, and check each run as soon as it has started."""
     checked, going = 0, set(futures)
     steps = sum(job.steps for job in jobs)
     with tqdm(total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study") as bar:
@@ -108,7 +109,7 @@ def _watch(jobs: Sequence[Job], futures: dict[Future[int], Job], base: str) -> N
             text = f"{len(jobs) - len(going) - failed} of {len(jobs)} runs done"
             bar.set_postfix_str(f"{text}, {failed} failed" if failed else text, refresh=False)
             bar.update(sum(map(last_step, jobs)) - bar.n)
-            if sys.stderr.isatty() or not going:  # A log file needs no clock between steps.
+            if sys.stderr.isatty() or not going:  # In a log file, do not redraw only to update the clock.
                 bar.refresh()
 
 
@@ -116,7 +117,14 @@ def _watch(jobs: Sequence[Job], futures: dict[Future[int], Job], base: str) -> N
 def local_engine(
     jobs: int, gpus: Sequence[str], threads: Mapping[str, str], launcher: Sequence[str] = ()
 ) -> Iterator[Submit]:
-    """Jobs as processes of this machine, `jobs` at a time, each on one of `gpus`, with these variables."""
+    """Run jobs as processes on this machine.
+
+    Args:
+        jobs: Number of concurrent jobs.
+        gpus: The GPUs to distribute over the jobs, as values of CUDA_VISIBLE_DEVICES.
+        threads: Environment variables that limit the threads and cores of each job.
+        launcher: A command to put in front of each training command.
+    """
     stop = threading.Event()
     free: SimpleQueue[dict[str, str]] = SimpleQueue()
     for number in range(jobs):
@@ -139,13 +147,13 @@ def local_engine(
         try:
             yield lambda job: pool.submit(run, job)
         finally:
-            stop.set()  # Those that wait for room return at once, those that are going save first.
+            stop.set()  # Queued jobs return immediately, and running jobs save first.
 
 
 def visible_gpus() -> list[str]:
-    """The GPUs of this machine that may be used, as CUDA_VISIBLE_DEVICES names them.
+    """Return the usable GPUs of this machine, as values of CUDA_VISIBLE_DEVICES.
 
-    Asks nvidia-smi: importing torch for it would take seconds and a part of a GPU's memory.
+    This queries nvidia-smi, because importing torch would take seconds and occupy GPU memory.
     """
     chosen = os.environ.get("CUDA_VISIBLE_DEVICES")
     if chosen is not None:
@@ -157,14 +165,14 @@ def visible_gpus() -> list[str]:
 
 
 def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str]) -> Engine:
-    """The engine of a study's jobs: this machine, or the Ray cluster at an address.
+    """Choose where the jobs of a study run: on this machine, or on the Ray cluster at the address `ray`.
 
-    Here, one job a GPU; without one, as many as the cores carry, which share them. That is a function of the
-    study and the machine, never of what is missing: other numbers of threads round differently. A launcher
-    shares out the machine itself.
+    By default this machine runs one job per GPU or, without GPUs, as many jobs as it has cores for. The
+    number depends only on the study and the machine, not on how many jobs remain, because the number of
+    threads affects rounding. With a launcher, the launcher assigns the resources.
 
     Raises:
-        ValueError: Options that exclude each other, or no number of jobs.
+        ValueError: If `jobs` is less than 1, or `ray` is combined with `jobs` or `launcher`.
     """
     if jobs is not None and jobs < 1:
         raise ValueError(f"--jobs is {jobs}: expected 1 or more")
@@ -179,7 +187,7 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
     carried = 1 if launcher else len(gpus) or max(1, cores // processes)
     jobs = jobs or min(len(study.variants) * len(study.seeds), carried)
     own = str(max(1, cores // jobs))
-    # Fewer threads if the user asks: beside other work, threads that wait for a core slow a run many times.
+    # Respect a lower OMP_NUM_THREADS: on a busy machine, threads that wait for a core slow a run severely.
     asked = os.environ.get("OMP_NUM_THREADS", "")
     fewest = asked if asked.isdecimal() and 0 < int(asked) < int(own) else own
     threads = {} if launcher else {"OMP_NUM_THREADS": fewest, CORES: own}
@@ -187,14 +195,14 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
 
 
 def _workers(config: RunConfig, on_ray: bool) -> int:
-    """Loader processes that a run needs room for; `auto` makes do with the cores that are there."""
+    """Return the number of loader workers to reserve cores for. Locally, `auto` adapts to the free cores."""
     if config.data.workers != "auto":
         return config.data.workers
     return WORKERS_ON_RAY if on_ray and config.device != "cpu" else 0
 
 
 def report(folder: Path, study: Study) -> str:
-    """Writes summary.json and report.html of what is done; returns a text on them."""
+    """Write summary.json and report.html for the finished runs, and return the text to print."""
     references = {study.base, *study.against.values()}
     if not any(job.variant in references and is_done(job) for job in jobs_of(study, folder)):
         return f"no run of {study.base} is done, which the others are compared with: no report yet"
@@ -203,12 +211,13 @@ def report(folder: Path, study: Study) -> str:
 
 
 def states(folder: Path) -> dict[str, dict[str, Any]]:
-    """Run -> its state, step, steps, and a failed one's last line.
+    """Return the status of each run of a study, by run name.
 
-    States are done, running, extended, failed, stopped and missing.
+    Each entry has `state`, `step`, `steps` and, for a failed run, its error message in `said`. The states are
+    `done`, `running`, `extended`, `failed`, `stopped` and `missing`.
 
     Raises:
-        ValueError: There is no study in the folder.
+        ValueError: If the folder does not contain a study.
     """
     found, rows = read_study(folder), {}
     for seed in found["seeds"]:

@@ -1,4 +1,4 @@
-"""A study as one value, and as its study.json; runner.py runs it."""
+"""The definition of a study and its file study.json. `runner` runs the study."""
 
 import dataclasses
 import json
@@ -18,40 +18,42 @@ from semraft.storage.versions import FORMAT_VERSIONS
 
 JOBS = "jobs"
 START = "start"
-"""In a folder: the study that another one starts from. As `model.weights`: its run of the same seed."""
+"""The subfolder of the study that is run first. As a value of `model.weights`, it stands for that study's
+checkpoint with the same seed."""
 NAMES = ("recipe", "seed", "output")
-"""Fields that tell runs apart and change nothing else, but for the seed, which is the job's."""
+"""The fields that identify a run. The study sets them for each job."""
 PLACES = ("data.root", "data.workers", "tracker", "clearml_project")
-"""Fields that say where or how fast, not what: they may differ between the machines of one study. That the
-data are the same is told by their fingerprints."""
+"""The fields that do not affect the result, and may differ between the machines of a study. Fingerprints
+verify that the data is the same."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Study:
-    """Variants x seeds. Fields that all variants share are the protocol, the same for every run.
+    """A comparison of variants, each trained with several seeds.
 
-    Each training sample is a function of (seed, sample number), so variants of one seed see the same batches
-    in the same order; validation pairs are drawn by `data.draw_seed`, the same in every run.
+    The fields that all variants share are the protocol. Each training sample depends only on the seed and the
+    sample number, so variants with the same seed see the same batches in the same order. The validation pairs
+    are selected by `data.draw_seed` and are the same in every run.
     """
 
     name: str
-    """Also the folder studies/NAME."""
+    """The name of the study. Its default folder is studies/NAME."""
     about: str
-    """Its purpose, in one line."""
+    """A one-line description."""
     variants: Mapping[str, RunConfig]
-    """Variant -> its configuration; seed and output are set by the study."""
+    """The configuration of each variant, by name. The study sets `seed` and `output`."""
     base: str
     """The variant that the others are compared with."""
     seeds: tuple[int, ...]
-    """One run of every variant each."""
+    """The seeds. Every variant is trained once with each seed."""
     may_differ: tuple[str, ...] = ("loss", "model")
-    """Fields or groups of fields that variants may differ in, as options of the command line name them."""
+    """The fields or groups of fields in which variants may differ, such as `loss` or `data.train`."""
     against: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """Variant -> what it is compared with, where that is another one than `base`."""
+    """The reference of each variant that is not compared with `base`."""
     start: "Study | None" = None
-    """A study of one variant that is run first. Each run starts from its last checkpoint of the same seed, so
-    that variants differ by what they do and not by where chance led them before: `model.weights` is START.
-    A start with a single seed is the start of all runs."""
+    """A study with one variant that is run first. Each run then starts from that study's last checkpoint with
+    the same seed, which removes the random differences of early training from the comparison. The variants
+    must have `model.weights="start"`. If the start has a single seed, all runs start from it."""
     question: str = ""
     """The question that the report opens with. Default: `about` if it is a question, otherwise whether the
     variants are better than the base."""
@@ -101,11 +103,11 @@ class Study:
                 )
 
     def job_config(self, variant: str, seed: int) -> RunConfig:
-        """The configuration of one run."""
+        """Return the configuration of the run with this variant and seed."""
         return replace(self.variants[variant], seed=seed, output="")
 
     def to_json(self) -> dict[str, Any]:
-        """The content of study.json: the protocol that all runs share, and each variant's own fields."""
+        """Return the contents of study.json: the shared protocol and the fields in which variants differ."""
         tables = {variant: settings_of(config) for variant, config in self.variants.items()}
         left_out = (*NAMES, *PLACES, *(["model.weights"] if self.start else []))
         of_base = {name: value for name, value in tables[self.base].items() if name not in left_out}
@@ -132,12 +134,12 @@ class Study:
 
 
 def settings_of(config: RunConfig) -> dict[str, Any]:
-    """The fields of a configuration as its config.json has them, by name: "optim.batch" -> 6."""
+    """Return the fields of a configuration as JSON values under dotted names, such as `optim.batch`."""
     return flat(json.loads(to_json(config)))
 
 
 def differing_fields(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[str]:
-    """Fields in which the settings of two configurations differ as experiments, names and places aside."""
+    """Return the fields in which two results of `settings_of` differ, ignoring NAMES and PLACES."""
     ignored: tuple[str, ...] = (*NAMES, *PLACES)
     if "auto" in (one.get("model.arch"), two.get("model.arch")):  # The weights determine it.
         ignored = (*ignored, "model.arch")
@@ -145,7 +147,7 @@ def differing_fields(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[str
 
 
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
-    """The study with every variant's configuration changed in the same way."""
+    """Return a copy of a study with `change` applied to every variant, including the variant of its start."""
     variants = {variant: change(config) for variant, config in study.variants.items()}
     if study.start:  # Other initial weights replace those of the start, from which the variants continue.
         variants = {name: changed(config, model={"weights": START}) for name, config in variants.items()}
@@ -157,10 +159,10 @@ def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
 
 
 def load_study(path: Path) -> Study:
-    """The value `study` of a Python file of the user's own.
+    """Run a Python file and return the Study that it assigns to `study`.
 
     Raises:
-        ValueError: No such file, or it fails, or it defines no study.
+        ValueError: If the file does not exist, raises an error, or does not define a study.
     """
     if not path.is_file():
         raise ValueError(f"no study is called {str(path)!r}, and no file: `semraft study list` lists them")
@@ -179,12 +181,14 @@ def _with_plugins_of_file(study: Study, folder: Path, own: list[str]) -> Study:
 
 
 def settle(folder: Path, study: Study) -> None:
-    """Writes study.json, unless the folder holds another study's runs.
+    """Write study.json, after checking that the folder does not hold a different study.
 
-    Seeds and variants may be added to a study, never changed or taken away: what was run is reported.
+    Seeds and variants can be added to a study. They cannot be changed or removed, so that every run that was
+    started is reported.
 
     Raises:
-        ValueError: The folder's protocol, or a variant of it, is another one.
+        ValueError: If the folder holds a study with a different protocol, name or base, or with variants or
+            seeds that this study lacks.
     """
     if (folder / STUDY).exists():
         old = read_study(folder)
@@ -192,7 +196,7 @@ def settle(folder: Path, study: Study) -> None:
             job = folder / JOBS / f"{variant}-seed{seed}.json"
             if variant not in old["variants"] or not job.exists():
                 continue
-            # As whole configurations: a field that semraft has gained since has its default in the old one.
+            # Load the stored configuration, so that fields added in later versions get their defaults.
             was, now = settings_of(load_config(job)), settings_of(study.variants[variant])
             for field in differing_fields(was, now):
                 raise ValueError(
