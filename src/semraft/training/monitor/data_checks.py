@@ -1,6 +1,6 @@
-"""Data checks of a batch: whether its flow fits its pictures, and its labels are classes.
+"""Per-batch data checks: whether the ground-truth flow aligns the images, and whether labels were blended.
 
-The cheap half of the alignment test (`data.alignment`): for every batch of a training, on a grid of points.
+This is a fast version of the test in `data.alignment`. It runs on every training batch, on a grid of points.
 """
 
 import functools
@@ -15,36 +15,40 @@ from torch.nn import functional as F
 from semraft.kernels.compiled import njit
 
 STRIDE_PX = 4
-"""Distance between points, along rows and columns."""
+"""The horizontal and vertical spacing of the grid points."""
 SPARSE_FRAC = 0.1
-"""Truth at fewer pixels is read at all of them, on a CPU: of 1 % a grid of points would see a few."""
+"""If a smaller fraction of the pixels has ground truth, the CPU kernel checks every pixel, because the grid
+would contain too few of them."""
 FACTORS = (0.7, 0.8, 0.9, 1.1, 1.25, 1.45)
-"""Factors that flow is multiplied with to see whether another length fits better."""
+"""The factors by which the flow is scaled to test whether another length aligns the images better."""
 LENGTHS = (1.0, 0.0, *FACTORS)
-"""The same, after flow as given and no motion."""
+"""All scale factors: the unchanged flow, zero flow, and FACTORS."""
 SWAPPED, AS_GIVEN, STILL, SCALED = 0, 1, 2, slice(3, None)
-"""Places in a table of readings: flow with u and v exchanged, then times each of LENGTHS."""
+"""Indices of the flow hypotheses: the flow with u and v swapped, followed by the flow times each of
+LENGTHS."""
 CUT = 1.0
-"""Largest difference that counts, in standard deviations of the picture: hidden points have any."""
+"""The limit of the photometric error, in standard deviations of the image. Occluded points can have any
+error."""
 
 
 class Readings(NamedTuple):
-    """Mean difference of the frames (0 to CUT) of each sample along its flow, read in various ways.
+    """The mean photometric error (0 to CUT) of each sample under several flow hypotheses.
 
-    Over the `points` of the grid with flow truth of a pixel or more, but for `standing`.
+    Except for `standing`, the means are over the `points` grid points whose ground truth is at least 1 px
+    long.
     """
 
     points: Int64[Tensor, " B"]
     as_given: Float[Tensor, " B"]
     swapped: Float[Tensor, " B"]
     scaled: Float[Tensor, " B"]
-    """The smallest of flow times each of FACTORS."""
+    """The smallest error of the flow scaled by any of FACTORS."""
     still: Float[Tensor, " B"]
-    """The same points without any motion."""
+    """The error of zero flow at the same points."""
     standing_points: Int64[Tensor, " B"]
-    """Points whose true flow is exactly 0."""
+    """The number of grid points whose ground truth is exactly zero."""
     standing: Float[Tensor, " B"]
-    """The mean difference of the frames there."""
+    """The mean photometric error at the points with zero ground truth."""
 
 
 def read(
@@ -53,15 +57,14 @@ def read(
     flow: Float[Tensor, "B 2 H W"],
     trusted: Bool[Tensor, "B H W"],
 ) -> Readings:
-    """Misfits of frame 2 to frame 1 along the flow as given, with u and v exchanged, longer, shorter, and
-    without motion.
+    """Compute the photometric error of the given flow, and of swapped, rescaled and zero flow.
 
-    Pictures are 0..255 and compared by their green, of mean 0 and variance 1 over the grid. A reading that
-    leaves the frame misses by as much as no motion does.
+    The images have values from 0 to 255. Their green channels are compared, after normalization to mean 0 and
+    variance 1 over the grid. A point that a hypothesis moves out of the image gets the error of zero flow.
     """
     if image1.device.type != "cpu":
         return read_by_tensors(image1, image2, flow, trusted)
-    # In one loop: of a small network's step 60 tensor operations are one per cent.
+    # One Numba kernel replaces 60 tensor operations, which would cost 1% of a small network's step.
     arrays = [tensor.detach().float().numpy() for tensor in (image1[:, 1], image2[:, 1], flow)]
     stride = STRIDE_PX if float(trusted.float().mean()) >= SPARSE_FRAC else 1
     sums = np.zeros((len(flow), 4 + len(LENGTHS)))
@@ -71,7 +74,7 @@ def read(
 
 
 def read_by_tensors(image1: Tensor, image2: Tensor, flow: Tensor, trusted: Tensor) -> Readings:
-    """`read` by tensor operations, which is how a GPU does it."""
+    """Compute the result of `read` with tensor operations, for devices other than the CPU."""
     given, seen = at_points(flow), at_points(trusted)
     swapped, scaled = given.flip(1)[:, None], _lengths(flow.device).view(-1, 1, 1, 1) * given[:, None]
     before = _normal(at_points(image1[:, 1]), at_points(image1[:, 1]))
@@ -90,7 +93,7 @@ def read_by_tensors(image1: Tensor, image2: Tensor, flow: Tensor, trusted: Tenso
 
 
 def _readings(points: Tensor, standing_points: Tensor, standing: Tensor, misfits: Tensor) -> Readings:
-    """From numbers of points and sums over them, `misfits` being those of each reading."""
+    """Convert point counts and error sums to means. `misfits` has one sum per flow hypothesis."""
     means = misfits / points.clamp(min=1)[:, None]
     return Readings(
         points=points,
@@ -105,14 +108,14 @@ def _readings(points: Tensor, standing_points: Tensor, standing: Tensor, misfits
 
 @functools.cache
 def _lengths(device: torch.device) -> Float[Tensor, " N"]:
-    """LENGTHS on a device. Kept, as a copy to the device would wait for it."""
+    """Return LENGTHS as a tensor on a device. It is cached because the copy would synchronize the device."""
     return torch.tensor(LENGTHS, device=device)
 
 
 @njit(cache=True, nogil=True)
 @no_type_check
 def _sum_misfits(pictures1, pictures2, flows, trusted, lengths, sums, stride):
-    """Adds to `sums` of each sample what `_readings` takes, one after another."""
+    """Accumulate the arguments of `_readings` in `sums`, in that order, with one row per sample."""
     count, height, width = pictures1.shape
     for b in range(count):
         mean1, deviation1 = _moments(pictures1[b])
@@ -145,7 +148,7 @@ def _sum_misfits(pictures1, pictures2, flows, trusted, lengths, sums, stride):
 @njit(cache=True, nogil=True)
 @no_type_check
 def _moments(picture):
-    """Mean and standard deviation over the grid's points, the latter a grey level at least."""
+    """Return the mean and standard deviation of an image on the grid. The deviation is at least 1."""
     points = picture[STRIDE_PX // 2 :: STRIDE_PX, STRIDE_PX // 2 :: STRIDE_PX]
     mean = points.mean()
     return mean, max(np.sqrt(np.square(points - mean).sum() / (points.size - 1)), 1.0)
@@ -163,12 +166,12 @@ def _bilinear(picture, y, x):
 
 
 def at_points(values: Tensor) -> Tensor:
-    """The values of the grid's points."""
+    """Return the values at the grid points."""
     return values[..., STRIDE_PX // 2 :: STRIDE_PX, STRIDE_PX // 2 :: STRIDE_PX]
 
 
 def _normal(values: Float[Tensor, "B h w"], like: Float[Tensor, "B k l"]) -> Float[Tensor, "B h w"]:
-    """Values as deviations from the mean of others, in their standard deviations, a grey level at least."""
+    """Normalize values by the mean and standard deviation of `like`. The deviation is at least 1."""
     mean, deviation = like.mean(dim=(1, 2), keepdim=True), like.std(dim=(1, 2), keepdim=True)
     return (values - mean) / deviation.clamp(min=1)
 
@@ -176,7 +179,7 @@ def _normal(values: Float[Tensor, "B h w"], like: Float[Tensor, "B k l"]) -> Flo
 def _look_up(
     picture: Float[Tensor, "B H W"], moved: Float[Tensor, "B N 2 h w"]
 ) -> tuple[Float[Tensor, "B N h w"], Bool[Tensor, "B N h w"]]:
-    """The picture where each point goes by each of N flows, bilinear, and whether that is in frame."""
+    """Sample an image bilinearly at the grid points displaced by N flows, and mark the points inside it."""
     height, width = picture.shape[-2:]
     rows = torch.arange(STRIDE_PX // 2, height, STRIDE_PX, device=moved.device)
     columns = torch.arange(STRIDE_PX // 2, width, STRIDE_PX, device=moved.device)
@@ -188,12 +191,11 @@ def _look_up(
 
 
 def between_frac(labels: Int64[Tensor, "B H W"]) -> Float[Tensor, ""]:
-    """Fraction of the pixels between two classes along a row whose own number is between both.
+    """Return the fraction of pixels on a label boundary whose id lies between its left and right neighbors.
 
-    The order of classes is a convention: a number between two others is there by chance, or because labels
-    were blended.
+    The order of class ids is arbitrary, so a high fraction indicates that the labels were interpolated.
     """
-    small = labels.byte()  # Of 64 bits it takes twice as long.
+    small = labels.byte()  # This is twice as fast as int64.
     left, here, right = small[..., :-2], small[..., 1:-1], small[..., 2:]
     border = left != right
     between = (torch.minimum(left, right) < here) & (here < torch.maximum(left, right))

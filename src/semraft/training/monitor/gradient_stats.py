@@ -1,9 +1,9 @@
-"""Gradient statistics of a training step, every so many steps: gradients, flow, activations, updates.
+"""Periodic statistics of gradients, flow, activations and weight updates, written to health.jsonl.
 
-Each is a number of one batch, a line of health.jsonl: gradients are of the whole batch of all processes, all
-else of the part of the process that writes. They cost a backward pass for each term (the flow loss's gradient
-is the step's own minus theirs), so that the distance between two such steps grows with the number of terms:
-below 3 per cent of the time in all (docs/performance.md).
+Each value describes one batch. Gradient statistics cover the batch of all processes, and the others cover
+rank 0's part. Each loss term costs an extra backward pass (the gradient of the flow loss is the total minus
+the terms), so the interval grows with the number of terms. This keeps the cost below 3% of the training time
+(docs/performance.md).
 """
 
 import math
@@ -32,7 +32,7 @@ from semraft.ops.fetch import copy_to_cpu
 from semraft.sample import FlowBatch, Prediction
 
 STEPS_PER_TERM = 60
-"""Steps between two with statistics, for each term: its backward pass takes 0.6 of a step."""
+"""The interval between statistics, in steps per loss term. A term's backward pass costs 0.6 of a step."""
 MODULES = {
     "feature_encoder": "encoder",
     "context_encoder": "context",
@@ -40,32 +40,33 @@ MODULES = {
     "mask_head": "upsampler",
     "module": "network",  # A custom network is treated as one module.
 }
-"""First part of a parameter's name -> its module in the statistics; heads are not shared, and left out."""
+"""Maps the first component of a parameter name to its module in the statistics. Heads are left out, because
+the losses do not share them."""
 SMALLEST = 1e-20
-"""The least norm that is divided by."""
+"""The lower limit of a norm that is used as a divisor."""
 PLACES = ("boundary", "interior", "static", "moving")
-"""Strata whose EPE is recorded, beside the classes."""
+"""The regions whose EPE is recorded in addition to the classes."""
 
 
 def has_statistics(config: RunConfig, step: int) -> bool:
-    """Whether a step has a line of health.jsonl: the first, and every so many."""
+    """Return whether a step writes a line of health.jsonl. The first step always does."""
     return step == 1 or separates_terms(config, step)
 
 
 def separates_terms(config: RunConfig, step: int) -> bool:
-    """Whether the terms' gradients of a step are separated; not of the first, where they mean little."""
+    """Return whether a step computes the gradient of each loss term separately."""
     return step % (config.health_every or STEPS_PER_TERM * max(1, len(config.loss.terms))) == 0
 
 
 class ActivationRanges:
-    """Largest correlation and hidden state of a model in training since they were last taken.
+    """Tracks the largest correlation and hidden state values of a model during training.
 
-    A forward hook for each, attached to the model until `close`.
+    The forward hooks stay attached to the model until `close` is called.
     """
 
     def __init__(self, model: nn.Module) -> None:
         self.sees_hidden = False
-        """Whether the hidden state, which its gates keep between -1 and 1, and the context are looked at."""
+        """Whether to also track the context and the hidden state, which its gates keep between -1 and 1."""
         self.spent_s = 0.0
         self._largest: dict[str, Tensor] = {}
         self._hooks: list[RemovableHandle] = []
@@ -83,24 +84,24 @@ class ActivationRanges:
         ]
 
     def take(self) -> dict[str, Tensor]:
-        """The ranges so far, on their device; none from here on."""
+        """Return the values collected since the last call, on the model's device, and reset them."""
         found, self._largest = self._largest, {}
         return found
 
     def close(self) -> None:
-        """Removes the hooks."""
+        """Remove the forward hooks."""
         for hook in self._hooks:
             hook.remove()
 
     def _see(
         self, name: str, value: Callable[..., Tensor], module: nn.Module, inputs: Any, outputs: Any
     ) -> None:
-        if not module.training:  # A validation, or the backward flow.
+        if not module.training:  # This is a validation pass or the pass for the backward flow.
             return
         if name != "correlation_abs_max" and not self.sees_hidden:
             return
         started = time.perf_counter()
-        # An order of magnitude faster than a norm.
+        # This is an order of magnitude faster than a norm.
         top = value(inputs, outputs).detach().abs().amax().float()
         self._largest[name] = torch.maximum(self._largest[name], top) if name in self._largest else top
         self.spent_s += time.perf_counter() - started
@@ -108,11 +109,11 @@ class ActivationRanges:
 
 @torch.no_grad()
 def inactive_pct(encoded: Float[Tensor, "B D h w"], channels: tuple[int, int]) -> Float[Tensor, ""]:
-    """The percentage of context channels that are 0 in every cell of a batch once ReLU has cut them.
+    """Return the percentage of context channels that are zero after the ReLU everywhere in a batch.
 
     Args:
-        encoded: Output of the context encoder: hidden state first, then context.
-        channels: Numbers of channels of the two.
+        encoded: The output of the context encoder: the hidden state followed by the context.
+        channels: The number of channels of the hidden state and of the context.
     """
     largest = encoded.detach()[:, channels[0] :].amax(dim=(0, 2, 3))
     return 100 * (largest <= 0).float().mean()
@@ -120,13 +121,14 @@ def inactive_pct(encoded: Float[Tensor, "B D h w"], channels: tuple[int, int]) -
 
 @torch.no_grad()
 def gradient_statistics(gradients: StepGradients, names: Sequence[str]) -> dict[str, Float[Tensor, ""]]:
-    """Gradient norms on shared parameters, cosines by module, and shares, of losses that were separated.
+    """Compute each loss's gradient norm on the shared parameters, and each term's cosine with the flow loss.
 
-    `share_pct_TERM` is the term's part of the summed gradient norms, after gate, projection and cap. The loss
-    scale is divided out.
+    `share_pct_TERM` is the term's percentage of the summed gradient norms, after gating, projection and
+    capping. Cosines are computed per module. The norms are divided by the loss scale.
 
-    `gradients` are those of a step taken with `separate_terms`, `names` those of the trained parameters in
-    their order.
+    Args:
+        gradients: The gradients of a step that was taken with `separate_terms`.
+        names: The names of the trainable parameters, in the order of the gradients.
     """
     assert gradients.loss_scale is not None
     modules, device = [MODULES.get(name.split(".")[0]) for name in names], gradients.norm.device
@@ -155,11 +157,11 @@ def gradient_statistics(gradients: StepGradients, names: Sequence[str]) -> dict[
 def refinement_statistics(
     prediction: Prediction, batch: FlowBatch, config: LossConfig
 ) -> dict[str, Float[Tensor, ""]]:
-    """Length of the flow against that of the truth by speed, and error gained and undone by refinements.
+    """Compare predicted and true flow lengths by speed, and measure how the iterations change the error.
 
-    `shrinkage_SPEED` is mean |predicted| / mean |true|, NaN without such pixels. `gained_px` is the error
-    after the first refinement minus that after the last, `undone_px` the mean over pixels of the last error
-    minus the least of all.
+    `shrinkage_SPEED` is the mean predicted length divided by the mean true length, or NaN if no pixel has
+    that speed. `gained_px` is the error after the first iteration minus the error after the last. `undone_px`
+    is the mean over pixels of the final error minus the smallest error of any iteration.
     """
     trusted = batch.trusted(config.max_flow_px)
     true_px, found_px = (_length_px(flow) for flow in (batch.flow, prediction.flow))
@@ -179,11 +181,11 @@ def refinement_statistics(
 def floors(
     prediction: Prediction, batch: FlowBatch, config: LossConfig, by_class: bool = False
 ) -> dict[str, Float[Tensor, ""]]:
-    """Each flow term evaluated on the true flow: its lower bound.
+    """Evaluate each loss term that acts on the flow at the ground truth and at the final prediction.
 
-    Where the truth is not known the prediction's last refinement stands in for it. `floor_TERM` stands beside
-    `value_TERM`, the term on the last refinement's flow; a floor above the value pulls away from the truth.
-    With `by_class`, `floor_TERM_CLASS` too, of the terms with a region option.
+    The results are `floor_TERM` and `value_TERM`. If the floor is above the value, the term pulls the flow
+    away from the ground truth. The final prediction fills in pixels without ground truth. With `by_class`,
+    the result also has `floor_TERM_CLASS` for each class in the batch that the term acts on.
     """
     trusted = batch.trusted(config.max_flow_px)
     truth = torch.where(trusted[:, None], batch.flow, prediction.flow.float())
@@ -193,7 +195,7 @@ def floors(
     if by_class and config.terms and batch.labels1 is not None:
         places = [batch.labels1 == entry.id for entry in CLASSES]
         seen = torch.stack([(place & trusted).any() for place in places]).float()
-        (seen,) = copy_to_cpu([mean_over_processes(seen)])  # In any process: all exchange every value.
+        (seen,) = copy_to_cpu([mean_over_processes(seen)])  # All ranks must evaluate the same classes.
         present = [
             (entry.name, place) for entry, place, some in zip(CLASSES, places, seen, strict=True) if some
         ]
@@ -223,7 +225,7 @@ def _on_each_flow(
 
 
 def shared_weights(model: nn.Module) -> dict[str, Tensor]:
-    """A copy of the trained weights of MODULES."""
+    """Return a copy of the trainable weights of the modules in MODULES."""
     return {
         name: parameter.detach().clone()
         for name, parameter in model.named_parameters()
@@ -233,7 +235,7 @@ def shared_weights(model: nn.Module) -> dict[str, Tensor]:
 
 @torch.no_grad()
 def update_sizes(before: Mapping[str, Tensor], model: nn.Module) -> dict[str, Float[Tensor, ""]]:
-    """The update of each module since its weights were `before`: |change| / |weights|."""
+    """Return the relative change of each module's weights since `before`: |change| / |weights|."""
     now, values = dict(model.named_parameters()), {}
     for module in MODULES.values():
         names = [name for name in before if MODULES[name.split(".")[0]] == module]
@@ -249,7 +251,7 @@ def update_sizes(before: Mapping[str, Tensor], model: nn.Module) -> dict[str, Fl
 def read_statistics(
     numbers: Mapping[str, Float[Tensor, ""]], prediction: Prediction, batch: FlowBatch, config: LossConfig
 ) -> dict[str, float]:
-    """Statistics on the CPU, with one wait for the device: `numbers` that are not NaN, and EPE by stratum."""
+    """Copy the statistics to the CPU with one synchronization, drop NaNs, and add the EPE by region."""
     known = {
         "flow": prediction.flow.float(),
         "truth": batch.flow,
@@ -278,7 +280,8 @@ def _length_px(flow: Float[Tensor, "B 2 H W"]) -> Float[Tensor, "B H W"]:
 
 
 def _mean(values: Float[Tensor, "B H W"], among: Bool[Tensor, "B H W"]) -> Float[Tensor, ""]:
-    """The mean over some pixels, NaN where there are none, without a wait for their number."""
+    """Return the mean over the selected pixels, or NaN if there are none, without synchronizing the
+    device."""
     return torch.where(among, values, 0).sum() / among.sum()
 
 

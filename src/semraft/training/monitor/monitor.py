@@ -1,4 +1,4 @@
-"""The monitor of a training: records statistics of its steps and judges it while there is time to act."""
+"""The training monitor, which records step statistics and checks the run's health while it trains."""
 
 import sys
 import time
@@ -29,17 +29,21 @@ from semraft.training.monitor.step_stats import (
 from semraft.training.step_result import StepResult
 
 JUDGED_LINES = 10
-"""Lines of pulse.jsonl between two verdicts."""
+"""Number of lines of pulse.jsonl between two verdicts."""
 
 
 def is_judged(step: int, config: RunConfig) -> bool:
-    """Whether there is a verdict after this step."""
+    """Return whether the monitor computes a verdict after this step."""
     return step % (line_every(config) * JUDGED_LINES) == 0
 
 
 @dataclass(kw_only=True, eq=False)
 class Monitor:
-    """The monitor of one process: all observe, as they exchange sums, and the one with a tracker writes."""
+    """Collects training statistics and computes verdicts.
+
+    Every rank must call `observe`, because some statistics are reduced across ranks. Only the rank with a
+    tracker writes files.
+    """
 
     run: Path
     config: RunConfig
@@ -47,13 +51,13 @@ class Monitor:
     optimizer: torch.optim.Optimizer
     scaler: torch.amp.GradScaler
     statistics: list[StepStatistics]
-    """Those of the steps since the last line of pulse.jsonl; a checkpoint keeps the list."""
+    """The statistics of the steps since the last line of pulse.jsonl. Checkpoints include this list."""
     step: InitVar[int] = 0
-    """The number of steps done."""
+    """The number of completed steps."""
     tracker: directory.Tracker | None = None
-    """None in a process that does not write."""
+    """The writer of the run's metrics, or None on ranks that do not write."""
     verdict: Verdict | None = field(default=None, init=False)
-    """The last one."""
+    """The most recent verdict."""
 
     def __post_init__(self, step: int) -> None:
         self.ranges = ActivationRanges(self.model)
@@ -64,16 +68,16 @@ class Monitor:
 
     @property
     def spent_s(self) -> float:
-        """Seconds that monitoring took so far."""
+        """The time spent on monitoring so far, in seconds."""
         return self._spent_s + self.ranges.spent_s
 
     @property
     def share_pct(self) -> float:
-        """The part of the training's time that monitoring took so far."""
+        """The time spent on monitoring so far, as a percentage of the training time."""
         return 100 * self.spent_s / (time.perf_counter() - self._began_s)
 
     def observe(self, result: StepResult, batch: FlowBatch) -> None:
-        """Records the statistics of a step on a batch, just done; every so often, the verdict so far."""
+        """Record the statistics of the step that has just finished, and periodically update the verdict."""
         started = time.perf_counter()
         is_done, ranges = result.ending is not StopReason.NOT_FINITE, self.ranges.take()
         values = ranges | batch_statistics(batch, self.config) | flow_statistics(result, batch, self.config)
@@ -92,7 +96,7 @@ class Monitor:
         self._spent_s += time.perf_counter() - started + result.gradients.separation_s
 
     def judge(self, stopped: bool = False) -> None:
-        """Writes the verdict so far into verdict.json, and prints its new causes."""
+        """Write the current verdict to verdict.json, and print the causes that were not reported before."""
         if self.tracker is None:
             return
         self._reader = self._reader or RecordReader(self.run)
@@ -109,7 +113,7 @@ class Monitor:
                     tqdm.write(f"! --when-worse {asked} does not act on {cause.name}: {why}", sys.stderr)
 
     def end(self) -> None:
-        """Gives the last verdict, after the last step and its validation."""
+        """Write the final verdict. Call this after the last step and its validation."""
         if self.tracker is None:
             return
         self.judge()
@@ -119,17 +123,17 @@ class Monitor:
         print(f"monitoring took {part}: {self.run / directory.HEALTH}", file=sys.stderr)
 
     def close(self) -> None:
-        """Takes its hooks off the model."""
+        """Remove the monitor's hooks from the model."""
         self.ranges.close()
 
     def _prepare(self, step: int) -> None:
-        """Keeps what gradient statistics of the coming step need from before it."""
+        """Enable the hooks and copy the weights if the next step records gradient statistics."""
         coming = has_statistics(self.config, step)
         self.ranges.sees_hidden = coming
         self._before = gradient_stats.shared_weights(self.model) if coming else {}
 
     def _record_gradients(self, result: StepResult, batch: FlowBatch, ranges: StepStatistics) -> None:
-        """Writes a line of health.jsonl."""
+        """Compute the gradient statistics of a step and append them to health.jsonl."""
         loss, prediction = self.config.loss, result.prediction
         numbers = ranges | gradient_stats.refinement_statistics(prediction, batch, loss)
         numbers |= gradient_stats.floors(prediction, batch, loss, by_class=result.step == 1)
@@ -146,7 +150,7 @@ class Monitor:
         self.tracker.log_health(result.step, values)
 
     def _write_line(self, step: int) -> None:
-        """Writes a line of pulse.jsonl."""
+        """Aggregate the collected step statistics and append them to pulse.jsonl."""
         if self.tracker is None or not self.statistics:
             return
         line = line_of(self.statistics)

@@ -1,8 +1,9 @@
-"""Cheap statistics of every training step: its batch, its flow error, its update; a line of pulse.jsonl.
+"""Inexpensive statistics of every training step: of its batch, its flow error and its optimizer update.
 
-Values stay on the device until a line is written, so that no step waits for it. A line is the mean over as
-many steps as give a run a thousand lines; of names in `_max` it is the maximum, in `_samples` the sum. They
-are of the process that writes, that is of its part of the batch.
+The values stay on the device until a line of pulse.jsonl is written, so a step does not synchronize for them.
+A run writes about 1000 lines, and each line aggregates the steps since the previous one: by the maximum for
+names that end in `_max`, by the sum for `_samples`, and otherwise by the mean. The values describe rank 0's
+part of the batch.
 """
 
 import math
@@ -22,31 +23,31 @@ from semraft.training.step_result import StepResult
 
 LINES = 1000
 SWAPPED_LESS, SCALED_LESS = 0.6, 0.85
-"""A check whose misfit is below this part of the given flow's contradicts it. With u and v exchanged the
-misfit of 1433 sound samples of the world was at least 0.96 times that of the given flow, and below 0.6 times
-for 1356 of 1430 samples whose truth was exchanged; with another length below 0.85 times for 2 of 480 sound
-samples."""
+"""A sample is flagged if swapped or rescaled flow has less than this fraction of the photometric error of its
+ground truth. On the synthetic world, swapping u and v gave a ratio of at least 0.96 for all of 1433 valid
+samples, and below 0.6 for 1356 of 1430 samples with swapped ground truth. Rescaling gave a ratio below 0.85
+for 2 of 480 valid samples."""
 STILL_MORE = 1.7
-"""Pixels that stand still fit their images no worse than those that move along their true flow: noise and
-augmentation change both. A sample where they miss by more than so many times as much has pixels without truth
-that count as standing still (rates in docs/diagnosis.md)."""
+"""A sample is flagged if its zero-flow pixels have more than this multiple of the photometric error of its
+moving pixels. Noise and augmentation affect both alike, so a larger error indicates missing ground truth that
+is stored as zero flow. docs/diagnosis.md has the detection rates."""
 MIN_POINTS = 30
-"""Fewer points of a sample decide nothing."""
+"""A sample with fewer usable grid points is not checked."""
 CLIPPED_EVERY = 5
-"""Steps between two measurements of the gradient's norm after clipping."""
+"""Number of steps between two measurements of the gradient norm after clipping."""
 
 StepStatistics = dict[str, Tensor]
-"""Name -> a number of one step, on any device."""
+"""The scalar statistics of one step by name, on any device."""
 
 
 def line_every(config: RunConfig) -> int:
-    """Number of steps that a line of pulse.jsonl is the mean of."""
+    """Return the number of steps that one line of pulse.jsonl aggregates."""
     return max(1, config.optim.steps // LINES)
 
 
 @torch.no_grad()
 def batch_statistics(batch: FlowBatch, config: RunConfig) -> StepStatistics:
-    """How well the flow truth aligns the images, and whether labels are classes (`monitor.data_checks`)."""
+    """Measure how well the ground truth aligns the images of a batch, and whether its labels were blended."""
     trusted = batch.trusted(config.loss.max_flow_px)
     visible = trusted if batch.occluded1 is None else trusted & ~batch.occluded1
     checks = read(batch.image1, batch.image2, batch.flow, visible)
@@ -66,17 +67,17 @@ def batch_statistics(batch: FlowBatch, config: RunConfig) -> StepStatistics:
 
 @torch.no_grad()
 def flow_statistics(result: StepResult, batch: FlowBatch, config: RunConfig) -> StepStatistics:
-    """EPE of the first and of the last refinement, length of the flow and of its truth, losses and weights.
+    """Compute the EPE of the first and last iteration, the mean flow lengths, and the losses and weights.
 
-    Over every pixel with truth: a grid of points would leave too few of sparse truth. `l1_px` is the expected
-    flow loss: the mean L1 distance of the last flow to the truth, over the pixels that the flow loss reads or
-    over all (`normalize`), of all processes.
+    All pixels with ground truth are used, because a grid would contain too few points of sparse ground truth.
+    `l1_px` is the expected value of the flow loss: the mean L1 distance between the final flow and the ground
+    truth across all processes, normalized as `loss.normalize` specifies.
     """
     prediction, losses = result.prediction, result.losses
     truth, trusted = batch.flow, batch.trusted(config.loss.max_flow_px)
     first, last = prediction.flows[0].float(), prediction.flow.float()
     off = last - truth
-    # A sum over an axis of two takes several times as long.
+    # hypot is several times faster than a sum over an axis of size two.
     lengths = torch.hypot(*torch.stack([first - truth, off, last, truth]).unbind(dim=2))
     means = torch.where(trusted, lengths, 0).sum(dim=(1, 2, 3)) / trusted.sum().clamp(min=1)
     found = dict(zip(("first_epe_px", "epe_px", "length_px", "true_length_px"), means, strict=True))
@@ -95,10 +96,10 @@ def flow_statistics(result: StepResult, batch: FlowBatch, config: RunConfig) -> 
 def update_statistics(
     model: nn.Module, optimizer: torch.optim.Optimizer, gradient_norm: Tensor, config: RunConfig, step: int
 ) -> StepStatistics:
-    """Gradient norm, learning rate and batch norm of step `step`.
+    """Compute statistics of the gradient norm, the learning rate and batch norm for one step.
 
-    `rate_ratio` is the learning rate over the configured one, `optimizer_steps_missing` the number of steps
-    that AdamW's moments have not seen.
+    `rate_ratio` is the actual learning rate divided by the configured one. `optimizer_steps_missing` is the
+    number of steps that are missing from AdamW's state.
     """
     states = list(optimizer.state.values())
     seen = states[0]["step"].detach().float() if states else torch.zeros(())
@@ -120,7 +121,7 @@ def update_statistics(
 
 
 def line_of(steps: Sequence[StepStatistics]) -> dict[str, float]:
-    """The line of several steps; a number that some steps lack is the mean over those that have it."""
+    """Aggregate the statistics of several steps, each over the steps that have it."""
     given = [pair for numbers in steps for pair in numbers.items()]
     together: dict[str, list[float]] = {}
     for (name, _), value in zip(given, copy_to_cpu([value for _, value in given]), strict=True):
@@ -128,7 +129,7 @@ def line_of(steps: Sequence[StepStatistics]) -> dict[str, float]:
     line = {}
     for name, values in together.items():
         if name.endswith("_max"):
-            # Python's maximum of NaN and numbers depends on their order.
+            # The result of Python's max with NaN depends on the order of its arguments.
             line[name] = math.nan if any(map(math.isnan, values)) else max(values)
         else:
             line[name] = math.fsum(values) / (1 if name.endswith("_samples") else len(values))
