@@ -20,6 +20,8 @@ import torch.distributed
 from jaxtyping import Float
 from torch import Tensor
 
+from semraft.storage.quoting import shell_command
+
 Item = TypeVar("Item")
 
 STEP_WAIT = timedelta(minutes=10)
@@ -27,7 +29,7 @@ STEP_WAIT = timedelta(minutes=10)
 PATIENCE = timedelta(hours=1)
 """Timeout while the processes validate or wait for rank 0 to write files. A process that has exited is
 detected immediately."""
-LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as docs/slurm.md has it"
+LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as shown in docs/slurm.md"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,18 +64,18 @@ def join_processes(device: torch.device) -> Processes:
     if "RANK" not in os.environ:
         if tasks > 1:
             raise ValueError(
-                f"this is a job of {tasks} SLURM tasks, and torchrun is to start the processes of a run: "
-                f"{LAUNCH}; or train on one device with srun --nodes=1 --ntasks=1"
+                f"this is a job of {tasks} SLURM tasks, but torchrun must start the processes of a run: use "
+                f"{LAUNCH}, or train on one device with srun --nodes=1 --ntasks=1"
             )
         return Processes()
     nodes = int(os.environ.get("GROUP_WORLD_SIZE", "1"))
     if tasks > nodes:
-        raise ValueError(
-            f"srun has started torchrun {tasks} times, which is to train on {nodes} nodes: {LAUNCH}"
-        )
+        raise ValueError(f"srun has started torchrun {tasks} times, but the run has {nodes} nodes: {LAUNCH}")
     backend = torch.distributed.get_default_backend_for_device(device.type)
     if device.type != "cpu" and backend == "gloo":
-        raise ValueError(f"several processes can't train on {device.type}: start one, or take --device cpu")
+        raise ValueError(
+            f"several processes can't train on {device.type}: start only one, or use --device cpu"
+        )
     torch.distributed.init_process_group(
         backend, timeout=STEP_WAIT, device_id=None if device.type == "cpu" else device
     )
@@ -166,7 +168,7 @@ def joined_processes(device: torch.device, run: Path) -> Iterator[Processes]:
         if not _is_of_an_exchange(error):
             raise
         raise TrainingStopped(
-            "the processes of this run did not come together "
+            "the processes of this run could not connect "
             f"({str(error).partition(chr(10))[0]}): start them all again"
         ) from error
     with lost_processes_named(processes, run):
@@ -194,7 +196,7 @@ def by_all(processes: Processes) -> Iterator[None]:
             leave_processes(processes)
         raise
     if _has_failed(processes, False):
-        raise TrainingStopped("another process can't go on and says why: this one ends with it")
+        raise TrainingStopped("another process failed, so this one stops too: see that process's error")
 
 
 def _has_failed(processes: Processes, here: bool) -> bool:
@@ -211,8 +213,8 @@ def lost_processes_named(processes: Processes, run: Path) -> Iterator[None]:
         if processes.count == 1 or not _is_of_an_exchange(error):
             raise
         raise TrainingStopped(
-            f"process {processes.rank} of {processes.count} has lost another, which was killed or failed: "
-            f"go on with `semraft train --resume {run}`"
+            f"process {processes.rank} of {processes.count} has lost another process, which was killed or "
+            f"failed: resume with `{shell_command('semraft', 'train', '--resume', run)}`"
         ) from error
 
 

@@ -94,9 +94,7 @@ def test_both_stop_where_one_cannot_read_its_next_batch(endings: Path) -> None:
 def test_both_end_before_the_first_step_where_one_has_no_data(endings: Path) -> None:
     """Red when: the other waits for it in its first exchange."""
     first, second = ended(endings, "no_data")
-    assert (
-        first == "together: TrainingStopped: another process can't go on and says why: this one ends with it"
-    )
+    assert first.startswith("together: TrainingStopped: another process failed")
     assert second == "together: ValueError: the root /data is no folder"
 
 
@@ -104,7 +102,7 @@ def test_both_end_where_the_first_cannot_write(endings: Path) -> None:
     """Red when: the second waits for a step that the first never takes."""
     first, second = ended(endings, "disk_full")
     assert first == "together: OSError: [Errno 28] No space left on device"
-    assert second.startswith("together: TrainingStopped: another process can't go on")
+    assert second.startswith("together: TrainingStopped: another process failed")
 
 
 def test_both_refuse_a_share_that_cannot_be_measured(endings: Path) -> None:
@@ -116,7 +114,7 @@ def test_the_other_ends_with_a_line_when_one_is_killed(endings: Path) -> None:
     """Red when: it waits for the dead one, ends with a traceback of the exchange, or loses what both had
     done since the last checkpoint."""
     said = (endings / "killed-0.txt").read_text()
-    assert said.startswith("alone: TrainingStopped: process 0 of 2 has lost another, which was killed")
+    assert said.startswith("alone: TrainingStopped: process 0 of 2 has lost another")
     assert SAVED in said
     assert last_step(endings, "killed") == 3
 
@@ -206,7 +204,7 @@ def test_killed_ten_times_and_stopped_ten_times_it_ends_with_the_same_weights(tm
         code, said, took_s = interrupted(command, run, signal.SIGKILL, "one")
         print(f"killed {trial + 1}: ended after {took_s:.1f} s at step {logged(run)}")
         assert code != 0
-        assert "has lost another, which was killed or failed: go on with `semraft train --resume" in said
+        assert "resume with `semraft train --resume" in said
         if (run / "checkpoints" / "last.pt").exists():
             command = ["train", "--resume", str(run)]
         else:

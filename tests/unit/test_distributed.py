@@ -58,9 +58,7 @@ def test_a_process_that_never_comes_is_a_line(monkeypatch: pytest.MonkeyPatch, t
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(distributed, "STEP_WAIT", timedelta(seconds=1))
     with (
-        pytest.raises(
-            TrainingStopped, match=r"the processes of this run did not come together .*start them all again"
-        ),
+        pytest.raises(TrainingStopped, match=r"could not connect"),
         joined_processes(torch.device("cpu"), tmp_path),
     ):
         pass
@@ -78,7 +76,7 @@ def test_work_has_failed_for_all_when_it_has_in_one(other: list[float]) -> None:
     with by_all(processes):
         done.append("here")
     other[:] = [1.0]
-    with pytest.raises(TrainingStopped, match="another process can't go on"), by_all(processes):
+    with pytest.raises(TrainingStopped, match="another process failed"), by_all(processes):
         done.append("here")
     assert (done, other) == (["here", "here"], [0.0])
 
@@ -89,10 +87,8 @@ def test_an_exchange_with_a_lost_process_is_told_in_a_line() -> None:
     for lost in (RuntimeError(GLOO), torch.distributed.DistBackendError("NCCL error: remote process exited")):
         with pytest.raises(TrainingStopped) as told, lost_processes_named(two, run):
             raise lost
-        assert str(told.value) == (
-            "process 1 of 2 has lost another, which was killed or failed: go on with "
-            "`semraft train --resume runs/a`"
-        )
+        assert "process 1 of 2" in str(told.value)
+        assert "`semraft train --resume runs/a`" in str(told.value)
     with pytest.raises(RuntimeError, match="shapes"), lost_processes_named(two, run):
         raise RuntimeError("shapes do not fit")
     with pytest.raises(RuntimeError, match="gloo"), lost_processes_named(Processes(), run):

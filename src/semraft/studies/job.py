@@ -202,7 +202,7 @@ def _take(lock: IO[str]) -> bool:
             raise
         raise ValueError(
             f"{lock.name}: this file system has no locks (NFS without lockd, Lustre without -o flock): put "
-            f"the study on another"
+            f"the study on a different file system"
         ) from error
     return True
 

@@ -54,24 +54,26 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
         if len(values) > 1:
             found = ", ".join(f"{name} with {value}" for value, name in values.items())
             raise ValueError(
-                f"`{field}` came out differently: {found}; set it for the study and choose another --out"
+                f"`{field}` differs between runs ({found}): set it for the study and choose another --out"
             )
     _refuse_other_data(list(runs.values()))
     if bare := without_fingerprints(list(runs.values())):
-        raise ValueError(f"{', '.join(bare)}: no fingerprints in {ENVIRONMENT}; move them away to run again")
+        raise ValueError(
+            f"{', '.join(bare)}: no fingerprints in {ENVIRONMENT}; remove these runs to repeat them"
+        )
     groups: dict[str, list[Run]] = {}
     for job, run in runs.items():
         groups.setdefault(job.variant, []).append(run)
     for duplicate in find_duplicate_seeds(groups):
         raise StudyStopped(
             f"{duplicate.variant}: seeds {duplicate.of} and {duplicate.seed} have the same "
-            f"{' and '.join(duplicate.same)}: two copies of a run are no two seeds"
+            f"{' and '.join(duplicate.same)}: copies of a run cannot count as different seeds"
         )
     for name in [base, *groups]:
         for unpaired in find_unpaired_runs(groups, {other: name for other in groups if other != name}):
             raise StudyStopped(
                 f"seed {unpaired.seed}: {unpaired.variant} and {name} differ in their "
-                f"{' and '.join(unpaired.differs)}, though one seed should give both the same"
+                f"{' and '.join(unpaired.differs)}, although they have the same seed"
             )
 
 
@@ -85,8 +87,8 @@ def _same_protocol(job: Job, wanted: Mapping[str, Any]) -> None:
         settled = field in SETTLED and wanted[field] == "auto"
         if not (settled or (field == "model.weights" and started)):
             raise ValueError(
-                f"{job.run} was run with {field} {found[field]}, its study has {wanted[field]}: runs of "
-                f"different protocols are not compared; choose another --out"
+                f"{job.run} was run with {field} {found[field]}, but its study has {wanted[field]}: runs "
+                f"with different protocols cannot be compared; choose another --out"
             )
 
 
@@ -111,7 +113,7 @@ def _advice(one: Run, other: Run) -> str:
     for field, value in one.config.items():
         if field.startswith(CHOOSE_PAIRS) and value != other.config.get(field):
             return f"give all variants the same {field}, and choose another --out"
-    return "put its files back, and remove the folder of the run that began without them, to run it again"
+    return "restore the dataset's files, and remove the run that started without them to repeat it"
 
 
 # Names of release 0.1.0.

@@ -181,7 +181,7 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
     processes = 1 + max(_workers(config, bool(ray)) for config in configs)
     if ray:
         if launcher or jobs:
-            raise ValueError("--ray shares out its machines itself: take out --launcher and --jobs")
+            raise ValueError("--ray schedules the runs itself: remove --launcher and --jobs")
         return partial(ray_engine, ray, cores=processes, gpu=any(c.device != "cpu" for c in configs))
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     carried = 1 if launcher else len(gpus) or max(1, cores // processes)
@@ -205,7 +205,7 @@ def report(folder: Path, study: Study) -> str:
     """Write summary.json and report.html for the finished runs, and return the text to print."""
     references = {study.base, *study.against.values()}
     if not any(job.variant in references and is_done(job) for job in jobs_of(study, folder)):
-        return f"no run of {study.base} is done, which the others are compared with: no report yet"
+        return f"no report yet: no run of the base variant {study.base} has finished"
     page = folder.resolve() / "report.html"
     return f"{write_report([folder], page)}\nsummary: {page.with_name(SUMMARY)}\nreport: {page}"
 

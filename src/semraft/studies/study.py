@@ -75,18 +75,18 @@ class Study:
 
             require_deciding_metric(self.metric, f"study {self.name}")
         if self.base not in self.variants:
-            raise ValueError(f"study {self.name}: base {self.base!r} is none of {', '.join(self.variants)}")
+            raise ValueError(f"study {self.name}: base {self.base!r} is not among {', '.join(self.variants)}")
         if unknown := [name for pair in self.against.items() for name in pair if name not in self.variants]:
-            raise ValueError(f"study {self.name}: `against` names {unknown[0]!r}, which is no variant of it")
+            raise ValueError(f"study {self.name}: `against` names {unknown[0]!r}, which is not a variant")
         if self.start:
             has_seeds = len(self.start.seeds) == 1 or set(self.seeds) <= set(self.start.seeds)
             if len(self.start.variants) > 1 or not has_seeds:
                 raise ValueError(
-                    f"study {self.name}: its start must be one variant with all of its seeds, or with one"
+                    f"study {self.name}: its start must have one variant, and one seed or all of its seeds"
                 )
         if any((config.model.weights == START) != bool(self.start) for config in self.variants.values()):
             raise ValueError(
-                f"study {self.name}: model.weights is {START!r} if there is a start, and only then"
+                f"study {self.name}: model.weights must be {START!r} if and only if there is a start"
             )
         if not self.seeds or len(set(self.seeds)) != len(self.seeds):
             raise ValueError(f"study {self.name}: seeds {self.seeds}: expected one or more, each once")
@@ -98,8 +98,8 @@ class Study:
                 raise ValueError(f"study {self.name}: {one} and {two} are the same configuration")
             if foreign := [field for field in fields if not f"{field}.".startswith(groups)]:
                 raise ValueError(
-                    f"study {self.name}: {one} and {two} also differ in {', '.join(foreign)}: make them "
-                    f"the same there, or name the field in `may_differ`"
+                    f"study {self.name}: {one} and {two} also differ in {', '.join(foreign)}: use the "
+                    f"same value in both, or add the field to `may_differ`"
                 )
 
     def job_config(self, variant: str, seed: int) -> RunConfig:
@@ -154,7 +154,7 @@ def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
     for variant, config in study.variants.items():
         for field in NAMES:
             if getattr(config, field) != getattr(variants[variant], field):
-                raise ValueError(f"--{field} is set by the study for each run: take it out")
+                raise ValueError(f"--{field} is set by the study for each run: remove the option")
     return replace(study, variants=variants, start=study.start and override(study.start, change))
 
 
@@ -165,7 +165,7 @@ def load_study(path: Path) -> Study:
         ValueError: If the file does not exist, raises an error, or does not define a study.
     """
     if not path.is_file():
-        raise ValueError(f"no study is called {str(path)!r}, and no file: `semraft study list` lists them")
+        raise ValueError(f"unknown study or file {str(path)!r}: `semraft study list` shows the names")
     imported = import_plugin(path, "running the study file")
     found = getattr(imported.module, "study", None)
     if not isinstance(found, Study):
@@ -200,7 +200,7 @@ def settle(folder: Path, study: Study) -> None:
             was, now = settings_of(load_config(job)), settings_of(study.variants[variant])
             for field in differing_fields(was, now):
                 raise ValueError(
-                    f"{folder} holds runs of another protocol ({variant} had {field} {was[field]}, now "
+                    f"{folder} holds runs with another protocol ({variant} had {field} {was[field]}, now "
                     f"{now[field]}): choose another --out"
                 )
         if old["name"] != study.name or old["base"] != study.base:
@@ -211,8 +211,8 @@ def settle(folder: Path, study: Study) -> None:
         gone += [f"seed {seed}" for seed in old["seeds"] if seed not in study.seeds]
         if gone:
             raise ValueError(
-                f"{folder} holds runs of {', '.join(gone)}, which the study no longer has: what was run is "
-                f"reported; choose another --out"
+                f"{folder} holds runs of {', '.join(gone)}, which the study no longer has: every run must "
+                f"be reported, so restore them or choose another --out"
             )
     folder.mkdir(parents=True, exist_ok=True)
     write_text(folder / STUDY, json.dumps(study.to_json(), indent=2) + "\n")

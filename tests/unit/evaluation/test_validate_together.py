@@ -95,7 +95,7 @@ def test_a_damaged_pair_ends_the_validation_of_both(together: Path) -> None:
     """Red when: the process that meets it leaves, and the other waits for its scores."""
     other, met = ((together / f"refuse-{rank}.txt").read_text() for rank in (0, 1))
     assert met == "b.npz: truncated"
-    assert other.startswith("another process can't go on")
+    assert other.startswith("another process failed")
 
 
 @pytest.mark.parametrize("least", [0, 3])

@@ -342,7 +342,7 @@ study = Study(
 def test_nothing_is_compared_with_a_base_that_is_not_there(tmp_path: Path) -> None:
     """Red when: a failed base hides the failure behind an error of the report."""
     runner.prepare(STUDY, tmp_path)
-    assert "no run of base is done" in runner.report(tmp_path, STUDY)
+    assert "no report yet" in runner.report(tmp_path, STUDY)
 
 
 def test_a_base_of_an_earlier_command_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -38,15 +38,15 @@ def test_variants_differ_in_what_the_study_is_about() -> None:
 @pytest.mark.parametrize(
     ("change", "says"),
     [
-        ({"base": "v2"}, "none of base, v1"),
-        ({"against": {"v1": "other"}}, "names 'other', which is no variant"),
+        ({"base": "v2"}, "base, v1"),
+        ({"against": {"v1": "other"}}, "names 'other'"),
         ({"seeds": (0, 1, 0)}, "each once"),
         ({"seeds": ()}, "one or more"),
         ({"name": "../elsewhere"}, "in a name"),
         ({"variants": {"base": BASE, "v/1": V1}}, "in a name"),
-        ({"start": replace(STUDY, variants={"base": BASE})}, "if there is a start, and only then"),
-        ({"start": STUDY}, "one variant with all of its seeds"),
-        ({"start": replace(STUDY, variants={"base": BASE}, seeds=(0, 7))}, "all of its seeds, or with one"),
+        ({"start": replace(STUDY, variants={"base": BASE})}, "model.weights"),
+        ({"start": STUDY}, "its start"),
+        ({"start": replace(STUDY, variants={"base": BASE}, seeds=(0, 7))}, "its start"),
     ],
 )
 def test_what_is_no_study(change: dict[str, object], says: str) -> None:

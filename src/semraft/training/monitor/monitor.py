@@ -109,7 +109,7 @@ class Monitor:
                 tqdm.write(f"! {what} (semraft diagnose {self.run})", sys.stderr)
                 asked = self.config.when_worse
                 if asked != "go-on" and not is_acted_on(self.config, cause):
-                    why = f"false alarms were counted in runs of up to {VALIDATED_STEPS} steps, or not yet"
+                    why = f"its false-positive rate is unknown, or known only up to {VALIDATED_STEPS} steps"
                     tqdm.write(f"! --when-worse {asked} does not act on {cause.name}: {why}", sys.stderr)
 
     def end(self) -> None:
