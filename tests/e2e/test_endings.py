@@ -17,7 +17,7 @@ import torch
 from tests.e2e.test_training import lines, on_two_processes, weights
 from tests.helpers import PATIENCE_S
 
-SAVED = "go on with `semraft train --resume"
+SAVED = "resume with `semraft train --resume"
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +84,7 @@ def test_both_go_back_to_a_sound_checkpoint(endings: Path) -> None:
 def test_both_stop_where_one_cannot_read_its_next_batch(endings: Path) -> None:
     """Red when: one waits in its third step for the other, or what was learnt is lost."""
     first, second = ended(endings, "damaged")
-    assert first.startswith("together: TrainingStopped: stopped after step 2, as another process can't read")
+    assert first.startswith("together: TrainingStopped: stopped after step 2 because another process")
     assert second.startswith(
         f"together: TrainingStopped: /data/003.png: is truncated: stopped after step 2: {SAVED}"
     )
@@ -214,7 +214,7 @@ def test_killed_ten_times_and_stopped_ten_times_it_ends_with_the_same_weights(tm
         code, said, took_s = interrupted(command, run, number, whom)
         print(f"{number.name} to {whom} {trial + 1}: ended after {took_s:.1f} s at step {logged(run)}")
         assert code != 0
-        assert f"stopped after step {logged(run)}: go on with `semraft train --resume {run}`" in said
+        assert f"stopped after step {logged(run)}: resume with `semraft train --resume {run}`" in said
         assert "training/loop.py" not in said  # torchrun shows a traceback of its own, and no other is there.
         command = ["train", "--resume", str(run)]
         assert last_step(tmp_path, "run") == logged(run)

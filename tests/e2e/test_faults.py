@@ -106,7 +106,7 @@ def test_two_processes_go_back_together(tmp_path: Path) -> None:
     options = [*SHORT, "--optim.steps", "60", "--altered", "v1-weight@25", "--when-worse", "drop-term"]
     done = on_two_processes("train", "fault-v1-weight", *options, "--output", str(run), check=False)
     assert done.returncode != 0
-    assert f"go on with `semraft train --resume {run}`" in done.stderr
+    assert f"`semraft train --resume {run}`" in done.stderr
     on_two_processes("train", "--resume", str(run))
     assert verdict(run)["state"] == "healthy"
     assert len((run / "rollbacks.jsonl").read_text().splitlines()) == 1

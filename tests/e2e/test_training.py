@@ -160,8 +160,8 @@ def test_a_sitting_of_no_minutes_takes_a_step_in_every_process(processes: int, t
     options = ("--optim.steps", "3", "--max-minutes", "0", "--output", str(run))
     done = start("train", "world-base", *SMALL, *options, check=False)
     assert done.returncode == (75 if processes == 1 else 1), done.stderr
-    assert done.stderr.count("stopped after step 1, as --max-minutes says") == processes, done.stderr
-    assert f"go on with `semraft train --resume {run}`" in done.stderr
+    assert done.stderr.count("step 1 because of --max-minutes") == processes, done.stderr
+    assert f"`semraft train --resume {run}`" in done.stderr
     assert torch.load(run / "checkpoints" / "last.pt", weights_only=True)["step"] == 1
 
 

@@ -76,7 +76,7 @@ def run(layers: nn.Module, x: Float[Tensor, "B C h w"], kernels: Kernels) -> Flo
 
 
 class GateConstants(NamedTuple):
-    """The parts of a ConvGRU that are constant for a pair: prepared weights and the context's contribution."""
+    """The per-pair constants of a ConvGRU: prepared weights and the context's contribution."""
 
     gates: Kernel
     gates_share: Tensor

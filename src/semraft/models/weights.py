@@ -346,7 +346,7 @@ def expected_shapes(layout: Layout, arch: str, extras: Extras = PLAIN) -> dict[s
 
 
 def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
-    """Raise a ValueError unless the state dict has exactly the layout's tensors, and its aliases are equal."""
+    """Raise a ValueError unless the state dict has exactly the layout's tensors and equal aliases."""
     expected = expected_shapes(layout, arch, extras_of(state) if layout == "semraft" else PLAIN)
     faults = []
     if missing := expected.keys() - state.keys():

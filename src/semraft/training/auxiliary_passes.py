@@ -1,4 +1,4 @@
-"""Auxiliary forward passes that self-supervised terms need: backward flow, a still pair, a small crop."""
+"""Extra forward passes for self-supervised terms: backward flow, a static pair, and a transformed crop."""
 
 import numpy as np
 from torch import nn
@@ -13,20 +13,20 @@ from semraft.ops.crops import draw_view, view_image, view_labels
 from semraft.sample import FlowBatch, Prediction, Viewed
 
 UPDATES = 4
-"""Most refinements of a pass: on a third of the sides a pass is then 8.5 % of a step of 12 refinements
-(docs/experiments.md)."""
-_VIEWS = 4  # Separates these random numbers from those of the loader.
+"""Maximum number of iterations of an extra pass. On a crop of a third of the height and width, a pass then
+takes 8.5 % of a step with 12 iterations."""
+_VIEWS = 4  # Separates this random stream from the loader's streams.
 
 
 def add_passes(
     prediction: Prediction, model: nn.Module, batch: FlowBatch, config: RunConfig, step: int
 ) -> None:
-    """Gives a prediction the `backward_flow`, `still` and `viewed` that the terms of the configuration read.
+    """Fill the fields `backward_flow`, `still` and `viewed` of a prediction, if a loss term reads them.
 
-    `still` and `viewed` are of one crop, drawn from (seed, step) alone: the same for every sample and in
-    every process. Their gradients count; that of the backward flow is not taken. Call it with the model
-    itself, not with DistributedDataParallel, which expects one forward pass a step. The running statistics of
-    batch norm do not change.
+    `still` and `viewed` use one crop that depends only on the seed and the step, so it is the same for all
+    samples and processes. Both have gradients, and the backward flow has none. The running statistics of
+    batch norm do not change. Pass the model itself, because DistributedDataParallel expects one forward pass
+    per step.
     """
     assert config.precision != "auto"
     needed, device = needed_passes(config.loss), batch.image1.device

@@ -1,4 +1,4 @@
-"""The training loop: from a configuration to a run directory."""
+"""The training loop, which turns a configuration into a run directory."""
 
 import math
 import time
@@ -29,25 +29,27 @@ def train(
     open_batches: OpenBatches = training_batches,
     step: Callable[..., StepResult] = training_step,
 ) -> Path:
-    """Trains one run to its end and returns its folder; back to a sound checkpoint if `config` wants that.
+    """Train one run to its last step and return its folder.
+
+    If `config.when_worse` asks for it, a run that goes wrong is rolled back to a healthy checkpoint.
 
     Args:
-        config: The whole run; with `resume`, the contents of its config.json, perhaps extended
-            (`OptimConfig.extended`).
+        config: The configuration. With `resume`, this is the content of the run's config.json, which may be
+            extended by `OptimConfig.extended`.
         run: The run's folder.
-        resume: Go on exactly where checkpoints/last.pt left off.
-        max_minutes: Stop, with a checkpoint, after the first step that ends so long after this call.
-        clock: Seconds, from any start.
-        draw_seed: Seed of sample order and augmentation; the run's own without.
-        open_batches: Opens the loader; a wrapper may change its batches.
-        step: Takes a step; a wrapper may change its configuration.
+        resume: Resume from checkpoints/last.pt.
+        max_minutes: Save a checkpoint and stop after the first step that ends this long after the call.
+        clock: A function that returns the time in seconds.
+        draw_seed: Seed of the sample order and the augmentation. Default: the run's seed.
+        open_batches: The function that opens the loader. A wrapper may change its batches.
+        step: The function that runs one step. A wrapper may change its configuration.
 
     Raises:
-        ValueError: The configuration, data or folder do not fit together (nothing was trained).
-        DamagedFile: A training pair is damaged and `data.damaged` is "refuse".
-        OutOfTime: Stopped by `max_minutes`; to be resumed.
-        TrainingStopped: Loss or gradient became non-finite, the process was asked to stop, or the run went
-            wrong and `config.when_worse` ends it.
+        ValueError: The configuration, data, device or folder is unsuitable. Nothing was trained.
+        DamagedFile: A training pair is corrupt and `data.damaged` is "refuse".
+        OutOfTime: `max_minutes` has passed. The run can be resumed.
+        TrainingStopped: The loss or the gradient is not finite, the process received a stop signal, or the
+            run went wrong and `config.when_worse` ends it.
     """
     run = Path(run)
     until_s = clock() + 60 * max_minutes

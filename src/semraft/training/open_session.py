@@ -1,4 +1,4 @@
-"""Opening of a training session: from a configuration to a `Session`, and whatever ends it, out of it."""
+"""Opening and closing of a training session: its checks, its first files, and the checkpoint on exit."""
 
 import json
 import sys
@@ -51,7 +51,7 @@ def open_session(
     open_batches: OpenBatches,
     draw_seed: int | None,
 ) -> Iterator[Session]:
-    """Opens a run for training, new or resumed; `train` explains the arguments."""
+    """Open a new or resumed run for training. See `loop.train` for the arguments."""
     with ExitStack() as held:
         with by_all(processes):
             prepared = _prepare(asked, run, resume, device, processes, open_batches, draw_seed, held)
@@ -248,7 +248,7 @@ def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
 
 
 def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
-    """Writes the records of a new run, and prints its warnings."""
+    """Write the records of a new run, and print its warnings."""
     directory.create_run(run, to_json(config))
     directory.write_text(run / directory.ENVIRONMENT, json.dumps(record, indent=2))
     left_out = [f"not validated on {name}" for name in record["data"]["left_out"]]
@@ -272,11 +272,11 @@ def _require_finished_extension(run: Path, config: RunConfig, step: int) -> None
 def _record_extension(
     run: Path, config: RunConfig, device: torch.device, processes: distributed.Processes
 ) -> None:
-    """Writes the plan of an extended run; nothing, where `config` has the cycles of the run's config.json.
+    """Record the plan of an extended run. Nothing is written if `config` adds no learning-rate cycle.
 
-    The earlier plan stays readable in `optim.restarts`. environment.json gets an entry under `extensions`:
-    when, from which step to which, with which versions and hardware. config.json comes last: until it is
-    written the run is not extended, and the command can be repeated.
+    The earlier plan stays in `optim.restarts`. environment.json gets an entry under `extensions` with the
+    time, the steps, the versions and the hardware. config.json is written last, so an interrupted command
+    leaves the run unextended and can be repeated.
     """
     known, environment = load_config(run / directory.CONFIG), run / directory.ENVIRONMENT
     if config.optim.restarts == known.optim.restarts:

@@ -1,4 +1,4 @@
-"""AdamW, and the moving average of the weights."""
+"""The AdamW optimizer, and the exponential moving average of the weights."""
 
 from collections.abc import Collection
 from typing import Any
@@ -12,12 +12,14 @@ from semraft.config import OptimConfig
 def make_optimizer(
     model: nn.Module, config: OptimConfig, extra: Collection[nn.Parameter] = ()
 ) -> torch.optim.AdamW:
-    """AdamW over the weights that train (frozen batch norm has none).
+    """Create AdamW for the trainable parameters of a model.
 
-    On a GPU it is fused: one kernel for all weights, whose step counters are on the device.
+    On a GPU the optimizer is fused: one kernel updates all weights, and the step counters are on the device.
 
     Args:
-        extra: Further parameters, without weight decay.
+        model: The network.
+        config: The optimizer's settings.
+        extra: Additional parameters, which get no weight decay.
     """
     trained = [parameter for parameter in model.parameters() if parameter.requires_grad]
     fused = trained[0].device.type != "cpu"
@@ -32,7 +34,7 @@ def make_optimizer(
         optimizer.add_param_group({"params": list(extra), "weight_decay": 0.0})
 
     def as_made(_: torch.optim.Optimizer, saved: dict[str, Any]) -> dict[str, Any]:
-        """A checkpoint's state with this device's `fused` instead of that of the device it was written on."""
+        """Replace the `fused` setting of a checkpoint with the setting for the current device."""
         groups = [group | {"fused": fused or None} for group in saved["param_groups"]]
         return saved | {"param_groups": groups}
 
@@ -41,20 +43,20 @@ def make_optimizer(
 
 
 def average_decay(step: int, config: OptimConfig, given: bool) -> float:
-    """The part of the average of the weights that stays at optimiser step `step` (from 1).
+    """Return the decay of the moving average at optimizer step `step`, counted from 1.
 
-    Random weights are soon forgotten, however short the run: (1 + step) / (10 + step) until that is above
-    `ema`. Given ones are not: an average that holds much of them keeps what they knew of other data, as
-    averages of the start and the end of a fine-tuning do (Wortsman et al., CVPR 2022).
+    With random initial weights, the decay is (1 + step) / (10 + step) until it reaches `ema`, so that even a
+    short run forgets them. With `given` weights it is always `ema`. An average that stays close to pretrained
+    weights keeps their accuracy on other data (Wortsman et al., CVPR 2022).
     """
     return config.ema if given else min(config.ema, (1 + step) / (10 + step))
 
 
 @torch.no_grad()
 def move_average(average: nn.Module, model: nn.Module, decay: float) -> None:
-    """Moves an average of weights: decay x average + (1 - decay) x weights, batch norm statistics likewise.
+    """Update a moving average to decay * average + (1 - decay) * weights.
 
-    Integers (counts of batches) are copied.
+    Batch norm statistics are averaged in the same way, and integer buffers are copied.
     """
     kept, seen = average.state_dict(), model.state_dict()
     floats = [name for name, value in kept.items() if value.is_floating_point()]

@@ -1,7 +1,8 @@
-"""Profile of a training step by part: `semraft train RECIPE --profile`. It writes no run.
+"""Profiling of a training step by part, for `semraft train RECIPE --profile`. No run is written.
 
-The step names its parts by `record_function` ranges; torch's profiler measures a few steps. The backward pass
-of an operation counts for the range that recorded it, which both events' sequence numbers tell.
+The step marks its parts with `record_function` ranges, and torch's profiler measures a few steps. The
+backward pass of an operation is attributed to the range of its forward pass, which has the same sequence
+number.
 """
 
 from collections.abc import Iterator
@@ -25,46 +26,46 @@ from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
 
 WARM_UP_STEPS = 2
-"""Steps before those that count: kernels are compiled and memory is reserved in them."""
+"""Steps that are not measured, because they compile kernels and reserve memory."""
 STEPS = 5
 
 BASE = ("network forward", "flow loss", "network backward", "optimiser")
-"""The parts of a step without terms, and without what they read."""
+"""The parts of a step without auxiliary loss terms."""
 READ = ("backward flow", "auxiliary passes", "heads")
-"""Other passes of the network, and heads, that terms read; forward and backward."""
+"""The extra passes and heads that loss terms read. Their times include the backward pass."""
 APART = "terms apart"
-"""The backward passes that give each term's own gradient (`--loss.combine`, `--loss.share-cap`)."""
+"""The backward passes that compute each term's gradient separately (`--loss.combine`, `--loss.share-cap`)."""
 BACKWARD_OP = "autograd::engine::evaluate_function"
 
 Seconds = dict[str, float]
-"""Part of a step, or name of a loss term -> its time."""
+"""Maps a part of a step, or the name of a loss term, to its time in seconds."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Profile:
-    """Medians over the counted steps."""
+    """The median time of each part over the measured steps."""
 
     clock: str
-    """The kind of time: wall time of the CPU, or time of the device's kernels."""
+    """The kind of time that was measured: wall time on the CPU, or kernel time on the device."""
     parts: Seconds
 
     @property
     def step_s(self) -> float:
-        """Seconds of a whole step without loading, validation or records."""
+        """The duration of a step in seconds, excluding loading, validation and logging."""
         return sum(self.parts.values())
 
     @property
     def base_s(self) -> float:
-        """Seconds of the parts that a run without terms and heads has too."""
+        """The seconds spent in the parts that a run without terms and heads also has."""
         return sum(self.parts[part] for part in BASE)
 
     @property
     def terms_s(self) -> float:
-        """Seconds of the terms alone, without the passes and heads that they read."""
+        """The seconds spent in the loss terms, excluding the passes and heads that they read."""
         return sum(seconds for part, seconds in self.parts.items() if part not in (*BASE, *READ))
 
     def to_json(self) -> dict[str, Any]:
-        """As values that `json` can write."""
+        """Convert the profile to a JSON-serializable dict."""
         return {
             "clock": self.clock,
             "steps": STEPS,
@@ -79,7 +80,8 @@ class Profile:
         }
 
     def table(self) -> str:
-        """A line for each part, then the cost of the terms beside the base step."""
+        """Format the profile with one line per part, followed by the cost of the terms relative to the base
+        step."""
         width = max(map(len, self.parts))
         rows = [
             f"{part:{width}}  {1000 * seconds:10.1f} ms  {100 * seconds / self.step_s:5.1f} %"
@@ -96,11 +98,11 @@ class Profile:
 
 
 def profile(config: RunConfig) -> Profile:
-    """The profile of STEPS steps of a run, after WARM_UP_STEPS.
+    """Profile STEPS training steps of a configuration, after WARM_UP_STEPS steps of warm-up.
 
     Raises:
-        ValueError: The configuration and data do not fit together.
-        DamagedFile: A training pair is damaged and `data.damaged` is "refuse".
+        ValueError: The configuration does not match the data.
+        DamagedFile: A training pair is corrupt and `data.damaged` is "refuse".
     """
     with use_kernels(config.kernels), runtime.deterministic_algorithms(config.deterministic):
         return _profile(config)
@@ -135,9 +137,10 @@ def _profile(config: RunConfig) -> Profile:
 
 
 def parts_of(events: list[FunctionEvent], names: set[str], on_cpu: bool = True) -> Seconds:
-    """The time of each range of these names, without ranges inside it, and of the backward of its operations.
+    """Sum the time of each named range, excluding nested ranges and including the backward of its operations.
 
-    The backward of the network's own operations, and whatever belongs to no range, is "network backward".
+    The backward pass of the network itself, and of operations outside all ranges, counts as "network
+    backward".
     """
     ranges: dict[int, str] = {}
     for event in events:
@@ -160,7 +163,7 @@ def parts_of(events: list[FunctionEvent], names: set[str], on_cpu: bool = True) 
 
 
 def _range(event: FunctionEvent | None, names: set[str]) -> str:
-    """The name of the innermost range that an event is in, or is; empty outside of all."""
+    """Return the name of the innermost named range that contains an event, or "" if there is none."""
     while event is not None and event.name not in names:
         event = event.cpu_parent
     return "" if event is None else event.name
@@ -168,7 +171,7 @@ def _range(event: FunctionEvent | None, names: set[str]) -> str:
 
 @contextmanager
 def heads_named(model: torch.nn.Module) -> Iterator[None]:
-    """Inside, the forward pass of each head is a range."""
+    """Record the forward pass of each head as a profiler range inside a `with` block."""
     parts = (model.occlusion_head, model.decoder) if isinstance(model, RAFT) else ()
     heads = [head for head in parts if head is not None]
     for head in heads:

@@ -1,6 +1,8 @@
-"""Fingerprints of the start of a run: two runs with equal ones are one run twice, whatever their seeds are.
+"""Fingerprints of the start of a run. Runs with equal fingerprints are duplicates, even if their seeds
+differ.
 
-The study this project started from had three seeds that changed neither weights, nor order, nor augmentation.
+In the original study, the three seeds changed neither the weights, nor the sample order, nor the
+augmentation.
 """
 
 import hashlib
@@ -16,10 +18,13 @@ from semraft.models.tensor_files import digest_of
 from semraft.sample import FlowDataset
 
 ADDRESSES = 1000
-"""Samples whose data set and pair are in `sample_order`."""
+"""Number of samples whose dataset and pair enter the fingerprint `sample_order`."""
 BATCHES = 3
-"""The first so many samples, read, augmented and in batches of one, are in `first_batches`: as many in every
-run, whatever its batch and number of processes; 0.75 s of a core at 1080p."""
+"""Number of augmented samples that enter the fingerprint `first_batches`.
+
+They are loaded one by one, so the fingerprint does not depend on the batch size or the number of processes.
+At 1080p this takes 0.75 s on one core.
+"""
 
 
 def fingerprints(
@@ -29,17 +34,17 @@ def fingerprints(
     shares: Sequence[float],
     draw_seed: int,
 ) -> dict[str, str]:
-    """Digests of a run's initial weights, of its sample order and of its first augmented batches.
+    """Compute digests of a run's initial weights, its sample order and its first augmented samples.
 
     Args:
-        config: The run.
-        weights: The state of the network before the first step.
-        datasets: The training data.
-        shares: Weight of each data set in the mixture.
-        draw_seed: Seed of sample order and augmentation.
+        config: The run's configuration.
+        weights: The network's state before the first step.
+        datasets: The training datasets.
+        shares: The weight of each dataset in the mixture.
+        draw_seed: Seed of the sample order and the augmentation.
 
     Raises:
-        DamagedFile: One of the first samples, as in training itself.
+        DamagedFile: One of the first samples is corrupt and may not be skipped.
     """
     lengths = [len(dataset) for dataset in datasets]
     order = [sample_address(number, draw_seed, lengths, shares) for number in range(ADDRESSES)]

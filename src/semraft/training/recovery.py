@@ -1,4 +1,4 @@
-"""Consequences of a verdict: a run stops, or goes back to its last sound checkpoint."""
+"""Reactions to a run that goes wrong: stopping, or rolling back to the last healthy checkpoint."""
 
 import sys
 from dataclasses import asdict
@@ -23,33 +23,33 @@ from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import TrainingState, checkpoints_of, link_checkpoint
 
 SOUND_KEPT = 3
-"""Checkpoints kept to go back to, beside those of validations."""
+"""Number of recent checkpoints kept for rollbacks, in addition to the validation checkpoints."""
 
 
 def goes_back(monitor: Monitor, state: TrainingState) -> bool:
-    """Does what the configuration wants of a run whose verdict names a cause; all processes call it together.
+    """Apply `when_worse` if the monitor's verdict names a cause. All processes must call this together.
 
-    Only of causes that are acted on (`diagnosis.rollback.acted_on`).
+    Only the causes that `diagnosis.rollback.acted_on` accepts have an effect.
 
     Returns:
-        Whether last.pt is now the last sound checkpoint, from which the run is to be resumed.
+        True if last.pt was replaced by the last healthy checkpoint, from which the run must be resumed.
 
     Raises:
-        TrainingFailed: The run is to stop, or can't go back.
+        TrainingFailed: The run is configured to stop, or it cannot be rolled back.
     """
     device = next(state.model.parameters()).device
-    # The first process alone has verdicts. It decides and moves files; the others wait for the outcome.
+    # Only the main process has verdicts. It decides and moves the files while the others wait.
     cause = acted_on(monitor.config, monitor.verdict) if monitor.verdict else None
     if not largest_over_processes(torch.tensor(float(cause is not None), device=device)):
         return False
     reason = _stop_or_go_back(monitor, cause, state.step) if cause else ""
     if largest_over_processes(torch.tensor(float(bool(reason)), device=device)):
-        raise TrainingFailed(reason or "the run went wrong: its first process says how")
+        raise TrainingFailed(reason or "the run went wrong: the main process reports the cause")
     return True
 
 
 def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
-    """Goes back, as far as files are concerned; or returns why the run stops."""
+    """Roll back the run's files and return "", or return the reason why the run must stop."""
     run, config = monitor.run, monitor.config
     what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
     checkpoints, before = sound_checkpoints(run), read_rollbacks(run)
@@ -57,8 +57,8 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
     if rollback is None or len(before) == MAX_ROLLBACKS:
         monitor.judge(stopped=True)
         if config.when_worse == "stop":
-            return f"stopped at step {step}, as --when-worse stop says: {what}"
-        why = f"after {MAX_ROLLBACKS} rollbacks" if rollback else "and no checkpoint is from before that"
+            return f"stopped at step {step} because of --when-worse stop: {what}"
+        why = f"after {MAX_ROLLBACKS} rollbacks" if rollback else "with no earlier checkpoint to roll back to"
         return f"stopped at step {step}, {why}: {what}"
     best = run / directory.CHECKPOINTS / "best.pt"
     for path in [checkpoints.pop(saved) for saved in sorted(checkpoints) if saved > rollback.step]:
@@ -80,15 +80,15 @@ def _link_best(run: Path, checkpoints: dict[int, Path]) -> None:
 
 
 def keep_start(state: TrainingState, run: Path, config: RunConfig) -> None:
-    """Keeps a checkpoint of the weights before the first step, where a run may go back to them."""
+    """Save the initial weights as a checkpoint, if the run may be rolled back."""
     if config.when_worse in GOES_BACK:
         state.save(run / directory.CHECKPOINTS / "sound-000000.pt", config)
 
 
 def keep_sound(run: Path, step: int, config: RunConfig) -> None:
-    """Keeps last.pt under its step's number too, where a run may go back to it."""
+    """Keep last.pt under a name with its step number, if the run may be rolled back."""
     if config.when_worse not in GOES_BACK:
         return
     link_checkpoint(run / directory.CHECKPOINTS / "last.pt", f"sound-{step:06d}.pt")
-    for path in checkpoints_of(run, "sound")[1:-SOUND_KEPT]:  # The first is the start.
+    for path in checkpoints_of(run, "sound")[1:-SOUND_KEPT]:  # The first holds the initial weights.
         path.unlink()

@@ -1,4 +1,4 @@
-"""Data sets of a run from its configuration, and their record."""
+"""Opening of a run's training and validation datasets, and their record in environment.json."""
 
 import functools
 import hashlib
@@ -31,15 +31,15 @@ from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
 from semraft.sample import FlowDataset, Pair
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
-"""Validation sets that are scored on every pair."""
+"""Validation sets whose pairs are all scored, instead of a random subset."""
 
 
 def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
-    """The data sets of the training mixture and their weights.
+    """Open the datasets of the training mixture, and return them with their weights.
 
     Raises:
-        ValueError: A name, weight or root that does not fit; a set or condition that is asked for and not
-            there.
+        ValueError: A name, weight or root is invalid, or an option names a dataset or condition that is
+            absent.
     """
     mixture = parse_mixture(config.train)
     names = [name for name, _ in mixture]
@@ -67,11 +67,12 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
 
 
 def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["train", "val"]) -> FlowDataset:
-    """A data set's training or validation pairs, as `split` and `label_table` have them, with sound files.
+    """Open the training or validation pairs of a dataset, according to `split` and `label_table`.
 
     Raises:
-        ValueError: As `open_dataset` and `part_of_split`; label files of another table, and none was chosen.
-        DamagedFile: Damaged or missing files that are to be refused.
+        ValueError: See `open_dataset` and `part_of_split`. Also raised if the label files use another table
+            than the default and no table was chosen.
+        DamagedFile: Files are corrupt or missing, and the configuration does not allow skipping them.
     """
     trained = [trained_name for trained_name, _ in parse_mixture(config.train)]
     names = trained if not is_by_name(config.split) else [*trained, name]
@@ -89,10 +90,10 @@ def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["tra
 
 
 def checked_training_data(config: RunConfig) -> tuple[list[FlowDataset], list[float]]:
-    """As `training_data`, of sets that have all that the run's losses and network read.
+    """Open the training data, and check that it provides everything that the losses and the network read.
 
     Raises:
-        ValueError: As there; or a loss term or the network needs what a set or a head does not give.
+        ValueError: See `training_data`. Also raised if a dataset or a head lacks a required field.
     """
     training, weights = training_data(config.data)
     provides = {dataset.name: dataset.provides for dataset in training}
@@ -104,10 +105,14 @@ def checked_training_data(config: RunConfig) -> tuple[list[FlowDataset], list[fl
 
 
 def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
-    """The validation sets by split name (`viper-val`, `kitti`), each with its draw; and those left out.
+    """Open the validation sets and select the pairs to score.
 
-    A set without a root of its own is left out and said so: the study validated on KITTI, but not everybody
-    who trains on VIPER has it. A root that is given and does not hold the set is an error.
+    A dataset without a root is left out, because not everyone who trains on VIPER also has KITTI. A root that
+    is given but does not hold the dataset is an error.
+
+    Returns:
+        The datasets and their selected indices by split name (`viper-val`, `kitti`), and a message for each
+            dataset that was left out.
     """
     trained = [name for name, _ in parse_mixture(config.train)]
     roots = parse_roots(config.root, [*trained, *config.validation])
@@ -115,7 +120,7 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
     for name in config.validation:
         root = roots[name]
         if not is_by_name(config.root) and name not in trained and root is not None and root.name != name:
-            root = None  # One folder for all is the training data's, unless it has a folder of this name.
+            root = None  # A common root holds only the training data, unless it has a matching subfolder.
         if root is None and needs_root(name):
             left_out.append(f"{name}: no root given (--data.root ...,{name}=FOLDER)")
             continue
@@ -129,10 +134,10 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
 
 
 def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:
-    """As `validation_data`, of sets that have the labels that the network is conditioned on.
+    """Open the validation data, and check that it has the labels that the network is conditioned on.
 
     Raises:
-        ValueError: As there; or a set lacks labels.
+        ValueError: See `validation_data`. Also raised if a dataset lacks the labels.
     """
     validation, left_out = validation_data(config.data)
     require_labels(config.model.conditioning, (dataset for dataset, _ in validation.values()))
@@ -156,9 +161,9 @@ def data_record(
     validation: Validation,
     left_out: list[str],
 ) -> dict[str, Any]:
-    """Record of the training and validation data of a run, for environment.json.
+    """Describe the training and validation data of a run for environment.json.
 
-    `trained_on` is the number of validation pairs that are training pairs too.
+    `trained_on` is the number of validation pairs that are also training pairs.
     """
     identity = functools.partial(_identity, functools.cache(_resolve_folder))
     trained = {identity(dataset, pair) for dataset in training for pair in dataset.pairs}
@@ -191,14 +196,14 @@ def data_record(
         "classes": [{"id": c.id, "name": c.name, "color": list(c.color)} for c in CLASSES],
         "warnings": [
             *(
-                f"{dataset.name} {dataset.split}: {len(dataset.problems)} files can't be used, for example "
+                f"{dataset.name} {dataset.split}: {len(dataset.problems)} files cannot be used, for example "
                 f"{dataset.problems[0].path}: {dataset.problems[0].kind} (semraft data check lists them)"
                 for dataset in every
                 if dataset.problems
             ),
             *(
-                f"{split}: {count} of {len(validation[split][1])} validation pairs are trained on too: its "
-                "numbers are those of training pairs (--data.split holds some out)"
+                f"{split}: {count} of {len(validation[split][1])} validation pairs are trained on too, so "
+                "its scores include training errors (--data.split holds out pairs)"
                 for split, count in trained_on.items()
                 if count and not split.endswith(TRAIN_SUFFIX)
             ),
@@ -215,13 +220,13 @@ def data_record(
 def require_same_data(
     recorded: RunData, training: list[FlowDataset], validation: Validation, damaged: Literal["refuse", "skip"]
 ) -> None:
-    """Refuses to resume a run on other data than `recorded` at its start; where damaged pairs are skipped a
-    line says so instead.
+    """Check that a resumed run has the same data as when it started.
 
-    One pair less is another order of samples and another mean. Made scenes have no files that could change.
+    A single missing pair changes the sample order and the validation mean. If corrupt pairs may be skipped, a
+    change only prints a warning. Synthetic datasets have no files and are not checked.
 
     Raises:
-        ValueError: The data set, and its number of pairs before and now.
+        ValueError: A dataset has changed. The message gives its previous and current number of pairs.
     """
     known = {
         f"training set {entry.get('name')}": (entry.get("fingerprint"), entry.get("pairs", 0))
@@ -270,10 +275,10 @@ def _resolve_folder(folder: Path) -> tuple[Path, set[str]]:
 
 
 def fingerprint(dataset: FlowDataset) -> str:
-    """A digest of a data set: ids and file sizes of all pairs, and the first frame's file.
+    """Compute a digest of a dataset from the ids and file sizes of all pairs, and the first frame's file.
 
-    Of a pack it is that of the files that were packed. Of a data set without files it includes the first
-    frame itself. Nothing is decoded that may be damaged.
+    A packed dataset has the digest of its original files. A dataset without files contributes the pixels of
+    its first frame. No file is decoded, so a corrupt file cannot raise an error here.
     """
     digest = hashlib.sha256()
     for pair in dataset.pairs:

@@ -1,4 +1,4 @@
-"""A training session: what one process holds between opening a run and leaving it."""
+"""A training session: the state and the open files of one process while it trains a run."""
 
 import signal
 import sys
@@ -31,60 +31,60 @@ from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import add_step, window_metrics
 
 MAX_IDLE_STEPS = 100
-"""Steps without any gradient, one after another, that end a training: of sparse truth a few are normal."""
+"""Consecutive steps with a zero gradient that end a run. A few are normal with sparse ground truth."""
 OpenBatches = Callable[..., Generator[TrainingBatch, None, None]]
-"""`data.loader.training_batches`, or a function with its arguments."""
+"""`data.loader.training_batches`, or a function with the same arguments."""
 
 
 @dataclass(kw_only=True, slots=True)
 class Session:
-    """A run under training in this process: its state, its batches and its open files."""
+    """The state, the batches and the open files of a run in this process."""
 
     run: Path
     config: RunConfig
-    """Without `auto`, and with the changes of the run's rollbacks."""
+    """The configuration with every `auto` resolved and the run's rollbacks applied."""
     processes: distributed.Processes
     state: TrainingState
     source: Generator[TrainingBatch, None, None]
     upcoming: TrainingBatch | Exception | None
-    """The batch after the current one; None after the last; the error if it can't be read."""
+    """The next batch, None after the last one, or the error if it cannot be read."""
     validation: Validation
     tracker: directory.Tracker | None
-    """None in processes that do not write."""
+    """The metric files. None in all processes except the main one."""
     monitor: Monitor
     progress: Any
     is_late: Callable[[], bool]
     is_asked: Callable[[], bool]
     saved_step: int
-    """The step of checkpoints/last.pt; 0 without one."""
+    """The step of checkpoints/last.pt, or 0 if there is no checkpoint."""
     idle_steps: int = 0
-    """Steps up to the last logged one whose gradient was 0."""
+    """Number of consecutive steps with a zero gradient, up to the last logged step."""
     skipped: tuple[Any, ...] = ()
-    """Damaged pairs that were passed over for the current batch."""
+    """The corrupt pairs that were skipped for the current batch."""
     clearml: ClearMLSession | None = None
     """The ClearML task, which receives flow images after each validation."""
 
     def batches(self) -> Iterator[FlowBatch]:
-        """The batches of the steps to come."""
+        """Yield the batches of the remaining steps."""
         while isinstance(self.upcoming, TrainingBatch):
             batch, self.skipped = self.upcoming
-            # One batch ahead: if it can't be read, all processes hear of it in this step.
+            # Read one batch ahead, so that all processes learn of a read error during this step.
             self.upcoming = next_batch(self.source)
             yield batch
 
     def own_ending(self) -> StopReason:
-        """The reason of this process, if any, to end the training with the current step."""
+        """Return this process's reason, if any, to stop after the current step."""
         if isinstance(self.upcoming, Exception):
             return StopReason.UNREADABLE
-        if self.upcoming is None:  # The last step ends by itself.
+        if self.upcoming is None:  # This is the last step anyway.
             return StopReason.NONE
         return StopReason.LATE if self.is_late() else StopReason.ASKED if self.is_asked() else StopReason.NONE
 
     def validate_start(self) -> None:
-        """Validates the weights that the session starts from, where that is due and was not done yet.
+        """Validate the weights that the session starts from, if that is due and has not been done.
 
-        Given weights are validated before the first step, as training may make them worse; and a resumed run
-        again, if it ended before the validation of its last step was done.
+        Given weights are validated before the first step, because training may make them worse. A resumed run
+        repeats a validation that was interrupted.
         """
         config, step = self.config, self.state.step
         is_due = self._is_validated(step)
@@ -102,10 +102,10 @@ class Session:
         return self.config.optim.ends_cycle(step) or step % self.config.validate_every == 0
 
     def roll_back_if_needed(self, result: StepResult, batch: FlowBatch) -> bool:
-        """Whether the run is to be resumed from an earlier checkpoint, as its verdict asks for.
+        """Roll the run back if its verdict requires it, and return whether it must be resumed.
 
         Raises:
-            TrainingFailed: The verdict ends the run, or loss or gradient is not finite.
+            TrainingFailed: The verdict ends the run, or the loss or the gradient is not finite.
         """
         is_done = result.ending is not StopReason.NOT_FINITE
         may_go_back = not is_done or is_judged(result.step, self.config)
@@ -116,9 +116,9 @@ class Session:
         return False
 
     def log(self, result: StepResult, batch: FlowBatch) -> None:
-        """Writes the records of a step, and the metrics of the window that ends with it."""
+        """Write the records of a step, and the metrics of the logging window if it ends with this step."""
         step, config = result.step, self.config
-        for problem in self.skipped:  # Every process writes its own.
+        for problem in self.skipped:  # Each process records the pairs that it skipped.
             directory.append_line(self.run / directory.SKIPPED, {"step": step, **problem})
         for name, weight in result.measured.items() if self.processes.is_main else ():
             directory.append_line(
@@ -127,7 +127,7 @@ class Session:
             what = f"loss term {name}: weight {weight:.4g}, measured up to step {step}"
             tqdm.write(what, file=sys.stderr)
         add_step(self.state.window, result, config.loss)
-        if step % config.log_every == 0 or config.optim.ends_cycle(step):  # In every process.
+        if step % config.log_every == 0 or config.optim.ends_cycle(step):  # All processes take part.
             self._count_idle()
             values = window_metrics(self.state, result, batch, config)
             if self.tracker is not None:
@@ -135,10 +135,10 @@ class Session:
                 self.progress.set_postfix_str(progress_text(values))
 
     def _count_idle(self) -> None:
-        """Counts the steps of the logging window without any gradient.
+        """Count the steps of the logging window if their gradient was zero.
 
         Raises:
-            TrainingFailed: There were too many, one after another: nothing is learnt.
+            TrainingFailed: Too many consecutive steps had a zero gradient.
         """
         self.idle_steps += int(self.state.window["steps"])
         if float(self.state.window["gradient_norm"]) != 0:
@@ -152,7 +152,7 @@ class Session:
             )
 
     def validate_and_save(self) -> None:
-        """Validates and writes checkpoints, after the steps that are due."""
+        """Validate and write a checkpoint, if either is due after this step."""
         state, config, step = self.state, self.config, self.state.step
         state.end_step()
         if self._is_validated(step):
@@ -165,7 +165,7 @@ class Session:
         self.progress.update()
 
     def _validate(self) -> None:
-        """Scores the network; the checkpoint of the step becomes the last one, and perhaps the best."""
+        """Score the network and save a checkpoint, which becomes last.pt and possibly best.pt."""
         state, config = self.state, self.config
         keep_pairs = state.step == config.optim.steps or config.tracker == "clearml"
         scored = validate(
@@ -177,7 +177,7 @@ class Session:
                 improved, state.best = score < state.best, min(score, state.best)
                 path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
                 state.save(path, config)
-                # Studies take a run for done when last.pt is its last checkpoint: it comes last.
+                # last.pt is linked last, because studies use it to decide that a run is finished.
                 for name in ("best.pt", "last.pt") if improved else ("last.pt",):
                     link_checkpoint(path, name)
                 self.saved_step = state.step
@@ -193,10 +193,10 @@ class Session:
         self.saved_step = self.state.step
 
     def save_on_exit(self, reason: BaseException) -> None:
-        """Writes the last whole step into last.pt, unless it is there; whatever ends the training comes here.
+        """Save the last completed step as last.pt when an exception ends the training.
 
-        But for a run that went wrong, whose last checkpoint is the sounder one, and a disk that has just
-        refused a file.
+        Nothing is saved if the run has failed, because its previous checkpoint is healthier, or after an
+        OSError, because the disk may be full.
         """
         if self.tracker is None or isinstance(reason, TrainingFailed | OSError) or not self.state.go_back():
             return
@@ -207,21 +207,21 @@ class Session:
                 print(f"! step {self.state.step} could not be saved: {error}", file=sys.stderr)
 
     def _end_if_asked(self) -> None:
-        """Ends a training that was asked to stop, before the next pair of a validation.
+        """Interrupt a validation between two pairs if a stop signal has arrived.
 
         Raises:
-            TrainingStopped: It was.
+            TrainingStopped: A stop signal has arrived.
         """
         if self.is_asked():
             raise TrainingStopped(self.stopped(", before its validation was done"))
 
     def end_if_agreed(self, ending: StopReason) -> None:
-        """Ends a training that all processes agreed to end.
+        """Stop the training if the processes have agreed on a reason.
 
         Raises:
-            OutOfTime: The minutes of this session are over.
-            TrainingStopped: A process was asked to stop, or can't read its next batch.
-            RuntimeError: A fault of ours in reading the next batch.
+            OutOfTime: The session's time limit has passed.
+            TrainingStopped: A process received a stop signal or cannot read its next batch.
+            RuntimeError: An internal error occurred while reading the next batch.
         """
         if ending is StopReason.NONE:
             return
@@ -231,15 +231,15 @@ class Session:
         if isinstance(self.upcoming, Exception):
             raise TrainingStopped(f"{self.upcoming}: {self.stopped()}")
         if ending is StopReason.LATE:
-            raise OutOfTime(self.stopped(", as --max-minutes says"))
+            raise OutOfTime(self.stopped(" because of --max-minutes"))
         is_elsewhere = ending is StopReason.UNREADABLE
-        why = ", as another process can't read its next batch and says why" if is_elsewhere else ""
+        why = " because another process cannot read its next batch" if is_elsewhere else ""
         raise TrainingStopped(self.stopped(why))
 
     def stopped(self, why: str = "") -> str:
-        """The step that a training ends after, the reason and the way on, in words."""
+        """Format the message of a stopped run: the last step, the reason and the command to resume."""
         resume = shell_command("semraft", "train", "--resume", self.run, *plugin_options(self.state.plugins))
-        return f"stopped after step {self.state.step}{why}: go on with `{resume}`"
+        return f"stopped after step {self.state.step}{why}: resume with `{resume}`"
 
     # Names of release 0.1.0.
     went_back = roll_back_if_needed
@@ -247,7 +247,7 @@ class Session:
 
 
 def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | None:
-    """The next batch, None after the last, or the error if it can't be read."""
+    """Return the next batch, None after the last one, or the error if the batch cannot be read."""
     try:
         return next(batches, None)
     except (DamagedFile, PluginError, OSError, RuntimeError) as error:
@@ -255,7 +255,7 @@ def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | 
 
 
 def _not_finite(result: StepResult, batch: FlowBatch) -> str:
-    """The message of a step whose loss or gradient is not finite."""
+    """Format the message for a step whose loss or gradient is not finite."""
     broken = [name for name, values in result.losses.values.items() if not torch.isfinite(values).all()]
     if not broken and result.gradients.norm.isfinite():
         where = "loss of another process"
@@ -263,16 +263,16 @@ def _not_finite(result: StepResult, batch: FlowBatch) -> str:
         where = f"loss {' and '.join(broken)}" if broken else "gradient"
     return (
         f"{where} not finite at step {result.step}, samples {', '.join(batch.ids)}: the weights were not "
-        f"moved and the last checkpoint is sound; try a lower --optim.learning-rate"
+        f"updated and the last checkpoint is intact; try a lower --optim.learning-rate"
     )
 
 
 @contextmanager
 def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], bool]]:
-    """A function that returns whether SIGINT or SIGTERM came; alone, a second SIGINT is a Ctrl-C.
+    """Catch SIGINT and SIGTERM, and yield a function that reports whether one of them has arrived.
 
-    Of several processes each gets the same request twice: SLURM or a terminal signals all that there are, and
-    torchrun passes it on to those that it has started.
+    In a single process, a second SIGINT raises KeyboardInterrupt. In distributed training it does not,
+    because each process gets every signal twice: once from SLURM or the terminal, and once from torchrun.
     """
     asked = False
 

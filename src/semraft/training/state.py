@@ -1,4 +1,4 @@
-"""Mutable state of a training, saved in and restored from checkpoints."""
+"""The mutable state of a training run, and its checkpoints."""
 
 import copy
 import io
@@ -31,6 +31,7 @@ from semraft.models.weights import (
 from semraft.plugins.records import used_plugins
 from semraft.runs import directory
 from semraft.storage.atomic import atomic_write
+from semraft.storage.quoting import shell_command
 from semraft.storage.records import Count, DamagedFile
 from semraft.storage.user_code import PluginRecord
 from semraft.storage.versions import LaterFormat
@@ -38,7 +39,7 @@ from semraft.training.optim import make_optimizer
 
 
 class TrainingCheckpoint(Checkpoint, total=False):
-    """The content of a checkpoint of a training."""
+    """The content of a training checkpoint."""
 
     step: Required[Count]
     optimizer: Required[dict[str, Any]]
@@ -53,53 +54,53 @@ class TrainingCheckpoint(Checkpoint, total=False):
 
 
 RECORDS = (directory.METRICS, directory.HEALTH, directory.PULSE, directory.SKIPPED, directory.WEIGHTS)
-"""Files of a run that a resumed run truncates to the step of its checkpoint."""
+"""The files that are truncated to the checkpoint's step when a run is resumed."""
 UNREADABLE = (DamagedFile, OSError)
-"""Errors of `load_checkpoint` on a file that is damaged, for whatever reason."""
+"""The errors that `load_checkpoint` raises for a corrupt or unreadable file."""
 
 
 @dataclass(kw_only=True, slots=True)
 class TrainingState:
-    """A training between two steps."""
+    """The state of a training run between two steps."""
 
     model: FlowNetwork
     network: nn.Module
-    """The module that a step calls: the model, or DistributedDataParallel around it."""
+    """The module that a step calls: the model, or its DistributedDataParallel wrapper."""
     average: FlowNetwork | None
-    """The moving average of the model's weights, where the configuration asks for one."""
+    """The moving average of the model's weights, if the configuration enables it."""
     optimizer: torch.optim.Optimizer
     scaler: torch.amp.GradScaler
     term_weights: TermWeights
     has_auxiliary_passes: bool
-    """Whether a term needs further forward passes (`training.auxiliary_passes`)."""
+    """Whether a loss term needs extra forward passes (`training.auxiliary_passes`)."""
     plugins: list[PluginRecord] = field(default_factory=list)
     """The plugins whose parts the run uses."""
     step: int = 0
-    """Number of steps done."""
+    """Number of completed steps."""
     window: dict[str, Tensor] = field(default_factory=dict)
-    """Sums over the current logging window, of all processes, on the device, and its number of `steps`."""
+    """Sums over all processes for the current logging window, on the device, and its number of `steps`."""
     statistics: list[dict[str, Tensor]] = field(default_factory=list)
     """Statistics of the steps since the last line of pulse.jsonl."""
     best: float = float("inf")
-    """The lowest EPE of a validation so far, in pixels."""
+    """The lowest validation EPE so far, in pixels."""
     whole: "TrainingState | None" = None
-    """The state after the last whole step, with copies of what the coming one changes before it is done."""
+    """A snapshot after the last completed step, with copies of the values that an unfinished step changes."""
     buffers: tuple[Tensor, ...] = ()
-    """Of `whole`: statistics of batch norm, which a forward pass moves; none where they are frozen."""
+    """In a snapshot, the batch norm statistics, which a forward pass changes. Empty if they are frozen."""
 
     @property
     def scored(self) -> FlowNetwork:
-        """The network for validation and checkpoints: the average, if there is one."""
+        """The network that is validated and saved: the moving average if there is one, else the model."""
         return self.average or self.model
 
     def share(self, device: torch.device) -> None:
-        """Averages gradients over processes from now on; all start from the first one's weights."""
+        """Wrap the model for distributed training. All processes start from the main process's weights."""
         if process_count() > 1:
             ids = None if device.type == "cpu" else [device.index]
             self.network = DistributedDataParallel(self.model, device_ids=ids)
 
     def end_step(self) -> None:
-        """Marks the step as whole: done, and in the records."""
+        """Take a snapshot after a step has been completed and logged."""
         self.whole = replace(
             self,
             window=dict(self.window),
@@ -110,9 +111,10 @@ class TrainingState:
         )
 
     def go_back(self) -> bool:
-        """Takes the state back to the last whole step, from within the next; whether that can be done.
+        """Restore the snapshot of the last completed step, and return whether that was possible.
 
-        It can't be once weights have moved: a step that fails there, or in its records, is lost.
+        It is not possible once the weights have been updated. A step that fails during or after the update is
+        lost.
         """
         whole = self.whole
         if whole is None or whole.step != self.step:
@@ -124,10 +126,10 @@ class TrainingState:
         return True
 
     def save(self, path: Path, config: RunConfig) -> None:
-        """Writes a checkpoint, whole or not at all.
+        """Write a checkpoint atomically.
 
-        The key "model" holds the weights to work with: those of the moving average, where there is one. Then
-        "unaveraged" holds those that the optimiser moves, which a resumed run needs as well.
+        The key "model" holds the weights to use, which are the moving average if there is one. In that case
+        "unaveraged" holds the optimizer's weights, which a resumed run also needs.
         """
         saved = {
             "semraft": CHECKPOINT_VERSION,
@@ -149,20 +151,20 @@ class TrainingState:
             saved["plugins"] = self.plugins
         if self.average is not None:
             saved["unaveraged"] = self.model.state_dict()
-        # In memory first: torch would turn the error of a full disk into one that does not name it.
+        # Serialize in memory first, because torch.save hides the cause if the disk is full.
         packed = io.BytesIO()
         torch.save(saved, packed)
         with atomic_write(path) as file:
             file.write(packed.getbuffer())
 
     def restore(self, run: Path, device: torch.device, leads: bool) -> None:
-        """Restores a run's last checkpoint; the leading process truncates its records to that step."""
+        """Restore a run's last checkpoint. If `leads` is set, also truncate the run's records to that step."""
         saved, path = load_last_checkpoint(run), run / directory.CHECKPOINTS / "last.pt"
         try:
             self._restore(saved, device)
         except (RuntimeError, LookupError, TypeError, AttributeError, ValueError) as error:
             reason = next(iter(str(error).splitlines()), type(error).__name__)
-            raise DamagedFile(path, f"is not of the run in {run / directory.CONFIG}: {reason}") from error
+            raise DamagedFile(path, f"does not match {run / directory.CONFIG}: {reason}") from error
         if leads:
             self.truncate_records(run)
 
@@ -172,7 +174,7 @@ class TrainingState:
             directory.forget_after(run / name, self.step)
 
     def forget_terms(self, names: Iterable[str]) -> None:
-        """Takes out what a checkpoint has of loss terms that a rollback has dropped."""
+        """Remove the restored state of loss terms that a rollback has dropped."""
         for name in names:
             self.term_weights.log_variances.pop(name, None)
             for ending in ("", "_log_variance", "_kept_frac"):
@@ -182,11 +184,11 @@ class TrainingState:
         if self.average is not None:
             self.average.load_state_dict(saved["model"])
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
-        # AdamW reads its step counters on the CPU: on the device each would be a wait, twice a step.
+        # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.
         self.optimizer.load_state_dict(saved["optimizer"])
         for weight, moments in self.optimizer.state.items():  # torch does not check them.
             if any(moments[name].shape != weight.shape for name in ("exp_avg", "exp_avg_sq")):
-                raise ValueError("the optimiser has moments of another shape than their parameter")
+                raise ValueError("the optimizer's moments do not match the shapes of the parameters")
         self.scaler.load_state_dict(saved["scaler"])
         self.step, self.best = saved["step"], saved["best"]
         self.window = {
@@ -202,20 +204,20 @@ class TrainingState:
 
 
 def resolve_config(config: RunConfig, device: torch.device) -> RunConfig:
-    """The configuration with every `auto` replaced by its meaning on this device.
+    """Replace each `auto` of the precision and the model with its value on this device.
 
     Raises:
-        ValueError: A precision that the device does not have.
+        ValueError: The device does not support the precision, or the weights cannot be read.
     """
     precision = runtime.choose_precision(config.precision, device)
     return replace(config, precision=precision, model=resolve_arch(settle_batch_norm(config.model)))
 
 
 def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
-    """The state of a run before its first step, of this process alone (`TrainingState.share`).
+    """Create the state of a run before its first step. Call `TrainingState.share` for distributed training.
 
     Raises:
-        ValueError: The weights that the run is to start from do not fit.
+        ValueError: The initial weights do not match the configuration.
     """
     model = build_model(config.model, config.seed).to(device)
     model.train_heads(
@@ -236,19 +238,20 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
 
 
 def load_checkpoint(path: Path) -> TrainingCheckpoint:
-    """The contents of a checkpoint of `TrainingState.save`; all of its tensors are on the CPU.
+    """Load a checkpoint that `TrainingState.save` wrote, with all tensors on the CPU.
 
     Raises:
-        DamagedFile: The file is no semraft checkpoint of a training.
+        DamagedFile: The file is not a semraft training checkpoint.
     """
     return checked_checkpoint(path, read_tensors(path), TrainingCheckpoint)
 
 
 def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
-    """The contents of a run's last checkpoint.
+    """Load a run's last checkpoint.
 
     Raises:
-        DamagedFile: It is damaged; with the latest sound one of a validated step, and how to go on from that.
+        DamagedFile: The checkpoint is corrupt. The message names the latest valid validation checkpoint and
+            explains how to resume from it.
     """
     last = run / directory.CHECKPOINTS / "last.pt"
     try:
@@ -262,33 +265,34 @@ def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
             step = load_checkpoint(older)["step"]
         except UNREADABLE:
             continue
-        raise DamagedFile(last, f"{reason}: that of step {step} is sound: `cp {older} {last}`, then resume")
-    raise DamagedFile(last, f"{reason}: no other checkpoint is sound, start again")
+        remedy = f"run `{shell_command('cp', older, last)}`, then resume"
+        raise DamagedFile(last, f"{reason}: the checkpoint of step {step} is intact; {remedy}")
+    raise DamagedFile(last, f"{reason}: no other checkpoint is intact, so the run must start again")
 
 
 def checkpoint_name(step: int) -> str:
-    """The name of the checkpoint of a validated step."""
+    """Return the file name of the checkpoint of a validated step."""
     return f"step-{step:06d}.pt"
 
 
 def checkpoints_of(run: Path, kind: str) -> list[Path]:
-    """A run's checkpoints KIND-STEP.pt, by step."""
+    """List a run's checkpoints named KIND-STEP.pt, sorted by step."""
     found = (run / directory.CHECKPOINTS).glob(f"{kind}-*.pt")
     return sorted(found, key=lambda path: int(path.stem.removeprefix(f"{kind}-")))
 
 
 def link_checkpoint(path: Path, name: str) -> None:
-    """Gives a checkpoint a second name beside it, atomically; a copy on file systems without hard links."""
+    """Give a checkpoint a second name in its folder, atomically. Without hard links, the file is copied."""
     partial = path.with_name(f".{name}.partial")
     partial.unlink(missing_ok=True)
     try:
         os.link(path, partial)
-    except OSError:  # gcsfuse, SMB, exFAT and others refuse with codes of their own.
+    except OSError:  # gcsfuse, SMB, exFAT and others each fail with a different error code.
         with open(path, "rb") as source, atomic_write(path.with_name(name)) as copied:
             shutil.copyfileobj(source, copied)
         return
     os.replace(partial, path.with_name(name))
-    partial.unlink(missing_ok=True)  # Between two names of one file a rename does nothing.
+    partial.unlink(missing_ok=True)  # A rename does nothing if both names link to the same file.
 
 
 # Names of release 0.1.0.

@@ -1,4 +1,4 @@
-"""One training step: forward pass, losses, backward pass, update of the weights."""
+"""One training step: the forward pass, the losses, the backward pass and the weight update."""
 
 import time
 from collections.abc import Callable, Mapping
@@ -36,7 +36,7 @@ LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]]
 
 
 class NoShare(TrainingFailed):
-    """A training stopped because the share of a term can't be measured."""
+    """Raised when the gradient-norm ratio (`share`) of a loss term cannot be measured."""
 
 
 @one_size()
@@ -48,12 +48,15 @@ def training_step(
     own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
     loss_function: LossFunction | None = None,
 ) -> StepResult:
-    """Trains on one batch; where loss or gradient of any process is not finite, no weight moves.
+    """Train on one batch. No weights are updated if the loss or gradient of any process is not finite.
 
     Args:
-        separate_terms: Take the gradient of each term as well, each by a backward pass.
-        own_ending: Called just before the weights move: why this process would end the training.
-        loss_function: Instead of `objective`.
+        state: The state of the run, which is updated in place.
+        batch: This process's part of the batch.
+        config: The run's configuration, with every `auto` resolved.
+        separate_terms: Also compute the gradient of each term, with one backward pass per term.
+        own_ending: Called just before the update. Returns this process's reason to stop, if any.
+        loss_function: A replacement for `objective`.
     """
     weights = state.term_weights.at(state.step + 1, config)
     # Only the code of a plugin may draw from the global generators.
@@ -79,7 +82,7 @@ def training_step(
 
 
 def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Prediction:
-    """The network's prediction for a batch in the run's precision, with the auxiliary passes of the terms."""
+    """Run the network on a batch in the run's precision, including the extra passes that loss terms need."""
     assert config.precision != "auto"
     precise = autocast(batch.image1.device, config.precision)
     with record_function("network forward"), precise:
@@ -92,13 +95,13 @@ def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Predic
 
 
 def measure_due_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
-    """`measure_shares` of the step, where any is due.
+    """Measure the gradient-norm ratios of the terms that are due at this step (see `measure_shares`).
 
     Raises:
-        NoShare: A term has no share of the gradient.
+        NoShare: A term has no gradient to measure.
     """
     if not any(is_measured(chosen, state.step + 1) for chosen in config.loss.terms):
-        return {}  # Without `get_scale`, which waits for the device.
+        return {}  # Avoid `get_scale`, which synchronizes with the device.
     trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
     try:
         return measure_shares(
@@ -115,7 +118,7 @@ def backward(
     config: RunConfig,
     separate_terms: bool,
 ) -> StepGradients:
-    """Gives every trained parameter its gradient, clipped, and returns what is known of its parts."""
+    """Compute and clip the gradients of all trainable parameters, and return their known components."""
     trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
     scale, device = state.scaler.scale, losses.total.device
     is_plain, started = not config.loss.has_surgery, _now(device) if separate_terms else 0.0
@@ -167,28 +170,28 @@ def _with_strides_of(parameter: Tensor, gradient: Tensor) -> Tensor:
 
 
 def zero_gradient_for_idle_heads(model: FlowNetwork) -> Float[Tensor, ""]:
-    """0, with a gradient of 0 for every head that trains.
+    """Return a zero that gives every trainable head a gradient of zero.
 
-    A head whose terms weigh nothing has no gradient otherwise, and processes would wait for it. With one
-    process too: AdamW skips a parameter without a gradient but decays one whose gradient is 0, so that the
-    result would depend on the number of processes.
+    A head whose terms have weight 0 would otherwise have no gradient, and distributed training would wait for
+    it. A single process needs this too: AdamW skips a parameter without a gradient but decays one with a zero
+    gradient, so the result would depend on the number of processes.
     """
     heads = [0 * parameter.sum() for parameter in model.optional_parameters()]
     return torch.stack(heads).sum() if heads else torch.zeros(())
 
 
 def clip(model: nn.Module, clip_norm: float) -> Float[Tensor, ""]:
-    """Clips the gradient to `clip_norm` (0: not at all) and returns its norm before."""
+    """Clip the gradient to `clip_norm` (0 disables clipping), and return its norm before clipping."""
     return torch.nn.utils.clip_grad_norm_(model.parameters(), clip_norm if clip_norm > 0 else float("inf"))
 
 
 def move_weights(state: TrainingState, result: StepResult, config: RunConfig) -> None:
-    """Moves the weights by the gradients that the parameters hold."""
+    """Update the weights with the current gradients."""
     state.term_weights.learn(result.losses, result.weights, config.loss)
     with record_function("optimiser"):
         for group in state.optimizer.param_groups:
             group["lr"] = config.optim.rate_at(state.step)
-        state.step += 1  # From here on the weights are no longer those of the step before (`go_back`).
+        state.step += 1  # From here on, `go_back` cannot restore the previous step.
         state.scaler.step(state.optimizer)
         state.scaler.update()
         if state.average is not None:
@@ -197,21 +200,21 @@ def move_weights(state: TrainingState, result: StepResult, config: RunConfig) ->
 
 
 def is_finite(losses: Objective, gradients: StepGradients, state: TrainingState) -> Bool[Tensor, ""]:
-    """Whether the loss is finite, and the gradient too: but a gradient scaler itself skips such a step."""
+    """Check that the loss and the gradient are finite. An enabled gradient scaler checks the gradient itself."""
     total = losses.total if state.scaler.is_enabled() else losses.total + gradients.norm
     return total.isfinite()
 
 
 def agreed_ending(own: StopReason, finite: Bool[Tensor, ""]) -> StopReason:
-    """The gravest ending of all processes: of each its `own`, or NOT_FINITE.
+    """Return the most severe stop reason of all processes. Each reports `own`, or NOT_FINITE.
 
-    One number is exchanged and read; this read waits for the device.
+    One number is exchanged and read, which synchronizes with the device.
     """
     gravest = torch.where(finite, float(own), float(StopReason.NOT_FINITE))
     return StopReason(int(largest_over_processes(gravest)))
 
 
 def _now(device: torch.device) -> float:
-    """Seconds, once the device has done its work so far."""
+    """Wait for the device, and return the time in seconds."""
     runtime.synchronize(device)
     return time.perf_counter()

@@ -1,4 +1,4 @@
-"""The result of a training step: the value that the training hands to whatever observes it."""
+"""The result of a training step, which the monitor and the loggers read."""
 
 from dataclasses import dataclass
 
@@ -10,18 +10,18 @@ from semraft.sample import Prediction
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StepResult:
-    """One training step; its tensors are on the training's device, without the graph behind them."""
+    """The result of one training step. Its tensors are detached and stay on the training device."""
 
     step: int
-    """The number of the step, from 1."""
+    """The number of the step, counted from 1."""
     prediction: Prediction
     losses: Objective
     weights: dict[str, float]
-    """Loss term -> its weight."""
+    """The weight of each loss term."""
     log_variances: dict[str, float]
-    """Loss term -> the log variance in its weight, of the terms with a learnt weight."""
+    """The log variance of each loss term that has a learned weight."""
     measured: dict[str, float]
-    """Loss term -> its weight, of the terms whose share was measured up to this step."""
+    """The weight of each loss term whose `share` measurement finished at this step."""
     gradients: StepGradients
     ending: StopReason
-    """The reason to end the training here, agreed on by all. NOT_FINITE: the weights did not move."""
+    """The stop reason that all processes agreed on. With NOT_FINITE, the weights were not updated."""

@@ -1,4 +1,4 @@
-"""Training metrics of a logging window: a line of metrics.jsonl for the steps since the last one."""
+"""Training metrics of a logging window, which covers the steps since the last line of metrics.jsonl."""
 
 import math
 
@@ -24,11 +24,11 @@ from semraft.training.step_result import StepResult
 
 
 def add_step(window: dict[str, Tensor], result: StepResult, config: LossConfig) -> None:
-    """Adds the losses of a step, means over all processes, to the sums of a window.
+    """Add the losses of a step, averaged over all processes, to the sums of a logging window.
 
-    Beside them the gradient norm, the log variances of learnt weights and, with gradient surgery, the part of
-    each term's gradient that was kept. Does not wait for the device. After every step the sums are those of
-    all processes: a checkpoint that one of them writes has the whole window, whatever became of the others.
+    The sums also include the gradient norm, the log variances of learned weights and, with gradient surgery,
+    the kept fraction of each term's gradient. This does not synchronize with the device. The sums cover all
+    processes after every step, so a checkpoint holds the complete window even if other processes have died.
     """
     losses, gradients = result.losses, result.gradients
     values = {"total_loss": losses.total, "gradient_norm": gradients.norm, **losses.values}
@@ -36,7 +36,7 @@ def add_step(window: dict[str, Tensor], result: StepResult, config: LossConfig) 
         values[f"{TERMS[name].scalar}_log_variance"] = torch.tensor(value, device=losses.total.device)
     if config.has_surgery:
         for chosen in config.terms:
-            whole = torch.ones((), device=losses.total.device)  # Of a term that surgery left alone.
+            whole = torch.ones((), device=losses.total.device)  # For a term that surgery did not change.
             values[f"{TERMS[chosen.name].scalar}_kept_frac"] = gradients.kept_frac.get(chosen.name, whole)
     flat = mean_over_processes(torch.cat([number.float().view(-1) for number in values.values()]))
     parts = torch.split(flat, [number.numel() for number in values.values()])
@@ -46,7 +46,7 @@ def add_step(window: dict[str, Tensor], result: StepResult, config: LossConfig) 
 
 
 def window_means(window: dict[str, Tensor], gamma: float) -> dict[str, float]:
-    """Means over a window, per refinement where a loss has them; empties the window."""
+    """Return the means of a window, per iteration for losses that have iterations, and clear the window."""
     steps = float(window.pop("steps"))
     means: dict[str, float] = {}
     sums = copy_to_cpu(list(window.values()))
@@ -65,7 +65,7 @@ def window_means(window: dict[str, Tensor], gamma: float) -> dict[str, float]:
 def window_metrics(
     state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
 ) -> dict[str, float]:
-    """The metrics of the window that ends with a step; all processes call it together."""
+    """Compute the metrics of the window that ends with this step. All processes must call this together."""
     values = window_means(state.window, config.loss.gamma) | batch_metrics(result.prediction, batch)
     values |= motion_by_class(result.prediction, batch, config.loss)
     values |= {"learning_rate": state.optimizer.param_groups[0]["lr"]}
@@ -73,7 +73,7 @@ def window_metrics(
 
 
 def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:
-    """The metrics of the batch just trained on, pooled over all processes; `epe_iter_000` per refinement."""
+    """Compute the metrics of the current batch over all processes, with `epe_iter_000` etc. per iteration."""
     *before, last = prediction.flows
     arrays = _to_numpy(last), _to_numpy(batch.flow), batch.valid.cpu().numpy()
     records = [measure(*pair) for pair in zip(*arrays, strict=True)]
@@ -87,9 +87,9 @@ def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:
 
 
 def motion_by_class(prediction: Prediction, batch: FlowBatch, config: LossConfig) -> dict[str, float]:
-    """`motion_model_loss_road`, ...: the motion-model term by class, in pixels, over all processes.
+    """Compute the motion-model loss per class, in pixels, over all processes (`motion_model_loss_road`, ...).
 
-    Empty without that term in the configuration.
+    The result is empty if the configuration does not use that term.
     """
     for chosen in config.terms:
         if chosen.name == "motion-model":

@@ -392,7 +392,7 @@ def test_the_death_of_a_worker_is_an_error_of_the_next_batch() -> None:
     assert signal.getsignal(signal.SIGCHLD) == before
     workers[0].kill()
     workers[0].join()
-    with pytest.raises(ChildProcessError, match=r"^a loader process was killed, for lack of mem"):
+    with pytest.raises(ChildProcessError, match=r"^a loader process was killed.*memory"):
         list(batches)
     assert not any(worker.is_alive() for worker in workers)
 

@@ -74,7 +74,7 @@ def test_a_symptom_that_was_not_validated_over_such_runs_is_only_printed(
 
 def test_it_stops_where_that_was_asked_for(run: Path, state: TrainingState) -> None:
     state.step = 30
-    reason = "stopped at step 30, as --when-worse stop says: spike since step 25: it jumped"
+    reason = "stopped at step 30 because of --when-worse stop: spike since step 25: it jumped"
     with pytest.raises(TrainingStopped, match=reason):
         goes_back(monitor_of(run, state, "stop", 25), state)
     assert state_of(run) == "stopped"
@@ -161,7 +161,7 @@ def test_a_run_that_went_back_to_its_start_is_not_validated_there(tmp_path: Path
 def test_it_gives_up_where_nothing_helps(run: Path, state: TrainingState) -> None:
     """Red when: it goes back for ever, or to weights that went wrong."""
     checkpoints(run, ("sound-000026", "last"))
-    with pytest.raises(TrainingStopped, match="and no checkpoint is from before that"):
+    with pytest.raises(TrainingStopped, match="no earlier checkpoint"):
         goes_back(monitor_of(run, state, "lower-rate", 25), state)
     assert state_of(run) == "stopped"
     checkpoints(run, ("sound-000010",))

@@ -128,19 +128,19 @@ def asked_in_validation(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("disturb", "saved", "says"),
     [
-        (in_step(3, ask, "predict"), 3, "stopped after step 3: go on with `semraft train --resume"),
-        (asked_in_validation, 2, "stopped after step 2, before its validation was done: go on with"),
+        (in_step(3, ask, "predict"), 3, "stopped after step 3: resume with `semraft train --resume"),
+        (asked_in_validation, 2, "stopped after step 2, before its validation was done: resume with"),
         (in_step(4, raising(RuntimeError(GLOO)), "backward"), 3, "has lost another"),
         pytest.param(
             lost_worker,
             3,
-            "a loader process was killed: stopped after step 3: go on with",
+            "a loader process was killed: stopped after step 3: resume with",
             marks=pytest.mark.slow,
         ),
         pytest.param(
             in_step(4, raising(KeyboardInterrupt()), "predict"),
             3,
-            "stopped after step 3: go on with",
+            "stopped after step 3: resume with",
             marks=pytest.mark.slow,
         ),
     ],
@@ -305,10 +305,10 @@ def test_a_damaged_last_checkpoint_names_the_sound_one_before(tmp_path: Path, un
     for name in ("step-000004.pt", "last.pt"):
         for damaged in (sound[:1000], b"", b"junk" * 99):
             (checkpoints / name).write_bytes(damaged)
-    with pytest.raises(DamagedFile, match=r"last\.pt: .*that of step 2 is sound: `cp .*step-000002\.pt "):
+    with pytest.raises(DamagedFile, match=r"last\.pt: .*step 2 is intact.*`cp .*step-000002\.pt "):
         state.load_last_checkpoint(tmp_path / "run")
     (checkpoints / "step-000002.pt").unlink()
-    with pytest.raises(DamagedFile, match="no other checkpoint is sound"):
+    with pytest.raises(DamagedFile, match="no other checkpoint"):
         state.load_last_checkpoint(tmp_path / "run")
 
 
