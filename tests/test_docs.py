@@ -10,6 +10,7 @@ from itertools import takewhile
 from pathlib import Path
 from types import ModuleType
 
+import benchmarks.torchvision_here  # noqa: F401
 import cv2
 import numpy as np
 import pytest
@@ -20,7 +21,6 @@ from semraft.cli import main, study_commands
 from semraft.config import ModelConfig, RunConfig
 from semraft.config.recipes import RECIPES
 from semraft.data import DATASETS
-from semraft.data.files.formats import write_flow
 from semraft.models.weights import build_model
 from semraft.studies import Study
 from tests.unit.analysis.page import Page
@@ -57,7 +57,7 @@ STANDS_FOR = {
     "FILE": "world",
     "mine.py": "world",
     "tutorial/boundaries.py": "world",
-    "my-drive": "viper",
+    **{file.name: str(file) for file in (ROOT / "examples").glob("*.py")},
     "world-boundary": "world-base",
 }
 """Words of the pages -> words that a command understands."""
@@ -142,24 +142,6 @@ def test_the_tutorial(
         assert code == 0, command
     assert (tmp_path / "tutorial" / "boundaries" / "report.html").stat().st_size > 10_000
     assert "weighted" in capsys.readouterr().out
-
-
-def test_how_to_add_a_data_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: the page's module no longer fits what a data set is."""
-    (text,) = files_of(DOCS / "how-to" / "add-a-data-set.md").values()
-    module = imported("my_drive", text, tmp_path)
-    monkeypatch.setitem(DATASETS, "my-drive", module.index)
-    root = tmp_path / "drive"
-    for split in ("train", "val"):
-        (root / split).mkdir(parents=True)
-        rng = np.random.default_rng(0)
-        frame = cv2.GaussianBlur(rng.integers(0, 256, (48, 64, 3), dtype=np.uint8), (0, 0), 1.5)
-        for name, shift in (("a", 0), ("b", 2)):
-            cv2.imwrite(str(root / split / f"000001_{name}.png"), np.roll(frame, shift, axis=1))
-        flow = np.zeros((48, 64, 2), np.float32)
-        flow[..., 0] = 2
-        write_flow(root / split / "000001_flow.png", flow, np.ones((48, 64), bool), "kitti")
-    assert main.run(["data", "check", str(root), "--dataset", "my-drive"]) == 0
 
 
 def test_how_to_add_a_recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

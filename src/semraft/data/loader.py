@@ -154,7 +154,7 @@ def training_batches(
     assert config.workers != "auto"
     if optim.batch % processes:
         raise ValueError(
-            f"batch {optim.batch} cannot be divided among {processes} processes: use a multiple of {processes}"
+            f"batch {optim.batch} cannot be divided among {processes} processes: use a multiple of it"
         )
     for dataset in datasets:
         if not len(dataset):
