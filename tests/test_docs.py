@@ -170,7 +170,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     shorter = tmp_path / "page.md"
     shorter.write_text(
         text.replace(
-            "--data.root viper=/data/viper,kitti=/data/kitti --model.weights raft-things.pth", TWO_STEPS
+            "--data.root viper=/data/viper,kitti=/data/kitti --model.weights raft-things", TWO_STEPS
         )
     )
     monkeypatch.chdir(tmp_path)

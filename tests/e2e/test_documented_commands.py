@@ -78,8 +78,8 @@ def test_the_commands_of_a_page_do_what_it_says(
     """
     shutil.copytree(made, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
-    for name in ("raft-kitti", "raft-sintel"):
-        shutil.copy("raft-small.pth", f"{name}.pth")
+    for name in ("raft-kitti", "raft-large", "raft-things", "raft-small"):  # A file replaces the download.
+        shutil.copy("raft-small.pth", name)
     if page == "submit.md":
         Path("runs/mine/checkpoints").mkdir(parents=True)
         shutil.copy("mine.pth", "runs/mine/checkpoints/best.pt")

@@ -158,7 +158,7 @@ class TrainingState:
             file.write(packed.getbuffer())
 
     def restore(self, run: Path, device: torch.device, leads: bool) -> None:
-        """Restore a run's last checkpoint. If `leads` is set, also truncate the run's records to that step."""
+        """Restore a run's last checkpoint. With `leads`, also truncate the run's records to that step."""
         saved, path = load_last_checkpoint(run), run / directory.CHECKPOINTS / "last.pt"
         try:
             self._restore(saved, device)

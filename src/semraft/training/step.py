@@ -200,7 +200,7 @@ def move_weights(state: TrainingState, result: StepResult, config: RunConfig) ->
 
 
 def is_finite(losses: Objective, gradients: StepGradients, state: TrainingState) -> Bool[Tensor, ""]:
-    """Check that the loss and the gradient are finite. An enabled gradient scaler checks the gradient itself."""
+    """Check that the loss and the gradient are finite. A gradient scaler checks the gradient itself."""
     total = losses.total if state.scaler.is_enabled() else losses.total + gradients.norm
     return total.isfinite()
 
