@@ -22,6 +22,7 @@ from semraft.cli import main
 from semraft.data import DATASETS
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CUSTOM_ARCHITECTURES
+from semraft.studies.study import load_study
 from tests.helpers import PATIENCE_S
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -254,6 +255,12 @@ def test_a_term_written_into_semrafts_own_dict_counts_as_the_plugins(call):
     Path("mine.py").write_text(PLUGIN.replace('TERMS = {"length": semraft.Term(values=length)}', direct))
     assert "length" in call("losses --plugin mine.py")
     assert "length" not in TERMS
+
+
+def test_a_study_file_may_use_the_names_of_the_dicts_for_settings(call):
+    text = (EXAMPLES / "edge_loss.py").read_text()
+    Path("study.py").write_text(text + 'TERMS = {"v1": "semantic-v1:0.5"}\nDATASETS = ["viper"]\n')
+    assert load_study(Path("study.py")).plugins == ()
 
 
 def test_the_example_loss_reaches_the_runs_of_its_study(call):

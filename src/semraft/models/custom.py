@@ -42,7 +42,8 @@ class CustomNetwork(FlowNetwork):
         self._plugin_file = plugin["name"] if plugin else ""
         self.location = locate(module.forward, CodeLocation(self._plugin_file or self.arch))
         # torchvision's RAFT has the same signature, but gives wrong flow without an error for 0..255.
-        self._normalizes = type(module).forward.__module__ == "torchvision.models.optical_flow.raft"
+        forward = getattr(module, "_orig_mod", module).forward  # Look inside torch.compile.
+        self._normalizes = getattr(forward, "__module__", "") == "torchvision.models.optical_flow.raft"
 
     def forward(
         self,

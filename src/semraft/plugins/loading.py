@@ -128,11 +128,20 @@ def _plugin_of(module: ModuleType, name: str, sha256: str, added: dict[str, dict
     plugin = Plugin(name=name, sha256=sha256, module=module, parts={})
     for kind, registry in registries().items():
         own = getattr(module, kind, {})
+        if hasattr(module, "study") and not _holds_parts(own):
+            own = {}  # A study file may use these names for settings, such as a list of dataset names.
         if not isinstance(own, dict):
             where = _find_line(plugin.file, rf"^{kind}\b")
             raise PluginError(f"{where}: {kind} must be a dict from names to parts, got {type(own).__name__}")
         plugin.parts[kind] = added.get(kind, {}) | ({} if own is registry else own)
     return plugin
+
+
+def _holds_parts(value: object) -> bool:
+    """Return whether a value is a dict with a function, a class or a `Term` in it."""
+    return isinstance(value, dict) and any(
+        callable(part) or hasattr(part, "needs") for part in value.values()
+    )
 
 
 def _find_module(name: str, what: str) -> Path:

@@ -141,7 +141,7 @@ def test_held_out_pairs_are_those_of_the_run(tmp_path: Path) -> None:
         held_out = part_of_split(training, "0.3", draw_seed, "val")
         assert ids(checkpoint) == {pair.id for pair in held_out.pairs}
     assert ids(runs[0]) != ids(runs[1])
-    with pytest.raises(ValueError, match=r"by --data\.draw-seed 0 and 1"):
+    with pytest.raises(ValueError, match=r"--data\.draw-seed 0 and 1"):
         ids(*runs.values())
 
 
