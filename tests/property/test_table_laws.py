@@ -2,6 +2,7 @@
 
 import csv
 import io
+import random
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,8 @@ from semraft.storage.spreadsheet import format_csv
 
 quick = settings(max_examples=60, deadline=None, derandomize=True)
 ONE_LINE = st.text("abcß é€ 7,;\"'=+-@.", min_size=1, max_size=8).map(str.strip).filter(bool)
-TEXT = ONE_LINE | st.builds("{}\n{}".format, ONE_LINE, st.text("abc", min_size=1, max_size=3))
+# Lines that each look like a whole row are rejected as joined by stray quotation marks, so these are prose.
+TEXT = ONE_LINE | st.sampled_from(["two\nlines", 'rain, "fog"; snow\n\nand hail, too', "=a\r\n# b"])
 CASES = st.sampled_from([str, str.upper, str.title])
 FORMS = st.fixed_dictionaries(
     {
@@ -30,7 +32,7 @@ FORMS = st.fixed_dictionaries(
         "titles": st.lists(st.sampled_from(["", "My drives", 'Drives; "north", 7" screen']), max_size=2),
         "booleans": st.sampled_from([("no", "yes"), ("FALSE", "TRUE"), ("0", "1")]),
         "remark": st.none() | TEXT,
-        "order": st.randoms(use_true_random=False),
+        "order": st.integers(0, 99),
         **dict.fromkeys(
             ["sep_line", "row_numbers", "empty_rows", "backslashes", "decimal_comma"], st.booleans()
         ),
@@ -60,7 +62,7 @@ def save(path, rows, form):
         return form["value_case"](value) if isinstance(value, Keyword) else value
 
     rows = [row | ({"remarks": form["remark"]} if form["remark"] else {}) for row in rows]
-    columns = form["order"].sample(list(rows[0]), len(rows[0]))
+    columns = random.Random(form["order"]).sample(list(rows[0]), len(rows[0]))
     table = [
         list(map(form["header_case"], columns)),
         *([cell(row[name]) for name in columns] for row in rows),

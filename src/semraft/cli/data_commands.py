@@ -1,5 +1,8 @@
 """`semraft data ...`: make data, describe it, check it, pack it."""
 
+import math
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from json import dumps
 from pathlib import Path
@@ -10,7 +13,10 @@ from tyro.conf import Positional
 
 from semraft.cli.options import DatasetName, Json, LabelTable, require_writable, require_writable_folder
 from semraft.config import WorldConfig
+from semraft.config.data import FlowEncoding, IdTable, require
 from semraft.storage.atomic import write_text
+
+Patterns = Annotated[tuple[str, ...], tyro.conf.arg(metavar="PATTERN ...")]
 
 
 def synthesize(
@@ -64,36 +70,103 @@ def check(
 
     from semraft.data import open_dataset
     from semraft.data.check import as_text, check_dataset
+    from semraft.data.overlap import split_overlaps
 
     where = Path(root) if root else None
     found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
     if list_bad:
         require_writable(Path(list_bad))
     report = check_dataset(found, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair"))
+    if dataset == "files":
+        with suppress(ValueError):  # The table may have no rows of the other split.
+            other_split = "val" if split == "train" else "train"
+            other = open_dataset(dataset, where, other_split, WorldConfig(), label_table=label_table)
+            train, val = (found, other) if split == "train" else (other, found)
+            report = replace(report, split_overlaps=tuple(split_overlaps([train], val, range(len(val)))))
     print(dumps(report.to_json(), indent=2) if json else as_text(report))
     if list_bad:
         write_text(list_bad, "".join(f"{name}\n" for name in report.bad_ids))
     return 0 if report.sound else 1
 
 
-def describe(folder: Positional[Path], /, out: Path | None = None) -> None:
-    """Describe a folder of your own frames: writes pairs.csv and classes.csv, as far as they can be guessed.
+def describe(
+    folder: Positional[Path],
+    /,
+    out: Path | None = None,
+    *,
+    frames: Patterns = (),
+    flow: Patterns = (),
+    labels: Patterns = (),
+    instances: Patterns = (),
+    occlusion: Patterns = (),
+    valid: Patterns = (),
+    invalid: Patterns = (),
+    ignore: Patterns = (),
+    label_table: IdTable | None = None,
+    label_channel: Literal["red", "green", "blue"] | None = None,
+    instance_channels: tuple[Literal["red", "green", "blue", "alpha"], ...] = (),
+    encoding: FlowEncoding | None = None,
+    flow_scale: Annotated[tuple[float, float], tyro.conf.arg(metavar="U V")] = (1.0, 1.0),
+    bits: int | None = None,
+) -> None:
+    """Describe a folder of your own frames, and write pairs.csv and classes.csv for the `files` dataset.
 
-    Looks at names and contents, prints each guess, how sure it is and why, and overwrites nothing. Correct
-    both files where they are wrong: data set `files` reads them.
+    Each finding is printed with its certainty and its evidence. Existing tables are never overwritten. Use
+    the options to state what was not found or was guessed wrongly, or edit the tables. A PATTERN is a
+    subfolder, a quoted glob such as '*_occ.png', or the name of a series as it is printed.
 
     Args:
-        folder: A folder with frames, and flow and labels if there are any, in any layout.
-        out: The folder for both files; the folder itself without it.
+        folder: A folder with frames in any layout, and optionally with flow, labels and masks.
+        out: The folder to write the tables to. Default: the described folder.
+        frames: The files that are the frames.
+        flow: The files that hold the ground-truth flow.
+        labels: The images that hold the class labels.
+        instances: The images that hold the instance ids.
+        occlusion: The masks that are nonzero where a pixel is occluded in the second frame.
+        valid: The masks that are nonzero where the flow is known.
+        invalid: The masks that are nonzero where the flow is unknown.
+        ignore: Files to leave out.
+        label_table: The public table of the label ids. Default: recognize it, or list the ids as unknown.
+        label_channel: The color channel that holds the label ids.
+        instance_channels: The color channels that hold the instance ids, the most significant first.
+        encoding: The encoding of the flow files. Default: the encoding that explains the frames best.
+        flow_scale: Factors that convert the stored u and v to pixels, with u to the right and v down.
+        bits: The number of bits that 16-bit frames use. Default: inferred from their largest value.
     """
     from semraft.data.describe import folder as described
+    from semraft.data.describe.stated import Stated
+    from semraft.data.files.flow_units import FlowUnits
 
+    require(
+        all(0 < abs(factor) < math.inf for factor in flow_scale),
+        "flow-scale",
+        flow_scale,
+        "two nonzero numbers",
+    )
+    require(bits is None or 8 <= bits <= 16, "bits", bits, "8 to 16")
+    stated = Stated(
+        patterns={
+            "frames": frames,
+            "flow": flow,
+            "labels": labels,
+            "instances": instances,
+            "occlusion": occlusion,
+            "valid": valid,
+            "invalid": invalid,
+            "ignore": ignore,
+        },
+        label_table=label_table,
+        label_channel=label_channel or "",
+        instance_channels=tuple(dict.fromkeys(instance_channels)),
+        units=FlowUnits(encoding, flow_scale) if encoding or flow_scale != (1, 1) else None,
+        bits=bits,
+    )
     where = out or folder
     if out is not None and folder.is_dir():
         out.mkdir(parents=True, exist_ok=True)
     require_writable_folder(where)
     described.refuse_tables(where)
-    found = described.describe(folder)
+    found = described.describe(folder, stated)
     written = described.write(found, where)
     print(described.as_text(found, where))
     print(f"tables: {' '.join(map(str, written))}")

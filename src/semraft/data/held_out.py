@@ -126,7 +126,7 @@ def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str,
     if not headers:
         return "", _entries_without_header(path, lines, names)
     header = min(headers)
-    _require_no_entry_above(plain[: sum(bool(line.strip()) for line in lines[: header.index])], names)
+    _require_no_entry_above(plain[: sum(bool(line.strip()) for line in lines[: header.start])], names)
     rows = list(rows_below(path, lines, header, LIST_COLUMNS))
     filled = [title for title in LIST_COLUMNS if any(title in row.values for row in rows)]
     known = [title for title in filled if any(names.find(row.values.get(title, "")) for row in rows)]

@@ -29,7 +29,9 @@ def decode_text(content: bytes) -> tuple[str, str]:
     if content.startswith(_WORKBOOKS):
         raise ValueError("is a workbook, not a text file: save it as CSV")
     encodings = [name for mark, name in _BYTE_ORDER_MARKS.items() if content.startswith(mark)][:1]
-    if not encodings and b"\0" in content:  # In UTF-16, every other byte of ASCII text is zero.
+    if (
+        not encodings and content.count(0) > len(content) / 8
+    ):  # In UTF-16, every other byte of ASCII text is zero.
         encodings = ["utf-16-le" if content[1::2].count(0) > content[::2].count(0) else "utf-16-be"]
     for encoding in encodings or ("utf-8", "cp1252"):
         try:
@@ -38,7 +40,8 @@ def decode_text(content: bytes) -> tuple[str, str]:
             continue
         if "\0" not in text:
             return text.replace("\ufeff", "").removesuffix("\x1a"), encoding
-    raise ValueError("is not text in UTF-8, UTF-16 or Windows-1252: save it as CSV in UTF-8")
+    cause = "contains NUL bytes, so it " if b"\0" in content and not encodings else ""
+    raise ValueError(f"{cause}is not text in UTF-8, UTF-16 or Windows-1252: save it as CSV in UTF-8")
 
 
 def format_csv(rows: Iterable[Iterable[Cell]], line_end: str = "\n") -> str:

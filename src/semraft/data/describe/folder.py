@@ -1,297 +1,285 @@
-"""First description of a folder: the table of its pairs and its classes, and what they were guessed from."""
+"""Analysis of a folder of unknown layout: its pairs, their ground truth, and the evidence for both."""
 
-import csv
-import io
-import os
-import re
-import shlex
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
 
 import numpy as np
 
-from semraft.data.class_table import write_classes
-from semraft.data.datasets.own_files import CLASSES_FILE, COLUMNS, FILES, TABLES
-from semraft.data.describe.kinds import kind_of
-from semraft.data.describe.names import files_in, series_of
-from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Candidate, Family, Fit, families_of, pair_up
-from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import read_image
-from semraft.data.label_images import ClassGuess, Sure, classes_of_colors, classes_of_ids
-from semraft.sample import spread
-from semraft.storage.atomic import write_text
+from semraft.data.datasets.pair_table import SPLITS as SPLITS
+from semraft.data.describe.description import Description as Description
+from semraft.data.describe.description import Guess as Guess
+from semraft.data.describe.description import as_text as as_text
+from semraft.data.describe.description import refuse_tables as refuse_tables
+from semraft.data.describe.description import write as write
+from semraft.data.describe.kinds import Kind, kind_of
+from semraft.data.describe.names import files_in, series_name
+from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Fit, families_of, pair_up, read_frame
+from semraft.data.describe.pairing import Pairs as Pairs
+from semraft.data.describe.roles import LABELS_LOOKED_AT as LABELS_LOOKED_AT
+from semraft.data.describe.roles import Roles, assign_roles
+from semraft.data.describe.scenes import HELD_OUT_FRAC as HELD_OUT_FRAC
+from semraft.data.describe.scenes import assign_splits, group_scenes
+from semraft.data.describe.stated import Role, Stated
+from semraft.data.files.pictures import read_full_depth
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.label_images import Sure, has_common_palette
+from semraft.sample import DamagedFile, spread
 
 LOOKED_AT = 3
-"""Files of a series, spread evenly, that are opened for its kind."""
-LABELS_LOOKED_AT = 12
-HELD_OUT_FRAC = 0.2
-"""Part of the pairs that are for validation where no folder is named after a split."""
+"""Number of files of a series, spread evenly, that are opened to classify it."""
+FRAMES_LOOKED_AT = 8
+"""Number of frames or pairs, spread evenly, that are opened for their size, bit depth and continuity."""
 MIN_DENSE_FRAC = 0.75
-"""Flow is sparse where less than this part of the valid pixels has valid pixels to the right and below."""
+"""Flow is sparse if less than this fraction of the valid pixels has valid right and lower neighbors."""
 MAX_CROP = (288, 960)
-SPLITS = {"train": "train", "training": "train", "val": "val", "validation": "val", "valid": "val"}
-SPLITS |= {"test": "test", "testing": "test"}
-"""Name of a folder -> the split of the pairs in it."""
-Pairs = Sequence[tuple[Candidate, Path | None]]
-"""Pairs, each with its flow file."""
+_Series = list[tuple[Kind, list[Path]]]
 
 
-class Guess(NamedTuple):
-    """One guess: about what, what was found, how sure it is, and from what."""
-
-    about: str
-    found: str
-    sure: Sure
-    why: str
-
-
-@dataclass(kw_only=True)
-class Description:
-    """First version of the table of pairs and of the class table of a folder."""
-
-    folder: Path
-    files: int
-    rows: list[dict[str, str]]
-    """Column -> text, paths relative to the folder."""
-    classes: ClassGuess | None
-    guesses: list[Guess]
-    unused: list[str]
-    """A line for each series or family of files that is not in the table, and why."""
-    crop: tuple[int, int]
-    """Height and width of a training crop that the frames have room for, in pixels."""
-
-
-def describe(folder: Path) -> Description:
-    """Looks at the files of a folder: their names, and a few of them inside.
+def describe(folder: Path, stated: Stated | None = None) -> Description:
+    """Describe a folder from the names of its files, the content of a few of them, and what the user states.
 
     Raises:
-        ValueError: No folder, or no two frames that could be a pair; one line with what was found instead.
+        ValueError: If the folder has no pair of frames, or a stated role does not fit its files.
     """
     if not folder.is_dir():
-        raise ValueError(f"{folder} is no folder")
-    series = series_of(files_in(folder))
-    kinds = {
-        name: kind_of([folder / path for path in spread(paths, LOOKED_AT)]) for name, paths in series.items()
-    }
-    of_path = {path: kinds[name] for name, paths in series.items() for path in paths}
-    frames = [path for path, kind in of_path.items() if kind.name == "frames"]
-    truth = {path: kind for path, kind in of_path.items() if kind.name not in ("frames", "other")}
-    families, alone = families_of(truth, frames)
-    pairs, fit = pair_up(folder, frames, [family for family in families if family.kind.name == "flow"])
+        raise ValueError(f"{folder} is not a folder")
+    stated = stated or Stated()
+    series = _classify(folder, stated)
+    kinds = {path: kind for kind, paths in series for path in paths}
+    frames = sorted(path for path, kind in kinds.items() if kind.name == "frames")
+    ground_truth = {path: kind for path, kind in kinds.items() if kind.name not in ("frames", "other")}
+    families, orphans = families_of(ground_truth, frames)
+    deep_frames = [frame for frame in frames if kinds[frame].has_16_bits]
+    bits = (stated.bits or _bits_used(folder, deep_frames)) if deep_frames else None
+    flows = [
+        one for one in families if one.kind.name == "flow" and (one.kind.stated or not stated.has("flow"))
+    ]
+    pairs, fit = pair_up(folder, frames, flows, stated.units, bits or 16)
     if not pairs:
-        found = ", ".join(f"{name} ({kind.name})" for name, kind in list(kinds.items())[:5]) or "no file"
+        found = "; ".join(f"{series_name(paths[0])} ({kind.why})" for kind, paths in series[:5]) or "no files"
         raise ValueError(
-            f"{folder}: no two frames that could be a pair, by numbers in their names; found {found}"
+            f"{folder}: found no two frames with consecutive numbers in their names (--frames selects the "
+            f"frames). The folder has {found}"
         )
-    needed = {frame for pair, _ in pairs for frame in pair[:2]}
-    labels, classes = _labels(folder, families, needed)
-    chosen = {
-        "labels": labels,
-        "instances": _named(families, "instances", ""),
-        "occlusion": _named(families, "mask", "occ"),
-        "valid": _named(families, "mask", r"(?<!in)valid|mask"),
-    }
-    used = [*chosen.values(), fit and fit.family]
-    unused = [f"{family.name}: {family.kind.name}" for family in families if family not in used]
-    for name, paths in series.items():
-        if kinds[name].name == "frames" and (left := [path for path in paths if path not in needed]):
-            what = "none is" if len(left) == len(paths) else f"{len(left)} of {len(paths)} are not"
-            unused.append(f"{name}: {what} in a pair, such as {left[0]}")
-    unused += [f"{name}: {kind.why}" for name, kind in kinds.items() if kind.name == "other"]
-    if alone:
-        unused.append(f"{len(alone)} files that belong to no frame, the first {alone[0]}")
-    sparse = fit is not None and _is_sparse(folder, fit.family)
-    sizes = np.array([read_image(folder / frame).shape[:2] for frame in spread(sorted(needed), 8)])
-    height, width = (sizes.min(axis=0) // 8 * 8).tolist()
-    of_frames = [name for name, kind in kinds.items() if kind.name == "frames"]
-    more = f" and {len(of_frames) - 3} series more" if len(of_frames) > 3 else ""
+    paired = {frame for pair, _ in pairs for frame in (pair.image1, pair.image2)}
+    roles = assign_roles(folder, families, paired, fit, stated)
+    _require_stated_roles(stated, roles, fit)
+    scene_of = group_scenes(folder, pairs, fit)
+    sparse = fit is not None and _is_sparse(folder, fit)
+    unused = [
+        f"{family.name}: {reason}"
+        for family in families
+        if not (fit and family is fit.family) and (reason := roles.reason_not_used(family))
+    ]
+    unused += _unused_series(series, paired)
+    if orphans:
+        unused.append(f"{len(orphans)} files that belong to no frame, such as {orphans[0]}")
     return Description(
         folder=folder,
-        files=len(of_path),
-        rows=_rows(pairs, fit, chosen, sparse),
-        classes=classes,
+        files=len(kinds),
+        rows=list(_rows(pairs, fit, roles, scene_of, sparse, bits)),
+        classes=roles.classes,
         guesses=[
-            Guess(
-                "frames", f"{len(frames)} in {', '.join(of_frames[:3])}{more}", "sure", of_path[frames[0]].why
-            ),
-            *_guesses_of_pairs(pairs, fit, sparse),
-            *_guesses_of_truth(chosen, classes, needed),
+            _guess_of_frames(series, bits, stated),
+            *_guesses_of_pairs(pairs, fit, scene_of, sparse, stated),
+            *_scene_changes(folder, pairs, bits or 16),
+            *_guesses_of_roles(roles, paired),
         ],
         unused=unused,
-        crop=(min(height, MAX_CROP[0]), min(width, MAX_CROP[1])),
+        crop=_largest_crop(folder, sorted(paired)),
     )
 
 
-def _named(families: Sequence[Family], kind: str, pattern: str) -> Family | None:
-    """The family of this kind with the pattern in its name that has most files."""
-    fitting = [one for one in families if one.kind.name == kind and re.search(pattern, one.name.lower())]
-    return max(fitting, key=lambda one: len(one.files), default=None)
+def _classify(folder: Path, stated: Stated) -> _Series:
+    """Group the files into series, and classify each series."""
+    paths = files_in(folder)
+    roles = stated.roles_of(folder, paths)
+    groups: dict[tuple[str, tuple[Role, ...]], list[Path]] = defaultdict(list)
+    for path in paths:
+        groups[series_name(path), roles.get(path, ())].append(path)
+    series = []
+    for (_, own_roles), members in groups.items():
+        kind = kind_of([folder / path for path in spread(members, LOOKED_AT)], members[0], own_roles)
+        if kind.name == "other" and own_roles not in ((), ("ignore",)):
+            raise ValueError(f"--{own_roles[0]} selects {members[0]}, which {kind.why}")
+        if not own_roles and not stated.has("instances") and _is_beside_classes(folder, members[0]):
+            kind = Kind("instances", "`semraft label` writes them beside its classes", stated=("instances",))
+        series.append((kind, members))
+    # Camera images whose names suggest labels are the frames only if there are no others.
+    has_frames = any(kind.name == "frames" for kind, _ in series)
+    for number, (kind, members) in enumerate(series):
+        if kind.name in ("frames", "preview") and stated.has("frames") and not kind.stated:
+            series[number] = Kind("other", "not selected by --frames"), members
+        elif kind.name == "preview":
+            other = Kind("other", "the name suggests images of labels; pass --frames if they are frames")
+            series[number] = other if has_frames else kind._replace(name="frames"), members
+    return series
 
 
-def _labels(
-    folder: Path, families: Sequence[Family], needed: set[Path]
-) -> tuple[Family | None, ClassGuess | None]:
-    """The label files of most frames whose classes are surest; ids before colours."""
-    found: list[tuple[Family, ClassGuess]] = []
-    for family in families:
-        if family.kind.name in ("labels", "colour labels"):
-            paths = [folder / path for path in spread(sorted(family.files), LABELS_LOOKED_AT)]
-            is_ids = family.kind.name == "labels"
-            found.append((family, classes_of_ids(paths, family.name) if is_ids else classes_of_colors(paths)))
+def _is_beside_classes(folder: Path, path: Path) -> bool:
+    """Return whether a file is `instances/NAME` and `classes/NAME` has the palette that semraft writes."""
+    places = (place for place, part in enumerate(path.parts[:-1]) if part == "instances")
+    return any(
+        has_common_palette(folder.joinpath(*path.parts[:k], "classes", *path.parts[k + 1 :])) for k in places
+    )
 
-    def rank(one: tuple[Family, ClassGuess]) -> tuple[int, int, bool]:
-        family, classes = one
-        return len(needed & family.of_frame().keys()), -len(classes.unsure), not classes.by_color
 
-    return max(found, key=rank) if found else (None, None)
+def _require_stated_roles(stated: Stated, roles: Roles, fit: Fit | None) -> None:
+    for role in filter(stated.has, stated.patterns):
+        if role not in ("frames", "ignore", *roles.chosen) and not (role == "flow" and fit):
+            raise ValueError(
+                f"--{role} {' '.join(stated.patterns[role])}: these files match no pair of frames, by the "
+                f"numbers in their names{' and their size' if role == 'flow' else ''}"
+            )
+    if (stated.label_table or stated.label_channel) and "labels" not in roles.chosen:
+        raise ValueError("--label-table and --label-channel need labels, but none were found: pass --labels")
+
+
+def _bits_used(folder: Path, frames: Sequence[Path]) -> int:
+    """Return the smallest common bit depth that holds the values in a sample of 16-bit frames."""
+    largest = 0
+    for frame in spread(frames, FRAMES_LOOKED_AT):
+        with suppress(DamagedFile, OSError):
+            largest = max(largest, int(read_full_depth(folder / frame).max()))
+    return next(bits for bits in (8, 10, 12, 14, 16) if largest < 2**bits)
+
+
+def _largest_crop(folder: Path, frames: Sequence[Path]) -> tuple[int, int]:
+    height, width = MAX_CROP
+    for frame in spread(frames, FRAMES_LOOKED_AT):
+        with suppress(DamagedFile, OSError):
+            rows, columns = read_full_depth(folder / frame).shape[:2]
+            height, width = min(height, rows // 8 * 8), min(width, columns // 8 * 8)
+    return height, width
+
+
+def _is_sparse(folder: Path, fit: Fit) -> bool:
+    dense = []
+    for path in spread(sorted(fit.family.files), LOOKED_AT):
+        with suppress(DamagedFile, OSError):
+            _, valid = fit.units.read(folder / path, use_mask=not fit.family.kind.holds_occlusion)
+            inner = valid[:-1, :-1]
+            dense.append((inner & valid[1:, :-1] & valid[:-1, 1:]).sum() / max(1, inner.sum()))
+    return bool(dense) and float(np.mean(dense)) < MIN_DENSE_FRAC
+
+
+def _unused_series(series: _Series, paired: set[Path]) -> Iterator[str]:
+    for kind, paths in series:
+        if kind.name == "other":
+            yield f"{series_name(paths[0])}: {kind.why}"
+        elif kind.name == "frames" and (left := [path for path in paths if path not in paired]):
+            yield f"{series_name(paths[0])}: {len(left)} of {len(paths)} frames are unpaired, e.g. {left[0]}"
+
+
+def _scene_changes(folder: Path, pairs: Pairs, bits: int) -> list[Guess]:
+    """Return a finding if some of a sample of pairs show two different scenes."""
+    sample, changes = spread(pairs, FRAMES_LOOKED_AT), []
+    for pair, _ in sample:
+        with suppress(DamagedFile, OSError):
+            image1, image2 = (read_frame(folder / path, bits) for path in (pair.image1, pair.image2))
+            if image1.shape == image2.shape and is_scene_change(image1, image2):
+                changes.append(pair)
+    if not changes:
+        return []
+    found = f"{len(changes)} of {len(sample)} sampled pairs show two different scenes"
+    return [
+        Guess(
+            "cuts",
+            found,
+            "likely",
+            f"for example {changes[0].image1} and {changes[0].image2}: delete such rows",
+        )
+    ]
 
 
 def _rows(
-    pairs: Pairs, fit: Fit | None, chosen: dict[str, Family | None], sparse: bool
-) -> list[dict[str, str]]:
-    files = {name: family.of_frame() if family else {} for name, family in chosen.items()}
-    rows = []
-    for (pair, flow), split in zip(pairs, _splits([pair for pair, _ in pairs]), strict=True):
+    pairs: Pairs, fit: Fit | None, roles: Roles, scene_of: dict[str, str], sparse: bool, bits: int | None
+) -> Iterator[dict[str, str]]:
+    files: dict[Role, dict[Path, Path]] = defaultdict(dict)
+    files |= {role: choice.family.of_frame() for role, choice in roles.chosen.items()}
+    scale_u, scale_v = fit.units.scale if fit and fit.units.scale != (1, 1) else (None, None)
+    splits = assign_splits([pair for pair, _ in pairs], scene_of)
+    for (pair, flow), split in zip(pairs, splits, strict=True):
         cells = {
             "image1": pair.image1,
             "image2": pair.image2,
             "flow": flow,
-            "encoding": fit.family.kind.encoding if fit else None,
-            "sparse": "yes" if sparse else None,
             "valid": files["valid"].get(pair.image1),
+            "invalid": files["invalid"].get(pair.image1),
             "labels1": files["labels"].get(pair.image1),
             "labels2": files["labels"].get(pair.image2),
             "instances1": files["instances"].get(pair.image1),
             "instances2": files["instances"].get(pair.image2),
-            "occlusion": files["occlusion"].get(pair.image1),
-            "scene": pair.scene,
+            "occlusion": flow
+            if fit and fit.family.kind.holds_occlusion
+            else files["occlusion"].get(pair.image1),
+            "encoding": fit and fit.units.encoding,
+            "scale_u": scale_u,
+            "scale_v": scale_v,
+            "sparse": sparse and "yes",
+            "instance_channels": " ".join(roles.instance_channels),
+            "bits": bits,
+            "scene": scene_of[pair.scene],
             "split": split,
         }
-        rows.append({name: str(cell) for name, cell in cells.items() if cell is not None})
-    return rows
+        yield {name: str(cell) for name, cell in cells.items() if cell}
 
 
-def _splits(pairs: Sequence[Candidate]) -> list[str]:
-    """The split of each pair: by the names of its folders, else the last fifth of scenes or of the only one.
-
-    In a single scene the pair before the held-out ones shares a frame with them, and is left out as `test`,
-    unless it is the only one to train on.
-    """
-    by_name = [
-        next((SPLITS[part] for part in map(str.lower, pair.image1.parts) if part in SPLITS), "")
-        for pair in pairs
-    ]
-    if "val" in by_name:
-        return by_name
-    if {"train", "test"} <= set(by_name):
-        return ["val" if split == "test" else split for split in by_name]
-    if len(pairs) == 1:
-        return ["train"]
-    scenes = list(dict.fromkeys(pair.scene for pair in pairs))
-    wanted = max(1, round(HELD_OUT_FRAC * len(pairs)))
-    if len(scenes) == 1:
-        first = len(pairs) - wanted
-        shared = first > 1 and pairs[first - 1].image2 == pairs[first].image1
-        return ["train" if k < first - shared else "test" if k < first else "val" for k in range(len(pairs))]
-    held_out: set[str] = set()
-    while sum(pair.scene in held_out for pair in pairs) < wanted and len(held_out) < len(scenes) - 1:
-        held_out.add(scenes.pop())
-    return ["val" if pair.scene in held_out else "train" for pair in pairs]
+def _guess_of_frames(series: _Series, bits: int | None, stated: Stated) -> Guess:
+    frames = [(kind, paths) for kind, paths in series if kind.name == "frames"]
+    names = ", ".join(series_name(paths[0]) for _, paths in frames[:3])
+    found = f"{sum(len(paths) for _, paths in frames)} in {names}"
+    found += f" and {len(frames) - 3} more series" if len(frames) > 3 else ""
+    why = frames[0][0].why + (f"; 16-bit files that use {bits} bits" if bits else "")
+    if bits and bits < 16 and not stated.bits:
+        return Guess("frames", found, "likely", f"{why}, judging by their largest value (--bits states it)")
+    return Guess("frames", found, "sure", why)
 
 
-def _is_sparse(folder: Path, family: Family) -> bool:
-    dense = []
-    for path in spread(sorted(family.files), LOOKED_AT):
-        _, valid = read_flow(folder / path, family.kind.encoding)
-        whole = valid[:-1, :-1]
-        dense.append((whole & valid[1:, :-1] & valid[:-1, 1:]).sum() / max(1, whole.sum()))
-    return float(np.mean(dense)) < MIN_DENSE_FRAC
-
-
-def _guesses_of_pairs(pairs: Pairs, fit: Fit | None, sparse: bool) -> Iterator[Guess]:
-    scenes = len({pair.scene for pair, _ in pairs})
+def _guesses_of_pairs(
+    pairs: Pairs, fit: Fit | None, scene_of: dict[str, str], sparse: bool, stated: Stated
+) -> Iterator[Guess]:
+    scenes = len(set(scene_of.values()))
     found = f"{len(pairs)} in {scenes} scene{'s' if scenes > 1 else ''}: "
     if fit is None:
-        why = "by the numbers in their names; there is no flow of their size to try"
+        why = "by the numbers in their names; there is no flow of their size to verify this"
         yield Guess("pairs", f"{found}{NEXT}", "guess", why)
-        return
-    family, kind = fit.family, fit.family.kind
-    camera = f", camera {' '.join(fit.camera)}" if fit.camera and fit.how == NEXT else ""
-    sure: Sure = "sure" if fit.error <= MAX_ERROR_RATIO * fit.zero_error else "guess"
-    why = (
-        f"along the flow the frames differ by {fit.error:.1f} grey levels, without it by {fit.zero_error:.1f}"
-    )
-    yield Guess("pairs", f"{found}{fit.how}{camera}", sure, why)
-    encoding = f" in the encoding of {kind.encoding}" if kind.encoding else ""
-    truth = f", {'sparse' if sparse else 'dense'}, {fit.valid_frac:.0%} valid"
-    yield Guess("flow", f"{len(family.files)} in {family.name}{encoding}{truth}", "sure", kind.why)
+    else:
+        camera = f", camera {' '.join(fit.camera)}" if fit.camera and fit.how == NEXT else ""
+        fits = fit.error <= MAX_ERROR_RATIO * fit.zero_error
+        why = f"the photometric error is {fit.error:.1f} with the flow and {fit.zero_error:.1f} without it"
+        yield Guess("pairs", f"{found}{fit.how}{camera}", "sure" if fits else "guess", why)
+        yield _guess_of_flow(fit, fits, sparse, stated)
+    if scenes < len(scene_of):
+        found = f"{len(scene_of)} sequences form {scenes} scene{'s' if scenes > 1 else ''}"
+        yield Guess(
+            "scenes", found, "likely", "their names or contents suggest cameras or variants of one drive"
+        )
 
 
-def _guesses_of_truth(
-    chosen: dict[str, Family | None], classes: ClassGuess | None, needed: set[Path]
-) -> Iterator[Guess]:
-    for about, family in chosen.items():
-        if family is not None:
-            of_frames = f"{len(family.files)} in {family.name}"
-            if about == "labels" and classes is not None:
-                missing = len(needed - family.of_frame().keys())
-                of_frames += f": {classes.found}" + (f"; {missing} frames have none" if missing else "")
-                yield Guess(about, of_frames, classes.sure, classes.why)
-            else:
-                yield Guess(about, of_frames, "likely", f"{family.kind.why}, and the name")
+def _guess_of_flow(fit: Fit, fits: bool, sparse: bool, stated: Stated) -> Guess:
+    kind, units = fit.family.kind, fit.units
+    found = f"{len(fit.family.files)} in {fit.family.name}"
+    found += f" in the encoding {units.encoding}" if units.encoding else ""
+    found += f", scaled by {units.scale}" if units.scale != (1, 1) else ""
+    found += f", {'sparse' if sparse else 'dense'}, {fit.valid_frac:.0%} valid"
+    why = kind.why + ("; their array `mask` marks occluded pixels" if kind.holds_occlusion else "")
+    sure: Sure = "sure"
+    if not fits:
+        sure, why = "guess", f"{why}, but they do not explain the frames: check --encoding and --flow-scale"
+    elif stated.units is None and units.encoding != kind.encoding:
+        sure, why = "likely", f"{why}; this encoding explains the frames best (--encoding states another)"
+    return Guess("flow", found, sure, why)
 
 
-def refuse_tables(out: Path) -> None:
-    """Refuses a folder that has a table already: nothing is overwritten.
-
-    Raises:
-        ValueError: It has one, or a class table.
-    """
-    for name in (*TABLES, CLASSES_FILE):
-        if (out / name).exists():
-            raise ValueError(
-                f"{out / name} is there, nothing is overwritten: delete it, or give --out FOLDER"
-            )
-
-
-def write(description: Description, out: Path) -> list[Path]:
-    """Writes the table, and the class table where there are labels; returns their paths."""
-    used = [name for name in COLUMNS if any(name in row for row in description.rows)]
-    text = io.StringIO()
-    table = csv.DictWriter(text, used, lineterminator="\n")
-    table.writeheader()
-    for row in description.rows:
-        paths = {name: os.path.relpath(description.folder / row[name], out) for name in FILES if name in row}
-        table.writerow(row | paths)
-    write_text(out / TABLES[0], text.getvalue())
-    if (classes := description.classes) is None:
-        return [out / TABLES[0]]
-    write_classes(out / CLASSES_FILE, classes.classes, classes.by_color, classes.unsure)
-    return [out / TABLES[0], out / CLASSES_FILE]
-
-
-def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
-    """The description for a person to read: each guess, how sure it is and why, and what to do next."""
-    width = max(len(guess.about) for guess in description.guesses)
-    lines = [f"{description.folder}: {description.files} files"]
-    for guess in description.guesses:
-        lines.append(f"{guess.about:{width}}  {guess.found}")
-        lines.append(f"{'':{width}}    {guess.sure}: {guess.why}")
-    parts = Counter(row.get("split") or "train" for row in description.rows)
-    lines.append(f"{'split':{width}}  {', '.join(f'{count} {part}' for part, count in parts.items())}")
-    if len({row["scene"] for row in description.rows}) == 1:
-        lines.append(f"{'':{width}}    one scene only: its last pairs are easier than those of another")
-    lines += [f"not used: {line}" for line in description.unused[:max_unused]]
-    if len(description.unused) > max_unused:
-        lines.append(f"not used: and {len(description.unused) - max_unused} more")
-    root, crop = shlex.quote(str(out)), " ".join(map(str, description.crop))
-    return "\n".join(
-        [
-            *lines,
-            f"next: semraft data check {root} --dataset files",
-            f"      semraft train files-base --data.root {root} --data.crop {crop} --model.weights FILE",
-        ]
-    )
+def _guesses_of_roles(roles: Roles, paired: set[Path]) -> Iterator[Guess]:
+    for role, (family, sure, why) in roles.chosen.items():
+        found = f"{len(family.files)} in {family.name}"
+        if role == "labels" and roles.classes is not None:
+            missing = len(paired - family.of_frame().keys())
+            found += f": {roles.classes.found}" + (f"; {missing} frames have none" if missing else "")
+        if role == "instances" and roles.instance_channels:
+            found += f", in the channels {' '.join(roles.instance_channels)}"
+        yield Guess(role, found, sure, why)

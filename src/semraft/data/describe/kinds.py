@@ -1,6 +1,6 @@
-"""Kinds of files by their content: frames, flow and its encoding, labels, instances, masks.
+"""Classification of a series of files by content and name: frames, flow, labels, instances or masks.
 
-Not for which file belongs to which (`names`, `pairing`).
+`names` and `pairing` decide which file belongs to which frame, and `roles` decides which series are used.
 """
 
 import re
@@ -9,90 +9,232 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 import numpy as np
+from jaxtyping import Bool, Float32, Int64, Integer
 
-from semraft.data.files import png
+from semraft.data.describe.stated import Role
+from semraft.data.files.arrays import ARRAY_SUFFIXES, read_mask_file, validity_key
+from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.formats import Encoding, read_flow
-from semraft.data.files.pictures import read_ids, read_image, stored_pixels, whole
+from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.data.frames import IMAGES
-from semraft.data.taxonomy import packed_colors
+from semraft.data.frames.folders import MIN_FLAT_FRAC as MIN_FLAT_FRAC
+from semraft.data.label_images import count_colors, has_common_palette, is_panoptic
+from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import DamagedFile
-from semraft.storage.records import read_bytes
 
 FLOW_SUFFIXES = (".flo", ".flo5", ".pfm", ".npy", ".npz")
-PICTURES_OF = re.compile(r"flow|viz|vis$|depth|disp|overlay|sheet|error|(?<=[a-z_-])colou?r", re.IGNORECASE)
-"""Words in the path of a picture that shows a measurement and is no frame; those in a folder `color` are."""
-MIN_FLAT_FRAC = 0.8
-"""Label files are flat: at least this share of their pixels equals the pixel to the right."""
+PICTURES_OF = re.compile(r"flow|viz|vis$|depth|disp(?!lay)|overlay|sheet|error", re.IGNORECASE)
+"""Words in the name of a file or its folder that mark an image as the visualization of a measurement."""
 MAX_CLASSES, MAX_INSTANCES = 64, 1024
-"""More values than these are no classes, no instances."""
+"""Maximum number of distinct values in a sample of label images, and in one instance image."""
+MAX_NOISY_VALUES = 16
+"""An image with at most this many values is not a frame, even if the values change from pixel to pixel."""
+Hint = Literal["occlusion", "panoptic", "instances", "labels", "frames", ""]
+_HINTS: dict[Hint, str] = {
+    "occlusion": r"occ|occl|occlu(sions?|ded)|invalid",
+    "panoptic": r"panoptic|bitmasks?",
+    "instances": r"ins|inst|insseg|instance\w*|obj|objects?",
+    "labels": r"label\w*|segs?|segm|semseg|segmentations?|semantics?|class(es|gt)?|cls|annotations?",
+    "frames": r"frames?|images?|imgs?|rgb|colou?r|cam|camera",
+}
+"""What a name suggests -> the words that suggest it. Earlier entries take precedence."""
 
 
 class Kind(NamedTuple):
-    """Kind of some files, and the evidence."""
+    """The kind of a series of files, and the evidence for it.
 
-    name: Literal["frames", "flow", "labels", "colour labels", "instances", "mask", "other"]
+    A `panoptic` image holds classes in its red channel and instances in the others. A `preview` is a camera
+    image whose name suggests labels. `undecided` files hold ids whose meaning is unknown.
+    """
+
+    name: Literal[
+        "frames",
+        "flow",
+        "labels",
+        "colour labels",
+        "instances",
+        "panoptic",
+        "mask",
+        "preview",
+        "undecided",
+        "other",
+    ]
     why: str
     encoding: Encoding | None = None
+    hint: Hint = ""
+    """What the name of the files suggests."""
+    stated: tuple[Role, ...] = ()
+    """The roles that are known without guessing."""
+    has_16_bits: bool = False
+    """Whether frames have 16 bits per channel."""
+    holds_occlusion: bool = False
+    """Whether the array `mask` in the flow files marks occluded pixels rather than valid ones."""
 
 
-def kind_of(paths: Sequence[Path]) -> Kind:
-    """The kind of files of one series, by a few of them; those that can't be read are passed over."""
-    suffix = paths[0].suffix.lower()
+def kind_of(paths: Sequence[Path], name: Path | None = None, stated: tuple[Role, ...] = ()) -> Kind:
+    """Classify a series by a sample of its files. Unreadable files are skipped.
+
+    Args:
+        paths: The sample.
+        name: The path of a file relative to the described folder. Default: its name and its folder's name.
+        stated: The roles that the user gave these files.
+    """
+    name = name or Path(paths[0].parent.name, paths[0].name)
     try:
-        if suffix in FLOW_SUFFIXES:
-            read_flow(paths[0])
-            return Kind("flow", f"{suffix} files of two components")
-        if suffix == ".png":
-            return _kind_of_png(paths)
-        return _frames(paths, "colours") if suffix in IMAGES else Kind("other", "no picture and no flow")
+        kind = _stated_kind(paths, stated) if stated else _guessed_kind(paths, name)
     except (DamagedFile, OSError) as error:
-        return kind_of(paths[1:]) if len(paths) > 1 else Kind("other", f"can't be read: {error}")
+        return (
+            kind_of(paths[1:], name, stated) if len(paths) > 1 else Kind("other", f"cannot be read: {error}")
+        )
+    return kind._replace(hint=name_hint(name), stated=stated)
 
 
-def _kind_of_png(paths: Sequence[Path]) -> Kind:
-    chunks = png.split_png(paths[0], read_bytes(paths[0]))
-    header = png.header_of(chunks)
-    if header.depth == 16 and header.color_type == png.RGB:
-        flags = {*np.unique(stored_pixels(paths[0], chunks, whole)[..., 2]).tolist()}
-        encodings: dict[int, Encoding] = {1: "kitti", 65535: "virtual-kitti"}
-        for valid, encoding in encodings.items():
-            if flags <= {0, valid}:
-                return Kind("flow", f"16-bit png whose third channel is 0 or {valid}", encoding)
-        return Kind("other", "16-bit colours whose third channel is no validity of flow")
-    is_grey = header.color_type in (png.GREY, png.PALETTE)
-    if header.depth == 16 and not is_grey:
-        return Kind("other", f"{header.kind}: neither flow nor a picture")
-    arrays = [read_ids(path) if is_grey else packed_colors(path) for path in paths]
-    values = {*np.unique(np.concatenate([np.unique(array) for array in arrays])).tolist()}
-    is_flat = np.mean([np.mean(array[:, 1:] == array[:, :-1]) for array in arrays]) >= MIN_FLAT_FRAC
-    is_instances, is_few = _named(paths, "inst"), len(values) <= MAX_CLASSES
-    if not is_grey:
-        if not (is_flat and is_few):
-            return _frames(paths, "many colours")
-        why = f"{len(values)} flat colours"
-        return Kind("instances", f"{why}, inst in the name") if is_instances else Kind("colour labels", why)
-    if not is_flat and header.depth == 16:
-        return Kind("other", "16-bit numbers that change from pixel to pixel, as depth does")
-    if not is_flat:
-        return _frames(paths, "grey values that change from pixel to pixel")
-    why = f"{len(values)} flat values of {header.depth} bits"
-    if header.depth == 16 or is_instances:
-        return Kind("instances" if len(values) <= MAX_INSTANCES else "other", why)
-    if values <= {0, 255} or values <= {0, 1}:
+def name_hint(name: Path) -> Hint:
+    """Return what a path suggests about the content of its file. The part closest to the file decides."""
+    stem, *folders = (_hint_of(part) for part in reversed(name.with_suffix("").parts))
+    # Ground truth is often named after its frame, as in `labels/frame_0001.png`.
+    hints = (*folders, stem) if stem == "frames" else (stem, *folders)
+    return next(filter(None, hints), "")
+
+
+def marks_leaving_pixels(
+    mask: Bool[np.ndarray, "h w"], flow: Float32[np.ndarray, "H W 2"], valid: Bool[np.ndarray, "H W"]
+) -> bool:
+    """Return whether a mask covers the pixels whose flow leaves the image, and few others."""
+    leaving = valid & ~in_frame(*match_positions(flow))
+    if mask.shape != valid.shape or not 0.005 < leaving.mean() < 1:
+        return False
+    return bool(mask[leaving].mean() > 0.9 and mask[~leaving].mean() < 0.3)
+
+
+def _hint_of(part: str) -> Hint:
+    words = re.findall(r"[a-z]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", part).lower())
+    return next(
+        (hint for hint, pattern in _HINTS.items() if any(re.fullmatch(pattern, w) for w in words)), ""
+    )
+
+
+def _stated_kind(paths: Sequence[Path], stated: tuple[Role, ...]) -> Kind:
+    why = f"stated with --{' and --'.join(stated)}"
+    match stated[0]:
+        case "ignore":
+            return Kind("other", why)
+        case "frames":
+            return _frames(paths, why)
+        case "flow" if paths[0].suffix.lower() == ".png":
+            if encoding := _png_encoding(read_samples(paths[0])):
+                return Kind("flow", why, encoding)
+            raise DamagedFile(paths[0], "is not a 16-bit RGB image whose third channel marks valid flow")
+        case "flow":
+            return _flow(paths[0])._replace(why=why)
+        case "labels" | "instances":
+            read_samples(paths[0])
+            return Kind(
+                "panoptic" if len(stated) > 1 else "labels" if "labels" in stated else "instances", why
+            )
+        case role:
+            read_mask_file(paths[0], role=role)
+            return Kind("mask", why)
+
+
+def _guessed_kind(paths: Sequence[Path], name: Path) -> Kind:
+    suffix = paths[0].suffix.lower()
+    if suffix in FLOW_SUFFIXES:
+        try:
+            return _flow(paths[0])
+        except DamagedFile:
+            if suffix in ARRAY_SUFFIXES and _is_mask_array(paths[0]):
+                return Kind("mask", f"{suffix} files with one whole number per pixel")
+            raise
+    if suffix == ".png":
+        return _kind_of_png(paths, name)
+    return _camera_images(paths, name) if suffix in IMAGES else Kind("other", "neither an image nor flow")
+
+
+def _flow(path: Path) -> Kind:
+    flow, valid = read_flow(path, use_mask=False)
+    why, key = f"{path.suffix.lower()} files with two components", validity_key(path)
+    if key == "mask" and marks_leaving_pixels(read_mask_file(path), flow, valid):
+        return Kind("flow", why, holds_occlusion=True)
+    return Kind("flow", f"{why}; their array `{key}` marks the valid pixels" if key else why)
+
+
+def _is_mask_array(path: Path) -> bool:
+    try:
+        read_mask_file(path, role="occlusion")
+    except DamagedFile:
+        return False
+    return True
+
+
+def _png_encoding(samples: Integer[np.ndarray, "H W C"]) -> Encoding | None:
+    """Return the flow encoding that the third channel of a PNG file suggests, or None if it is not flow."""
+    if samples.dtype != np.uint16 or samples.shape[2] != 3 or 0 < samples[..., 0].max() <= 255:
+        return None
+    encodings: dict[int, Encoding] = {1: "kitti", 65535: "virtual-kitti"}
+    return next((name for flag, name in encodings.items() if np.isin(samples[..., 2], (0, flag)).all()), None)
+
+
+def _kind_of_png(paths: Sequence[Path], name: Path) -> Kind:
+    if all(map(has_common_palette, paths)):
+        return Kind("labels", "the palette that semraft writes")
+    images = [read_samples(path) for path in paths]
+    if encoding := _png_encoding(images[0]):
+        return Kind("flow", "16-bit PNG files whose third channel marks valid pixels", encoding)
+    is_ids, hint = holds_ids(paths[0]), name_hint(name)
+    codes = [
+        read_ids(path) if holds_ids(path) else _pack(image) for path, image in zip(paths, images, strict=True)
+    ]
+    is_flat = np.mean([np.mean(array[:, 1:] == array[:, :-1]) for array in codes]) >= MIN_FLAT_FRAC
+    values = [np.unique(array if is_flat else array[::2, ::2]) for array in codes]
+    most, count = max(map(len, values)), len(np.unique(np.concatenate(values)))
+    is_rendered = count > MAX_CLASSES and hint == "frames"
+    if most > (MAX_INSTANCES if is_flat else MAX_NOISY_VALUES) or is_rendered:
+        if is_ids and images[0].dtype == np.uint16 and hint != "frames":
+            return Kind("other", "16-bit grayscale images, as of depth; pass --frames if they are frames")
+        return _camera_images(paths, name)
+    why = f"images with {count} {'values' if is_ids else 'colors'}"
+    is_binary = all(len(some) <= 2 for some in values) and count <= 2
+    is_named_mask = "mask" in name.as_posix().lower()
+    if hint == "occlusion" or (is_binary and (is_named_mask or hint in ("", "frames"))):
         return Kind("mask", why)
-    return Kind("labels" if is_few else "other", why)
+    if hint in ("", "frames") and _shows_measurement(name):
+        return Kind("other", "the name suggests a visualization")
+    if not is_ids and is_panoptic(count_colors(paths)):
+        return Kind("panoptic", f"{why}: few small values in red, and more in the other channels")
+    if hint in ("instances", "panoptic") or alpha_holds_ids(images[0]):
+        return Kind("instances", why)
+    if count > MAX_CLASSES or (is_ids and max(some[-1] for some in values) > 255):
+        return Kind("undecided", why)
+    return Kind("labels" if is_ids else "colour labels", why)
+
+
+def _pack(samples: Integer[np.ndarray, "H W C"]) -> Int64[np.ndarray, "H W"]:
+    """Combine the channels of each pixel into one number."""
+    packed = np.zeros(samples.shape[:2], np.int64)
+    for channel in np.moveaxis(samples, 2, 0):
+        packed = packed << 8 * samples.itemsize | channel
+    return packed
+
+
+def _camera_images(paths: Sequence[Path], name: Path) -> Kind:
+    kind = _frames(paths, "camera images")
+    if _shows_measurement(name):
+        return Kind("other", "the name suggests a visualization; pass --frames if they are frames")
+    # A numbered folder such as `seg_01` names a sequence, not the kind of its files.
+    plain = Path(*(part for part in name.parts[:-1] if not re.search(r"\d", part)), name.name)
+    is_preview = name_hint(plain) not in ("", "frames") or "mask" in plain.parent.name.lower()
+    return kind._replace(name="preview") if is_preview else kind
 
 
 def _frames(paths: Sequence[Path], why: str) -> Kind:
-    height, width = read_image(paths[0]).shape[:2]
-    if _named(paths, PICTURES_OF):
-        return Kind("other", "a picture of something measured, by its name")
-    return Kind("frames", f"{why}, {width}x{height}")
+    image = read_full_depth(paths[0])
+    height, width = image.shape[:2]
+    return Kind("frames", f"{why}, {width}x{height}", has_16_bits=image.dtype == np.uint16)
 
 
-def _named(paths: Sequence[Path], pattern: str | re.Pattern[str]) -> bool:
-    """True where the name of the file or of its folder has the pattern."""
-    return re.search(pattern, f"{paths[0].parent.name}/{paths[0].stem}") is not None
+def _shows_measurement(name: Path) -> bool:
+    return PICTURES_OF.search(f"{name.parent.name}/{name.stem}") is not None
 
 
 # Names of release 0.1.0.

@@ -1,4 +1,4 @@
-"""Names of files: series, and the frame that a file belongs to by the numbers and words of both paths."""
+"""Matching of files to frames by the numbers and words in their paths."""
 
 import re
 from collections import Counter, defaultdict
@@ -12,17 +12,17 @@ from semraft.data.frames import files_below
 
 
 def files_in(folder: Path) -> list[Path]:
-    """Paths of the files of a folder, relative to it and sorted; none that is hidden, no table of ours."""
+    """Return the sorted relative paths of a folder's files, except hidden files and semraft's tables."""
     return [path for path in files_below(folder) if path.name not in (*TABLES, CLASSES_FILE)]
 
 
 def series_name(path: Path) -> str:
-    """A path with # for its numbers."""
+    """Return a path with each number replaced by `#`."""
     return re.sub(r"\d+", "#", path.as_posix())
 
 
 def series_of(paths: Sequence[Path]) -> dict[str, list[Path]]:
-    """Files whose paths differ in numbers alone, by the name of their series."""
+    """Group files whose paths differ only in their numbers, by the name of their series."""
     found: dict[str, list[Path]] = defaultdict(list)
     for path in paths:
         found[series_name(path)].append(path)
@@ -31,27 +31,27 @@ def series_of(paths: Sequence[Path]) -> dict[str, list[Path]]:
 
 @lru_cache(maxsize=1 << 16)
 def words(path: Path) -> Counter[str]:
-    """Numbers and words of a path, in lower case, without its ending."""
+    """Count the numbers and the lowercase words in a path, without its suffix."""
     return Counter(re.findall(r"\d+|[^\W\d_]+", path.with_suffix("").as_posix().lower()))
 
 
 def numbers(text: str) -> tuple[int, ...]:
-    """The numbers in a text, in order."""
+    """Return the numbers in a text, in order."""
     return tuple(int(digits) for digits in re.findall(r"\d+", text))
 
 
 def in_order(path: Path) -> list[str | int]:
-    """A path as texts and numbers in turn: sorted by them, frame 10 comes after frame 9."""
+    """Return a sort key for a path that puts frame 10 after frame 9."""
     return [int(part) if part.isdigit() else part for part in re.split(r"(\d+)", path.as_posix())]
 
 
 class FrameNames:
-    """Frames found by the names of files that belong to them.
+    """Finds the frame that a ground-truth file belongs to.
 
-    A file belongs to the frame whose file name has the same numbers, else to one whose numbers begin or end
-    with them or have them in a row, or the reverse; a file without a number in its name goes by the numbers
-    of its folders. Of several frames those that share most words and numbers of the whole path, without those
-    that all frames have.
+    A file belongs to the frame whose file name has the same numbers. If there is none, the numbers of either
+    name may be a run of the numbers of the other. A file without a number in its name is matched by the
+    numbers of its folders. Among several frames, those win that share the most words and numbers with the
+    file's path, not counting the words that all frames have.
     """
 
     def __init__(self, frames: Sequence[Path]) -> None:
@@ -70,9 +70,9 @@ class FrameNames:
                 self.by_folder[part].append(frame)
 
     def of(self, path: Path) -> list[Path]:
-        """The frames that a file may belong to: several where their names fit alike, the first of a series.
+        """Return the frames that a file may belong to.
 
-        Frames of one series differ in numbers: of those that fit alike the file belongs to the first.
+        If several frames of one series match equally well, only the first of them is returned.
         """
         own = numbers(path.stem)
         if own:
@@ -81,15 +81,25 @@ class FrameNames:
         else:
             found = self.by_folder.get(numbers(path.parent.as_posix()))
         mine = words(path)
-        shared = {frame: (mine & (words(frame) - self.common)).total() for frame in found or ()}
-        best = [frame for frame, count in shared.items() if count == max(shared.values())]
+        scores = {
+            frame: ((mine & (words(frame) - self.common)).total(), _mirrors(path, frame))
+            for frame in found or ()
+        }
+        top = max(scores.values(), default=None)
+        best = [frame for frame, score in scores.items() if score == top]
         first: dict[tuple[Path, str], Path] = {}
         for frame in sorted(best):
             first.setdefault((frame.parent, series_name(Path(frame.name))), frame)
         return list(first.values())
 
 
+def _mirrors(path: Path, frame: Path) -> bool:
+    """Return whether a file's folders end with the frame's folders, as in a tree that mirrors the frames."""
+    folders = frame.parts[:-1]
+    return bool(folders) and path.parts[:-1][-len(folders) :] == folders
+
+
 def _parts(values: tuple[int, ...]) -> Iterator[tuple[int, ...]]:
-    """The numbers in a row that are not all of them, longest first."""
+    """Yield each shorter run of consecutive values, the longest first."""
     for length in range(len(values) - 1, 0, -1):
         yield from {values[start : start + length] for start in range(len(values) - length + 1)}

@@ -1,12 +1,14 @@
-"""Pairs of frames, by the numbers in their names and, where there is flow, by which frames it fits.
+"""Pairing of frames by the numbers in their names and, if there is flow, by how well the flow fits them.
 
-Flow may belong to frame i and the next, or to the frames of one number in two folders; to the left camera or
-the right; lead forwards or backwards. Whichever explains the frames best is taken.
+A flow file may belong to consecutive frames or to frames with the same number in two folders. It may belong
+to either camera, point forward or backward, and use one of several encodings. The interpretation with the
+lowest photometric error is chosen.
 """
 
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import reduce
 from itertools import permutations
@@ -20,42 +22,47 @@ from jaxtyping import Bool, Float32, UInt8
 
 from semraft.data.describe.kinds import Kind
 from semraft.data.describe.names import FrameNames, in_order, numbers, series_name, words
+from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import read_image
+from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
 from semraft.ops.warp import in_frame, match_positions
-from semraft.sample import DamagedFile
+from semraft.sample import DamagedFile, spread
 
 TRIED = 4
-"""Flow files, spread evenly, whose fit is measured."""
+"""Number of flow files, spread evenly, whose fit is measured."""
 MAX_ERROR_RATIO = 0.9
-"""Flow that fits leaves at most this part of the difference between the frames."""
+"""Flow fits if it leaves at most this fraction of the difference between the frames."""
 ALIKE_RATIO = 1.05
-"""Readings whose errors differ by less fit alike."""
+"""Two interpretations fit equally well if their errors differ by less than this factor."""
+MAX_RESCALED_RATIO = 0.7
+"""Another encoding than the format's usual one is chosen only if it reduces the error to this fraction."""
 NEXT = "each frame with the next one"
 
 
 @dataclass(eq=False)
 class Family:
-    """Files of one kind and one role: their names differ from those of their frames in the same words."""
+    """Files of one kind whose names differ from the names of their frames by the same words."""
 
     kind: Kind
     files: dict[Path, list[Path]] = field(default_factory=dict)
     """File -> the frames that it may belong to."""
+    words: frozenset[str] = frozenset()
+    """The words that the paths of the files have and the paths of their frames lack."""
 
     @property
     def name(self) -> str:
-        """The names of its series, the first ones."""
+        """The names of the first series in the family."""
         series = sorted({series_name(path) for path in self.files})
         return ", ".join(series[:2]) + (f" and {len(series) - 2} more" if len(series) > 2 else "")
 
     def of_frame(self) -> dict[Path, Path]:
-        """Frame -> its file."""
+        """Return the file of each frame."""
         return {frame: path for path, frames in self.files.items() for frame in frames}
 
 
 class Candidate(NamedTuple):
-    """Two frames that may be a pair."""
+    """Two frames that may form a pair. `scene` names their sequence, and `how` describes the pairing."""
 
     image1: Path
     image2: Path
@@ -63,23 +70,28 @@ class Candidate(NamedTuple):
     how: str
 
 
+Pairs = Sequence[tuple[Candidate, Path | None]]
+"""Pairs of frames, each with its flow file."""
+
+
 class Fit(NamedTuple):
-    """Flow read as that of certain pairs, and how well it explains the second frames."""
+    """An interpretation of a family of flow files, and how well it explains the second frames."""
 
     family: Family
     how: str
     camera: tuple[str, ...]
-    """Words in the path of the first frame that the other frames of the same number lack."""
+    """The words in the path of the first frame that other frames with the same number lack."""
     error: float
-    """Mean difference of the frames along the flow, 0..255."""
+    """Mean absolute difference between the frames along the flow, from 0 to 255."""
     zero_error: float
-    """The same without flow."""
+    """The same difference with zero flow."""
     valid_frac: float
     files: int
+    units: FlowUnits = FlowUnits()
 
 
 def families_of(kinds: dict[Path, Kind], frames: Sequence[Path]) -> tuple[list[Family], list[Path]]:
-    """The families of files with truth, and the files that belong to no frame."""
+    """Group ground-truth files into families. Also return the files that belong to no frame."""
     names, found, alone = FrameNames(frames), dict[object, Family](), []
     for path, kind in kinds.items():
         owners = names.of(path)
@@ -87,18 +99,26 @@ def families_of(kinds: dict[Path, Kind], frames: Sequence[Path]) -> tuple[list[F
             alone.append(path)
             continue
         own_words = words(path) - words(owners[0])
-        role = tuple(sorted(word for word in own_words if not word.isdigit()))
-        key = kind.name, kind.encoding, path.suffix.lower(), role
-        found.setdefault(key, Family(kind)).files[path] = owners
+        role = frozenset(word for word in own_words if not word.isdigit())
+        key = kind.stated or (kind.name, kind.encoding, path.suffix.lower(), role)
+        found.setdefault(key, Family(kind, words=role)).files[path] = owners
     return list(found.values()), alone
 
 
 def pair_up(
-    folder: Path, frames: Sequence[Path], flows: Sequence[Family]
+    folder: Path,
+    frames: Sequence[Path],
+    flows: Sequence[Family],
+    units: FlowUnits | None = None,
+    bits: int = 16,
 ) -> tuple[list[tuple[Candidate, Path | None]], Fit | None]:
-    """The pairs that the flow fits best, each with its flow file, and how well it fits.
+    """Return the pairs that the flow fits best, each with its flow file, and the fit.
 
-    Without flow of the frames' size they are consecutive frames, of the left camera where there are two.
+    If no flow has the size of the frames, the pairs are consecutive frames, of the left camera if there are
+    two. `units` is the stated encoding of the flow, and `bits` is the number of bits that 16-bit frames use.
+
+    Raises:
+        ValueError: If `units` fits none of the flow files.
     """
     following = [
         Candidate(one, other, sequence[0][0].with_suffix("").as_posix(), NEXT)
@@ -108,16 +128,18 @@ def pair_up(
     by_first: dict[Path, list[Candidate]] = defaultdict(list)
     for candidate in (*following, *(_across(frames) if flows else ())):
         by_first[candidate.image1].append(candidate)
-    fits = [fit for family in flows for fit in _fits(folder, family, by_first)]
+    if units and not any(_units_to_try(folder, family, units) for family in flows):
+        found = units.mismatch(str(next(iter(flows[0].files)))) if flows else "no flow was found"
+        raise ValueError(f"--encoding and --flow-scale do not apply: {found}")
+    fits = [fit for family in flows for fit in _fits(folder, family, by_first, units, bits)]
     if not fits:
         names = {frame.as_posix().lower() for frame in frames}
         eyes = {name for name in names if "right" in name and name.replace("right", "left") in names}
         return [(pair, None) for pair in following if pair.image1.as_posix().lower() not in eyes], None
-    most = max(fit.files for fit in fits)
-    enough = [fit for fit in fits if 2 * fit.files >= most]
-    least = min(fit.error for fit in enough)
-    alike = [fit for fit in enough if fit.error <= ALIKE_RATIO * least]
-    best = max(alike, key=lambda fit: (fit.valid_frac, fit.how == NEXT, -len(fit.camera)))
+    best = _best([fit for fit in fits if units or fit.units.encoding == fit.family.kind.encoding])
+    rescaled = _best(fits)
+    if rescaled.error < min(MAX_RESCALED_RATIO * best.error, MAX_ERROR_RATIO * rescaled.zero_error):
+        best = rescaled
     pairs = [
         (candidate, path)
         for path, owners in best.family.files.items()
@@ -130,7 +152,7 @@ def pair_up(
 
 
 def _across(frames: Sequence[Path]) -> Iterator[Candidate]:
-    """Frames of one number in two groups whose names differ in one word, in either order."""
+    """Yield frames with the same number from two series whose names differ in one word, in both orders."""
     groups: dict[tuple[str, ...], dict[tuple[int, ...], Path]] = defaultdict(dict)
     for frame in frames:
         name = f"{frame.parent.as_posix()}/{series_name(Path(frame.name))}".lower()
@@ -144,35 +166,68 @@ def _across(frames: Sequence[Path]) -> Iterator[Candidate]:
             for one, other in permutations(couple):
                 for number in groups[one].keys() & groups[other].keys():
                     frame = groups[one][number]
-                    how = f"frames of one number, first {one[place]}, then {other[place]}"
+                    how = f"frames with the same number, first {one[place]}, then {other[place]}"
                     yield Candidate(frame, groups[other][number], frame.with_suffix("").as_posix(), how)
 
 
 def _camera(frame: Path, frames: Sequence[Path]) -> tuple[str, ...]:
-    """The words and numbers of a frame's path that other frames of the same number lack."""
+    """Return the words and numbers in a frame's path that other frames with the same number lack."""
     shared = reduce(and_, map(words, frames))
     return tuple(sorted((words(frame) - shared).elements()))
 
 
-def _fits(folder: Path, family: Family, by_first: dict[Path, list[Candidate]]) -> Iterator[Fit]:
+def read_frame(path: Path, bits: int) -> UInt8[np.ndarray, "H W 3"]:
+    """Read a frame with 8 bits per channel. `bits` is the number of bits that a 16-bit file uses."""
+    image = read_full_depth(path)
+    return image if image.dtype == np.uint8 else to_8_bits(image, bits)
+
+
+def _best(fits: Sequence[Fit]) -> Fit:
+    """Return the fit with the lowest error. On a tie, prefer dense flow and consecutive frames."""
+    most = max(fit.files for fit in fits)
+    enough = [fit for fit in fits if 2 * fit.files >= most]
+    least = min(fit.error for fit in enough)
+    alike = [fit for fit in enough if fit.error <= ALIKE_RATIO * least]
+    return max(alike, key=lambda fit: (fit.valid_frac, fit.how == NEXT, -len(fit.camera)))
+
+
+def _units_to_try(folder: Path, family: Family, stated: FlowUnits | None) -> list[FlowUnits]:
+    """Return the stated units, or else the units that the file format suggests and their alternatives."""
+    kind, first = family.kind, next(iter(family.files))
+    if stated is not None:
+        units = stated._replace(encoding=stated.encoding or kind.encoding)
+        return [] if units.mismatch(first.name) else [units]
+    if kind.encoding:
+        return [FlowUnits(kind.encoding), *([FlowUnits("dsec")] if kind.encoding == "kitti" else [])]
+    with suppress(DamagedFile, OSError):
+        if np.abs(read_flow(folder / first)[0]).max() <= 2:  # No relative encoding has larger values.
+            return [FlowUnits(), *map(FlowUnits, RELATIVE_ENCODINGS)]
+    return [FlowUnits()]
+
+
+def _fits(
+    folder: Path, family: Family, by_first: dict[Path, list[Candidate]], stated: FlowUnits | None, bits: int
+) -> Iterator[Fit]:
     usable = [(path, owners) for path, owners in family.files.items() if any(by_first[p] for p in owners)]
-    step = max(1, len(usable) // TRIED)
-    measured: dict[tuple[str, tuple[str, ...]], list[tuple[float, float, float]]] = defaultdict(list)
-    for path, owners in usable[::step][:TRIED]:
-        try:
-            flow, valid = read_flow(folder / path, family.kind.encoding)
-        except (DamagedFile, OSError):
-            continue
-        for owner in owners:
-            camera = _camera(owner, owners)
-            for candidate in by_first[owner]:
-                image1, image2 = (read_image(folder / name) for name in (candidate.image1, candidate.image2))
-                if image1.shape[:2] == image2.shape[:2] == valid.shape and valid.any():
-                    errors = _errors(image1, image2, flow, valid)
-                    measured[candidate.how, camera].append((*errors, float(valid.mean())))
-    for (how, camera), found in measured.items():
+    tried_units = _units_to_try(folder, family, stated)
+    measured: dict[tuple[str, tuple[str, ...], FlowUnits], list[tuple[float, ...]]] = defaultdict(list)
+    for path, owners in spread(usable, TRIED):
+        with suppress(DamagedFile, OSError):
+            flows = {
+                units: units.read(folder / path, use_mask=not family.kind.holds_occlusion)
+                for units in tried_units
+            }
+            for candidate in (candidate for owner in owners for candidate in by_first[owner]):
+                image1, image2 = (
+                    read_frame(folder / name, bits) for name in (candidate.image1, candidate.image2)
+                )
+                for units, (flow, valid) in flows.items():
+                    if image1.shape[:2] == image2.shape[:2] == valid.shape and valid.any():
+                        key = candidate.how, _camera(candidate.image1, owners), units
+                        measured[key].append((*_errors(image1, image2, flow, valid), float(valid.mean())))
+    for (how, camera, units), found in measured.items():
         error, zero_error, valid_frac = np.mean(found, axis=0).tolist()
-        yield Fit(family, how, camera, error, zero_error, valid_frac, len(found))
+        yield Fit(family, how, camera, error, zero_error, valid_frac, len(found), units)
 
 
 def _errors(
@@ -181,7 +236,7 @@ def _errors(
     flow: Float32[np.ndarray, "H W 2"],
     valid: Bool[np.ndarray, "H W"],
 ) -> tuple[float, float]:
-    """Mean difference of the frames along the flow, and without it, as where the flow leaves the frame."""
+    """Return the photometric error with the flow and with zero flow. Flow out of the image counts as zero."""
     x, y = match_positions(flow)
     fetched = np.where(in_frame(x, y)[..., None], cv2.remap(image2, x, y, cv2.INTER_LINEAR), image2)
     error, zero_error = (float(cv2.absdiff(image1, other)[valid].mean()) for other in (fetched, image2))

@@ -10,7 +10,7 @@ from semraft.storage.spreadsheet import looks_like_formula, unescape_formula
 
 def fold_name(text: str) -> str:
     """Normalize a name or a path for comparison: letter case, Unicode form, backslashes and line endings."""
-    return unicodedata.normalize("NFC", text).casefold().replace("\\", "/").replace("\r\n", "\n")
+    return unicodedata.normalize("NFKC", text).casefold().replace("\\", "/").replace("\r\n", "\n")
 
 
 def protect_path(text: str) -> str:

@@ -31,6 +31,7 @@ class Row(NamedTuple):
 
     place: str
     values: dict[str, str]
+    delimiter: str = ","
 
     def fault(self, what: str) -> ValueError:
         """Return an error that names the file and the line of this row."""
@@ -62,8 +63,10 @@ class Row(NamedTuple):
         if not (text := self.get(column)):
             return None
         plain = unicodedata.normalize("NFKC", text).removeprefix("'").replace("\u2212", "-")
-        if re.fullmatch(r"[+-]?[1-9]\d{0,2},\d{3}", plain):
-            either = f"{plain.replace(',', '.')} or {plain.replace(',', '')}"
+        # Spreadsheets that separate cells with semicolons may use the point as a thousands separator.
+        separators = ",." if self.delimiter == ";" else ","
+        if parts := re.fullmatch(rf"([+-]?[1-9]\d{{0,2}})[{separators}](\d{{3}})", plain):
+            either = f"{parts[1]}.{parts[2]}0 or {parts[1]}{parts[2]}"
             raise self.fault(f"{column} is {text!r}, which is ambiguous: write {either}")
         if not re.fullmatch(r"[+-]?(\d+[.,]?\d*|[.,]\d+)([eE][+-]?\d{1,2})?", plain):
             raise self.fault(f"{column} is {text!r}: expected a number")
@@ -73,7 +76,7 @@ class Row(NamedTuple):
 class Header(NamedTuple):
     """The header of a CSV file."""
 
-    index: int
+    start: int
     """Index of its first line, from 0."""
     delimiter: str
     cells: list[str]
@@ -139,13 +142,14 @@ def find_header(lines: Sequence[str], needed: Collection[str]) -> Header | None:
             Header(index, delimiter, _split(lines[index : index + 10], delimiter)) for delimiter in DELIMITERS
         ]
         if matching := [header for header in splits if wanted <= set(map(keyword, header.cells))]:
-            return max(matching, key=lambda header: len(header.cells))
+            # A header of one column matches every delimiter. The last one is least likely to split a name.
+            return max(reversed(matching), key=lambda header: len(header.cells))
     return None
 
 
 def rows_below(path: Path, lines: Sequence[str], header: Header, columns: Collection[str]) -> Iterator[Row]:
     """Yield the rows below a header, with the cells of the given columns. Empty rows are skipped."""
-    records = read_records(path, lines, header.delimiter, header.index)
+    records = read_records(path, lines, header.delimiter, header.start)
     number, titles = next(records)
     names = _match_columns(f"{path} line {number}", titles, columns)
     for number, cells in records:
@@ -157,7 +161,7 @@ def rows_below(path: Path, lines: Sequence[str], header: Header, columns: Collec
             )
         values = {name: cell for name, cell in zip(names, cells, strict=False) if name and cell}
         if values and cells != titles:  # Concatenated tables repeat the header.
-            yield Row(place, values)
+            yield Row(place, values, header.delimiter)
     _report_unknown(path, [title for title, name in zip(titles, names, strict=True) if not name], columns)
 
 

@@ -147,7 +147,7 @@ def test_masks_and_sparse_truth(tmp_path: Path, drive: Sequence) -> None:
 
 FAULTS = {
     "a scale that is no number": ({"scale_u": "half"}, "line 2: scale_u is 'half'"),
-    "an ambiguous scale": ({"scale_v": "1,280"}, "line 2: scale_v is '1,280'.* 1.280 or 1280"),
+    "an ambiguous scale": ({"scale_v": "1,280"}, "line 2: scale_v is '1,280'.* 1.2800 or 1280"),
     "unknown channels": ({"instance_channels": "cyan"}, "line 2: instance_channels is 'cyan'"),
     "dsec in a .flo file": ({"encoding": "DSEC"}, "line 2: .*dsec .*flow/0.flo"),
     "no second frame": ({"image2": ""}, r"line 2: has no image2, which every row needs"),

@@ -161,7 +161,7 @@ def test_what_is_not_known_is_said(tmp_path: Path, drives: list[Sequence]) -> No
     text = as_text(found, tmp_path)
     assert "5 ids of no public table" in text
     assert "not used: bwd/#.npy: flow" in text
-    assert "not used: flow_viz/#.png: a picture of something measured" in text
+    assert "not used: flow_viz/#.png" in text
     with pytest.raises(ValueError, match="'class 3' has no common class: write one of road"):
         read_classes(write(found, tmp_path)[1])
 
@@ -236,7 +236,7 @@ def test_colours_and_predicted_labels(tmp_path: Path, drives: list[Sequence]) ->
 
 def test_folders_without_a_pair_are_named(tmp_path: Path) -> None:
     (tmp_path / "notes.txt").write_text("none")
-    with pytest.raises(ValueError, match=r"no two frames that could be a pair.*notes.txt \(other\)"):
+    with pytest.raises(ValueError, match=r"no two frames.*--frames.*notes.txt"):
         describe(tmp_path)
 
 

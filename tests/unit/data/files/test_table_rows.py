@@ -1,9 +1,13 @@
 """Tables with mistakes are rejected with their line, and harmless oddities are read."""
 
+import csv
+from unittest.mock import Mock
+
 import pytest
 
 from semraft.data.datasets.pair_table import read_pair_table
 from semraft.data.files.table_rows import read_rows
+from semraft.evaluation.evaluate import Evaluation, write_per_sample
 from semraft.storage.records import read_table
 
 TABLE = """image1,image2,scene,split
@@ -88,3 +92,20 @@ def test_paths_are_found_as_windows_finds_them_unless_they_exist_as_written(tmp_
 def test_an_apostrophe_in_scores_of_release_0_1_0_is_part_of_the_name(tmp_path):
     (tmp_path / "per_sample.csv").write_bytes(b"split,id\r\nval,'=a\r\nval,=b\r\n")
     assert [row["id"] for row in read_table(tmp_path / "per_sample.csv")] == ["'=a", "=b"]
+
+
+def test_a_point_before_three_digits_is_ambiguous_between_semicolons(tmp_path):
+    (row,) = read(tmp_path, "image1,image2,scale_u\na.png,b.png,1.280\n").values()
+    assert row.storage.units.scale == (1.28, 1)
+    with pytest.raises(ValueError, match=r"line 2: scale_u .*ambiguous"):
+        read(tmp_path, "image1;image2;scale_u\na.png;b.png;1.280\n")
+
+
+def test_pair_ids_in_the_scores_are_not_formulas(tmp_path):
+    scored = Mock(Evaluation, per_sample=[{"id": "=1+1", "scene": "@a", "epe": -1.5}], metrics={"epe": 0})
+    write_per_sample(tmp_path / "per_sample.csv", {"val": scored})
+    with (tmp_path / "per_sample.csv").open(newline="") as file:
+        assert list(csv.reader(file))[1] == ["val", "'=1+1", "'@a", "-1.5"]
+    assert read_table(tmp_path / "per_sample.csv") == [
+        {"split": "val", "id": "=1+1", "scene": "@a", "epe": "-1.5"}
+    ]

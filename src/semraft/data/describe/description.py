@@ -1,0 +1,112 @@
+"""The description of a folder, as tables for the `files` dataset and as text for the terminal."""
+
+import os
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.data.class_table import write_classes
+from semraft.data.datasets.own_files import CLASSES_FILE, COLUMNS, FILES, TABLES
+from semraft.data.files.locate import protect_path
+from semraft.data.label_images import ClassGuess, Sure
+from semraft.storage.atomic import write_text
+from semraft.storage.quoting import shell_command
+from semraft.storage.spreadsheet import format_csv
+
+MIN_CROP_PX = 64
+"""The smallest side of a training crop."""
+
+
+class Guess(NamedTuple):
+    """One finding about a folder: its subject, what was found, how certain it is, and the evidence."""
+
+    about: str
+    found: str
+    sure: Sure
+    why: str
+
+
+@dataclass(kw_only=True)
+class Description:
+    """A first version of a folder's table of pairs and its class table."""
+
+    folder: Path
+    files: int
+    rows: list[dict[str, str]]
+    """The cells of each pair by column. Paths are relative to the folder."""
+    classes: ClassGuess | None
+    guesses: list[Guess]
+    unused: list[str]
+    """One line for each group of files that is not in the table, with the reason."""
+    crop: tuple[int, int]
+    """Height and width of the largest suitable training crop, in pixels."""
+
+
+def refuse_tables(out: Path) -> None:
+    """Raise a ValueError if a folder has a table of pairs or classes already, so that none is overwritten."""
+    for name in (*TABLES, CLASSES_FILE):
+        if (out / name).exists():
+            raise ValueError(
+                f"{out / name} exists, and nothing is overwritten: delete it, or pass --out FOLDER"
+            )
+
+
+def write(description: Description, out: Path) -> list[Path]:
+    """Write the table of pairs, and the class table if there are labels. Return the paths of the tables."""
+
+    def cell(column: str, text: str) -> str | float:
+        if text and column in FILES:
+            return protect_path(os.path.relpath(description.folder / text, out))
+        return float(text) if text and column.startswith("scale_") else protect_path(text)
+
+    used = [name for name in COLUMNS if any(name in row for row in description.rows)]
+    rows = ([cell(name, row.get(name, "")) for name in used] for row in description.rows)
+    write_text(out / TABLES[0], format_csv([used, *rows]))
+    if (classes := description.classes) is None:
+        return [out / TABLES[0]]
+    write_classes(out / CLASSES_FILE, classes.classes, classes.by_color, classes.unsure, classes.channel)
+    return [out / TABLES[0], out / CLASSES_FILE]
+
+
+def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
+    """Format each finding with its certainty and its evidence, followed by the next steps."""
+    width = max(len(guess.about) for guess in description.guesses)
+    lines = [f"{description.folder}: {description.files} files"]
+    for guess in description.guesses:
+        lines.append(f"{guess.about:{width}}  {guess.found}")
+        lines.append(f"{'':{width}}    {guess.sure}: {guess.why}")
+    splits = Counter(row["split"] for row in description.rows)
+    lines.append(f"{'split':{width}}  {', '.join(f'{count} {split}' for split, count in splits.items())}")
+    if len({row["scene"] for row in description.rows}) == 1 and len(splits) > 1:
+        lines.append(f"{'':{width}}    there is only one scene, so the validation error will be optimistic")
+    lines += [f"not used: {line}" for line in description.unused[:max_unused]]
+    if len(description.unused) > max_unused:
+        lines.append(f"not used: and {len(description.unused) - max_unused} more")
+    first, *others = _next_steps(description, out)
+    return "\n".join([*lines, f"next: {first}", *(f"      {step}" for step in others)])
+
+
+def _next_steps(description: Description, out: Path) -> Iterator[str]:
+    """Yield the commands that run on these tables, after what the user has to edit first."""
+    root = f"./{out}" if str(out).startswith("-") else out
+    splits = {row["split"] for row in description.rows}
+    columns = {name for row in description.rows for name in row}
+    if description.classes and description.classes.unsure:
+        yield f"fill in the column `common` of {out / CLASSES_FILE}, then run:"
+    check = ["semraft", "data", "check", root, "--dataset", "files"]
+    if "train" not in splits:
+        yield shell_command(*check, "--split", "val")
+        return
+    yield shell_command(*check)
+    if "flow" in columns:
+        recipe = ["files-base", "--model.weights", "small", "--model.arch", "small"]
+    else:
+        recipe = ["files-unsupervised" if {"labels1", "labels2"} <= columns else "files-frames"]
+    options = ["--data.root", root, "--data.crop", *(max(side, MIN_CROP_PX) for side in description.crop)]
+    if min(description.crop) < MIN_CROP_PX:
+        options += ["--data.small-frames", "enlarge"]
+    if "val" not in splits:
+        options += ["--data.validation"]
+    yield shell_command("semraft", "train", *recipe, *options)

@@ -1,0 +1,137 @@
+"""Grouping of sequences into scenes, and the split of scenes into training and validation.
+
+A scene is one drive. Its weather variants and its cameras are separate sequences, but they show the same
+street, so they must not lie in different splits.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import pairwise
+from pathlib import Path
+
+import numpy as np
+from scipy.sparse import coo_array
+from scipy.sparse.csgraph import connected_components
+
+from semraft.data.datasets.pair_table import SPLITS
+from semraft.data.describe.pairing import Candidate, Fit, Pairs
+from semraft.data.overlap import MIN_CORRELATION, appearance, file_digest, flow_varies
+from semraft.sample import DamagedFile
+
+HELD_OUT_FRAC = 0.2
+"""Fraction of the pairs that are used for validation if no folder is named after a split."""
+MAX_OPENED = 2000
+"""If there are more sequences than this, they are grouped by their names only."""
+_VARIANT = re.compile(
+    r"\b(\d+ deg|(cam|camera|view|image|colored) \d\d?(?= /)|(cam|camera) \d\d?|cam|camera|stereo|omni"
+    r"|left|right|front|rear|back|center|clone|clean|final|clear|sun|sunny|cloudy|overcast|wet|fog|foggy|haze"
+    r"|rain|rainy|softrain|rainnight|snow|snowy|storm|dawn|morning|noon|day|sunset|dusk|evening|night"
+    r"|spring|summer|fall|autumn|winter|winternight)\b"
+)
+"""Words of a path that name a camera or the weather."""
+_Sequences = dict[str, list[tuple[Candidate, Path | None]]]
+
+
+def group_scenes(folder: Path, pairs: Pairs, fit: Fit | None) -> dict[str, str]:
+    """Return the scene of each sequence, whose name is `Candidate.scene`.
+
+    Sequences share a scene if their paths differ only in words for cameras and weather, if their first frames
+    show the same view, or if their first flow files are identical.
+    """
+    sequences: _Sequences = defaultdict(list)
+    for pair, flow in pairs:
+        sequences[pair.scene].append((pair, flow))
+    links = list(_links_by_name(sequences))
+    if 1 < len(sequences) <= MAX_OPENED:
+        links += _links_by_content(folder, sequences, fit)
+    ends = np.array(links, np.int32).reshape(-1, 2).T
+    graph = coo_array((np.ones(len(links)), (ends[0], ends[1])), shape=(len(sequences),) * 2)
+    groups: dict[int, list[str]] = defaultdict(list)
+    for name, group in zip(sequences, connected_components(graph, directed=False)[1].tolist(), strict=True):
+        groups[group].append(name)
+    folders = {group: _shared_folder(names) for group, names in groups.items()}
+    uses = Counter(folders.values())
+    return {
+        name: folders[group] if folders[group] and uses[folders[group]] == 1 else names[0]
+        for group, names in groups.items()
+        for name in names
+    }
+
+
+def assign_splits(pairs: Sequence[Candidate], scene_of: dict[str, str]) -> list[str]:
+    """Return the split of each pair.
+
+    Folders named after splits decide. Otherwise the last scenes, with a fifth of the pairs, are held out. If
+    there is only one scene, the end of each of its sequences is held out.
+    """
+    by_name = [
+        next((SPLITS[part] for part in map(str.lower, pair.image1.parts) if part in SPLITS), "train")
+        for pair in pairs
+    ]
+    if "val" in by_name:
+        return by_name
+    if "test" in by_name and any(_is_named_train(pair) for pair in pairs):
+        return ["val" if split == "test" else split for split in by_name]
+    sizes = Counter(scene_of[pair.scene] for pair in pairs)
+    if len(sizes) == 1:
+        sequences = defaultdict(list)
+        for pair in pairs:
+            sequences[pair.scene].append(pair)
+        split_of = {pair: split for some in sequences.values() for pair, split in _split_by_time(some)}
+        return [split_of[pair] for pair in pairs]
+    held_out, missing = set(), max(1, round(HELD_OUT_FRAC * len(pairs)))
+    while missing > 0 and len(sizes) > 1:
+        scene, size = sizes.popitem()
+        held_out.add(scene)
+        missing -= size
+    return ["val" if scene_of[pair.scene] in held_out else "train" for pair in pairs]
+
+
+def _is_named_train(pair: Candidate) -> bool:
+    return any(SPLITS.get(part.lower()) == "train" for part in pair.image1.parts)
+
+
+def _split_by_time(pairs: Sequence[Candidate]) -> Iterator[tuple[Candidate, str]]:
+    """Hold out the end of a sequence. The pair that shares a frame with it is left out as `test`."""
+    first = max(1, len(pairs) - max(1, round(HELD_OUT_FRAC * len(pairs))))
+    shares_frame = first > 1 and pairs[first - 1].image2 == pairs[first].image1
+    for number, pair in enumerate(pairs):
+        yield pair, "train" if number < first - shares_frame else "test" if number < first else "val"
+
+
+def _links_by_name(sequences: _Sequences) -> Iterator[tuple[int, int]]:
+    drives: dict[tuple[str, ...], list[tuple[int, str]]] = defaultdict(list)
+    for number, pairs in enumerate(sequences.values()):
+        first, last = _words(pairs[0][0].image1), _words(pairs[-1][0].image2)
+        # The words that differ between the first and the last frame are frame numbers or time stamps.
+        name = " ".join(word for word, other in zip(first, last, strict=False) if word == other)
+        drives[tuple(_VARIANT.sub("", name).replace("/", " ").split())].append((number, name))
+    for members in drives.values():
+        if len({name for _, name in members}) > 1:
+            yield from pairwise(number for number, _ in members)
+
+
+def _words(path: Path) -> list[str]:
+    spaced = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", path.with_suffix("").as_posix())
+    return re.findall(r"\d+|[^\W\d_]+|/", spaced.lower())
+
+
+def _links_by_content(folder: Path, sequences: _Sequences, fit: Fit | None) -> Iterator[tuple[int, int]]:
+    firsts = [pairs[0] for pairs in sequences.values()]
+    looks = np.stack([appearance(folder / pair.image1) for pair, _ in firsts])
+    yield from enumerate(np.argmax(looks @ looks.T + np.eye(len(looks)) >= MIN_CORRELATION, axis=1).tolist())
+    seen: dict[bytes, int] = {}
+    for number, (_, flow) in enumerate(firsts):
+        with suppress(DamagedFile, OSError):
+            if fit and flow:
+                other = seen.setdefault(file_digest(folder / flow), number)
+                if other != number and flow_varies(*fit.units.read(folder / flow)):
+                    yield other, number
+
+
+def _shared_folder(names: Sequence[str]) -> str:
+    """Return the folder names that the first frames of all these sequences have in common."""
+    columns = zip(*(name.split("/")[:-1] for name in names), strict=False)
+    return "/".join(column[0] for column in columns if len(set(column)) == 1)

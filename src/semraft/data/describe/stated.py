@@ -1,0 +1,69 @@
+"""What the user states about a folder, so that `semraft data describe` does not have to guess it."""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Literal
+
+from semraft.config.data import IdTable
+from semraft.data.describe.names import series_name
+from semraft.data.files.channels import Channels
+from semraft.data.files.flow_units import FlowUnits
+
+Role = Literal["frames", "flow", "labels", "instances", "occlusion", "valid", "invalid", "ignore"]
+"""What a file is used for. Each role has an option of the same name."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Stated:
+    """The options of `semraft data describe`."""
+
+    patterns: Mapping[Role, Sequence[str]] = field(default_factory=dict)
+    """Role -> folders, glob patterns or series names such as `flow/#.flo` that select its files."""
+    label_table: IdTable | None = None
+    label_channel: str = ""
+    instance_channels: Channels = ()
+    units: FlowUnits | None = None
+    bits: int | None = None
+
+    def has(self, role: Role) -> bool:
+        """Return whether the files of a role are stated. No other file gets such a role."""
+        return bool(self.patterns.get(role))
+
+    def roles_of(self, folder: Path, paths: Sequence[Path]) -> dict[Path, tuple[Role, ...]]:
+        """Return the stated roles of each file that a pattern selects. `ignore` overrides all other roles.
+
+        Raises:
+            ValueError: If a pattern selects no file, or a file gets two roles that exclude each other.
+        """
+        roles: dict[Path, tuple[Role, ...]] = {}
+        for role, patterns in self.patterns.items():
+            selected = {path for pattern in patterns for path in _select(folder, paths, role, pattern)}
+            for path in selected:
+                roles[path] = (*roles.get(path, ()), role)
+        for path, stated in sorted(roles.items()):
+            if "ignore" in stated:
+                roles[path] = ("ignore",)
+            elif len(stated) > 1 and set(stated) != {"labels", "instances"}:
+                raise ValueError(f"--{stated[0]} and --{stated[1]} both select {path}: a file has one role")
+        return roles
+
+
+def _select(folder: Path, paths: Sequence[Path], role: Role, pattern: str) -> list[Path]:
+    """Return the files that match a pattern, which is relative to the folder or to the working directory."""
+    for text in (os.path.normpath(pattern), os.path.relpath(pattern or ".", folder)):
+        if found := [path for path in paths if _matches(path, text)]:
+            return found
+    example = f", such as {series_name(paths[0])}" if paths else ""
+    raise ValueError(
+        f"--{role} {pattern}: no file in {folder} matches; expected a subfolder or a pattern{example}"
+    )
+
+
+def _matches(path: Path, pattern: str) -> bool:
+    name = path.as_posix()
+    if pattern in (name, series_name(path)) or name.startswith(f"{pattern}/"):
+        return True
+    return fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}/*")
