@@ -1,4 +1,4 @@
-"""FlyingChairs: 22 872 pairs of 512x384, chairs moving before photographs; no labels, no sequences."""
+"""FlyingChairs: 22,872 pairs at 512x384 of chairs that move in front of photographs, without labels."""
 
 from pathlib import Path
 
@@ -7,27 +7,33 @@ from semraft.sample import DamagedFile, FlowDataset, Pair
 from semraft.storage.records import read_text
 
 SPLIT_FILES = ("FlyingChairs_train_val.txt", "chairs_split.txt")
-"""Line n is 1 if pair n is for training, 2 if for validation. The second name is that of RAFT's copy."""
+"""The official name of the split file and RAFT's name for it.
+
+Line n holds 1 if pair n is for training, and 2 if it is for validation.
+"""
 
 
 def index(root: Path, split: str) -> FlowDataset:
-    """FlyingChairs: 22 872 pairs of chairs before photographs.
+    """FlyingChairs: 22,872 pairs of chairs in front of photographs.
 
-    The split file has the split of each pair. Ids are `00001`, and each pair is a scene of its own. Root is
-    FlyingChairs_release or the folder that holds it; the split file lies in either, or beside the pairs. Of a
-    partial download, the pairs there are.
+    Pair ids have the form `00001`, and each pair is a scene. A partial download gives the pairs that it has.
+
+    Args:
+        root: FlyingChairs_release, or the folder that holds it. The split file may be in either folder, or
+            next to the pairs.
+        split: `train` or `val`, as assigned by the split file.
 
     Raises:
-        ValueError: No data folder, no split file, or one with fewer lines than pairs.
-        DamagedFile: A split file with anything but 1 and 2.
+        ValueError: If the data folder or the split file is missing, or the split file is too short.
+        DamagedFile: If the split file holds anything other than 1 and 2.
     """
     folder = find_folder("flying-chairs", root / "FlyingChairs_release" / "data", root / "data")
     split_files = (place / name for place in (root, folder.parent, folder) for name in SPLIT_FILES)
     split_file = next(filter(Path.is_file, split_files), None)
     if split_file is None:
         raise ValueError(
-            f"flying-chairs: no {SPLIT_FILES[0]} in {root}. It lists the pairs for training and is "
-            "offered beside the archive on the data set's page: put it there."
+            f"flying-chairs: no {SPLIT_FILES[0]} in {root}. This file assigns the pairs to the splits: "
+            "download it from the dataset's page and put it there."
         )
     parts = read_text(split_file).split()
     if strange := sorted(set(parts) - {"1", "2"}):
@@ -37,7 +43,7 @@ def index(root: Path, split: str) -> FlowDataset:
     if max(numbers, default=0) > len(parts):
         raise ValueError(
             f"flying-chairs: {folder} has pair {max(numbers):05d}, but the split file has {len(parts)} lines "
-            "(the release's own has 22 872)"
+            "(the official file has 22,872)"
         )
     pairs = []
     for name in (f"{number:05d}" for number in sorted(numbers)):

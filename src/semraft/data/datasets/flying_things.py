@@ -1,4 +1,4 @@
-"""FlyingThings3D: objects flying at random; 960x540, ten frames a sequence, flow both ways in time."""
+"""FlyingThings3D: randomly flying objects at 960x540, in ten-frame sequences with flow in both directions."""
 
 from itertools import product
 from pathlib import Path
@@ -7,7 +7,7 @@ from semraft.data.datasets.pairs import find_folder, frame_numbers, make_dataset
 from semraft.sample import FlowDataset, Pair
 
 STEPS = {"future": 1, "past": -1}
-"""Direction of time -> from frame i to frame i + step."""
+"""The offset from the first to the second frame, for each direction in time."""
 SUBSET_FOLDER = "FlyingThings3D_subset"
 """The folder that the archives of the FlowNet 2.0 subset unpack to."""
 
@@ -19,18 +19,19 @@ def index(
     cameras: tuple[str, ...] = ("left",),
     directions: tuple[str, ...] = ("future", "past"),
 ) -> FlowDataset:
-    """FlyingThings3D: rendered objects flying at random, flow into future and past.
+    """FlyingThings3D: rendered objects that fly at random, with forward and backward flow.
 
-    Subsets A, B and C of TRAIN or TEST; by default what RAFT is trained on: both renderings, left camera. Ids
-    are `clean/A/0000/left/future/0006`. A rendering that is not there is left out. A sequence's last frame
-    (for `past`, its first) has a flow file but no partner: that is no pair and no problem.
+    The dataset consists of subsets A, B and C of TRAIN or TEST, with PNG or WebP frames. The defaults select
+    what RAFT is trained on: both renderings and the left camera. A rendering that is not unpacked is skipped.
+    Pair ids have the form `clean/A/0000/left/future/0006`. The last frame of a sequence (for `past`, the
+    first) has a flow file but no second frame, and is skipped.
 
     Raises:
-        ValueError: No optical_flow there, or neither rendering; the subset's layout.
+        ValueError: If optical_flow or both renderings are missing, or `root` holds the FlowNet 2.0 subset.
     """
     subsets = (root,) if (root / "optical_flow").is_dir() else (root, root / SUBSET_FOLDER)
     if any((folder / "train" / "flow").is_dir() for folder in subsets):
-        raise ValueError(f"flying-things: {root} holds the subset: its data set is flying-things-subset")
+        raise ValueError(f"flying-things: {root} holds the subset: use the dataset flying-things-subset")
     part = {"train": "TRAIN", "val": "TEST"}[split]
     flow_folder = find_folder("flying-things", root / "optical_flow" / part)
     images = {rendering: _image_folder(root, rendering, part) for rendering in renderings}

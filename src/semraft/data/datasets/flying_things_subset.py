@@ -1,7 +1,8 @@
-"""The subset of FlyingThings3D that FlowNet 2.0 was trained on; 960x540, 21 818 frames a camera for training.
+"""The subset of FlyingThings3D that FlowNet 2.0 was trained on: 21,818 frames per camera at 960x540.
 
-Folders and names are those of mmflow's guide (github.com/open-mmlab/mmflow, docs/en/data_prepare); that a
-missing flow file ends a sequence is from ptlflow (github.com/hmorimitsu/ptlflow, ptlflow/data/datasets.py).
+The folders and names follow mmflow's guide (github.com/open-mmlab/mmflow, docs/en/data_prepare). As in
+ptlflow (github.com/hmorimitsu/ptlflow, ptlflow/data/datasets.py), a missing flow file marks the end of a
+sequence.
 """
 
 from itertools import product
@@ -20,15 +21,15 @@ def index(
     cameras: tuple[str, ...] = ("left",),
     directions: tuple[str, ...] = ("future", "past"),
 ) -> FlowDataset:
-    """FlyingThings3D's subset of FlowNet 2.0 (`train/image_clean/left/0000000.png`), with occlusion.
+    """FlyingThings3D's FlowNet 2.0 subset (`train/image_clean/left/0000000.png`), with occlusion masks.
 
-    Root is the folder that holds train/ and val/. Ids are `clean/left/future/0000006`. Frames are numbered
-    through all sequences, and a frame without a partner in its own has no flow file: flow files alone say
-    which pairs there are. A rendering that is not there is left out; occlusion masks are required where their
-    folder is.
+    `root` is FlyingThings3D_subset or the folder that holds it. Pair ids have the form
+    `clean/left/future/0000006`. The frame numbers run through all sequences, so the flow files define the
+    pairs: the last frame of a sequence has none. A rendering that is not unpacked is skipped. Occlusion masks
+    are required if their folder exists.
 
     Raises:
-        ValueError: No flow folder there, or neither rendering.
+        ValueError: If the flow folder or both renderings are missing.
     """
     folder = pairs.find_folder(
         "flying-things-subset", root / split / "flow", root / SUBSET_FOLDER / split / "flow"
@@ -42,7 +43,7 @@ def index(
         )
         for camera, direction in product(("left", "right"), STEPS)
     }
-    # Frames are of one sequence where flow leads from one to the next or back.
+    # Two adjacent frames belong to one sequence if a flow file links them in either direction.
     linked = {frame + min(STEPS[direction], 0) for (_, direction), found in frames.items() for frame in found}
     first_frame: dict[int, int] = {}
     for frame in sorted(linked):

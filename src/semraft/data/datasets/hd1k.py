@@ -1,7 +1,7 @@
-"""HD1K: about 1050 real pairs of 36 drives; 2560x1080, sparse flow of the street, none on moving objects.
+"""HD1K: about 1050 real pairs from 36 drives at 2560x1080, with sparse flow of the static scene.
 
-Folders and encoding as the devkit of the Robust Vision Challenge reads them: the files are KITTI's in all but
-their names (github.com/ozendelait/rvc_devkit, flow/benchmark_hd1k.py).
+The folders and the encoding follow the Robust Vision Challenge devkit (github.com/ozendelait/rvc_devkit,
+flow/benchmark_hd1k.py). Apart from their names, the files have the same format as KITTI's.
 """
 
 import re
@@ -15,14 +15,14 @@ from semraft.sample import FlowDataset, Pair
 
 
 def index(root: Path, split: str) -> FlowDataset:
-    """HD1K: real drives at 2560x1080, sparse flow of what stands still.
+    """HD1K: real drives at 2560x1080, with sparse flow of the static scene.
 
-    `train` and `val` are both all pairs with truth; `hd1k_challenge` has none and is not read. Root is the
-    folder that holds hd1k_input/ and hd1k_flow_gt/. Ids are `000000_0010`; a drive is a scene. A drive's last
-    frame has a flow file but no partner: that is no pair and no problem.
+    `root` holds hd1k_input/ and hd1k_flow_gt/. Both `train` and `val` are all pairs with ground truth, so
+    `hd1k_challenge` is not read. Pair ids have the form `000000_0010`, and each drive is a scene. The last
+    frame of a drive has a flow file but no second frame, and is skipped.
 
     Raises:
-        ValueError: No hd1k_flow_gt/flow_occ or no hd1k_input/image_2 there.
+        ValueError: If hd1k_flow_gt/flow_occ or hd1k_input/image_2 is missing.
     """
     flows = find_folder("hd1k", root / "hd1k_flow_gt" / "flow_occ")
     images = find_folder("hd1k", root / "hd1k_input" / "image_2")
@@ -31,7 +31,7 @@ def index(root: Path, split: str) -> FlowDataset:
         if match := re.fullmatch(r"(\d{6})_(\d{4})\.png", name):
             drives[match[1]].append(int(match[2]))
     for drive, frames in drives.items():
-        # The distance between two frames that follow each other: where more are missing, no pair is formed.
+        # The smallest difference is the frame step, so that no pair spans a missing frame.
         step = min((after - before for before, after in pairwise(frames)), default=1)
         for frame in frames[:-1]:
             first = f"{drive}_{frame:04d}"

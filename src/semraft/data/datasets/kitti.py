@@ -1,7 +1,8 @@
-"""KITTI 2015 and 2012: 200 and 194 real pairs with sparse laser flow; sizes vary from pair to pair.
+"""KITTI 2015 and 2012: 200 and 194 real pairs with sparse lidar flow. The image size varies between pairs.
 
-2012 has no truth on moving objects. 2015 has dense truth on moving cars, an object map, and for frame 1 only
-labels and instances, where the semantics archive was unpacked into the same folder.
+KITTI 2012 has no ground truth on moving objects. KITTI 2015 has dense ground truth on moving cars and an
+object map. It also has labels and instances for frame 1, if the semantics archive is unpacked into the same
+folder.
 """
 
 import functools
@@ -23,25 +24,32 @@ OPTIONAL_FOLDERS = {
     "labels1": "semantic",
     "instances1": "instance",
 }
-"""Field of a sample -> its folder. Where the folder is there every pair must have its file."""
+"""The folder of each optional field. If the folder exists, every pair must have a file in it."""
 MAX_NOC_DIFFERENCE_PX = 1.0
 MAX_NOC_DIFFERING_FRAC = 0.1
-"""flow_noc belongs to another pair if more than this fraction of it differs from flow_occ by more than
-`MAX_NOC_DIFFERENCE_PX`. In KITTI 2012, intact files differ near the pixels that leave the frame."""
+"""The largest fraction of flow_noc that may differ from flow_occ by more than `MAX_NOC_DIFFERENCE_PX`.
+
+Intact files of KITTI 2012 differ slightly near the pixels that leave the frame.
+"""
 PATTERN = r"(\d{6})_10\.png"
-"""First frames. The multi-view extension puts frames 00 to 20 beside them."""
+"""The names of the first frames. The multi-view extension adds frames 00 to 20 to the same folder."""
 
 
 def index(root: Path, split: str, label_table: LabelTable = "label-ids", name: str = "kitti") -> FlowDataset:
-    """KITTI 2015: 200 real pairs, sparse flow on moving cars too, labels of the first frame.
+    """KITTI 2015: 200 real pairs with sparse flow, including moving cars, and labels for frame 1.
 
-    `train` and `val` are both all training pairs: they are what KITTI results are given on. Root is the
-    folder that holds training/, or training/ itself. Ids are `000010`; each pair is a scene. Flow is
-    flow_occ, `valid_noc` where flow_noc is valid too. A pair must have a file in each folder that is there.
-    `label_table` is the table of the ids in `semantic`.
+    Both `train` and `val` are all training pairs, because published results use all of them. Pair ids have
+    the form `000010`, and each pair is a scene. The flow is read from flow_occ, and `valid_noc` from
+    flow_noc.
+
+    Args:
+        root: The folder that holds training/, or training/ itself.
+        split: `train` or `val`.
+        label_table: The table of the ids in the `semantic` folder.
+        name: `kitti` or `kitti-2012`.
 
     Raises:
-        ValueError: No flow_occ there.
+        ValueError: If there is no flow_occ folder.
     """
     folder = pairs.find_folder(name, root / "training" / "flow_occ", root / "flow_occ").parent
     images = folder / IMAGES[name]
@@ -66,12 +74,9 @@ def index(root: Path, split: str, label_table: LabelTable = "label-ids", name: s
 
 
 def index_2012(root: Path, split: str, label_table: LabelTable = "label-ids") -> FlowDataset:
-    """KITTI 2012: 194 real pairs, sparse flow of what stands still.
+    """KITTI 2012: 194 real pairs with sparse flow of the static scene.
 
-    The colour images; otherwise as `index`.
-
-    Raises:
-        ValueError: No flow_occ there.
+    The color images are used. See `index` for the arguments and errors.
     """
     return index(root, split, label_table, name="kitti-2012")
 
@@ -86,18 +91,18 @@ def _holds_colors(folder: Path) -> bool:
 
 
 def _read(pair: Pair, choose: Choose, label_table: LabelTable) -> pairs.Fields:
-    """The window of a pair; `valid_noc` is from flow_noc, which must hold a part of flow_occ."""
+    """Read a window of a pair, and check that flow_noc is a subset of flow_occ."""
     labels = functools.partial(read_labels, table=label_table)
     readers: pairs.Readers = {"moving1": read_mask, "labels1": labels, "instances1": kitti_instances}
     arrays, part = pairs.read_frames(pair, choose, "kitti", readers)
     if path := pair.files.get("valid_noc"):
         flow, valid = read_flow(path, "kitti", part)
         if alone := int((valid & ~arrays["valid"]).sum()):
-            reason = f"{alone} pixels are valid here and not in flow_occ, of which flow_noc is a part"
-            raise DamagedFile(path, f"{reason}: files exchanged, or of another download")
+            reason = f"{alone} pixels are valid here and not in flow_occ, which must include them"
+            raise DamagedFile(path, f"{reason}: the files are swapped, or come from different downloads")
         differences_px = np.abs(flow[valid] - arrays["flow"][valid]).max(axis=-1)
         if (differences_px > MAX_NOC_DIFFERENCE_PX).sum() > MAX_NOC_DIFFERING_FRAC * len(differences_px):
             reason = f"differs from flow_occ by up to {differences_px.max():.1f} px where both are valid"
-            raise DamagedFile(path, f"{reason}: of another pair, or of another download")
+            raise DamagedFile(path, f"{reason}: it belongs to another pair or another download")
         arrays["valid_noc"] = valid
     return arrays, part

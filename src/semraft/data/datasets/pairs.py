@@ -1,7 +1,7 @@
-"""Usable pairs of a data set from folder listings, and samples from the files of a pair.
+"""Code that all datasets share: find the usable pairs in folder listings, and read a pair's files.
 
-Common to all data sets; the names of folders and files are in the module of each. An index opens no file:
-13 000 pairs take seconds.
+Each dataset's module knows the names of its folders and files. Indexing opens no file, so that 13,000 pairs
+take only seconds.
 """
 
 import dataclasses
@@ -25,17 +25,17 @@ from semraft.sample import WrongSize as WrongSize
 from semraft.storage.records import read_bytes
 
 Listing = Callable[[Path], Mapping[str, int]]
-"""Folder -> name and size in bytes of each of its files; empty where there is no folder."""
+"""A function that maps a folder to the size in bytes of each of its files. A missing folder is empty."""
 Readers = Mapping[str, Callable[..., np.ndarray]]
-"""Role of a file -> its reader, a function of path and `part`."""
+"""The reader for each role of a file. A reader takes the path and the keyword `part`."""
 Fields = tuple[dict[str, Any], FramePart]
-"""Fields of FlowSample for a window of a pair, and the part of every file that the window is."""
+"""The fields of a `FlowSample` for a window of a pair, and the part of the frame that the window covers."""
 SamplePart = tuple[FlowSample, tuple[int, int]]
-"""A window of a pair, and height and width of its frame."""
+"""A window of a pair, and the height and width of the whole frame."""
 
 
 def new_listing() -> Listing:
-    """A Listing that reads each folder once: an index asks for the same few folders thousands of times."""
+    """Return a `Listing` that reads each folder once, as an index looks up the same folders many times."""
     return functools.cache(_FileSizes)
 
 
@@ -72,30 +72,30 @@ class _FileSizes(Mapping[str, int]):
 
 
 def subfolders(folder: Path, pattern: str = ".*") -> list[Path]:
-    """The folders right inside a folder whose whole name fits the pattern, sorted by name."""
+    """Return the direct subfolders whose whole name matches a pattern, sorted by name."""
     if not folder.is_dir():
         return []
     return sorted(path for path in folder.iterdir() if re.fullmatch(pattern, path.name) and path.is_dir())
 
 
 def frame_numbers(listing: Listing, folder: Path, pattern: str) -> set[int]:
-    """The number in the pattern's group, of each file whose whole name fits (`._00010.png` does not)."""
+    """Return the number that the pattern's group captures, for each file whose whole name matches."""
     matches = (re.fullmatch(pattern, name) for name in listing(folder))
     return {int(match[1]) for match in matches if match}
 
 
 def find_folder(dataset: str, *candidates: Path) -> Path:
-    """The first of these folders that exists.
+    """Return the first of the candidate folders that exists.
 
     Raises:
-        ValueError: None of them does; one line with all of them.
+        ValueError: If none of them exists. The message lists all candidates.
     """
     for folder in candidates:
         if folder.is_dir():
             return folder
     looked_for = " or ".join(map(str, candidates))
     raise ValueError(
-        f"{dataset}: no folder {looked_for}. Give the folder that the archives were unpacked into."
+        f"{dataset}: no folder {looked_for}. Pass the folder that the archives were unpacked into."
     )
 
 
@@ -106,14 +106,20 @@ def read_frames(
     fields: Readers = MappingProxyType({}),
     bits: int | None = None,
 ) -> Fields:
-    """Reads the window of a pair that `choose` takes: both images, flow and its validity, and `fields`.
+    """Read a window of a pair: both images, the flow, its validity, and further fields.
 
-    `encoding` is that of a flow png. Of `fields`, those are read whose files the pair has. A pair without a
-    flow file has no valid pixel. `bits` is the number of bits that 16-bit frames use.
+    A pair without a flow file has no valid pixel.
+
+    Args:
+        pair: The pair.
+        choose: A function that selects the window, given the size of the frame.
+        encoding: The encoding of the flow file, if its format does not determine it.
+        fields: Readers for further fields. Each is used only if the pair has a file for it.
+        bits: The number of bits that 16-bit frames use.
 
     Raises:
-        DamagedFile: A file that does not hold what it should.
-        WrongSize: One that differs from image1 in height or width.
+        DamagedFile: If a file is corrupt or holds the wrong kind of data.
+        WrongSize: If a file differs from image 1 in height or width.
     """
     first, parts = pair.files["image1"], list[FramePart]()
 
@@ -133,7 +139,7 @@ def read_frames(
 
 
 def add_out_of_frame(arrays: dict[str, Any], part: FramePart) -> None:
-    """Calls the points that leave the frame occluded too, where there is an occlusion mask."""
+    """Mark the pixels that leave the frame as occluded, if the sample has an occlusion mask."""
     if "occluded1" in arrays:
         positions = match_positions(arrays["flow"], part.window[:2])
         arrays["occluded1"] |= ~in_frame(*positions, part.frame)
@@ -149,10 +155,19 @@ def make_dataset(
     sparse: bool = False,
     label_table: LabelTable | None = None,
 ) -> FlowDataset:
-    """The data set of the candidates whose every file is there and not empty; a Problem for each other file.
+    """Build a dataset from the candidates whose files all exist and are not empty.
 
-    A candidate's files are those that the pair must have; their roles are fields of FlowSample. `read` reads
-    a window of a pair: `read_frames`, or a function that adds to it. `label_table` is that of label files.
+    Each missing or empty file is recorded as a `Problem`.
+
+    Args:
+        name: The name of the dataset.
+        split: The name of the split.
+        candidates: The pairs with the files that they require. The roles of the files are fields of
+            `FlowSample`.
+        listing: The listing that provides the file sizes.
+        read: A function that reads a window of a pair, such as `read_frames`.
+        sparse: Whether the ground-truth flow is sparse.
+        label_table: The table of the ids or colors in the label files.
     """
     pairs, problems = [], []
     for pair in candidates:
@@ -191,5 +206,5 @@ def _read_window(
 
 
 def read_whole(read_window: Callable[[Pair, Choose], SamplePart], pair: Pair) -> FlowSample:
-    """Reads a pair by the reader of its windows."""
+    """Read a whole pair with a function that reads windows."""
     return read_window(pair, whole)[0]

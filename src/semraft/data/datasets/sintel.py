@@ -1,4 +1,4 @@
-"""MPI-Sintel: 1041 pairs of 23 scenes of an animated film; 1024x436, rendered clean and with all effects."""
+"""MPI-Sintel: 1041 pairs from 23 scenes of an animated film at 1024x436, in a clean and a final pass."""
 
 from pathlib import Path
 
@@ -10,14 +10,14 @@ MASKS = {"occluded1": "occlusions", "invalid": "invalid"}
 
 
 def index(root: Path, split: str, rendering: str = "clean") -> FlowDataset:
-    """MPI-Sintel: 1041 pairs of an animated film, rendered clean, with occlusion.
+    """MPI-Sintel: 1041 pairs of an animated film in the clean pass, with occlusion masks.
 
-    `train` and `val` are both all training pairs: it is what others are judged on. Root is the folder that
-    holds training/, or training/ itself. Ids are `alley_1/frame_0001`. Occlusion and invalid masks are
-    required where their folders are.
+    `root` is the folder that holds training/, or training/ itself. Both `train` and `val` are all training
+    pairs, because published results use all of them. Pair ids have the form `alley_1/frame_0001`. The
+    occlusion and invalid masks are required if their folders exist.
 
     Raises:
-        ValueError: No images of that rendering there.
+        ValueError: If there are no images of the requested rendering.
     """
     name = "sintel" if rendering == "clean" else f"sintel-{rendering}"
     folder = pairs.find_folder(name, root / "training" / rendering, root / rendering).parent
@@ -40,7 +40,7 @@ def index(root: Path, split: str, rendering: str = "clean") -> FlowDataset:
 
 
 def index_final(root: Path, split: str) -> FlowDataset:
-    """MPI-Sintel: the same 1041 pairs with motion blur and haze (`final`)."""
+    """MPI-Sintel: the same 1041 pairs in the final pass, with motion blur and haze."""
     return index(root, split, rendering="final")
 
 

@@ -1,8 +1,8 @@
-"""Spring: 4963 frame pairs of 37 scenes of an animated film; 1920x1080, both cameras, flow both ways in time.
+"""Spring: 4963 frame pairs from 37 scenes of an animated film at 1920x1080, in stereo and both directions.
 
-Flow is stored at twice the frames' resolution, in pixels of the frames. Folders, directions and the meaning
-of the maps are those of the benchmark's own code: dataloader.py of github.com/cv-stuttgart/spring_utils, and
-subsampling/create_evalfiles.py of github.com/cv-stuttgart/springwebsite.
+The flow is stored at twice the resolution of the frames, but in pixels of the frames. The folders, directions
+and match maps follow the benchmark's code: dataloader.py in github.com/cv-stuttgart/spring_utils, and
+subsampling/create_evalfiles.py in github.com/cv-stuttgart/springwebsite.
 """
 
 from dataclasses import replace
@@ -18,7 +18,7 @@ from semraft.data.files.pictures import read_colors
 from semraft.sample import Choose, FlowDataset, FramePart, Pair, Window, WrongSize
 
 STEPS = {"FW": 1, "BW": -1}
-"""Direction of time -> from frame i to frame i + step."""
+"""The offset from the first to the second frame, for each direction in time."""
 
 
 def index(
@@ -27,16 +27,17 @@ def index(
     cameras: tuple[str, ...] = ("left", "right"),
     directions: tuple[str, ...] = ("FW", "BW"),
 ) -> FlowDataset:
-    """Spring: an animated film at 1920x1080, flow into future and past, with occlusion.
+    """Spring: an animated film at 1920x1080, with forward and backward flow and occlusion masks.
 
-    `train` and `val` are both all pairs of train/, the only ones with truth. Root is the folder that holds
-    train/. Ids are `0001/FW_left_0001`. A camera or direction without a flow folder is left out. Match maps
-    (`maps/matchmap_flow_FW_left`) are required where their folder is.
+    `root` is the folder that holds train/ or spring/train/. Both `train` and `val` are all pairs in train/,
+    because only those have ground truth. Pair ids have the form `0001/FW_left_0001`. A camera or direction
+    without a flow folder is skipped. Match maps (`maps/matchmap_flow_FW_left`) are required if their folder
+    exists.
 
     Raises:
-        ValueError: No train folder there, or h5py is not installed.
+        ValueError: If there is no train folder, or h5py is not installed.
     """
-    hdf5()  # Here, and not in a process that loads pairs.
+    hdf5()  # Report a missing h5py here, rather than later in a loader worker.
     scenes = pairs.find_folder("spring", root / "train", root / "spring" / "train")
     listing, candidates = pairs.new_listing(), []
     for scene, camera, direction in product(pairs.subfolders(scenes, r"\d{4}"), cameras, directions):
@@ -65,18 +66,18 @@ def _read(pair: Pair, choose: Choose) -> pairs.Fields:
     frames = {role: path for role, path in pair.files.items() if role != "flow"}
     arrays, part = pairs.read_frames(replace(pair, files=frames), choose)
     arrays["flow"], arrays["valid"] = _one_of_four(pair.files["flow"], part)
-    if "occluded1" in pair.files:  # Red: covered, green: out of frame.
+    if "occluded1" in pair.files:  # Red marks covered pixels, and green marks those that leave the frame.
         arrays["occluded1"] = read_colors(pair.files["occluded1"], part)[..., :2].any(axis=-1)
     return arrays, part
 
 
 def _one_of_four(path: Path, part: FramePart) -> tuple[Float32[np.ndarray, "h w 2"], Bool[np.ndarray, "h w"]]:
-    """Flow and validity of a part of a frame, from a file with twice its height and width.
+    """Read the flow and validity for a part of a frame from a file with twice the frame's resolution.
 
-    Of the four values that the truth has for a pixel, the upper left one counts, as in the benchmark's own
-    reader; where it is unknown (NaN, which is rare), the first of the others that is known. Never a mean: at
-    a border that would be the motion of nothing. The benchmark scores the test frames otherwise, by the value
-    of the four that is nearest to the prediction.
+    The file has four values per pixel. Like the benchmark's reader, this function uses the upper left value.
+    In the rare case that it is NaN, the first finite one of the other values is used. The values are never
+    averaged, because their mean at a motion boundary belongs to neither object. The benchmark's server
+    instead scores against the value that is closest to the prediction.
     """
 
     def doubled(size: tuple[int, int]) -> Window:

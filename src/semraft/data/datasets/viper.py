@@ -1,8 +1,8 @@
-"""VIPER: rendered driving, riding and walking; 1920x1080; labels and instances of both frames.
+"""VIPER: rendered driving, riding and walking at 1920x1080, with labels and instances for both frames.
 
-The flow npz files are the list of pairs: in the usual download they exist for every tenth frame only, in the
-full one for every frame. The second frame of a pair is always frame + 1. There is neither backward flow nor
-an occlusion map.
+The flow files define the pairs. The usual download has flow for every tenth frame, and the full download for
+every frame. The second frame of a pair is always the next frame. VIPER has no backward flow and no occlusion
+masks.
 """
 
 import warnings
@@ -23,16 +23,20 @@ ARCHIVE_SEQUENCES = {"train": "00-77", "val": "00-47"}
 
 
 def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> FlowDataset:
-    """VIPER: rendered driving in a game, labels and instances of both frames.
+    """VIPER: driving rendered by a video game, with labels and instances for both frames.
 
-    Root is the folder that holds train/ and val/, or the split's own folder. Ids are `train/001_00010`:
-    sequence numbers repeat between the splits. Images are jpg or png, whichever is there. Labels and
-    instance maps are required for both frames as soon as one pair has both. If only the archive with the
-    labels of the first frames is unpacked, samples have no `labels2`, and a warning names the other archive.
-    `label_table` is the table of the ids in `cls`.
+    Pair ids have the form `train/001_00010`, because sequence numbers repeat between the splits. Images may
+    be JPEG or PNG. Labels and instance maps are required for both frames as soon as one pair has both. If
+    only the labels of the first frames are unpacked, samples have no `labels2`, and a warning names the other
+    archive.
+
+    Args:
+        root: The folder that holds train/ and val/, or the folder of the split.
+        split: `train` or `val`.
+        label_table: The table of the ids in the `cls` folder.
 
     Raises:
-        ValueError: No flow folder there, or root is the folder of another split.
+        ValueError: If there is no flow folder, or `root` is the folder of another split.
     """
     folder = pairs.find_folder("viper", root / split / "flow", root / "flow").parent
     if folder == root and root.name in {"train", "val", "test"} - {split}:

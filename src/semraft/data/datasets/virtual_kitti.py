@@ -1,6 +1,6 @@
-"""Virtual KITTI 2.0.3: five rendered scenes in ten variants; 1242x375; everything known for both frames.
+"""Virtual KITTI 2.0.3: five rendered scenes in ten variants at 1242x375, with full ground truth.
 
-Not for Virtual KITTI 1.3.1, whose files look alike and mean something else.
+This module does not read Virtual KITTI 1.3.1, whose files look similar but are encoded differently.
 """
 
 import functools
@@ -16,9 +16,12 @@ from semraft.sample import Choose, DamagedFile, FlowDataset, Pair
 from semraft.storage.records import read_text
 
 VALIDATION_SCENES = ("Scene02",)
-"""There is no official split. Scenes are held out whole: the ten variants drive the same way past the same
-houses, so a split by frame or variant would validate on what was trained on. Scene02, 233 of 2126 frames, is
-the smallest; it shows a town, a crossing and other traffic from a moving car."""
+"""The scenes held out for validation. The dataset has no official split.
+
+The ten variants of a scene follow the same route, so a split by frame or variant would leak training data.
+Scene02 is the smallest scene, with 233 of 2126 frames. It shows a town, a crossing and other traffic from a
+moving car.
+"""
 
 LABEL_TABLE: LabelTable = "virtual-kitti-colours"
 FILES = {
@@ -31,10 +34,11 @@ FILES = {
     "instances1": ("instanceSegmentation", "instancegt_{:05d}.png", 0),
     "instances2": ("instanceSegmentation", "instancegt_{:05d}.png", 1),
 }
-"""Field -> modality, file name, and which frame's file belongs to the pair (i, i + 1): i + 0 or i + 1.
+"""For each field: the modality, the file name, and the offset of its frame within the pair (i, i + 1).
 
-Forward flow of frame i leads to i + 1 and is absent for the last frame; backward flow of i leads to i - 1
-and is absent for the first."""
+The forward flow of frame i leads to frame i + 1, and the last frame has none. The backward flow of frame i
+leads to frame i - 1, and the first frame has none.
+"""
 
 READERS: pairs.Readers = {
     **dict.fromkeys(("labels1", "labels2"), functools.partial(read_labels, table=LABEL_TABLE)),
@@ -43,16 +47,20 @@ READERS: pairs.Readers = {
 
 
 def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDataset:
-    """Virtual KITTI 2: rendered driving in ten variants, everything known for both frames.
+    """Virtual KITTI 2: rendered driving in ten variants, with full ground truth for both frames.
 
-    `val` is VALIDATION_SCENES, `train` the other scenes, in all variants. Root holds Scene01, Scene02, ...,
-    or a folder for each archive (vkitti_2.0.3_rgb/Scene01, ...), or some of both. An archive that was not
-    unpacked at all is left out of the samples, unless it is rgb or forwardFlow. Camera 0 only by default:
-    camera 1 is the right eye of the same moments. Ids are `Scene01/clone/Camera_0/00000`; a scene's variants
-    are one `scene`, as they are not independent.
+    Pair ids have the form `Scene01/clone/Camera_0/00000`. All variants of a scene share one `scene`, because
+    they are not independent. Only the rgb and forwardFlow archives are required. The fields of an archive
+    that is not unpacked are omitted from the samples.
+
+    Args:
+        root: The folder that holds Scene01, Scene02 and so on, or one folder per archive
+            (vkitti_2.0.3_rgb/Scene01), or a mixture of both layouts.
+        split: `val` for `VALIDATION_SCENES`, or `train` for the other scenes. Both include all variants.
+        cameras: The cameras to use. Camera 1 is the right stereo view of the same moments.
 
     Raises:
-        ValueError: No rgb frames or no forward flow there.
+        ValueError: If there are no RGB frames or no forward flow.
     """
     found = {modality: _home(root, f"frames/{modality}", modality) for modality, _, _ in FILES.values()}
     homes = {modality: home for modality, home in found.items() if home}
@@ -61,7 +69,7 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
             raise ValueError(
                 f"virtual-kitti: found neither {root}/SceneXX/VARIANT/frames/{modality} nor "
                 f"{root}/vkitti_2.0.3_{modality}/SceneXX/VARIANT/frames/{modality}. "
-                "Give the folder that the archives were unpacked into."
+                "Pass the folder that the archives were unpacked into."
             )
     boxes = _home(root, "bbox.txt", "textgt") if "instanceSegmentation" in homes else None
     drives = {
@@ -93,7 +101,7 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
 
 
 def _home(root: Path, content: str, archive: str) -> Path | None:
-    """The folder of the SceneXX that have this content: root, the archive's own folder, or None."""
+    """Return the folder whose scenes hold `content`: the archive's folder, the root, or None."""
     homes = (root / f"vkitti_2.0.3_{archive}", root / f"vkitti_2.0.3_{archive}.tar", root)
     return next((home for home in homes if any(home.glob(f"Scene??/*/{content}"))), None)
 
@@ -107,17 +115,19 @@ def _read(pair: Pair, choose: Choose) -> pairs.Fields:
     if "moving1" in files:
         frame, camera = int(files["flow"].stem[-5:]), int(files["flow"].parent.name[-1])
         moving_tracks = read_moving_tracks(files["moving1"]).get((frame, camera), frozenset())
-        # Instances are the file's numbers, trackID + 1.
+        # The instance maps store trackID + 1.
         arrays["moving1"] = np.isin(arrays["instances1"], [track + 1 for track in moving_tracks])
     return arrays, part
 
 
 @functools.lru_cache(maxsize=64)
 def read_moving_tracks(path: Path) -> dict[tuple[int, int], frozenset[int]]:
-    """(frame, camera) -> trackIDs that move, from a bbox.txt; one file serves a drive's hundreds of pairs.
+    """Read the ids of the moving tracks for each (frame, camera) from a bbox.txt file.
+
+    The result is cached, because all pairs of a drive share one file.
 
     Raises:
-        DamagedFile: It lacks a column, or a row that is not numbers and True or False.
+        DamagedFile: If a column is missing, or a value can't be parsed.
     """
     header, *rows = read_text(path).splitlines() or [""]
     columns = header.split()
