@@ -23,6 +23,7 @@ from semraft.data import DATASETS
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.studies.study import load_study
+from tests.e2e.test_ray import cluster  # noqa: F401
 from tests.helpers import PATIENCE_S
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -77,7 +78,7 @@ ARCHITECTURES = {"mynet": Net}
 '''
 TRAIN = (
     f"train world-semantic-v1 {SHORT} --model.arch mynet --loss.terms semantic-v1:0.5 length:0.1,scale=2 "
-    "zero-forcing:0.1 --optim.steps 4 --optim.ema 0.9 --health-every 2 --plugin mine.py"
+    "zero-forcing:0.1 --optim.steps 4 --optim.ema 0.9 --health-every 2 --log-every 2 --plugin mine.py"
 )
 
 
@@ -329,3 +330,15 @@ def test_two_processes_train_a_network_with_unused_parameters(call):
     command = [*torchrun, "-m", "semraft", *shlex.split(f"{TRAIN} --output run")]
     subprocess.run(command, check=True, timeout=PATIENCE_S)
     assert torch.load("run/checkpoints/last.pt")["step"] == 4
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore")  # Ray leaves files open.
+def test_the_parts_of_a_study_file_reach_its_runs_on_ray(call, cluster):  # noqa: F811
+    Path("study.py").write_text((EXAMPLES / "edge_loss.py").read_text().replace("(0, 1, 2)", "(0,)"))
+    options = (
+        f"{SHORT} --optim.steps 2 --model.arch mynet --plugin mine.py --only edge --ray {cluster.address}"
+    )
+    command = [sys.executable, "-m", "semraft", "study", "run", "study.py", *shlex.split(options)]
+    subprocess.run(command, check=True, timeout=PATIENCE_S)
+    assert "edge_loss" in Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text()
