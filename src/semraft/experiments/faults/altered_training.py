@@ -39,9 +39,7 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
             "--altered grey-labels creates invalid classes: use a run that does not learn classes"
         )
     if fault.kind == "half-overflow" and config.model.arch not in ("auto", *ARCHITECTURES):
-        raise ValueError(
-            f"--altered half-overflow needs RAFT's correlations, which {config.model.arch} lacks"
-        )
+        raise ValueError(f"--altered half-overflow needs a RAFT, but the network is {config.model.arch}")
     if fault.step > config.optim.steps:
         print(
             f"! the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
