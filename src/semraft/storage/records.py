@@ -53,10 +53,11 @@ def read_bytes(path: Path) -> bytes:
     return content
 
 
-def read_text(path: Path) -> str:
-    """Read a UTF-8 text file. Raise `DamagedFile` if it has another encoding."""
+def read_text(path: Path, newline: str | None = None) -> str:
+    """Read a UTF-8 text file, with `newline` as in `open`. Raise `DamagedFile` for another encoding."""
     try:
-        return path.read_text(encoding="utf-8")
+        with path.open(encoding="utf-8", newline=newline) as file:
+            return file.read()
     except UnicodeDecodeError as error:
         raise DamagedFile(path, f"is not UTF-8 text: {error.reason} at byte {error.start}") from error
 
@@ -91,7 +92,7 @@ def lines_of(path: Path, content: bytes, shape: type) -> Lines:
 def read_table(path: Path) -> list[dict[str, str]]:
     """Read a CSV file as one dictionary per row. The column names must be unique and the rows equally
     long."""
-    text = read_text(path)
+    text = read_text(path, newline="")
     rows = csv.reader(io.StringIO(text, newline=""), strict=True)
     try:
         names, *values = [row for row in rows if row] or [[]]

@@ -5,7 +5,6 @@ waits for a job that a killed study or another machine has left running.
 """
 
 import os
-import shlex
 import shutil
 import signal
 import subprocess
@@ -22,6 +21,7 @@ from semraft.analysis.study_file import RUNS
 from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
 from semraft.runs.schema import MetricsLine
 from semraft.storage.locks import NO_LOCKS, lock_file
+from semraft.storage.quoting import shell_command
 from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS
 
@@ -172,7 +172,7 @@ def run_job(
         inherited = {name: value for name, value in os.environ.items() if launcher or name not in LAUNCHED}
         with open(job.log, "a") as log:
             # The output of a killed attempt may end without a newline, for example in a progress bar.
-            print(f"\n$ {shlex.join(command)}", file=log, flush=True)
+            print(f"\n$ {shell_command(*command)}", file=log, flush=True)
             process = subprocess.Popen(
                 [sys.executable, "-m", "semraft.studies.exit_with_parent", str(os.getpid()), *command],
                 stdin=subprocess.DEVNULL,

@@ -16,6 +16,7 @@ from semraft.distributed import StopReason
 from semraft.models.network import FlowNetwork
 from semraft.runs import directory
 from semraft.sample import FlowBatch
+from semraft.storage.quoting import shell_command
 from semraft.training.monitor import gradient_stats
 from semraft.training.monitor.gradient_stats import ActivationRanges, has_statistics
 from semraft.training.monitor.step_stats import (
@@ -106,7 +107,7 @@ class Monitor:
             if cause.name not in self._named_causes:
                 self._named_causes.add(cause.name)
                 what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
-                tqdm.write(f"! {what} (semraft diagnose {self.run})", sys.stderr)
+                tqdm.write(f"! {what} ({shell_command('semraft', 'diagnose', self.run)})", sys.stderr)
                 asked = self.config.when_worse
                 if asked != "go-on" and not is_acted_on(self.config, cause):
                     why = f"its false-positive rate is unknown, or known only up to {VALIDATED_STEPS} steps"
