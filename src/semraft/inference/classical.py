@@ -1,4 +1,4 @@
-"""Classical optical flow, and its fusion with a network's."""
+"""Classical optical flow, and its fusion with the flow of a network."""
 
 from collections.abc import Sequence
 from typing import Any, Literal
@@ -11,34 +11,34 @@ from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import Flow, Image
 
 CELL_PX = 4
-"""One proposal is chosen for a square of so many pixels."""
+"""The side of the squares for which one proposal is chosen."""
 PLANES = 6
-"""Most planes that are proposed."""
+"""The largest number of planes that are proposed."""
 _GRID_PX = 8
 _PLANE_TOLERANCE_PX = 1.0
 _FEWEST_POINTS = 60
 _REACH_PX = 30.0
-"""A plane is no proposal where it is farther than this from both dense flows."""
+"""A plane is not proposed where its flow is farther than this from both dense flows."""
 _LEFT_FRAME_COST = 0.2
-"""Cost of a match outside the second frame: more than a good match, less than a bad one."""
+"""The cost of a match outside the second frame. It lies between a good and a bad match."""
 _SWITCH_COST = 0.3
 _SWITCH_PX = 3.0
-"""Neighbours whose proposals differ by this and more pay the whole cost of a switch."""
+"""Neighbors whose proposals differ by at least this much have the full cost of a switch."""
 _OTHER_COST = 0.01
-"""Additional cost of every proposal but the network's: where frames show nothing they are all alike."""
+"""The extra cost of every proposal except the network's, which breaks ties in regions without texture."""
 _SMOOTHNESS = 40.0
-"""Weight of a smooth flow against equal pixels in the variational refinement at the end."""
+"""The weight of smoothness against brightness constancy in the variational refinement."""
 
 
 def opencv_flow(
     image1: Image, image2: Image, method: Literal["dis", "farneback"] = "dis", start: Flow | None = None
 ) -> Flow:
-    """OpenCV's flow of two RGB images, in pixels, from zero or from a flow to start with.
+    """Compute the flow of two RGB images with OpenCV, in pixels, optionally from an initial flow.
 
-    `dis`: dense inverse search (Kroeger et al., ECCV 2016), preset medium. `farneback`: polynomial expansion
-    (Farneback, SCIA 2003), 5 levels of pyramid, windows of 15 px, the tutorial's values otherwise.
+    `dis` is Dense Inverse Search (Kroeger et al., ECCV 2016) with the preset medium. `farneback` is
+    polynomial expansion (Farneback, SCIA 2003) with 5 pyramid levels and 15 px windows.
     """
-    # OpenCV's annotations lack that a flow to start from may be missing.
+    # OpenCV's annotations do not allow None as the initial flow.
     first: Any = None if start is None else start.copy()
     grey1, grey2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
     if method == "dis":
@@ -61,12 +61,11 @@ def opencv_flow(
 
 
 def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -> Flow:
-    """A network's flow, replaced where another proposal matches the frames better.
+    """Replace a network's flow where another proposal matches the frames better.
 
-    The others are DIS, started from the network's flow after its `early` refinements, and the motions of the
-    largest planes that those two agree on, such as the road. Proposals are fused as in FusionFlow (Lempitsky
-    et al., CVPR 2008), with the minimiser of semi-global matching (Hirschmueller, TPAMI 2008), and refined by
-    OpenCV. All in pixels.
+    The other proposals are DIS, started from the network's `early` flow, and the motions of the largest
+    planes on which those two agree, such as the road. They are fused as in FusionFlow (Lempitsky et al., CVPR
+    2008), with semi-global matching as the minimizer (Hirschmueller, TPAMI 2008), and then refined.
     """
     height, width = flow.shape[:2]
     dense = [flow, opencv_flow(image1, image2, start=early)]
@@ -85,23 +84,27 @@ def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -
     of_cells = _choose(coarse_costs, coarse, brightness).astype(np.uint8)
     of_pixels = cv2.resize(of_cells, (width, height), interpolation=cv2.INTER_NEAREST).astype(np.intp)
     best = np.take_along_axis(proposals, of_pixels[None, ..., None], axis=0)[0]
+    return refine_variationally(image1, image2, best)
+
+
+def refine_variationally(image1: Image, image2: Image, flow: Flow, iterations: int = 5) -> Flow:
+    """Add subpixel detail to a flow with OpenCV's variational refinement (Brox et al., ECCV 2004)."""
     refinement = cv2.VariationalRefinement.create()
     refinement.setAlpha(_SMOOTHNESS)
-    return np.asarray(refinement.calc(grey1, grey2, best), np.float32)
+    refinement.setFixedPointIterations(iterations)
+    gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
+    return np.asarray(refinement.calc(gray1, gray2, flow), np.float32)
 
 
 def _length(vectors: Float32[np.ndarray, "*N 2"]) -> Float32[np.ndarray, "*N"]:
-    """The length of each vector; `np.linalg.norm` takes five times as long over an axis of two."""
+    """Return the length of each vector. `np.linalg.norm` takes five times as long over an axis of two."""
     x, y = vectors[..., 0], vectors[..., 1]
     length: Float32[np.ndarray, "*N"] = np.sqrt(x * x + y * y)
     return length
 
 
 def _plane_motions(flow: Flow, other: Flow) -> list[Flow]:
-    """Flows of homographies, each of the most points that those before it do not explain.
-
-    Points are those of a grid where two flows agree.
-    """
+    """Return the flows of homographies that are fitted in turn to the points where two flows agree."""
     height, width = flow.shape[:2]
     row, column = (axis.ravel() for axis in np.mgrid[4:height:_GRID_PX, 4:width:_GRID_PX])
     start, moved = np.stack([column, row], axis=1).astype(np.float32), flow[row, column]
@@ -110,12 +113,12 @@ def _plane_motions(flow: Flow, other: Flow) -> list[Flow]:
     x, y = np.arange(width, dtype=np.float32), np.arange(height, dtype=np.float32)[:, None]
     motions: list[Flow] = []
     while len(motions) < PLANES and len(start) >= _FEWEST_POINTS:
-        # MAGSAC (Barath et al., CVPR 2019): nearly the same planes for nearly the same flow.
+        # Unlike plain RANSAC, MAGSAC (Barath et al., CVPR 2019) finds similar planes for similar flows.
         plane, explained = cv2.findHomography(start, end, cv2.USAC_MAGSAC, _PLANE_TOLERANCE_PX)
         if plane is None or explained.sum() < _FEWEST_POINTS:
             break
         ends = [np.float32(a) * x + np.float32(b) * y + np.float32(c) for a, b, c in plane]
-        depth = np.maximum(ends[2], np.float32(0.1))  # Farther on the plane is behind the camera.
+        depth = np.maximum(ends[2], np.float32(0.1))  # Beyond this, the plane is behind the camera.
         motions.append(np.stack([ends[0] / depth - x, ends[1] / depth - y], axis=2))
         start, end = (points[explained.ravel() == 0] for points in (start, end))
     return motions
@@ -124,9 +127,9 @@ def _plane_motions(flow: Flow, other: Flow) -> list[Flow]:
 def _match_costs(
     greys: Sequence[UInt8[np.ndarray, "H W"]], flows: Float32[np.ndarray, "L H W 2"]
 ) -> Float32[np.ndarray, "L H W"]:
-    """The difference of both frames at the match of each flow, 1 at most.
+    """Return the matching cost of each flow, at most 1.
 
-    Of brightness relative to its surroundings, and of its slopes: the same in shadow and sun.
+    It compares the brightness relative to its neighborhood, and its slopes, so that shadows do not matter.
     """
     features, window = [], (15, 15)
     for grey in greys:
@@ -151,7 +154,7 @@ def _choose(
     proposals: Float32[np.ndarray, "L h w 2"],
     grey: Float32[np.ndarray, "h w"],
 ) -> Shaped[np.ndarray, "h w"]:
-    """The proposal of each cell: low costs, and few switches that change the flow, most of them at edges."""
+    """Choose a proposal for each square, with low costs and few changes of flow, preferably at edges."""
     apart = _length(proposals[:, None] - proposals)
     total = costs.copy()
     for axis in (-2, -1):
@@ -170,7 +173,7 @@ def _choose(
 def _passed_on(
     costs: Float32[np.ndarray, "n L m"], change: Float32[np.ndarray, "n-1 L L m"]
 ) -> Float32[np.ndarray, "n L m"]:
-    """Messages of semi-global matching in one direction: the least cost of the cells before each one."""
+    """Return the messages of semi-global matching in one direction: the least cost of all earlier squares."""
     added = np.zeros_like(costs)
     for index, switch in enumerate(change):
         before = costs[index] + added[index]

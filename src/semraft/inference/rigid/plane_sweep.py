@@ -1,0 +1,122 @@
+"""Semi-global matching along the epipolar lines (Yamaguchi et al., CVPR 2013)."""
+
+import cv2
+import numpy as np
+from jaxtyping import UInt32
+
+from semraft.inference.rigid.camera import MovingCamera
+from semraft.inference.rigid.links import HALF, Links, smooth_costs, to_full_grid
+from semraft.inference.rigid.matching import (
+    NEUTRAL_COST,
+    Features,
+    ImagePair,
+    Map,
+    Positions,
+    Region,
+    contrast_features,
+    feature_distance,
+    is_inside,
+    local_mean,
+    sample,
+)
+from semraft.kernels.cpu import scene_numba
+
+NEAREST = 1.6
+"""The sweep reaches this multiple of the 99th percentile of the known parallax."""
+MAX_LEVELS = 128
+"""Levels are 1 px of flow apart, unless that needs more levels than this."""
+STEP_COST, JUMP_COST = 0.5, 3.0
+"""The penalties for one level and for more between linked neighbors, in units of the matching cost."""
+PULL_COST, BELOW_ROAD_COST = 0.03, 0.2
+"""The penalties for leaving the trusted flow and for lying below the road."""
+SURFACE_PX = 3.0
+"""Two matches whose flow differs by more than this are of different surfaces."""
+MIN_PATCH = 50
+"""Smaller patches of the half grid are taken for false matches."""
+
+_CODE_SCALE = 24
+"""Features are stored in 8 bits as 128 plus this multiple of their value."""
+_UNIT = 3 * _CODE_SCALE
+"""A matching cost of 1 in the integers of the cost volume."""
+
+
+def sweep(
+    pair: ImagePair,
+    camera: MovingCamera,
+    parallax: Map,
+    px_per_unit: Map,
+    known: Region,
+    lowest: Map,
+    links: Links,
+) -> tuple[Map, Region]:
+    """Match every pixel of the half grid along its epipolar line.
+
+    Args:
+        pair: The images.
+        camera: The camera's motion.
+        parallax: The parallax of the given flow.
+        px_per_unit: The flow that one unit of parallax causes.
+        known: Where the given parallax is trusted. It sets the range of the sweep and breaks ties.
+        lowest: The least plausible parallax of each pixel.
+        links: The links of image 1.
+
+    Returns:
+        The parallax of the best match, and where that match is reliable, both on the full grid.
+    """
+    parallax, px_per_unit, known, lowest = (
+        np.ascontiguousarray(array[HALF]) for array in (parallax, px_per_unit, known, lowest)
+    )
+    camera = camera.subsampled(2)
+    levels = _choose_levels(parallax[known], px_per_unit)
+    features1, features2 = (contrast_features(gray, 1.2, 19, step_px=2) for gray in pair.grays)
+    features1 = np.ascontiguousarray(features1[HALF])
+
+    matches = np.empty((*known.shape, len(levels)), np.uint8)
+    codes = _to_codes(features1), _to_codes(features2)
+    scene_numba.sweep_costs(
+        *codes, camera.far, camera.epipole, levels, int(NEUTRAL_COST * _UNIT), _UNIT, matches
+    )
+    costs = np.empty_like(matches)
+    pull, below = known * np.float32(PULL_COST * _UNIT), np.float32(BELOW_ROAD_COST * _UNIT)
+    scene_numba.average_and_add_priors(
+        matches, levels, px_per_unit / SURFACE_PX, parallax, pull, lowest, below, costs
+    )
+    best = np.empty_like(parallax)
+    total = smooth_costs(costs, links, STEP_COST * _UNIT, STEP_COST * _UNIT, JUMP_COST * _UNIT)
+    scene_numba.best_levels(total, best)
+
+    found = levels[0] + (levels[1] - levels[0]) * best
+    ends = camera.ends(found)
+    cost = local_mean(feature_distance(features1, sample(features2, ends)), 5)
+    reliable = is_inside(ends, pair.size, margin_px=4) & (cost < NEUTRAL_COST)
+    reliable &= np.abs(_best_at_same_end(found, ends, cost, reliable) - found) * px_per_unit < SURFACE_PX
+    patches = np.where(reliable, best + 1.5, 0).astype(np.int16)
+    cv2.filterSpeckles(patches, 0, MIN_PATCH, 1)
+    return to_full_grid(found, pair.size), to_full_grid(patches > 0, pair.size)
+
+
+def _choose_levels(known_parallax: np.ndarray, px_per_unit: Map) -> np.ndarray:
+    """Return evenly spaced values of parallax. Their number is a multiple of 16, which suits SIMD."""
+    typical_px = float(np.percentile(px_per_unit[::4, ::4], 90))
+    low, high = np.percentile(known_parallax[::4], [1, 99])
+    top = max(NEAREST * float(high), 4 / typical_px)
+    # The assumed rotation is not exact, so the horizon can have a slightly negative parallax.
+    bottom = max(min(float(low), 0.0), -top) - 0.05 * top
+    count = 16 * int(np.clip(np.ceil((top - bottom) * typical_px / 16), 1, MAX_LEVELS // 16))
+    return np.linspace(bottom, top, count, dtype=np.float32)
+
+
+def _to_codes(features: Features) -> UInt32[np.ndarray, "_ _"]:
+    """Pack the three features of each pixel into one integer, so that a match needs one read from memory."""
+    quantized = cv2.convertScaleAbs(features, alpha=_CODE_SCALE, beta=128)
+    return np.asarray(cv2.cvtColor(quantized, cv2.COLOR_RGB2RGBA).view(np.uint32)[..., 0])
+
+
+def _best_at_same_end(values: Map, ends: Positions, cost: Map, use: Region) -> Map:
+    """Return the value of the best match among those that end in the same place. The others are occluded."""
+    x, y = np.rint(ends[:, use] / 2).astype(np.int32)
+    places, order = y * use.shape[1] + x, np.argsort((255 * cost[use]).astype(np.uint8), kind="stable")[::-1]
+    winners, best = np.zeros(use.size, np.float32), values.copy()
+    winners[places[order]] = values[use][order]  # The last assignment stays, and it has the lowest cost.
+    best[use] = winners[places]
+    return best

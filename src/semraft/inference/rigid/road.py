@@ -1,0 +1,50 @@
+"""The road as a plane of parallax."""
+
+import numpy as np
+from jaxtyping import Bool, Float
+
+from semraft.inference.rigid.matching import Map, Positions, Region, transform
+
+LOWER_FRAC = 0.4
+"""The road is searched in this lower part of the image."""
+MIN_ROAD_FRAC = 0.35
+"""The fraction of the usable pixels there that must lie on the road."""
+CAMBER_FRAC = 0.02
+"""A real road may differ from a plane by 1 px plus this fraction of its parallax."""
+MAX_ROLL = 0.2
+"""The largest slope of the horizon in the image."""
+_STEP_PX, _MIN_POINTS, _HYPOTHESES = 6, 50, 200
+
+
+def find_road(pixels: Positions, parallax: Map, px_per_unit: Map, use: Region) -> Map | None:
+    """Return the parallax of the road's plane at every pixel, or None if there is no road.
+
+    The road is the level plane with its horizon in the image that explains most of the lower part of the
+    image. Its parallax is negative above the horizon.
+    """
+    height, width = use.shape
+    top = round((1 - LOWER_FRAC) * height)
+    grid = np.s_[top::_STEP_PX, ::_STEP_PX]
+    x, y, values, scale = (array[grid][use[grid]] for array in (*pixels, parallax, px_per_unit))
+    if len(values) < _MIN_POINTS:
+        return None
+    points = np.c_[x, y, np.ones(len(x))]
+    triples = np.random.default_rng(0).integers(len(values), size=(_HYPOTHESES, 3))
+    planes = (np.linalg.pinv(points[triples]) @ values[triples][..., None])[..., 0]
+    planes = planes[_could_be_road(planes, width)]
+    if len(planes) == 0:
+        return None
+    plane = planes[np.minimum(np.abs(planes @ points.T - values) * scale, 1).sum(axis=1).argmin()]
+    for _ in range(5):
+        weights = scale / (1 + ((points @ plane - values) * scale) ** 2)
+        plane = np.linalg.lstsq(points * weights[:, None], values * weights, rcond=None)[0]
+    on_plane = np.abs(points @ plane - values) < 1 / scale + CAMBER_FRAC * values
+    if on_plane.mean() < MIN_ROAD_FRAC or not _could_be_road(plane[None], width)[0]:
+        return None
+    return np.asarray(transform(plane[None], pixels)[0])
+
+
+def _could_be_road(planes: Float[np.ndarray, "N 3"], width: int) -> Bool[np.ndarray, " N"]:
+    """Return True for the planes (a x + b y + c) that are level and have their horizon in the image."""
+    is_level = MAX_ROLL * planes[:, 1] > np.abs(planes[:, 0])
+    return np.asarray(is_level & (planes @ [width / 2, 0, 1] < 0))

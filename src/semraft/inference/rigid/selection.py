@@ -1,0 +1,60 @@
+"""The choice between two flows, region by region."""
+
+import cv2
+import numpy as np
+
+from semraft.inference.rigid.links import HALF, Links, smooth_costs, to_full_grid
+from semraft.inference.rigid.matching import (
+    ImagePair,
+    Map,
+    Positions,
+    Region,
+    dilate,
+    is_inside,
+    length,
+    local_mean,
+)
+
+CUT_COST, LINKED_COST = 0.6, 3.6
+"""The penalty for a change of flow between neighbors that are not linked, and that are fully linked."""
+CLEAR_MATCH_COST = 0.35
+"""A match below this cost is beyond doubt. A static pixel that such a match covers is charged no more."""
+DIFFERENT_PX = 3.0
+"""Two flows that differ by more are different motions."""
+_UNIT = 100
+
+
+def choose_regions(gain: Map, links: Links) -> Region:
+    """Return the regions in which `gain` is positive on the whole. Their borders prefer weak links."""
+    half_size = links.columns.shape[1], links.rows.shape[0]
+    half = cv2.resize(gain, half_size, interpolation=cv2.INTER_AREA) * _UNIT
+    costs = np.rint(np.dstack([half, -half]).clip(0, 255)).astype(np.uint8)
+    total = smooth_costs(costs, links, LINKED_COST * _UNIT, CUT_COST * _UNIT, LINKED_COST * _UNIT)
+    return to_full_grid(total[..., 1] < total[..., 0], gain.shape)
+
+
+def reached_in_image2(ends: Positions, region: Region, gap_px: int) -> Region:
+    """Return where pixels of `region` arrive on the half grid of image 2. Gaps up to `gap_px` are closed."""
+    use = (region & is_inside(ends, region.shape))[HALF]
+    x, y = (ends[:, ::2, ::2][:, use] / 2).astype(np.int32)
+    reached = np.zeros(use.shape, bool)
+    reached[y, x] = True
+    return ~dilate(~dilate(reached, gap_px // 2), gap_px // 2)
+
+
+def choose_non_static(
+    pair: ImagePair, static: Positions, other: Positions, margin: Map, links: Links
+) -> Region:
+    """Return the regions in which another flow matches better than the static scene by `margin`.
+
+    Background that a moving object covers in image 2 has no match at all, and a wrong flow often looks
+    better there than the right one. Its static cost is therefore limited.
+    """
+    static_cost, other_cost = pair.cost(static), pair.cost(other)
+    static_mean, other_mean = local_mean(static_cost, 7), local_mean(other_cost, 7)
+    moves = (length(other - static) > DIFFERENT_PX) & (other_mean < np.minimum(static_mean, CLEAR_MATCH_COST))
+    in_front = reached_in_image2(other, moves, 14).astype(np.uint8)
+    covered = cv2.remap(in_front, static[0] / 2, static[1] / 2, cv2.INTER_NEAREST) > 0
+    static_cost = np.where(covered & ~moves, np.minimum(static_cost, CLEAR_MATCH_COST), static_cost)
+    both_visible = is_inside(static, pair.size) & is_inside(other, pair.size)
+    return choose_regions((static_cost - other_cost) * both_visible - margin, links)
