@@ -1,0 +1,34 @@
+"""Label images for a folder of frames or a video: the work of `semraft label`."""
+
+from pathlib import Path
+
+from tqdm import tqdm
+
+from semraft.data.files.pictures import write_ids, write_image, write_palette
+from semraft.data.frames import Frames
+from semraft.data.taxonomy import PALETTE
+from semraft.inference.labeling.labeler import Labeler
+from semraft.inference.object_sources import INSTANCES_FOLDER
+from semraft.inference.output_folder import OutputFolder
+
+
+def write_labels(labeler: Labeler, frames: Frames, out: Path) -> int:
+    """Write `classes/NAME.png` and `instances/NAME.png` for each frame, and return the number of frames.
+
+    The frames of a video are written too, as `frames/NAME.png`, so that the folder can be trained on.
+
+    Raises:
+        ValueError: A file that semraft did not write would be overwritten.
+    """
+    folder, count = OutputFolder(out), 0
+    for name, image in tqdm(frames.frames, total=frames.count, unit="frame"):
+        classes_path, instances_path = (
+            folder.claim(f"{kind}/{name}.png") for kind in ("classes", INSTANCES_FOLDER)
+        )
+        labels = labeler(image)
+        write_palette(classes_path, labels.classes, PALETTE)
+        write_ids(instances_path, labels.instances)
+        if frames.frames_per_s is not None:
+            write_image(folder.claim(f"frames/{name}.png"), image)
+        count += 1
+    return count
