@@ -27,8 +27,8 @@ from semraft.data.datasets import kitti
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.evaluation.validate import PADDED_BELOW
-from semraft.inference.api import Finish
 from semraft.inference.classical import opencv_flow
+from semraft.inference.settings import Finish
 from semraft.metrics import evaluate_flow
 from semraft.sample import FlowSample
 
@@ -137,7 +137,9 @@ def main() -> None:
     parser.add_argument("weights", nargs="*")
     parser.add_argument("--data", type=Path, required=True)
     parser.add_argument("--pairs", default="")
-    parser.add_argument("--finish", choices=("as-validated", "none", "fused"), default="as-validated")
+    parser.add_argument(
+        "--finish", choices=("as-validated", "none", "fused", "rigid"), default="as-validated"
+    )
     parser.add_argument("--json", type=Path)
     options = parser.parse_args()
     torch.set_num_threads(1)

@@ -169,9 +169,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     text = page.read_text()
     shorter = tmp_path / "page.md"
     shorter.write_text(
-        text.replace(
-            "--data.root viper=/data/viper,kitti=/data/kitti --model.weights raft-things", TWO_STEPS
-        )
+        text.replace("--data.root viper=/data/viper,kitti=/data/kitti --model.weights raft-things", TWO_STEPS)
     )
     monkeypatch.chdir(tmp_path)
     kitti = ["--layout", "kitti", "--train", "1", "--val", "1", "--size", "64", "96"]

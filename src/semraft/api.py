@@ -21,10 +21,12 @@ from semraft.evaluation import evaluate as scoring
 from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.evaluation.evaluate_command import draw_seeds_of, score_network
+from semraft.evaluation.geometry import open_sample_objects, score_other_method
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.experiments.faults import altered_training
 from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.inference.api import Finish, NamedStart, load, require_one_of
+from semraft.inference.api import load
+from semraft.inference.settings import Finish, NamedStart, require_one_of
 from semraft.models.custom import as_network
 from semraft.models.weights import resolve_arch
 from semraft.plugins.loading import Plugins
@@ -209,6 +211,8 @@ def evaluate(
     precision: str = "as-validated",
     start: NamedStart = "as-validated",
     finish: Finish = "as-validated",
+    objects: PathName = "",
+    fast: bool = False,
     damaged: Literal["refuse", "skip"] = "refuse",
     plugins: Plugins = (),
     progress: bool = False,
@@ -225,6 +229,9 @@ def evaluate(
         precision: "float32", "bfloat16" or "float16". Default: the precision stored with the weights.
         start: The initial flow, as for `predict`.
         finish: The post-processing, as for `predict`.
+        objects: The objects for the finish "rigid": "dataset" for the dataset's labels, "detect", or a folder
+            of label images. By default no labels are used.
+        fast: Use the fast pipeline, as for `predict`.
         damaged: Whether a corrupt pair raises an error ("refuse") or is listed in `skipped` ("skip").
         plugins: Files or modules that define the architecture or the dataset.
         progress: Show a progress bar.
@@ -260,8 +267,11 @@ def evaluate(
         result = scoring.evaluate(predict, opened, indices, damaged=damaged, progress=progress)
         return dataclasses.replace(result, skipped=[*opened.problems, *result.skipped])
 
+    source = (
+        open_sample_objects(os.fspath(objects), opened, runtime.choose_device("auto")) if objects else None
+    )
     if isinstance(model, str) and model in BASELINES:
-        return score(baseline(model, opened, indices, damaged))
+        return score_other_method(score, baseline(model, opened, indices, damaged), finish, source)
     overlap = ""
     if isinstance(model, str | os.PathLike):
         weights = os.fspath(model)
@@ -269,5 +279,5 @@ def evaluate(
         overlap = training_overlap(weights, opened, None if root is None else Path(root))
     network = as_network(model)
     require_labels(network.conditioning, [opened])
-    result = score_network(network, score, num_updates, precision, start, finish)
+    result = score_network(network, score, num_updates, precision, start, finish, source, fast)
     return dataclasses.replace(result, training_overlap=overlap)

@@ -323,6 +323,8 @@ class Estimate:
     occluded1: Mask | None = None
     labels1: Labels | None = None
     labels2: Labels | None = None
+    moving1: Mask | None = None
+    """The pixels of frame 1 that move on their own. It is None unless the geometry refined the flow."""
 
 
 class Problem(NamedTuple):

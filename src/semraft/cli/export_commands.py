@@ -7,7 +7,9 @@ from typing import Literal
 
 from tyro.conf import Positional
 
-from semraft.cli.options import Device, NumUpdates, Weights, require_writable
+from semraft.cli.frame_options import LabelModel, MaskModel, Objects, model_or_none
+from semraft.cli.options import Device, Finish, LabelTable, NumUpdates, Weights, require_writable
+from semraft.config.label_models import DETECTOR, MASK_MODEL
 
 
 def convert(
@@ -86,6 +88,12 @@ def submit(
     start: Literal["as-validated", "zero", "previous"] = "as-validated",
     device: Device = "auto",
     partial: bool = False,
+    *,
+    finish: Finish = "as-validated",
+    objects: Objects = "",
+    label_table: LabelTable = None,
+    model: LabelModel = DETECTOR,
+    mask_model: MaskModel = MASK_MODEL,
 ) -> None:
     """Predict the flow of a benchmark's test frames and write it in the format of its server.
 
@@ -104,11 +112,20 @@ def submit(
     from semraft import inference, runtime
     from semraft.export.benchmark_files import identify_benchmark
     from semraft.export.submission import packing_command, write_submission
+    from semraft.inference.object_sources import open_object_source
 
     if out.suffix == ".zip":
         require_writable(out)
-    model = inference.load(weights or None).to(runtime.choose_device(device))
-    count = write_submission(benchmark, model, root, out, num_updates, start, partial)
+    where = runtime.choose_device(device)
+    network, source = inference.load(weights or None).to(where), None
+    if objects:
+        source = open_object_source(
+            objects, where, label_table=label_table, model=model, mask_model=model_or_none(mask_model)
+        )
+        print(f"objects: {source.description}")
+    count = write_submission(
+        benchmark, network, root, out, num_updates, start, partial, finish=finish, objects=source
+    )
     print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
     if packer := packing_command(benchmark, out):
         print(f"pack it with the benchmark's own program: {packer}")

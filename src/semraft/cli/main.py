@@ -16,6 +16,7 @@ from tyro.conf import Positional
 
 from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
 from semraft.cli.diagnose_command import diagnose
+from semraft.cli.label_command import label
 from semraft.cli.listings import print_recipes
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
@@ -111,6 +112,7 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
     "study list": study_commands.shipped,
     "evaluate": network_commands.evaluate,
     "predict": network_commands.predict,
+    "label": label,
     "weights": network_commands.weights,
     "convert": export_commands.convert,
     "export": export_commands.export,

@@ -1,8 +1,6 @@
-"""Commands of trained networks: `semraft evaluate`, `semraft predict`, `semraft weights`."""
+"""The commands `semraft evaluate`, `semraft predict` and `semraft weights`."""
 
 import sys
-from contextlib import nullcontext
-from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -10,6 +8,18 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
+from semraft.cli.frame_options import (
+    MAX_LINES,
+    Every,
+    Fast,
+    FrameRange,
+    LabelModel,
+    MaskModel,
+    Objects,
+    model_or_none,
+    print_left_out,
+    video_cut,
+)
 from semraft.cli.options import (
     DatasetName,
     Device,
@@ -21,15 +31,13 @@ from semraft.cli.options import (
     PrecisionName,
     Weights,
     print_table,
+    require_output_folder,
     require_writable,
-    require_writable_folder,
     selects_kernels,
 )
 from semraft.config import ShapesConfig, WorldConfig
+from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.runs.find import is_run
-
-MAX_LINES = 10
-"""Frames that form no pair and are named; the others are counted."""
 
 
 @selects_kernels
@@ -55,33 +63,41 @@ def evaluate(
     photographs: bool = False,
     flow: Path | None = None,
     *,
+    objects: Annotated[str, tyro.conf.arg(metavar="PATH|dataset|detect")] = "",
+    fast: Fast = False,
+    model: LabelModel = DETECTOR,
+    mask_model: MaskModel = MASK_MODEL,
     kernels: Kernels = "auto",
 ) -> None:
-    """Score checkpoints, or flow files that exist, on a data set.
+    """Score checkpoints, classical methods or existing flow files on a dataset.
 
     Args:
         checkpoints: Weights (a name, a file, or a run folder for its last checkpoint), or the baselines zero,
             constant, farneback and dis.
-        root: The data set's folder.
-        split: Which part of it.
-        pairs: Score a random draw of so many pairs, the same every time; all without it.
-        start: First flow of the refinements: that of the weights' validation; zero; or coarse, that of the
-            frames at half, a quarter ... of their size.
-        json: Write all metrics to this file; - is standard output.
-        per_sample: Write one row a pair to this .csv file.
-        damaged: A damaged pair stops the work, or is skipped, named and counted.
-        missing: A file that a pair lacks costs that pair, or stops the work.
-        held_out: Score the pairs that the data.split of a training held out: the same share, or file.
-        flow: A folder of flow files named after the first frames: .flo, .pfm, .npy, .npz, KITTI's png.
-        size: Height and width of the scenes of `world` or `shapes`, if not the data set's own.
-        photographs: Take the scenes of `world` as a camera does (data.world.photographs of a training).
+        root: The folder of the dataset.
+        split: The split to score.
+        pairs: Score a fixed random subset of this many pairs. Default: all pairs.
+        start: The initial flow. coarse starts from the flow of the frames at half their size. Default: the
+            value stored with the weights.
+        json: Write all metrics to this file, or to standard output with `-`.
+        per_sample: Write one row per pair to this CSV file.
+        damaged: What to do with a corrupt pair: `refuse` exits with an error, `skip` lists and drops it.
+        missing: What to do with a missing file: `skip` drops the pair, `refuse` exits with an error.
+        held_out: Score the pairs that a training run held out. Pass the value of its --data.split.
+        flow: A folder of flow files that are named after the first frames (.flo, .pfm, .npy, .npz or KITTI's
+            PNG). They are refined only with --finish or --objects.
+        size: Height and width of the scenes of `world` or `shapes`.
+        photographs: Render the scenes of `world` with the blur, noise and exposure of a camera.
+        objects: The objects that may move: `dataset` for the dataset's labels, a folder of class or instance
+            images, or `detect` to label the frames with a pretrained model. Implies --finish rigid. By
+            default no labels are used.
     """
     with fast_imports():
         from semraft.evaluation import evaluate_command
         from semraft.evaluation.evaluate import write_per_sample
 
     if not checkpoints and not flow:
-        raise ValueError("give a checkpoint, one of zero, constant, farneback, dis, or --flow FOLDER")
+        raise ValueError("pass a checkpoint, a baseline (zero, constant, farneback, dis), or --flow FOLDER")
     for path in (json, per_sample):
         if path not in ("", "-"):
             require_writable(Path(path), *checkpoints)
@@ -103,6 +119,10 @@ def evaluate(
         flow=flow,
         start=start,
         finish=finish,
+        objects=objects,
+        fast=fast,
+        label_model=model,
+        mask_model=model_or_none(mask_model),
         world=WorldConfig(size=size or WorldConfig().size, photographs=photographs),
         shapes=ShapesConfig(size=size or ShapesConfig().size),
     )
@@ -121,106 +141,84 @@ def predict(
     out: Path | None = None,
     weights: Weights = "",
     num_updates: NumUpdates = None,
-    formats: tuple[Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted"], ...]
+    formats: tuple[
+        Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted", "moving"], ...
+    ]
     | None = None,
     overlay: Annotated[Path | None, tyro.conf.arg(metavar="FILE.mp4")] = None,
-    frames: tuple[int, int] | None = None,
-    every: int = 1,
+    frames: FrameRange = None,
+    every: Every = 1,
     start: Literal["as-validated", "zero", "coarse", "previous"] = "as-validated",
     finish: Finish = "as-validated",
     device: Device = "auto",
     precision: PrecisionName = "as-validated",
     *,
+    objects: Objects = "",
+    fast: Fast = False,
+    label_table: LabelTable = None,
+    model: LabelModel = DETECTOR,
+    mask_model: MaskModel = MASK_MODEL,
     kernels: Kernels = "auto",
 ) -> int:
-    """Flow for two images, a folder of frames, or a video; classes of each frame with --formats labels.
+    """Predict the flow of two images, a folder of frames, or a video.
 
-    Heads have outputs of their own: NAME_labels.png, NAME_occlusion.png. Frames that form no
-    pair are named; the exit code is 1 if a frame was damaged or nothing was written.
+    Frames that form no pair are listed. The exit code is 1 if a frame is corrupt or nothing was written. A
+    network with heads also writes NAME_labels.png and NAME_occlusion.png.
 
     Args:
         inputs: Two images, one folder, or one video. In a folder the numbers in the file names give the
             order of the frames. A weights file or a run folder may come first.
-        out: The folder to write into; not needed with an overlay.
-        formats: What to write: .flo, KITTI 16-bit png, colour picture, contact sheet (frames, flow, and where
-            it can't be trusted; twice the work), labels (of both frames, by a decoder), backward flow (.flo),
-            mask of untrusted pixels. The first four of a single pair, the first three of several.
-        overlay: Of a video: write it with the flow over its frames, in one colour scale and at its frame
-            rate; .mp4, .webm or .avi.
-        frames: Of a video: numbers of the first and last frame, from 0 on.
-        every: Of a video: use every so many frames; flow leads from one used frame to the next.
-        start: First flow of the refinements: as the weights were validated; zero; coarse, that of the frames
-            at half, a quarter ... of their size, for fast motion and large frames; previous, that of the pair
-            before (RAFT's warm start).
+        out: The folder to write to. It is optional with --overlay.
+        formats: The files to write. flo and kitti: the flow. color: the flow as an image. sheet: a contact
+            sheet of the frames, objects, flow and doubtful pixels, which doubles the time. moving: a mask of
+            the objects that move on their own. backward: the backward flow. untrusted: a mask of the doubtful
+            pixels. labels: the classes from the network's decoder. Default: flo, kitti and color; for a
+            single pair also sheet.
+        overlay: For a video: write a video (.mp4, .webm or .avi) that shows the flow over the frames.
+        start: The initial flow. coarse starts from the flow of the frames at half their size, which helps
+            with fast motion. previous starts from the preceding pair (RAFT's warm start). Default: the value
+            stored with the weights.
     """
     with fast_imports():
         from semraft import inference, runtime, shipped
-        from semraft.data.frames import Cut, frame_pairs, spread_pairs
-        from semraft.inference import outputs
-        from semraft.inference.overlay import Overlay
+        from semraft.inference.predict_files import predict_files
 
-    if out is None and overlay is None:
-        raise ValueError("give --out DIR for files, or --overlay FILE.mp4 for a video")
-    if every < 1:
-        raise ValueError(f"--every is {every}: expected 1 or more")
-    if overlay is not None:
-        require_writable(overlay)
-        if any(path.exists() and overlay.exists() and overlay.samefile(path) for path in inputs):
-            raise ValueError(f"--overlay {overlay} is the video itself: give it another name")
     if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
         if weights:
-            raise ValueError(f"two weights are named, {inputs[0]} and --weights {weights}: take one out")
+            raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
         weights, inputs = str(inputs[0]), inputs[1:]
+    cut = video_cut(frames, every)
+    if overlay is not None:
+        require_writable(overlay)
+    if out is not None:
+        require_output_folder(out)
     where = runtime.choose_device(device)
     runtime.keep_freed_memory()
-    first, last = frames or (0, None)
-    cut = Cut(first, last, every)
-    found = frame_pairs(inputs, cut)
-    if overlay is not None and found.frames_per_s is None:
-        raise ValueError("--overlay is for a video: of pictures take --out DIR")
-    model = inference.load(weights or None).to(where)
-    if said := shipped.warning(weights):
-        print(f"! {said}", file=sys.stderr)
-    if model.conditioning == "truth":
-        raise ValueError(
-            f"{weights}: the network is conditioned on true labels (--model.conditioning truth), and frames "
-            "alone have none: score it with `semraft evaluate` on data that has them"
-        )
-    if formats and "labels" in formats and not {"decoder", "decoder-down"} & set(model.heads):
-        raise ValueError(
-            "--formats labels needs a network with a decoder (--model.heads decoder in training)"
-        )
-    if out is not None:
-        if not out.exists():
-            out.mkdir(parents=True)
-        require_writable_folder(out)
-    estimate = partial(
-        inference.estimate,
-        model,
-        num_updates=model.validation_updates if num_updates is None else num_updates,
-        precision=inference.precision_of(model, precision),
-        start="as-validated" if start == "previous" else start,
+    network = inference.load(weights or None).to(where)
+    if warning := shipped.warning(weights):
+        print(f"! {warning}", file=sys.stderr)
+    written, found, used_objects, video = predict_files(
+        network,
+        inputs,
+        out,
+        formats=formats,
+        overlay=overlay,
+        cut=cut,
+        num_updates=num_updates,
+        precision=precision,
+        start=start,
         finish=finish,
+        fast=fast,
+        objects=objects,
+        label_table=label_table,
+        label_model=model,
+        mask_model=model_or_none(mask_model),
     )
-    asked = formats or (("flo", "kitti", "color", "sheet") if found.count == 1 else ("flo", "kitti", "color"))
-    video = None
-    if overlay is not None and found.frames_per_s is not None:
-        scale_px = outputs.fastest_px(estimate, spread_pairs(inputs[0], cut, 5))
-        video = Overlay(overlay, found.frames_per_s, scale_px)
-    with video or nullcontext():
-        written = outputs.predict_pairs(
-            estimate, found, out, asked if out else (), video, start == "previous"
-        )
+    if used_objects:
+        print(f"objects: {used_objects}")
     if video is not None and written:
-        print(
-            f"overlay: {overlay} ({found.frames_per_s:.5g} frames/s, full colour {video.fastest_px:.1f} px)"
-        )
-    lines = found.left_out[:MAX_LINES]
-    if more := len(found.left_out) - len(lines):
-        lines.append(f"and {more} more")
-    for line in (found.gaps, *lines):
-        if line:
-            print(f"! {line}", file=sys.stderr)
+        print(f"overlay: {overlay} ({found.frames_per_s:.5g} frames/s, full color {video.fastest_px:.1f} px)")
+    print_left_out(found.left_out, [found.gaps, *found.notices])
     left_out = f", {len(found.left_out)} left out" if found.left_out else ""
     scenes = f" in {found.sequences} sequences" if found.sequences > 1 else ""
     print(

@@ -34,10 +34,11 @@ NumUpdates = Annotated[
     int | None, arg(help="Refinements; those the weights were validated with, or 24, without it.")
 ]
 Finish = Annotated[
-    Literal["as-validated", "none", "fused"],
+    Literal["as-validated", "none", "fused", "rigid"],
     arg(
-        help="After the last refinement: as the weights were validated; none: the network alone; fused: with "
-        "a classical flow where that explains the frames better."
+        help="Post-processing of the flow. rigid: refine it with the geometry of the scene and the motions "
+        "of its objects. fused: take a classical flow where that matches the frames better. none: keep the "
+        "network's flow. Default: the value stored with the weights, which is rigid for the included weights."
     ),
 ]
 Device = Annotated[str, arg(help="auto, cpu, cuda or cuda:N.")]
@@ -82,6 +83,11 @@ def require_writable(path: Path, *read: str) -> None:
     inputs = [resolve_checkpoint(Path(name)) if is_run(Path(name)) else Path(name) for name in read if name]
     if path.exists() and any(file.exists() and path.samefile(file) for file in inputs):
         raise ValueError(f"{path} is read by this command too: give the output another name")
+
+
+def require_output_folder(folder: Path) -> None:
+    """Raise a ValueError if an output folder cannot be created or written to. Nothing is created."""
+    require_writable_folder(next(path for path in (folder, *folder.absolute().parents) if path.exists()))
 
 
 def require_writable_folder(folder: Path) -> None:

@@ -87,6 +87,12 @@ class Evaluation:
     """EPE of a flow that is zero everywhere, on the same pixels, in px; NaN without ground truth."""
     photometric_errors: tuple[float, float] | None = None
     """Mean photometric error of the prediction and of zero flow. It is None if any pair has ground truth."""
+    objects: str | None = None
+    """The source of the objects that the finish `rigid` used, or None if it used no labels."""
+    fast: bool = False
+    """Whether the fast pipeline was scored, which refines a classical flow instead of the network's."""
+    unrefined: tuple[str, ...] = ()
+    """The ids of the pairs that the finish `rigid` left unchanged, because they show no rigid scene."""
 
     def to_json(self) -> dict[str, Any]:
         """Convert everything except the rows to JSON values. NaN and Inf become null; see `non_finite`."""
@@ -97,6 +103,9 @@ class Evaluation:
             "precision": self.precision,
             "num_updates": self.num_updates,
             "finish": self.finish,
+            "objects": self.objects,
+            "fast": self.fast,
+            "unrefined": list(self.unrefined),
             "unlike_validation": self.unlike_validation,
             "training_overlap": self.training_overlap,
             "metrics": json_ready(self.metrics),

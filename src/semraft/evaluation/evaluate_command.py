@@ -9,6 +9,7 @@ from typing import Literal
 from semraft import runtime
 from semraft.config import DataConfig, ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
+from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.data import open_dataset
 from semraft.data.held_out import part_of_split
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, validation_draw
@@ -16,9 +17,15 @@ from semraft.data.requirements import refuse_doubtful_table, refuse_problems, re
 from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files
+from semraft.evaluation.geometry import (
+    SampleObjects,
+    open_sample_objects,
+    score_other_method,
+    score_with_finish,
+)
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import network_predictor
-from semraft.inference.api import Finish, NamedStart, precision_of
+from semraft.inference.settings import Finish, NamedStart, resolve_settings
 from semraft.metrics import METRICS, OF_HEADS
 from semraft.models.network import FlowNetwork
 from semraft.models.weights import load_model
@@ -52,6 +59,10 @@ def score(
     finish: Finish = "as-validated",
     world: WorldConfig,
     shapes: ShapesConfig,
+    objects: str = "",
+    fast: bool = False,
+    label_model: str = DETECTOR,
+    mask_model: str | None = MASK_MODEL,
 ) -> dict[str, Evaluation]:
     """Score checkpoints, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 
@@ -75,6 +86,7 @@ def score(
     indices = range(len(dataset)) if pairs is None else validation_draw(dataset, pairs, draw_seeds[0])
     where = runtime.choose_device(device)
     runtime.keep_freed_memory()
+    source = open_sample_objects(objects, dataset, where, label_table, label_model, mask_model)
 
     def scored(predict: Predict) -> Evaluation:
         found = evaluate(predict, dataset, indices, damaged=damaged, progress=True)
@@ -84,14 +96,18 @@ def score(
     evaluations = {}
     for checkpoint in checkpoints:
         if checkpoint in BASELINES:
-            evaluations[checkpoint] = scored(baseline(checkpoint, dataset, indices, damaged))
+            evaluations[checkpoint] = score_other_method(
+                scored, baseline(checkpoint, dataset, indices, damaged), finish, source
+            )
             continue
         model = load_model(checkpoint).to(where)
         require_labels(model.conditioning, [dataset])
-        found = score_network(model, scored, num_updates, precision, start, finish)
+        found = score_network(model, scored, num_updates, precision, start, finish, source, fast)
         evaluations[checkpoint] = replace(found, training_overlap=training_overlap(checkpoint, dataset, root))
     if of_files is not None:  # The folder may have the same name as a baseline.
-        evaluations[f"{flow}/" if str(flow) in evaluations else str(flow)] = scored(of_files)
+        evaluations[f"{flow}/" if str(flow) in evaluations else str(flow)] = score_other_method(
+            scored, of_files, finish, source
+        )
     return evaluations
 
 
@@ -102,18 +118,22 @@ def score_network(
     precision: str,
     start: NamedStart,
     finish: Finish,
+    objects: SampleObjects | None = None,
+    fast: bool = False,
 ) -> Evaluation:
     """Score a network with `score_predictor`, and record the settings that "as-validated" resolved to."""
-    chosen = precision_of(model, precision)
-    updates = model.validation_updates if num_updates is None else num_updates
-    first = model.validation_start if start == "as-validated" else start
-    last = model.validation_finish if finish == "as-validated" else finish
+    settings = resolve_settings(
+        model, num_updates, precision, start, finish, fast=fast, needs_geometry="--objects" if objects else ""
+    )
+    assert isinstance(settings.start, str)
+    options = settings.num_updates, settings.precision, settings.start, settings.finish
+    predict = network_predictor(model, *options, objects=objects, fast=fast)
     return replace(
-        score_predictor(network_predictor(model, updates, chosen, first, last)),
-        precision=chosen,
-        num_updates=updates,
-        finish=last,
-        unlike_validation=unlike_validation(model, updates, chosen, first, last),
+        score_with_finish(score_predictor, predict, settings.finish, objects),
+        precision=settings.precision,
+        num_updates=settings.num_updates,
+        fast=fast,
+        unlike_validation=unlike_validation(model, *options),
     )
 
 
@@ -173,6 +193,7 @@ def table(evaluations: dict[str, Evaluation]) -> str:
             f"! {' and '.join(fused)}: the network's flow is fused with a classical flow (DIS); "
             "--start zero --finish none scores only the network"
         )
+    lines += [_geometry_line(name, of) for name, of in evaluations.items() if of.finish == "rigid"]
     if not first.metrics["valid"]:
         lines.append("! no pair has ground-truth flow, so the flow cannot be scored")
     if published := PUBLISHED.get(first.dataset):
@@ -189,7 +210,9 @@ def table(evaluations: dict[str, Evaluation]) -> str:
             row = "".join(f"{first.metrics[f'{metric}_{stratum}']:10.4f}" for metric in ("epe", "fl", "1px"))
             lines.append(f"  {stratum:22}{row}{first.metrics[f'valid_{stratum}']:12.0f}")
         if steps := [value for name, value in first.metrics.items() if name.startswith("epe_iter_")]:
-            last = ", the last one fused" if first.finish == "fused" else ""
+            last = {"fused": ", the last one fused", "rigid": ", the last one refined"}.get(
+                first.finish or "", ""
+            )
             lines += ["", f"epe by iteration{last}: {' '.join(f'{epe:.3f}' for epe in steps)}"]
             if min(steps) < FEWER_FRAC * steps[-1]:
                 count = steps.index(min(steps)) + 1
@@ -198,6 +221,16 @@ def table(evaluations: dict[str, Evaluation]) -> str:
                     f"{min(steps):.3f} px with --num-updates {count}"
                 )
     return "\n".join(lines)
+
+
+def _geometry_line(name: str, evaluation: Evaluation) -> str:
+    """Describe how the scene's geometry refined the flow, and with which objects."""
+    start = "DIS (--fast), " if evaluation.fast else ""
+    objects = evaluation.objects or "none"
+    line = f"! {name}: {start}refined with the scene's geometry (--finish rigid); objects: {objects}"
+    if count := len(evaluation.unrefined):
+        line += f"; {count} of {len(evaluation.per_sample)} pairs show no rigid scene and are not refined"
+    return line
 
 
 def write_json(path: str, evaluations: dict[str, Evaluation]) -> None:

@@ -12,7 +12,7 @@ from jaxtyping import Float, UInt8
 from torch import Tensor, nn
 
 from semraft.export.conversion import made_pair
-from semraft.inference.api import run_model
+from semraft.inference.network import run_model
 from semraft.models.encoder import STRIDE
 from semraft.models.network import FlowNetwork
 from semraft.models.raft import RAFT

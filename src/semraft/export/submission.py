@@ -19,7 +19,10 @@ from semraft.export.benchmark_files import VIPER_LIST as VIPER_LIST
 from semraft.export.benchmark_files import Benchmark as Benchmark
 from semraft.export.benchmark_files import Wanted as Wanted
 from semraft.export.benchmark_files import wanted_files as wanted_files
-from semraft.inference.api import Start, carried_forward, predict
+from semraft.inference.api import predict
+from semraft.inference.network import carried_forward
+from semraft.inference.object_sources import ObjectSource
+from semraft.inference.settings import Finish, Start, resolve_finish
 from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import digest_of
 from semraft.sample import Flow
@@ -48,6 +51,9 @@ def write_submission(
     num_updates: int | None = None,
     start: Literal["as-validated", "zero", "previous"] = "as-validated",
     partial: bool = False,
+    *,
+    finish: Finish = "as-validated",
+    objects: ObjectSource | None = None,
 ) -> int:
     """Predict the flow of a benchmark's test frames, write the files, and return their number.
 
@@ -63,6 +69,8 @@ def write_submission(
             store none, 32 for Sintel and 24 otherwise.
         start: The initial flow. `previous` warm-starts each pair from the preceding pair of its sequence.
         partial: Whether to accept an incomplete test set, and write the files of the pairs that exist.
+        finish: The post-processing, as for `predict`.
+        objects: The source of the objects of each first frame. It implies the finish "rigid".
 
     Raises:
         ValueError: If the test set is incomplete, `out` is of the wrong kind or holds another submission,
@@ -85,7 +93,12 @@ def write_submission(
     if start == "previous" and not followed:
         raise ValueError(f"--start previous: no pair of {benchmark}'s test frames follows another")
     folder = out.with_suffix(".files") if is_kitti else out
-    _begin(folder, [benchmark, str(root.resolve()), digest_of(model.state_dict()), num_updates, start])
+    finish = resolve_finish(finish, model.validation_finish, "--objects" if objects else "")
+    call = [benchmark, str(root.resolve()), digest_of(model.state_dict()), num_updates, start]
+    # A record of release 0.1.0 names no finish. It stands for the one that the weights had there.
+    if finish != ("none" if model.validation_finish == "none" else "fused"):
+        call += [finish, objects.description if objects else None]
+    _begin(folder, call)
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
     for file, image1, image2 in tqdm(wanted, unit="pair"):
         path = folder / file
@@ -95,13 +108,16 @@ def write_submission(
         first: Start = "as-validated" if start == "previous" else start
         if start == "previous" and file in followed:
             first = carried_forward(read_flow(folder / followed[file])[0] if flow is None else flow)
+        frame1 = read_image(image1)
         flow = predict(
             model,
-            read_image(image1),
+            frame1,
             read_image(image2),
             num_updates,
             top_padding="none" if is_kitti else "half",
             start=first,
+            finish=finish,
+            objects=objects.objects_of(image1.with_suffix("").as_posix(), frame1) if objects else None,
         )
         if not np.isfinite(flow).all():
             raise ValueError(f"the flow of {image1} is NaN or infinite: these weights have diverged")

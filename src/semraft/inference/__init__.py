@@ -1,21 +1,9 @@
 """Inference: load a network, predict the flow of two images, and post-process it."""
 
-from semraft.inference.api import (
-    EARLY_UPDATES,
-    Finish,
-    FlowArray,
-    NamedStart,
-    Start,
-    TopPadding,
-    carried_forward,
-    decided,
-    estimate,
-    finished,
-    load,
-    on_device,
-    precision_of,
-    predict,
-)
+from semraft.inference.api import FlowArray, estimate, load, predict, refine_flow
+from semraft.inference.finishing import finished
+from semraft.inference.network import EARLY_UPDATES, carried_forward, run_model, to_estimate
+from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, precision_of
 
 # isort: split
 # Names of release 0.1.0, in which this package was one module that imported them.
@@ -30,6 +18,8 @@ from semraft.sample import Flow as Flow
 from semraft.sample import Image as Image
 from semraft.sample import Labels as Labels
 from semraft.sample import Prediction as Prediction
+
+decided, on_device = to_estimate, run_model
 
 __all__ = [
     "EARLY_UPDATES",
@@ -46,4 +36,5 @@ __all__ = [
     "on_device",
     "precision_of",
     "predict",
+    "refine_flow",
 ]

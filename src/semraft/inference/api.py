@@ -1,66 +1,45 @@
-"""Trained networks at work: load one, get flow for a pair of frames."""
+"""Load a network, predict the flow of two images, and refine the flow of any method."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import Any, Literal
 
-import cv2
 import numpy as np
 import torch
-from jaxtyping import Float, Float32, Shaped
 from torch import nn
-from torch.nn import functional as F
 
 from semraft import runtime
 from semraft.config import CorrelationKind, Precision
 from semraft.data.files.pictures import encode
-from semraft.inference.classical import fuse_with_classical
 from semraft.inference.conversions import (
     AnyImage,
     require_image_array,
+    to_flow_arrays,
     to_image_pairs,
-    to_initial_flows,
+    to_object_arrays,
     to_tensor_like,
 )
-from semraft.kernels.conv2d import autocast
+from semraft.inference.finishing import apply_finish, estimate_fast
+from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
+from semraft.inference.object_sources import number_objects
+from semraft.inference.rigid.refine import refine
+from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
-from semraft.models.encoder import STRIDE
-from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.models.network import FlowNetwork
 from semraft.models.raft import MIN_SIZE_PX, RAFT
 from semraft.models.weights import load_model
 from semraft.ops.color import flow_to_color
-from semraft.ops.occlusion import occlusion_mask
-from semraft.ops.warp import in_frame
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import use_plugins
-from semraft.sample import Estimate, Flow, Image, Labels, Prediction
-
-TopPadding = Literal["half", "none"]
-"""Above an image half of the padding that its height needs, or none: the Sintel and KITTI ways of RAFT."""
-
-NamedStart = Literal["as-validated", "zero", "coarse"]
-Start = NamedStart | Float32[np.ndarray, "_ _ 2"]
-"""First flow of the refinements: as the weights were validated; zero, as in RAFT; that of the frames at half
-of their size, which begins at a quarter, and so on while they are large enough; or a flow in pixels of the
-frames, at any size."""
-
-Finish = Literal["as-validated", "none", "fused"]
-"""After the last refinement: as the weights were validated; nothing; or `classical.fuse_with_classical`."""
-
-EARLY_UPDATES = 6
-"""Most refinements of frames at half of their size, and those before the classical flow starts.
-
-Both depend on small differences of a flow that hardly changes any more. So they are the same, however many
-refinements follow: on real pairs more refinements then no longer raise the error (docs/experiments.md).
-"""
+from semraft.sample import Estimate, Image
 
 
 class FlowArray(np.ndarray):
-    """A flow H W 2 in pixels that a notebook shows in the Middlebury colour code; else a plain array."""
+    """A flow (H, W, 2) in pixels. It is a plain array that a notebook displays in the Middlebury colors."""
 
     def _repr_png_(self) -> bytes | None:
-        """The picture as PNG; None for parts of a flow, such as one component."""
+        """Return the color image as PNG, or None for a part of a flow, such as one component."""
         if self.ndim != 3 or self.shape[2] != 2:
             return None
         return encode(".png", flow_to_color(np.asarray(self))[..., ::-1])
@@ -115,6 +94,9 @@ def predict(
     top_padding: TopPadding = "half",
     start: Start | torch.Tensor = "as-validated",
     finish: Finish = "as-validated",
+    *,
+    objects: np.ndarray | torch.Tensor | None = None,
+    fast: bool = False,
 ) -> Any:
     """Predict the flow from image1 to image2, in pixels.
 
@@ -127,13 +109,17 @@ def predict(
             (B, 3, H, W). The pairs of a batch are predicted one after another.
         image2: The second image, of the same size.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
-        precision: Arithmetic of the network; without it that of the weights' validation, if the device
-            computes in it at speed, else float32.
-        top_padding: "none" for KITTI, whose published figures are of frames padded below alone.
-        start: First flow of the refinements; without it that of the weights' validation. "zero"; "coarse"
-            for motion that is too fast for the weights; in a video `carried_forward` of the flow before.
-        finish: "fused" takes a classical flow where that explains the frames better, "none" the network's
-            alone; without it as the weights were validated.
+        precision: The precision of the network. Default: the one stored with the weights if the device is
+            fast in it, otherwise float32.
+        top_padding: "none" pads only below the image, as the published figures on KITTI do.
+        start: The initial flow: "zero", "coarse" for motion that is too fast for the weights, or a flow, such
+            as `carried_forward` of the preceding pair of a video. Default: the value stored with the weights.
+        finish: "rigid" refines the flow with the geometry of the scene (see `refine_flow`), "fused" takes a
+            classical flow where that matches the images better, and "none" returns the network's flow.
+            Default: the value stored with the weights, which is "rigid" for the included weights.
+        objects: The objects of image1, as for `refine_flow`. They imply the finish "rigid".
+        fast: Refine the flow of OpenCV's DIS instead of the network's. The network runs only if the scene is
+            not rigid. This implies the finish "rigid".
 
     Returns:
         A float32 array (H, W, 2). If image1 is a tensor, a tensor (2, H, W) or (B, 2, H, W) on its device.
@@ -149,245 +135,146 @@ def predict(
     """
     require_one_of("top_padding", top_padding, TopPadding)
     require_one_of("finish", finish, Finish)
+    if isinstance(start, str):
+        require_one_of("start", start, NamedStart)
     if precision is not None:
         require_one_of("precision", precision, Precision)
     network, pairs = as_network(model), to_image_pairs(image1, image2)
-    starts: Sequence[Start]
-    if isinstance(start, np.ndarray | torch.Tensor):
-        starts = to_initial_flows(start, len(pairs))
-    else:
-        require_one_of("start", start, NamedStart)
-        starts = [start] * len(pairs)
+    starts: Sequence[Start] = (
+        [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
+    )
     flows = [
         estimate(
             network,
-            first,
-            second,
-            network.validation_updates if num_updates is None else num_updates,
-            precision=precision or precision_of(network, "as-validated"),
+            *images,
+            num_updates,
+            precision=precision or "as-validated",
             keep="last",
             top_padding=top_padding,
             start=initial,
             finish=finish,
+            objects=ids,
+            fast=fast,
         ).flows[0]
-        for (first, second), initial in zip(pairs, starts, strict=True)
+        for images, initial, ids in zip(pairs, starts, to_object_arrays(objects, len(pairs)), strict=True)
     ]
     return to_tensor_like(flows, image1) if isinstance(image1, torch.Tensor) else flows[0].view(FlowArray)
 
 
-def require_one_of(option: str, value: str, kind: Any) -> None:
-    """Refuses a value that is none of a Literal's, which nothing else would notice."""
-    if value not in get_args(kind):
-        raise ValueError(f"{option} is {value!r}: expected one of {', '.join(get_args(kind))}")
+def refine_flow(
+    image1: AnyImage,
+    image2: AnyImage,
+    flow: np.ndarray | torch.Tensor,
+    objects: np.ndarray | torch.Tensor | None = None,
+) -> Any:
+    """Improve the flow of any method with the geometry of a driving scene and the motions of its objects.
 
+    The camera's motion is estimated from the flow. The static scene is matched again along its epipolar lines
+    and is completed where it is occluded or leaves the image. Each object gets an affine motion if that
+    matches better. If the scene is not rigid, the flow is returned unchanged. The work runs on the CPU.
 
-def precision_of(model: FlowNetwork, name: str) -> Precision:
-    """The precision called `name` on a network's device, as in `choose_precision`.
+    Args:
+        image1: The first image, as for `predict`.
+        image2: The second image, of the same size.
+        flow: The flow from image1 to image2 in pixels: an array (H, W, 2), or a tensor (2, H, W) or
+            (B, 2, H, W).
+        objects: An integer array (H, W) with 0 for the background and any other number for one object that
+            may move, or a bool mask, which is split into its connected parts. A batch takes a tensor
+            (B, H, W). Rough outlines are enough.
 
-    "as-validated": that of its weights' validation, or float32 where the device is slow in that.
+    Returns:
+        The refined flow in float32, of the same kind and shape as `flow`.
+
+    Raises:
+        ValueError: An argument has a wrong type or size, the flow holds NaN or Inf, or the images are smaller
+            than 64 x 64 pixels.
+
+    Example:
+        >>> sample = semraft.open_dataset("world", split="val", size=(160, 320))[0]
+        >>> flow = semraft.predict(semraft.load(), sample.image1, sample.image2, finish="none")
+        >>> semraft.refine_flow(sample.image1, sample.image2, flow, sample.instances1).shape
+        (160, 320, 2)
     """
-    device = reference_tensor(model).device
-    if name == "as-validated":
-        own = model.validation_precision
-        is_fast = (
-            device.type != "cpu" if own == "float16" else own == runtime.choose_precision("auto", device)
-        )
-        name = own if is_fast else "float32"
-    return runtime.choose_precision(name, device)
+    pairs, refined = to_image_pairs(image1, image2), []
+    flows, labels = to_flow_arrays("flow", flow, len(pairs)), to_object_arrays(objects, len(pairs))
+    for (first, second), given, ids in zip(pairs, flows, labels, strict=True):
+        _require_pair(first, second)
+        if given.shape[:2] != first.shape[:2]:
+            raise ValueError(
+                f"flow has height and width {given.shape[:2]}, but the images have {first.shape[:2]}"
+            )
+        copy = np.array(given, np.float32, order="C")
+        found = refine(first, second, copy, None if ids is None else number_objects(ids, first.shape))
+        refined.append(found.flow if found else copy)
+    if isinstance(flow, torch.Tensor):
+        return to_tensor_like(refined, flow)
+    if len(refined) > 1:
+        raise ValueError("flow: expected a tensor (B, 2, H, W) for a batch of images, got an array")
+    return refined[0].view(FlowArray)
 
 
 def estimate(
     model: nn.Module,
     image1: Image,
     image2: Image,
-    num_updates: int,
+    num_updates: int | None,
     *,
-    precision: Precision = "float32",
+    precision: Precision | Literal["as-validated"] = "float32",
     keep: Literal["all", "last"] = "all",
     top_padding: TopPadding = "half",
     backward: bool = False,
     start: Start = "as-validated",
     finish: Finish = "as-validated",
+    objects: np.ndarray | None = None,
+    fast: bool = False,
 ) -> Estimate:
-    """The flow after each refinement or after the last alone, with the heads' outputs; see `run_model`.
+    """Predict one pair of uint8 RGB arrays, and return the flow together with the other outputs.
 
-    The last flow and the backward flow go through `apply_fusion`.
+    These are the flows of all iterations (unless `keep` is "last"), the backward flow if `backward` is set,
+    the outputs of the network's heads, and the pixels that move on their own. Only the last flow and the
+    backward flow are post-processed. The other arguments are as for `predict`.
     """
-    model = as_network(model)
+    network = as_network(model)
+    settings = resolve_settings(
+        network,
+        num_updates,
+        precision,
+        start,
+        finish,
+        fast=fast,
+        needs_geometry="" if objects is None else "objects",
+    )
     image1, image2 = require_image_array("image1", image1), require_image_array("image2", image2)
-    finish = model.validation_finish if finish == "as-validated" else finish
+    ids = None if objects is None else number_objects(objects, image1.shape)
+    if settings.fast:
+        _require_pair(image1, image2)
+        if found := estimate_fast(image1, image2, ids, backward):
+            return found
     prediction = run_model(
-        model,
+        network,
         image1,
         image2,
-        num_updates,
-        precision=precision,
-        keep=EARLY_UPDATES if (keep, finish) == ("last", "fused") else keep,
+        settings.num_updates,
+        precision=settings.precision,
+        keep=EARLY_UPDATES if keep == "last" and settings.finish != "none" else keep,
         top_padding=top_padding,
         backward=backward,
-        start=start,
+        start=settings.start,
     )
     found = to_estimate(prediction)
     early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
-    found = apply_fusion(model, image1, image2, found, early, finish)
+    found = apply_finish(image1, image2, found, early, settings.finish, ids)
     return found if keep == "all" else replace(found, flows=found.flows[-1:])
 
 
-def apply_fusion(
-    model: FlowNetwork, image1: Image, image2: Image, found: Estimate, early: Flow, finish: Finish
-) -> Estimate:
-    """An estimate with its last flow, and that backward, fused with a classical one if that is asked for.
-
-    Args:
-        early: The flow after `EARLY_UPDATES` refinements, or after the last where there are fewer.
-    """
-    if (model.validation_finish if finish == "as-validated" else finish) == "none":
-        return found
-    *before, last = found.flows
-    back = found.backward_flow
-    return replace(
-        found,
-        flows=[*before, fuse_with_classical(image1, image2, last, early)],
-        backward_flow=None if back is None else fuse_with_classical(image2, image1, back, back),
-    )
-
-
-@torch.inference_mode()
-def run_model(
-    model: FlowNetwork,
-    image1: Image,
-    image2: Image,
-    num_updates: int,
-    *,
-    precision: Precision = "float32",
-    keep: Literal["all", "last"] | int = "all",
-    top_padding: TopPadding = "half",
-    backward: bool = False,
-    labels1: Labels | None = None,
-    labels2: Labels | None = None,
-    start: Start = "as-validated",
-) -> Prediction:
-    """The prediction of a pair, on the network's device.
-
-    Pads as RAFT's evaluation does, so that published figures can be met: half of the padding left and half
-    right; above half (its Sintel way), or none and all of it below (its KITTI way). With `backward` the last
-    flow from image2 to image1 too. Labels are for a network that is conditioned on the truth.
-
-    Raises:
-        ValueError: Such a network without labels.
-    """
-    parameter = reference_tensor(model)
-    height, width = image1.shape[:2]
-    padding_height, padding_width = -height % STRIDE, -width % STRIDE
-    left, top = padding_width // 2, padding_height // 2 if top_padding == "half" else 0
-
-    def padded(values: Shaped[torch.Tensor, "*B H W"]) -> Float[torch.Tensor, "*B h w"]:
-        here = values.to(parameter.device).to(parameter.dtype)
-        return F.pad(here, (left, padding_width - left, top, padding_height - top), mode="replicate")
-
-    def on_cells(flow: Float[torch.Tensor, "1 2 _ _"]) -> Float[torch.Tensor, "1 2 _ _"]:
-        """A flow in pixels of the frames, at any size, as the refinements start from it."""
-        pixels = F.interpolate(flow.to(parameter), (height, width), mode="bilinear", align_corners=False)
-        return F.avg_pool2d(padded(pixels), STRIDE) / STRIDE
-
-    first, first_back = None, None  # Zero.
-    begins = start if isinstance(start, np.ndarray) or start != "as-validated" else model.validation_start
-    half = (height + 1) // 2, (width + 1) // 2
-    if isinstance(begins, np.ndarray):  # Copied: torch takes no mirrored array, and warns of read-only ones.
-        first = on_cells(torch.from_numpy(np.array(begins, order="C")).permute(2, 0, 1)[None])
-    elif begins == "coarse" and min(half) >= MIN_SIZE_PX:
-        halves: list[Any] = [
-            cv2.resize(image, half[::-1], interpolation=cv2.INTER_AREA) for image in (image1, image2)
-        ]
-        coarse = run_model(
-            model,
-            halves[0],
-            halves[1],
-            min(num_updates, EARLY_UPDATES),
-            precision=precision,
-            keep="last",
-            top_padding=top_padding,
-            backward=backward,
-            start="coarse",
+def _require_pair(image1: np.ndarray, image2: np.ndarray) -> None:
+    """Check the sizes of two images that no network is going to check."""
+    sizes = [f"{image.shape[1]}x{image.shape[0]}" for image in (image1, image2)]
+    if sizes[0] != sizes[1]:
+        raise ValueError(
+            f"image1 is {sizes[0]} (width x height), but image2 is {sizes[1]}: they must be equal"
         )
-        growth = coarse.flow.new_tensor([width / half[1], height / half[0]]).view(1, 2, 1, 1)
-        first = on_cells(coarse.flow * growth)
-        if coarse.backward_flow is not None:
-            first_back = on_cells(coarse.backward_flow * growth)
-    images = [
-        padded(torch.from_numpy(np.ascontiguousarray(image)).permute(2, 0, 1)[None])
-        for image in (image1, image2)
-    ]
-    is_told = model.conditioning == "truth"
-    classes = [
-        padded(torch.tensor(labels)[None]).long() if is_told and labels is not None else None
-        for labels in (labels1, labels2)
-    ]
-    with evaluation_mode(model), autocast(parameter.device, precision):
-        prediction: Prediction = model(
-            *images, num_updates, flow_init=first, labels1=classes[0], labels2=classes[1], keep=keep
+    if min(image1.shape[:2]) < MIN_SIZE_PX:
+        raise ValueError(
+            f"the images are {sizes[0]}, but each side needs at least {MIN_SIZE_PX} px: enlarge them"
         )
-        if backward:
-            prediction.backward_flow = model.backward_flow(
-                images[1], prediction, num_updates, classes[0], classes[1], first_back, images[0]
-            )
-    window = (..., slice(top, top + height), slice(left, left + width))
-    others: dict[str, Any] = {
-        name: None if (values := getattr(prediction, name)) is None else values[window]
-        for name in ("backward_flow", "occlusion", "segmentation1", "segmentation2")
-    }
-    return replace(prediction, flows=[flow[window] for flow in prediction.flows], **others)
-
-
-def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
-    """The flow of the next pair of a video if everything moves on as it did: RAFT's warm start.
-
-    One value for 8 x 8 pixels, at the place that it moved to. Of several the fastest, which is the nearest to
-    the camera more often than not; where none arrived that of the nearest place.
-    """
-    from scipy import ndimage  # Its import takes half a second, and only videos need it.
-
-    if not isinstance(flow, np.ndarray) or flow.shape[2:] != (2,):
-        raise ValueError(f"flow: expected an array (H, W, 2), got {type(flow).__name__} {tuple(flow.shape)}")
-    cells = flow[STRIDE // 2 :: STRIDE, STRIDE // 2 :: STRIDE]
-    y, x = np.indices(cells.shape[:2])
-    there_x, there_y = (np.rint(at + cells[..., axis] / STRIDE) for axis, at in enumerate((x, y)))
-    arrives = in_frame(there_x, there_y)
-    if not arrives.any():
-        return np.zeros_like(cells)
-    moved = cells[arrives]
-    order = np.hypot(*moved.T).argsort()  # The last one stays.
-    place = there_y[arrives].astype(int)[order], there_x[arrives].astype(int)[order]
-    carried, is_empty = np.zeros_like(cells), np.ones(arrives.shape, bool)
-    carried[place], is_empty[place] = moved[order], False
-    nearest = ndimage.distance_transform_edt(is_empty, return_distances=False, return_indices=True)
-    return np.asarray(carried[tuple(nearest)])
-
-
-@torch.inference_mode()
-def to_estimate(prediction: Prediction) -> Estimate:
-    """The arrays of one pair's prediction, heads decided."""
-    back = prediction.backward_flow
-    labels1, labels2 = (
-        None if logits is None else logits[0].argmax(dim=0).byte().cpu().numpy()
-        for logits in (prediction.segmentation1, prediction.segmentation2)
-    )
-    occluded = None if prediction.occlusion is None else occlusion_mask(prediction.occlusion)[0].cpu().numpy()
-    return Estimate(
-        flows=[_to_array(flow) for flow in prediction.flows],
-        backward_flow=None if back is None else _to_array(back),
-        occluded1=occluded,
-        labels1=labels1,
-        labels2=labels2,
-    )
-
-
-def _to_array(flow: Float[torch.Tensor, "1 2 H W"]) -> Flow:
-    array: Flow = flow[0].permute(1, 2, 0).float().cpu().numpy()
-    return array
-
-
-# Names of release 0.1.0.
-decided = to_estimate
-finished = apply_fusion
-on_device = run_model

@@ -26,7 +26,7 @@ AnyImage = np.ndarray | Tensor | str | os.PathLike[str] | PillowImage
 """A uint8 RGB array (H, W, 3), a uint8 RGB tensor (3, H, W) or (B, 3, H, W), a path, or a Pillow image."""
 
 
-def to_image_pairs(image1: object, image2: object) -> list[tuple[Image, Image]]:
+def to_image_pairs(image1: object, image2: object) -> list[tuple[np.ndarray, np.ndarray]]:
     """Convert two images, or two batches of images, to pairs of contiguous uint8 arrays (H, W, 3).
 
     Raises:
@@ -68,24 +68,32 @@ def require_image_array(name: str, image: object) -> Image:
     return image
 
 
-def to_initial_flows(start: np.ndarray | Tensor, count: int) -> list[np.ndarray]:
-    """Convert an initial flow to one array (h, w, 2) for each of `count` image pairs.
+def to_flow_arrays(name: str, flow: np.ndarray | Tensor, count: int) -> list[np.ndarray]:
+    """Convert a flow to one array (h, w, 2) for each of `count` image pairs.
 
     Args:
-        start: An array (h, w, 2), or a tensor (2, h, w) or (B, 2, h, w).
+        name: The name of the argument, for the error message.
+        flow: An array (h, w, 2), or a tensor (2, h, w) or (B, 2, h, w).
 
     Raises:
         ValueError: The flow has another shape or is not finite.
     """
-    flows = start[None]
-    if isinstance(start, Tensor) and start.ndim in (3, 4):
-        flows = (start if start.ndim == 4 else start[None]).detach().permute(0, 2, 3, 1).float().cpu().numpy()
+    flows = flow[None] if isinstance(flow, np.ndarray | Tensor) else np.zeros(0)
+    if isinstance(flow, Tensor) and flow.ndim in (3, 4):
+        flows = (flow if flow.ndim == 4 else flow[None]).detach().permute(0, 2, 3, 1).float().cpu().numpy()
     if flows.shape[3:] != (2,) or len(flows) not in (1, count) or not np.isfinite(flows).all():
         raise ValueError(
-            "start: expected a flow without NaN or Inf, as an array (H, W, 2) or a tensor (2, H, W) or "
-            f"(B, 2, H, W), got shape {tuple(start.shape)}"
+            f"{name}: expected a flow without NaN or Inf, as an array (H, W, 2) or a tensor (2, H, W) or "
+            f"(B, 2, H, W), got shape {tuple(np.shape(flow))}"
         )
     return list(flows) * (count // len(flows))
+
+
+def to_object_arrays(objects: np.ndarray | Tensor | None, count: int) -> Sequence[np.ndarray | None]:
+    """Split objects (H, W) or (B, H, W) into one array for each of `count` image pairs."""
+    array = objects.cpu().numpy() if isinstance(objects, Tensor) else objects
+    is_batch = isinstance(objects, Tensor) and objects.ndim == 3 and len(objects) == count
+    return list(array) if is_batch and array is not None else [array] * count
 
 
 def to_tensor_like(flows: Sequence[Flow], image: Tensor) -> Tensor:

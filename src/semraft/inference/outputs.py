@@ -1,59 +1,52 @@
-"""Predictions of many pairs: run the network, check what can be checked without truth, write the files."""
+"""Prediction of many pairs: the loop, the checks that need no ground truth, and the output files."""
 
 import sys
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Literal, NamedTuple, TypedDict
+from typing import Literal, NamedTuple
 
 import cv2
 import numpy as np
 import torch
-from jaxtyping import UInt8
 from tqdm import tqdm
 
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image, write_mask, write_palette
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.taxonomy import PALETTE
-from semraft.inference.api import carried_forward
+from semraft.inference.contact_sheet import SHEET_WIDTH_PX as SHEET_WIDTH_PX
+from semraft.inference.contact_sheet import contact_sheet, untrusted
+from semraft.inference.network import carried_forward
+from semraft.inference.object_sources import ObjectSource
+from semraft.inference.output_folder import RECORD as RECORD
+from semraft.inference.output_folder import OutputFolder, written_before
+from semraft.inference.output_folder import WrittenFile as WrittenFile
 from semraft.inference.overlay import Overlay
-from semraft.ops.color import color_wheel_legend, flow_to_color
-from semraft.ops.occlusion import forward_backward, out_of_frame
+from semraft.inference.rigid.objects import ObjectIds
+from semraft.ops.color import flow_to_color
 from semraft.ops.warp import warp
 from semraft.sample import Estimate, Flow, Image, Mask
-from semraft.storage.atomic import append_line
-from semraft.storage.records import read_lines
 
-Format = Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted"]
+Format = Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted", "moving"]
 BOTH_WAYS: set[Format] = {"sheet", "backward", "untrusted"}
-"""Formats for which the flow from frame 2 to frame 1 is computed too."""
-SHEET_WIDTH_PX = 960
-"""Width of one of the four pictures of a contact sheet; narrower frames are not enlarged."""
+"""The formats that need the flow from frame 2 to frame 1 too."""
 UNDONE_RESIDUAL = 1.05
-"""An earlier refinement is called better if the last one's residual is at least so many times its own..."""
+"""An earlier iteration is reported as better only if the last one's residual is larger by this factor."""
 UNDONE_PX = 0.5
-"""...and the flow has changed by so much since, in pixels, in the mean."""
-RECORD = ".semraft-predict.jsonl"
-"""File in an output folder with the names of all files that predictions have written there, a line each."""
+"""An earlier iteration is reported as better only if the flow has since changed by this much on average."""
 _BLUR_PX = 15
-"""Side of the neighbourhood whose mean grey is taken away before frames are compared: exposure may change."""
-
-
-class WrittenFile(TypedDict):
-    """A line of RECORD: a file's name in the output folder."""
-
-    file: str
+"""The side of the neighborhood whose mean gray level is removed, because the exposure may change."""
 
 
 class Undone(NamedTuple):
-    """Refinements that made a flow worse: the one that explained frame 2 best, and both residuals."""
+    """An iteration whose flow matches frame 2 better than the last flow does."""
 
     best: int
-    """Number of the refinement, from 1."""
+    """The number of the iteration, from 1."""
     best_residual: float
-    """Mean absolute difference of frame 1 and frame 2 along the flow, in grey levels."""
+    """The mean absolute difference of frame 1 and frame 2 along the flow, in gray levels."""
     last_residual: float
 
 
@@ -64,68 +57,89 @@ def predict_pairs(
     formats: Sequence[Format],
     overlay: Overlay | None,
     follows: bool,
+    *,
+    objects: ObjectSource | None = None,
+    expects_geometry: bool = False,
 ) -> int:
-    """Predicts every pair, writes its files and its frame of the overlay, and returns the number of pairs.
+    """Predict every pair, write its files and its frame of the overlay, and return the number of pairs.
 
-    The first pair, and every pair with a contact sheet, is checked: a warning names late refinements that
-    undo earlier ones.
+    For the first pair, and for every pair with a contact sheet, a warning reports late iterations that make
+    the flow worse.
 
     Args:
-        predict: `inference.estimate` of a network.
-        follows: Start from the flow of the pair before, carried forward, where that is of the same sequence.
+        predict: `inference.estimate` with the network and its options bound.
+        found: The pairs.
+        out: The output folder, or None to write no files.
+        formats: The files to write for each pair.
+        overlay: The video to append to, if any.
+        follows: Start each pair from the flow of the preceding pair of its sequence.
+        objects: The source of each pair's objects.
+        expects_geometry: Add a notice to `found` about the pairs that the geometry did not refine.
     """
-    written, own = 0, set[str]() if out is None else written_before(out)
+    written, own, unrefined = 0, set[str]() if out is None else written_before(out), []
     before: tuple[Image, Flow] | None = None
     for written, pair in enumerate(tqdm(found.pairs, total=found.count, unit="pair"), start=1):
         is_checked = written == 1 or "sheet" in formats
-        run = predict
+        run, ids = predict, None
         if follows and before is not None and pair.image1 is before[0]:
-            run = partial(predict, start=carried_forward(before[1]))
+            run = partial(run, start=carried_forward(before[1]))
+        if objects is not None:
+            ids = objects.objects_of(pair.name, pair.image1)
+            run = partial(run, objects=ids)
         keep, backward = "all" if is_checked else "last", bool(BOTH_WAYS & set(formats))
         estimated = run(pair.image1, pair.image2, keep=keep, backward=backward)
         flow = estimated.flows[-1]
         before = pair.image2, flow
-        if is_checked and (undone := undone_refinements(pair, estimated.flows)):
-            tqdm.write(
-                f"! {pair.name}: refinement {undone.best} explains frame 2 better than refinement "
-                f"{len(estimated.flows)} ({undone.best_residual:.1f} against {undone.last_residual:.1f} grey "
-                f"levels off): these weights may run away here, try --num-updates {undone.best}",
-                file=sys.stderr,
-            )
+        if estimated.moving1 is None:
+            unrefined.append(pair.name)
+            # Refined flow is not checked: in occlusions the right flow matches worse than a wrong one.
+            if is_checked and (undone := undone_refinements(pair, estimated.flows)):
+                tqdm.write(
+                    f"! {pair.name}: iteration {undone.best} matches frame 2 better than iteration "
+                    f"{len(estimated.flows)} (error {undone.best_residual:.1f} against "
+                    f"{undone.last_residual:.1f} gray levels): try --num-updates {undone.best}",
+                    file=sys.stderr,
+                )
         if out is not None:
-            write_prediction(out, pair, estimated, formats, own)
+            write_prediction(out, pair, estimated, formats, own, ids)
         if overlay is not None:
             overlay.write(pair.image1, flow)
+    if expects_geometry and unrefined:
+        no_masks = ", and they have no _moving.png" if "moving" in formats else ""
+        found.notices.append(
+            f"{len(unrefined)} of {written} pairs show no rigid scene (the first is {unrefined[0]}): their "
+            f"flow is not refined by the geometry{no_masks}"
+        )
     return written
 
 
 def fastest_px(predict: Callable[..., Estimate], pairs: Iterable[FramePair]) -> float:
-    """A speed for the full colour of all pairs: the 99th percentile of the flow of some, 1 px at least."""
+    """Return the speed for the full color: the 99th percentile of these pairs' flow, at least 1 px."""
     flows = [predict(pair.image1, pair.image2, keep="last").flows[-1] for pair in pairs]
-    if not flows:  # A video of one frame.
+    if not flows:  # The video has only one frame.
         return 1.0
     speeds_px = np.hypot(*np.moveaxis(np.stack(flows), -1, 0))
     return max(float(np.percentile(speeds_px, 99)), 1.0)
 
 
 def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
-    """The refinement after which the flow got clearly worse, judged by frame 2; None where there is none.
+    """Return the iteration after which the flow became clearly worse, or None if there is none.
 
-    Of every refinement the residual is the mean absolute difference of frame 1 and frame 2 warped along the
-    flow, each less its local mean. It is compared where both flows stay inside frame 2.
+    The residual of an iteration is the mean absolute difference of frame 1 and the warped frame 2, each minus
+    its local mean. Two iterations are compared where both flows stay inside frame 2.
     """
     greys = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype("f4") for image in (pair.image1, pair.image2)]
     contrast1, contrast2 = (grey - cv2.blur(grey, (_BLUR_PX, _BLUR_PX)) for grey in greys)
 
     def compared(flow: Flow) -> tuple[np.ndarray, Mask]:
-        """The difference of each pixel, and where the flow stays inside frame 2."""
+        """Return the difference at each pixel, and where the flow stays inside frame 2."""
         warped, seen = warp(torch.from_numpy(contrast2)[None, None], _as_tensor(flow))
         return np.abs(contrast1 - warped[0, 0].numpy()), seen[0].numpy()
 
     last_difference, last_seen = compared(flows[-1])
     best: Undone | None = None
     for number, flow in enumerate(flows[:-1], start=1):
-        if 2 * np.abs(flow - flows[-1]).mean() < UNDONE_PX:  # Of both components together.
+        if 2 * np.abs(flow - flows[-1]).mean() < UNDONE_PX:  # The sum of both components.
             continue
         difference, seen = compared(flow)
         both = seen & last_seen
@@ -141,44 +155,28 @@ def _as_tensor(flow: Flow) -> torch.Tensor:
     return torch.from_numpy(np.ascontiguousarray(flow)).permute(2, 0, 1)[None]
 
 
-def untrusted(flow: Flow, backward: Flow) -> Mask:
-    """True where a flow can't be trusted: it leaves the frame, or the backward flow does not lead back."""
-    forward, back = _as_tensor(flow), _as_tensor(backward)
-    mask: Mask = (forward_backward(forward, back) | out_of_frame(forward))[0].numpy()
-    return mask
-
-
-def written_before(out: Path) -> set[str]:
-    """Names of the files in a folder that predictions have written there."""
-    return {line["file"] for line in read_lines(out / RECORD, WrittenFile).records}
-
-
 def write_prediction(
-    out: Path, pair: FramePair, found: Estimate, formats: Sequence[Format], own: set[str]
+    out: Path,
+    pair: FramePair,
+    found: Estimate,
+    formats: Sequence[Format],
+    own: set[str],
+    objects: ObjectIds | None = None,
 ) -> None:
-    """Writes the last flow as `flo` (NAME.flo), `kitti` (NAME_kitti.png) and `color` (NAME_flow.png).
+    """Write the files of one pair.
 
-    `backward` (NAME_backward.flo) is the flow from frame 2 to frame 1, `untrusted` (NAME_untrusted.png) the
-    mask of `untrusted`, 255 where it is set. `sheet` (NAME_sheet.png) shows the frames, the flow and where
-    it can't be trusted. Heads: the classes of frame 1 (NAME_labels.png, ids with a palette) and, with
-    `labels`, of frame 2 by its own name; occluded pixels (NAME_occlusion.png, 255 where occluded).
+    The formats are `flo` (NAME.flo), `kitti` (NAME_kitti.png), `color` (NAME_flow.png), `backward`
+    (NAME_backward.flo), `sheet` (NAME_sheet.png), and the masks `untrusted` (NAME_untrusted.png) and `moving`
+    (NAME_moving.png). A network with heads also writes NAME_labels.png and NAME_occlusion.png, and with
+    `labels` the classes of frame 2 under that frame's name.
 
-    `own` names the files that may be written over, those of earlier predictions (`written_before`); a
-    ValueError for any other that is there.
+    Raises:
+        ValueError: A file exists and is not among `own`, the names from `written_before`.
     """
-    flow = found.flows[-1]
+    flow, folder = found.flows[-1], OutputFolder(out, own)
 
     def at(ending: str, name: str = pair.name) -> Path:
-        """The path of an output; refuses a file that no prediction wrote: the user's own."""
-        file = f"{name}{ending}"
-        path = out / file
-        if file not in own:
-            if path.exists():
-                raise ValueError(f"{path} is there and not written by semraft predict: take another --out")
-            path.parent.mkdir(parents=True, exist_ok=True)
-            own.add(file)
-            append_line(out / RECORD, WrittenFile(file=file))
-        return path
+        return folder.claim(f"{name}{ending}")
 
     if "flo" in formats:
         write_flow(at(".flo"), flow)
@@ -195,7 +193,9 @@ def write_prediction(
         if "untrusted" in formats:
             write_mask(at("_untrusted.png"), doubtful)
         if "sheet" in formats:
-            write_image(at("_sheet.png"), contact_sheet(pair, flow, doubtful))
+            write_image(at("_sheet.png"), contact_sheet(pair, flow, doubtful, objects, found.moving1))
+    if "moving" in formats and found.moving1 is not None:
+        write_mask(at("_moving.png"), found.moving1)
     if found.labels1 is not None:
         write_palette(at("_labels.png"), found.labels1, PALETTE)
     if "labels" in formats and found.labels2 is not None:
@@ -203,28 +203,3 @@ def write_prediction(
         write_palette(at("_labels.png", pair.name2), found.labels2, PALETTE)
     if found.occluded1 is not None:
         write_mask(at("_occlusion.png"), found.occluded1)
-
-
-def contact_sheet(pair: FramePair, flow: Flow, doubtful: Mask) -> UInt8[np.ndarray, "S T 3"]:
-    """Four captioned pictures: frame 1, frame 2, the flow in colours, frame 1 with doubtful pixels red."""
-    fastest_px = max(float(np.percentile(np.hypot(flow[..., 0], flow[..., 1]), 99.5)), 1.0)
-    marked = pair.image1.copy()
-    marked[doubtful] = marked[doubtful] // 3 + np.array([150, 0, 0], np.uint8)
-    height, width = flow.shape[:2]
-    if width > SHEET_WIDTH_PX:
-        height, width = round(height * SHEET_WIDTH_PX / width), SHEET_WIDTH_PX
-    tiles = []
-    for caption, picture in {
-        "frame 1": pair.image1,
-        "frame 2": pair.image2,
-        f"flow, full colour = {fastest_px:.1f} px": flow_to_color(flow, max_px=fastest_px),
-        f"red: not to be trusted ({100 * doubtful.mean():.0f} % of the pixels)": marked,
-    }.items():
-        bar = np.full((24, width, 3), 255, np.uint8)
-        cv2.putText(bar, caption, (6, 17), cv2.FONT_HERSHEY_SIMPLEX, 0.5, (0, 0, 0), 1, cv2.LINE_AA)
-        # Of its own size a picture stays as it is.
-        tiles.append(np.vstack([bar, cv2.resize(picture, (width, height), interpolation=cv2.INTER_AREA)]))
-    side = min(height, width) // 5
-    tiles[2][-side:, -side:] = color_wheel_legend(side)
-    sheet: UInt8[np.ndarray, "S T 3"] = np.vstack([np.hstack(tiles[:2]), np.hstack(tiles[2:])])
-    return sheet

@@ -37,7 +37,7 @@ class FlowNetwork(nn.Module):
         self.validation_updates, self.validation_precision = 24, "float32"  # As in the RAFT paper.
         self.has_validation_updates = False
         self.validation_start: Literal["zero", "coarse"] = "zero"
-        self.validation_finish: Literal["none", "fused"] = "none"
+        self.validation_finish: Literal["none", "fused", "rigid"] = "none"
 
     def backward_flow(
         self,

@@ -221,7 +221,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
         model.has_validation_updates = "validation_updates" in tensors
         model.validation_precision = tensors.get("precision", model.validation_precision)
         model.validation_start = tensors.get("start", "zero")
-        model.validation_finish = "fused" if tensors.get("finish") == "fused" else "none"
+        model.validation_finish = tensors["finish"] if tensors.get("finish") in ("fused", "rigid") else "none"
     return model
 
 

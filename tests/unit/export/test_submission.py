@@ -16,7 +16,7 @@ from semraft.config import ModelConfig
 from semraft.data.files.pictures import read_image
 from semraft.export import benchmark_files, submission
 from semraft.export.submission import wanted_files
-from semraft.inference.api import carried_forward
+from semraft.inference.network import carried_forward
 from semraft.models.weights import build_model
 
 pytestmark = pytest.mark.filterwarnings("default:.*not the complete test set")

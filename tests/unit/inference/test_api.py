@@ -13,7 +13,7 @@ import torch
 import semraft
 from semraft.config import ModelConfig
 from semraft.export.conversion import convert_weights
-from semraft.inference import api
+from semraft.inference import api, network
 from semraft.inference.classical import fuse_with_classical
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
@@ -52,7 +52,7 @@ def test_padding_is_undone_where_it_was_added(
         cv2.copyMakeBorder(image, top, 2 - top, 1, 2, cv2.BORDER_REPLICATE) for image in (image1, image2)
     ]
     whole = api.estimate(model, padded[0], padded[1], 2).flows[-1]
-    flow = api.to_estimate(api.run_model(model, image1, image2, 2, top_padding=top_padding)).flows[-1]
+    flow = network.to_estimate(network.run_model(model, image1, image2, 2, top_padding=top_padding)).flows[-1]
     np.testing.assert_allclose(flow, whole[top : top + 70, 1:94], atol=1e-5)
 
 
@@ -203,13 +203,13 @@ def test_flow_is_carried_forward_to_where_it_leads() -> None:
     it left has that of the nearest. Red when: x and y are exchanged, or flow stays at its place."""
     flow = np.zeros((96, 128, 2), np.float32)
     flow[32:64, 32:64] = 16, 0
-    carried = api.carried_forward(flow)
+    carried = network.carried_forward(flow)
     assert carried.shape == (12, 16, 2)
     np.testing.assert_array_equal(carried[4:8, 6:10], np.broadcast_to(np.float32([16, 0]), (4, 4, 2)))
     assert (carried[:4] == 0).all()
     assert (carried[4:8, :4] == 0).all()
     gone = np.full_like(flow, 500)
-    assert (api.carried_forward(gone) == 0).all()
+    assert (network.carried_forward(gone) == 0).all()
 
 
 def test_shipped_weights_predict_as_they_were_validated(tmp_path: Path, rng: np.random.Generator) -> None:
@@ -219,9 +219,9 @@ def test_shipped_weights_predict_as_they_were_validated(tmp_path: Path, rng: np.
     coarse, zero = (semraft.predict(model, *images, 1, start=start) for start in ("coarse", "zero"))
     assert np.array_equal(semraft.predict(model, *images, 1), coarse)
     assert not np.array_equal(coarse, zero)
-    assert np.array_equal(semraft.predict(model, *images, 1, finish="fused"), coarse)
+    assert np.array_equal(semraft.predict(model, *images, 1, finish="rigid"), coarse)
     convert_weights(semraft.load("small"), tmp_path / "own.pt", "semraft")
-    assert as_validated(semraft.load(tmp_path / "own.pt")) == ("coarse", "fused")
+    assert as_validated(semraft.load(tmp_path / "own.pt")) == ("coarse", "rigid")
     convert_weights(semraft.load("small"), tmp_path / "public.pth", "princeton")
     assert as_validated(semraft.load(tmp_path / "public.pth")) == ("zero", "none")
     assert as_validated(build_model(ModelConfig(arch="small", weights="small"), 0)) == ("zero", "none")

@@ -17,7 +17,7 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, read_mask, write_image
 from semraft.data.frames import FramePair
 from semraft.data.world.driving_scene import scene
-from semraft.inference.api import carried_forward, estimate
+from semraft.inference import carried_forward, estimate
 from semraft.inference.outputs import (
     contact_sheet,
     undone_refinements,
@@ -78,7 +78,7 @@ def test_files_of_the_user_are_not_written_over(tmp_path: Path) -> None:
         write_prediction(tmp_path, pair, found, ("flo",), written_before(tmp_path))
         assert read_flow(tmp_path / "a.flo")[0].min() == motion
     (tmp_path / "a_kitti.png").write_bytes(b"truth")
-    with pytest.raises(ValueError, match=r"a_kitti\.png is there and not written by semraft predict"):
+    with pytest.raises(ValueError, match=r"a_kitti\.png exists"):
         write_prediction(tmp_path, pair, found, ("kitti",), written_before(tmp_path))
     assert (tmp_path / "a_kitti.png").read_bytes() == b"truth"
 
@@ -132,7 +132,10 @@ def test_the_sheet_marks_doubtful_pixels(rng: np.random.Generator) -> None:
     sheet = contact_sheet(pair, flow, doubtful)
     marked = sheet[24 + 72 + 24 :, 96:]
     assert (marked[doubtful] != pair.image1[doubtful]).any(-1).all()
-    np.testing.assert_array_equal(marked[~doubtful], pair.image1[~doubtful])
+    np.testing.assert_array_equal(marked[:, :91][~doubtful[:, :91]], pair.image1[:, :91][~doubtful[:, :91]])
+    redness = marked[..., 0].astype(int) - marked[..., 2]
+    assert (redness[doubtful] > 0).all()
+    assert (redness[:, 91:] < 0).all(), "pixels that leave the frame are blue"
     np.testing.assert_array_equal(sheet[24 : 24 + 72, :96], pair.image1)
 
 

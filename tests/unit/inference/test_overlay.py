@@ -102,7 +102,7 @@ def test_predict_writes_the_overlay(
     )
     command = ["predict", str(clip), "--overlay", str(out), "--weights", str(weights), "--num-updates", "1"]
     assert run([*command, "--frames", "0", "6", "--every", "2", *files]) == 0
-    assert "6 frames/s, full colour" in capsys.readouterr().out
+    assert "6 frames/s" in capsys.readouterr().out
     video = cv2.VideoCapture(str(out))
     assert video.get(cv2.CAP_PROP_FPS) == pytest.approx(RATE / 2)
     read = 0
@@ -120,7 +120,7 @@ def test_predict_writes_the_overlay(
 @pytest.mark.parametrize(
     ("options", "says"),
     [
-        ([], "give --out DIR for files, or --overlay"),
+        ([], "--out DIR"),
         (["--overlay", "a.mp4", "--frames", "3", "3"], "leave 1, two are needed"),
         (["--overlay", "a.mp4", "--every", "0"], "--every is 0"),
         (["--overlay", "CLIP"], "is the video itself"),

@@ -14,7 +14,7 @@ from semraft.data.frames.sequences import series_of, stems_without_hashes
 from semraft.sample import DamagedFile
 
 IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp", ".webp")
-OUTPUT_ENDINGS = ("_flow", "_kitti", "_labels", "_occlusion", "_sheet", "_untrusted")
+OUTPUT_ENDINGS = ("_flow", "_kitti", "_labels", "_moving", "_occlusion", "_sheet", "_untrusted")
 """Suffixes that `semraft predict` appends to the name of a pair for the images that it writes."""
 TRUTH_FOLDERS = {
     *("flow_occ", "flow_noc", "disp_occ", "disp_noc", "disp_occ_0", "disp_noc_0", "disp_occ_1", "disp_noc_1"),

@@ -1,0 +1,72 @@
+"""Options and messages of the commands that read a user's frames or take objects."""
+
+import sys
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated
+
+from tyro.conf import arg
+
+if TYPE_CHECKING:
+    from semraft.data.frames import Cut
+
+MAX_LINES = 10
+"""The number of left-out frames that are listed. The others are counted."""
+
+FrameRange = Annotated[
+    tuple[int, int] | None, arg(help="For a video: the numbers of the first and last frame, counted from 0.")
+]
+Every = Annotated[int, arg(help="For a video: use only every Nth frame.", metavar="N")]
+Objects = Annotated[
+    str,
+    arg(
+        help="The objects that may move, as a class or instance image of the first frame, "
+        "a folder of them named after the frames, or `detect` to label the frames with a pretrained model. "
+        "Implies --finish rigid. Default: none.",
+        metavar="PATH|detect",
+    ),
+]
+Fast = Annotated[
+    bool,
+    arg(
+        help="Refine OpenCV's DIS flow with the scene's geometry, and run the network only for scenes that "
+        "are not rigid. On driving scenes this is several times as fast and nearly as accurate."
+    ),
+]
+LabelModel = Annotated[
+    str,
+    arg(
+        help="The model that labels the frames: a name on Hugging Face or a folder. It may detect boxes, or "
+        "do semantic or panoptic segmentation.",
+        metavar="NAME|FOLDER",
+    ),
+]
+MaskModel = Annotated[
+    str,
+    arg(
+        help="The Segment Anything model that turns a detector's boxes into masks. With `none`, each object "
+        "fills its box, which is faster and less accurate.",
+        metavar="NAME|FOLDER|none",
+    ),
+]
+
+
+def model_or_none(name: str) -> str | None:
+    """Convert the value of `--mask-model` to the argument of `Labeler`."""
+    return None if name == "none" else name
+
+
+def video_cut(frames: tuple[int, int] | None, every: int) -> "Cut":
+    """Convert the options `--frames` and `--every`."""
+    from semraft.data.frames import Cut
+
+    if every < 1:
+        raise ValueError(f"--every is {every}: expected 1 or more")
+    first, last = frames or (0, None)
+    return Cut(first, last, every)
+
+
+def print_left_out(left_out: Sequence[str], notices: Sequence[str]) -> None:
+    """Print the notices and the first of the frames that were left out, to standard error."""
+    more = [f"and {len(left_out) - MAX_LINES} more"] if len(left_out) > MAX_LINES else []
+    for line in filter(None, [*notices, *left_out[:MAX_LINES], *more]):
+        print(f"! {line}", file=sys.stderr)

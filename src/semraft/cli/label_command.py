@@ -1,0 +1,53 @@
+"""The command `semraft label`."""
+
+from pathlib import Path
+
+from tyro.conf import Positional
+
+from semraft.cli import fast_imports
+from semraft.cli.frame_options import (
+    Every,
+    FrameRange,
+    LabelModel,
+    MaskModel,
+    model_or_none,
+    print_left_out,
+    video_cut,
+)
+from semraft.cli.options import Device, require_output_folder
+from semraft.config.label_models import DETECTOR, MASK_MODEL
+
+
+def label(
+    inputs: Positional[tuple[Path, ...]],
+    /,
+    out: Path,
+    model: LabelModel = DETECTOR,
+    mask_model: MaskModel = MASK_MODEL,
+    frames: FrameRange = None,
+    every: Every = 1,
+    device: Device = "auto",
+) -> int:
+    """Label the people and vehicles in images or a video with a pretrained model.
+
+    Writes OUT/classes/NAME.png and OUT/instances/NAME.png, and for a video also OUT/frames/NAME.png.
+    `semraft predict --objects OUT`, `semraft data describe` and training read these files. The command needs
+    the extra `labels`, and downloads the models on first use.
+
+    Args:
+        inputs: Image files, one folder, or one video.
+        out: The folder to write to.
+    """
+    with fast_imports():
+        from semraft import runtime
+        from semraft.data.frames import single_frames
+        from semraft.inference.labeling.files import write_labels
+        from semraft.inference.labeling.labeler import Labeler
+
+    found = single_frames(inputs, video_cut(frames, every))
+    require_output_folder(out)
+    labeler = Labeler(model, model_or_none(mask_model), runtime.choose_device(device))
+    written = write_labels(labeler, found, out)
+    print_left_out(found.left_out, [*found.notices, labeler.notice])
+    print(f"labels: {out} ({written} of {found.count} frames, model-labelled by {labeler.description})")
+    return 1 if found.damaged or not written else 0

@@ -1,0 +1,84 @@
+"""One image that shows a prediction: the frames, the flow, the objects, and where the flow is doubtful."""
+
+import cv2
+import numpy as np
+import torch
+from jaxtyping import Integer, UInt8
+
+from semraft.data.frames import FramePair
+from semraft.ops.color import color_wheel_legend, flow_to_color
+from semraft.ops.occlusion import forward_backward, out_of_frame
+from semraft.ops.warp import in_frame, match_positions
+from semraft.sample import Flow, Image, Mask
+
+SHEET_WIDTH_PX = 960
+"""The largest width of one of the four images of a contact sheet."""
+_RED, _BLUE, _ORANGE, _CYAN = (225, 0, 0), (0, 90, 255), (255, 140, 0), (0, 255, 255)
+
+
+def untrusted(flow: Flow, backward: Flow) -> Mask:
+    """Return True where a flow leaves the frame, or where the backward flow does not lead back."""
+    forward, back = (
+        torch.from_numpy(np.ascontiguousarray(one)).permute(2, 0, 1)[None] for one in (flow, backward)
+    )
+    mask: Mask = (forward_backward(forward, back) | out_of_frame(forward))[0].numpy()
+    return mask
+
+
+def contact_sheet(
+    pair: FramePair,
+    flow: Flow,
+    doubtful: Mask,
+    objects: Integer[np.ndarray, "H W"] | None = None,
+    moving: Mask | None = None,
+) -> UInt8[np.ndarray, "S T 3"]:
+    """Draw four captioned images: frame 1 with its objects, frame 2, the flow, and the doubtful pixels.
+
+    Args:
+        pair: The frames.
+        flow: The flow.
+        doubtful: The result of `untrusted`. Pixels that leave the frame get a color of their own.
+        objects: The objects of frame 1, which are outlined.
+        moving: The pixels that move on their own, which are tinted.
+    """
+    # A higher percentile would be that of the nearest corner of the road, and leave the rest nearly white.
+    full_color_px = max(float(np.percentile(np.hypot(flow[..., 0], flow[..., 1]), 95)), 1.0)
+    leaves = ~in_frame(*match_positions(flow))
+    inconsistent = doubtful & ~leaves
+    first, first_caption = pair.image1, "frame 1"
+    if moving is not None:
+        first, first_caption = _tint(first, moving, _ORANGE), f"{first_caption}; orange: moves on its own"
+    if objects is not None:
+        outlines = (
+            cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0
+        )
+        first, first_caption = (
+            np.where(outlines[..., None], np.array(_CYAN, np.uint8), first),
+            f"{first_caption}; outlined: objects",
+        )
+    images = {
+        first_caption: first,
+        "frame 2": pair.image2,
+        f"flow, full color = {full_color_px:.1f} px": flow_to_color(flow, max_px=full_color_px),
+        f"red: doubtful ({inconsistent.mean():.0%}); blue: leaves the frame ({leaves.mean():.0%})": _tint(
+            _tint(pair.image1, inconsistent, _RED), leaves, _BLUE
+        ),
+    }
+    height, width = flow.shape[:2]
+    if width > SHEET_WIDTH_PX:
+        height, width = round(height * SHEET_WIDTH_PX / width), SHEET_WIDTH_PX
+    tiles = []
+    for caption, image in images.items():
+        bar = np.full((24, width, 3), 255, np.uint8)
+        cv2.putText(bar, caption, (6, 17), cv2.FONT_HERSHEY_SIMPLEX, 0.5, (0, 0, 0), 1, cv2.LINE_AA)
+        tiles.append(np.vstack([bar, cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA)]))
+    side = min(height, width) // 5
+    tiles[2][-side:, -side:] = color_wheel_legend(side)
+    sheet: UInt8[np.ndarray, "S T 3"] = np.vstack([np.hstack(tiles[:2]), np.hstack(tiles[2:])])
+    return sheet
+
+
+def _tint(image: Image, mask: Mask, color: tuple[int, int, int]) -> Image:
+    tinted = image.copy()
+    tinted[mask] = tinted[mask] // 3 + np.array(color, np.uint8) // 3 * 2
+    return tinted

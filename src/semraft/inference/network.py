@@ -1,0 +1,163 @@
+"""The network's part of a prediction: padding, the initial flow, and the conversion to NumPy arrays."""
+
+from dataclasses import replace
+from typing import Any, Literal
+
+import cv2
+import numpy as np
+import torch
+from jaxtyping import Float, Float32, Shaped
+from torch.nn import functional as F
+
+from semraft.config import Precision
+from semraft.inference.settings import Start, TopPadding, resolve_start
+from semraft.kernels.conv2d import autocast
+from semraft.models.encoder import STRIDE
+from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.models.raft import MIN_SIZE_PX
+from semraft.ops.occlusion import occlusion_mask
+from semraft.ops.warp import in_frame
+from semraft.sample import Estimate, Flow, Image, Labels, Prediction
+
+EARLY_UPDATES = 6
+"""The number of iterations at each coarse size, and the iteration whose flow starts the fusion's DIS.
+
+Both steps amplify small differences in a flow that has nearly converged. Fixing them at this iteration keeps
+further iterations from raising the error on real pairs.
+"""
+
+
+@torch.inference_mode()
+def run_model(
+    model: FlowNetwork,
+    image1: Image,
+    image2: Image,
+    num_updates: int,
+    *,
+    precision: Precision = "float32",
+    keep: Literal["all", "last"] | int = "all",
+    top_padding: TopPadding = "half",
+    backward: bool = False,
+    labels1: Labels | None = None,
+    labels2: Labels | None = None,
+    start: Start = "as-validated",
+) -> Prediction:
+    """Run the network on one pair, and return its prediction on the network's device.
+
+    The images are padded as in RAFT's evaluation, so that published figures can be reproduced. With
+    `backward`, the last flow from image2 to image1 is predicted too. The labels are only used by a network
+    that is conditioned on ground-truth labels.
+
+    Raises:
+        ValueError: Such a network gets no labels.
+    """
+    parameter = reference_tensor(model)
+    height, width = image1.shape[:2]
+    padding_height, padding_width = -height % STRIDE, -width % STRIDE
+    left, top = padding_width // 2, padding_height // 2 if top_padding == "half" else 0
+
+    def padded(values: Shaped[torch.Tensor, "*B H W"]) -> Float[torch.Tensor, "*B h w"]:
+        here = values.to(parameter.device).to(parameter.dtype)
+        return F.pad(here, (left, padding_width - left, top, padding_height - top), mode="replicate")
+
+    def on_cells(flow: Float[torch.Tensor, "1 2 _ _"]) -> Float[torch.Tensor, "1 2 _ _"]:
+        """Convert a flow in pixels of the images, at any resolution, to the grid of the feature maps."""
+        pixels = F.interpolate(flow.to(parameter), (height, width), mode="bilinear", align_corners=False)
+        return F.avg_pool2d(padded(pixels), STRIDE) / STRIDE
+
+    first, first_back = None, None  # Zero.
+    begins = resolve_start(model, start)
+    half = (height + 1) // 2, (width + 1) // 2
+    if isinstance(begins, np.ndarray):  # The copy is because torch rejects negative strides.
+        first = on_cells(torch.from_numpy(np.array(begins, order="C")).permute(2, 0, 1)[None])
+    elif begins == "coarse" and min(half) >= MIN_SIZE_PX:
+        halves: list[Any] = [
+            cv2.resize(image, half[::-1], interpolation=cv2.INTER_AREA) for image in (image1, image2)
+        ]
+        coarse = run_model(
+            model,
+            halves[0],
+            halves[1],
+            min(num_updates, EARLY_UPDATES),
+            precision=precision,
+            keep="last",
+            top_padding=top_padding,
+            backward=backward,
+            start="coarse",
+        )
+        growth = coarse.flow.new_tensor([width / half[1], height / half[0]]).view(1, 2, 1, 1)
+        first = on_cells(coarse.flow * growth)
+        if coarse.backward_flow is not None:
+            first_back = on_cells(coarse.backward_flow * growth)
+    images = [
+        padded(torch.from_numpy(np.ascontiguousarray(image)).permute(2, 0, 1)[None])
+        for image in (image1, image2)
+    ]
+    is_conditioned = model.conditioning == "truth"
+    classes = [
+        padded(torch.tensor(labels)[None]).long() if is_conditioned and labels is not None else None
+        for labels in (labels1, labels2)
+    ]
+    with evaluation_mode(model), autocast(parameter.device, precision):
+        prediction: Prediction = model(
+            *images, num_updates, flow_init=first, labels1=classes[0], labels2=classes[1], keep=keep
+        )
+        if backward:
+            prediction.backward_flow = model.backward_flow(
+                images[1], prediction, num_updates, classes[0], classes[1], first_back, images[0]
+            )
+    window = (..., slice(top, top + height), slice(left, left + width))
+    others: dict[str, Any] = {
+        name: None if (values := getattr(prediction, name)) is None else values[window]
+        for name in ("backward_flow", "occlusion", "segmentation1", "segmentation2")
+    }
+    return replace(prediction, flows=[flow[window] for flow in prediction.flows], **others)
+
+
+def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
+    """Extrapolate a flow to the next pair of a video, as the initial flow for it (RAFT's warm start).
+
+    The result has one value for every 8 x 8 pixels, at the place that the value moved to. If several values
+    arrive at one place, the fastest wins, because it is usually the nearest to the camera. A place that none
+    reaches takes the nearest value.
+    """
+    from scipy import ndimage  # The import takes half a second, and only videos need it.
+
+    if not isinstance(flow, np.ndarray) or flow.shape[2:] != (2,):
+        raise ValueError(f"flow: expected an array (H, W, 2), got {type(flow).__name__} {tuple(flow.shape)}")
+    cells = flow[STRIDE // 2 :: STRIDE, STRIDE // 2 :: STRIDE]
+    y, x = np.indices(cells.shape[:2])
+    there_x, there_y = (np.rint(at + cells[..., axis] / STRIDE) for axis, at in enumerate((x, y)))
+    arrives = in_frame(there_x, there_y)
+    if not arrives.any():
+        return np.zeros_like(cells)
+    moved = cells[arrives]
+    order = np.hypot(*moved.T).argsort()  # The last assignment stays.
+    place = there_y[arrives].astype(int)[order], there_x[arrives].astype(int)[order]
+    carried, is_empty = np.zeros_like(cells), np.ones(arrives.shape, bool)
+    carried[place], is_empty[place] = moved[order], False
+    nearest = ndimage.distance_transform_edt(is_empty, return_distances=False, return_indices=True)
+    return np.asarray(carried[tuple(nearest)])
+
+
+@torch.inference_mode()
+def to_estimate(prediction: Prediction) -> Estimate:
+    """Convert a prediction to NumPy arrays, with class ids and a binary occlusion mask in place of logits."""
+    back = prediction.backward_flow
+    labels1, labels2 = (
+        None if logits is None else logits[0].argmax(dim=0).byte().cpu().numpy()
+        for logits in (prediction.segmentation1, prediction.segmentation2)
+    )
+    occluded = None if prediction.occlusion is None else occlusion_mask(prediction.occlusion)[0].cpu().numpy()
+    return Estimate(
+        flows=[_to_array(flow) for flow in prediction.flows],
+        backward_flow=None if back is None else _to_array(back),
+        occluded1=occluded,
+        labels1=labels1,
+        labels2=labels2,
+    )
+
+
+def _to_array(flow: Float[torch.Tensor, "1 2 H W"]) -> Flow:
+    array: Flow = flow[0].permute(1, 2, 0).float().cpu().numpy()
+    return array

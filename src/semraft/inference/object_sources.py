@@ -1,0 +1,179 @@
+"""The objects of a frame, from an array, from label images, or from a pretrained model."""
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+import torch
+
+from semraft.config.data import ID_TABLES, IdTable
+from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.data.describe.names import FrameNames, files_in
+from semraft.data.files.pictures import holds_ids, read_ids
+from semraft.data.label_images import identify_classes
+from semraft.data.taxonomy import CITYSCAPES_CLASSES, read_labels
+from semraft.inference.labeling.labeler import Labeler, instances_of_classes
+from semraft.inference.rigid.objects import ObjectIds
+from semraft.ops.classes import THINGS
+from semraft.sample import FlowSample, Image, spread
+
+INSTANCES_FOLDER = "instances"
+"""The folder in which `semraft label` writes the instance images."""
+MIN_BACKGROUND_FRAC = 0.5
+"""Images of no known table are read as object numbers if so many of their pixels are 0."""
+_CITYSCAPES_THINGS = [entry.id for entry in CITYSCAPES_CLASSES if entry.common in THINGS]
+_CITYSCAPES_ROAD = 7
+
+
+class ObjectSource(NamedTuple):
+    """A way to get the objects of a frame."""
+
+    objects_of: Callable[[str, Image], ObjectIds]
+    """Takes the frame's name (its path without the extension) and its image."""
+    description: str
+
+
+def number_objects(objects: np.ndarray, size: tuple[int, ...], name: str = "objects") -> ObjectIds:
+    """Number the objects of an integer image from 1, or the connected parts of a bool mask.
+
+    Raises:
+        ValueError: The array has another type, or another height and width than `size`.
+    """
+    if not isinstance(objects, np.ndarray) or objects.dtype.kind not in "biu" or objects.ndim != 2:
+        found = (
+            f"{objects.dtype} of shape {objects.shape}" if isinstance(objects, np.ndarray) else type(objects)
+        )
+        raise ValueError(f"{name}: expected an integer or bool array (H, W), got {found}")
+    if objects.shape != size[:2]:
+        raise ValueError(
+            f"{name} is {objects.shape[1]}x{objects.shape[0]} (width x height), but the image is "
+            f"{size[1]}x{size[0]}: resize the labels with nearest-neighbor interpolation"
+        )
+    if objects.dtype == bool:
+        return np.asarray(cv2.connectedComponents(objects.astype(np.uint8, order="C"))[1], np.int32)
+    numbers, labeled = np.zeros(objects.shape, np.int32), objects != 0
+    numbers[labeled] = np.unique(objects[labeled], return_inverse=True)[1] + 1
+    return numbers
+
+
+def objects_of_sample(sample: FlowSample) -> ObjectIds:
+    """Return the people and vehicles in the labels of a sample's first frame."""
+    instances = np.zeros(sample.valid.shape, np.int64) if sample.instances1 is None else sample.instances1
+    if sample.labels1 is not None:
+        # Some datasets also number poles and signs, and some leave distant cars without a number.
+        regions = instances_of_classes(sample.labels1)
+        instances = np.where((regions > 0) & (instances != 0), instances, -regions)
+    return number_objects(instances, instances.shape)
+
+
+def open_object_source(
+    objects: str,
+    device: torch.device,
+    *,
+    label_table: IdTable | None = None,
+    model: str = DETECTOR,
+    mask_model: str | None = MASK_MODEL,
+    many_frames: bool = True,
+) -> ObjectSource:
+    """Open the source that the option `--objects` names.
+
+    Args:
+        objects: "detect", a label image, or a folder of label images that are named after the frames.
+        device: The device for the models of "detect".
+        label_table: The table of the class ids in the label images. By default it is recognized.
+        model: The model of "detect", as for `Labeler`.
+        mask_model: The mask model of "detect", as for `Labeler`.
+        many_frames: Whether more than one frame needs objects, so that a single file cannot serve.
+
+    Raises:
+        ValueError: The path holds no label images, their encoding is not recognized, or a model is missing.
+    """
+    if objects == "detect":
+        labeler = Labeler(model, mask_model, device)
+        return ObjectSource(
+            lambda _, image: number_objects(labeler(image).instances, image.shape),
+            f"model-labelled by {labeler.description}",
+        )
+    path = Path(objects)
+    if not path.exists():
+        hint = (
+            "`dataset` is only for `semraft evaluate`" if objects == "dataset" else "no such file or folder"
+        )
+        raise ValueError(f"--objects {objects}: {hint}; pass a label image, a folder of them, or `detect`")
+    if path.is_file() and many_frames:
+        raise ValueError(f"--objects {path} is one image, but there are several pairs: pass a folder")
+    folder = path / INSTANCES_FOLDER if (path / INSTANCES_FOLDER).is_dir() else path
+    files = [path] if path.is_file() else [folder / file for file in files_in(folder)]
+    files = [file for file in files if file.suffix.lower() == ".png"]
+    if not files:
+        raise ValueError(f"--objects {path}: expected label images in PNG format, but found none")
+    read, encoding = _choose_reader(spread(files, 8), label_table)
+    file_of = (lambda _: path) if path.is_file() else _match_by_name(folder, files)
+
+    def objects_of(name: str, image: Image) -> ObjectIds:
+        file = file_of(name)
+        return number_objects(read(file), image.shape, str(file))
+
+    return ObjectSource(objects_of, f"{folder}, read as {encoding}")
+
+
+def _match_by_name(folder: Path, files: Sequence[Path]) -> Callable[[str], Path]:
+    """Return a function that finds the label image of a frame: by the same name, or by the numbers in it."""
+    relative = [file.relative_to(folder) for file in files]
+    by_name, by_numbers = {file.with_suffix("").parts: file for file in relative}, FrameNames(relative)
+
+    def file_of(name: str) -> Path:
+        parts = Path(name).parts
+        exact = [by_name[parts[start:]] for start in range(len(parts)) if parts[start:] in by_name]
+        found = exact[:1] or by_numbers.of(Path(f"{name}.png"))
+        if len(found) > 1:
+            raise ValueError(
+                f"--objects {folder}: both {found[0]} and {found[1]} fit the frame {name}; pass a folder "
+                "with one label image for each frame"
+            )
+        if not found:
+            raise ValueError(f"--objects {folder}: no label image for the frame {name}; add {parts[-1]}.png")
+        return folder / found[0]
+
+    return file_of
+
+
+def _choose_reader(files: Sequence[Path], table: IdTable | None) -> tuple[Callable[[Path], np.ndarray], str]:
+    """Decide from some label images how they encode objects. Return a reader and a description of it."""
+    images = [read_ids(file) for file in files if holds_ids(file)]
+    values = np.unique(np.concatenate([np.unique(image) for image in images])) if images else np.zeros(0)
+    has_16_bits = any(image.dtype != np.uint8 for image in images)
+    if has_16_bits and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
+        return lambda file: _things_only(read_ids(file), 256), "KITTI's instances (256 x class + number)"
+    if has_16_bits and _CITYSCAPES_ROAD in values and _is_cityscapes(values, images):
+        return lambda file: _things_only(read_ids(file), 1000), "Cityscapes' instanceIds"
+    if not has_16_bits:
+        guess = identify_classes(files, files[0].name, table)
+        if guess.sure != "guess":
+            return lambda file: instances_of_classes(
+                read_labels(file, guess.table)
+            ), f"classes ({guess.found})"
+        if not images or np.mean([(image == 0).mean() for image in images]) < MIN_BACKGROUND_FRAC:
+            raise ValueError(
+                f"--objects {files[0]}: cannot recognize the classes ({guess.found}). Name their table with "
+                f"--label-table ({', '.join(ID_TABLES)}), or save object numbers as a 16-bit PNG with 0 for "
+                "the background"
+            )
+        if values.tolist() in ([0, 1], [0, 255]):
+            return lambda file: read_ids(file) > 0, "a mask of objects"
+    return read_ids, "object numbers (0 is the background)"
+
+
+def _is_cityscapes(values: np.ndarray, images: Sequence[np.ndarray]) -> bool:
+    """Return whether values are class ids, or 1000 x class id + number. There, hardly any pixel is 0."""
+    is_instance = np.isin(values // 1000, _CITYSCAPES_THINGS)
+    mostly_labeled = np.mean([(image == 0).mean() for image in images]) < 0.1
+    return bool((is_instance | (values < 34)).all() and (is_instance.any() or mostly_labeled))
+
+
+def _things_only(values: np.ndarray, per_class: int) -> np.ndarray:
+    """Keep the people and vehicles of an image of `per_class` x Cityscapes id + number, or of the bare id."""
+    classes = np.where(values < per_class, values, values // per_class)
+    return np.where(np.isin(classes, _CITYSCAPES_THINGS), values, 0)

@@ -1,0 +1,44 @@
+"""An output folder in which semraft overwrites only the files that it wrote itself."""
+
+from pathlib import Path
+from typing import TypedDict
+
+from semraft.storage.atomic import append_line
+from semraft.storage.records import read_lines
+
+RECORD = ".semraft-predict.jsonl"
+"""The file in an output folder that lists what semraft has written there, one name per line."""
+
+
+class WrittenFile(TypedDict):
+    """A line of `RECORD`."""
+
+    file: str
+
+
+def written_before(out: Path) -> set[str]:
+    """Return the names of the files that semraft has written to a folder."""
+    return {line["file"] for line in read_lines(out / RECORD, WrittenFile).records}
+
+
+class OutputFolder:
+    """A folder and the names of the files in it that may be overwritten (by default those in `RECORD`)."""
+
+    def __init__(self, path: Path, own: set[str] | None = None) -> None:
+        self.path, self.own = path, written_before(path) if own is None else own
+
+    def claim(self, file: str) -> Path:
+        """Record that a file is about to be written, and return its path.
+
+        Raises:
+            ValueError: The file exists and is the user's, for example ground truth of the same name.
+        """
+        path = self.path / file
+        if file not in self.own:
+            if path.exists():
+                raise ValueError(f"{path} exists and was not written by semraft: choose another --out")
+            self.own.add(file)
+            self.path.mkdir(parents=True, exist_ok=True)
+            append_line(self.path / RECORD, WrittenFile(file=file))
+        path.parent.mkdir(parents=True, exist_ok=True)
+        return path

@@ -1,0 +1,118 @@
+"""The options of a prediction, with the defaults that are stored with the weights filled in."""
+
+from dataclasses import dataclass
+from typing import Any, Literal, get_args
+
+import numpy as np
+from jaxtyping import Float32
+
+from semraft import runtime
+from semraft.config import Precision
+from semraft.models.network import FlowNetwork, reference_tensor
+
+TopPadding = Literal["half", "none"]
+"""The part of the vertical padding above an image: half, as RAFT does on Sintel, or none, as on KITTI."""
+
+NamedStart = Literal["as-validated", "zero", "coarse"]
+Start = NamedStart | Float32[np.ndarray, "_ _ 2"]
+"""The initial flow of the iterations.
+
+`as-validated` is the value stored with the weights, and `zero` is RAFT's. `coarse` is the flow of the images
+at half their size, which starts from a quarter of their size, and so on. An array is a flow in pixels of the
+images, at any resolution.
+"""
+
+Finish = Literal["as-validated", "none", "fused", "rigid"]
+"""The post-processing of the network's flow.
+
+`as-validated` is the value stored with the weights. `fused` takes a classical flow where that matches the
+images better. `rigid` refines the flow with the geometry of the scene and the motions of its objects.
+"""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Settings:
+    """The options of a prediction. None of them is "as-validated"."""
+
+    num_updates: int
+    precision: Precision
+    start: Start
+    finish: Finish
+    fast: bool = False
+    """Refine a classical flow, and run the network only if the scene is not rigid."""
+
+
+def resolve_settings(
+    model: FlowNetwork,
+    num_updates: int | None = None,
+    precision: str = "as-validated",
+    start: Start = "as-validated",
+    finish: Finish = "as-validated",
+    *,
+    fast: bool = False,
+    needs_geometry: str = "",
+) -> Settings:
+    """Check the options of a prediction, and replace "as-validated" by the values stored with the weights.
+
+    Args:
+        model: The network.
+        num_updates: The number of iterations, or None for the stored number.
+        precision: The name of a precision, "auto" or "as-validated".
+        start: The initial flow.
+        finish: The post-processing.
+        fast: See `Settings.fast`.
+        needs_geometry: The name of another option that was given and that implies the finish "rigid".
+
+    Raises:
+        ValueError: An option has an unknown value, or contradicts `finish`.
+    """
+    return Settings(
+        num_updates=model.validation_updates if num_updates is None else num_updates,
+        precision=precision_of(model, precision),
+        start=resolve_start(model, start),
+        finish=resolve_finish(finish, model.validation_finish, needs_geometry or ("fast" if fast else "")),
+        fast=fast,
+    )
+
+
+def resolve_start(model: FlowNetwork, start: Start) -> Start:
+    """Return the initial flow that `start` stands for."""
+    if not isinstance(start, str):
+        return start
+    require_one_of("start", start, NamedStart)
+    return model.validation_start if start == "as-validated" else start
+
+
+def resolve_finish(finish: Finish, default: Finish, needs_geometry: str = "") -> Finish:
+    """Return the post-processing that `finish` stands for. See `resolve_settings`."""
+    require_one_of("finish", finish, Finish)
+    if not needs_geometry:
+        return default if finish == "as-validated" else finish
+    if finish not in ("as-validated", "rigid"):
+        raise ValueError(
+            f"{needs_geometry} needs the finish rigid, not {finish}: omit one of the two options"
+        )
+    return "rigid"
+
+
+def precision_of(model: FlowNetwork, name: str) -> Precision:
+    """Return the precision that `name` stands for on the network's device.
+
+    "as-validated" is the precision stored with the weights, or float32 if the device is slow in that one.
+    """
+    device = reference_tensor(model).device
+    if name == "as-validated":
+        stored = model.validation_precision
+        is_fast = (
+            device.type != "cpu"
+            if stored == "float16"
+            else stored == runtime.choose_precision("auto", device)
+        )
+        name = stored if is_fast else "float32"
+    return runtime.choose_precision(name, device)
+
+
+def require_one_of(option: str, value: str, kind: Any) -> None:
+    """Raise a ValueError if `value` is not one of the values of the Literal type `kind`."""
+    if value not in get_args(kind):
+        raise ValueError(f"{option} is {value!r}: expected one of {', '.join(get_args(kind))}")
