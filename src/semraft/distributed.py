@@ -71,7 +71,7 @@ def join_processes(device: torch.device) -> Processes:
     nodes = int(os.environ.get("GROUP_WORLD_SIZE", "1"))
     if tasks > nodes:
         raise ValueError(f"srun has started torchrun {tasks} times, but the run has {nodes} nodes: {LAUNCH}")
-    backend = torch.distributed.get_default_backend_for_device(device.type)
+    backend = torch.distributed.Backend.default_device_backend_map.get(device.type, "gloo")
     if device.type != "cpu" and backend == "gloo":
         raise ValueError(
             f"several processes can't train on {device.type}: start only one, or use --device cpu"

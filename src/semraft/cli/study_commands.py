@@ -16,6 +16,7 @@ from tyro.conf import Positional
 from semraft.cli.listings import print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
+from semraft.config import RunConfig
 from semraft.config.data import DataConfig, parse_mixture, parse_roots
 from semraft.config.purpose import purpose_of
 from semraft.studies.study import START, Study, load_study, override
@@ -68,6 +69,7 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
     """Run a study, preceded by its start study, and return the error message of each failed run."""
     from semraft.studies import runner
 
+    study = override(study, _with_architecture)
     wanted = {name: fnmatch.filter(study.variants, name) for name in options.only.split(",")}
     if unknown := [name for name, found in wanted.items() if not found]:
         raise ValueError(f"--only {unknown[0]}: the variants are {', '.join(study.variants)}")
@@ -88,6 +90,15 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
     for name, why in failed.items():
         print(f"! {name} failed: {why} ({folder / 'jobs' / name}.log)")
     return failed
+
+
+def _with_architecture(config: RunConfig) -> RunConfig:
+    """Read `auto` from the weights, which also downloads them once for all runs and checks that they load."""
+    if config.model.arch != "auto" or config.model.weights == START:
+        return config
+    from semraft.models.weights import resolve_arch
+
+    return replace(config, model=resolve_arch(config.model))
 
 
 def _require_roots(variant: str, data: DataConfig) -> None:

@@ -30,6 +30,8 @@ class Recipe:
     config: RunConfig
     experiment: bool = False
     """Whether `semraft recipes` lists it under "Experiments". Other recipes are grouped by their data."""
+    fine_tunes: bool = False
+    """Whether the recipe expects trained weights. A run from random weights then prints a warning."""
 
 
 V1 = TermConfig(name="semantic-v1", weight=0.5)
@@ -333,6 +335,11 @@ def assign_recipe_names(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
     }
 
 
+def _fine_tuning(recipes: dict[str, Recipe], but: str = "") -> dict[str, Recipe]:
+    """Mark recipes as fine-tuning recipes, except the one named `but`."""
+    return {name: replace(recipe, fine_tunes=name != but) for name, recipe in recipes.items()}
+
+
 RECIPES = assign_recipe_names(
     {
         "world-base": Recipe("train a tiny RAFT from scratch; takes a few minutes on two cores", WORLD),
@@ -364,14 +371,20 @@ RECIPES = assign_recipe_names(
                 },
                 optim={"batch": 6, "learning_rate": 1.25e-4},
             ),
+            fine_tunes=True,
         ),
         **{
             name: replace(recipe, experiment=True)
-            for recipes in (_idea_recipes(), _movers_recipes(), _few_truths_recipes(), _divergence_recipes())
+            for recipes in (
+                _idea_recipes(),
+                _fine_tuning(_movers_recipes(), but="world-movers-start"),
+                _few_truths_recipes(),
+                _fine_tuning(_divergence_recipes()),
+            )
             for name, recipe in recipes.items()
         },
-        **_study_recipes(),
-        **_files_recipes(),
+        **_fine_tuning(_study_recipes()),
+        **_fine_tuning(_files_recipes()),
         **{
             name: Recipe(pretraining.about(config), config)
             for chain in pretraining.CHAINS.values()

@@ -236,8 +236,7 @@ def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
     if weights := config.model.weights:
         overlaps = {split: training_overlap(weights, dataset) for split, (dataset, _) in validation.items()}
         return [f"{split}: {weights} was {overlap}" for split, overlap in overlaps.items() if overlap]
-    # The descriptions of fine-tuning recipes ask for --model.weights.
-    if config.recipe in RECIPES and "--model.weights" in RECIPES[config.recipe].about:
+    if config.recipe in RECIPES and RECIPES[config.recipe].fine_tunes:
         return [
             f"{config.recipe} is a fine-tuning recipe, but it starts from random weights: give "
             "--model.weights with a file or a name such as raft-things"

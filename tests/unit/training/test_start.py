@@ -52,8 +52,15 @@ def test_a_fine_tuning_recipe_reports_random_weights(
 ) -> None:
     assert main.run(["train", "world-divergence-base", *TINY, "--output", str(tmp_path / "a")]) == 0
     assert "random weights" in capsys.readouterr().err
-    assert not open_session._weights_warnings(RECIPES["world-base"].config, {})
-    for name in ("viper-baseline", "viper-semantic-v1", "files-base", "things"):
+    for name in ("world-base", "world-movers-start"):
+        assert not open_session._weights_warnings(RECIPES[name].config, {})
+    for name in (
+        "viper-semantic-v1",
+        "viper-overfit-100",
+        "files-semantic",
+        "things",
+        "world-movers-decoder",
+    ):
         tiny = changed(RECIPES[name].config, model={"arch": "tiny"})
         assert "--model.weights" in open_session._weights_warnings(tiny, {})[0]
 
@@ -75,6 +82,12 @@ def test_a_rejected_run_writes_nothing(options: str, tmp_path: Path, monkeypatch
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(open_session, "find_spec", lambda name: None)
     assert main.run(["train", "world-base", *TINY, *options.split()]) in (1, 2)
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_study_reads_its_weights_before_it_writes(tmp_path: Path) -> None:
+    for weights, code in (("absent.pt", 2), ("raft-small", 1)):
+        assert main.run(["study", "run", "world", "--model.weights", weights, "--out", str(tmp_path)]) == code
     assert not list(tmp_path.iterdir())
 
 
@@ -201,7 +214,9 @@ def test_a_start_on_viper_makes_one_stat_call_per_used_file(
     pairs = (*training[0].pairs, *validation["viper-val"][0].pairs)
     used = {str(path): 1 for pair in pairs for path in pair.files.values()}
     assert len(used) == 2 * 3 * 7
-    assert {path: count for path, count in calls.items() if Path(path).is_file()} == used
+    assert {
+        path: count for path, count in calls.items() if Path(path).is_file() and str(tmp_path) in path
+    } == used
 
 
 def test_linked_training_frames_are_recognized_in_the_validation_set(tmp_path: Path) -> None:
