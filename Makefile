@@ -3,6 +3,8 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 DEMO ?= demo
+# The demo's tiny network needs no GPU, and `auto` would stop at a GPU that torch cannot use.
+DEVICE ?= cpu
 BENCHMARK ?= benchmark-results
 SOAK ?= soak
 # A process a core, one thread each: tiny networks are slower on two.
@@ -32,7 +34,7 @@ $(VENV)/.ready: pyproject.toml constraints.txt
 demo: setup
 	rm -rf $(DEMO)/study.json $(DEMO)/jobs $(DEMO)/runs
 	$(BIN)/semraft evaluate zero farneback dis small --dataset world --pairs 100 --size 160 320 --photographs
-	$(BIN)/semraft study run world --out $(DEMO) --jobs 3
+	$(BIN)/semraft study run world --out $(DEMO) --jobs 3 --device $(DEVICE)
 
 # Pre-training from scratch: some 20 hours of a core; stop it whenever, the same command goes on.
 weights: setup

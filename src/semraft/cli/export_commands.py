@@ -8,7 +8,16 @@ from typing import Literal
 from tyro.conf import Positional
 
 from semraft.cli.frame_options import LabelModel, MaskModel, Objects, model_or_none
-from semraft.cli.options import Device, Finish, LabelTable, NumUpdates, Weights, require_writable
+from semraft.cli.options import (
+    Device,
+    Finish,
+    Kernels,
+    LabelTable,
+    NumUpdates,
+    Weights,
+    require_writable,
+    selects_kernels,
+)
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 
 
@@ -78,6 +87,7 @@ def export(
         print(f"! the graph has the network alone ({alone}); predict takes {own} by default", file=sys.stderr)
 
 
+@selects_kernels
 def submit(
     benchmark: Positional[Literal["kitti", "kitti-2012", "sintel", "spring", "viper"]],
     root: Positional[Path],
@@ -94,6 +104,7 @@ def submit(
     label_table: LabelTable = None,
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
+    kernels: Kernels = "auto",
 ) -> None:
     """Predict the flow of a benchmark's test frames and write it in the format of its server.
 

@@ -18,6 +18,7 @@ from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term
 from semraft.config.data import IdTable
 from semraft.plugins.recipe_terms import skip_raft_terms
 from semraft.runs.find import is_run, resolve_checkpoint
+from semraft.shipped import shipped_names
 
 Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
@@ -135,9 +136,12 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
     if config.model.weights not in ("", default.model.weights) and not (
         names_arch and config.model.arch != "auto"
     ):
-        from semraft.models.weights import resolve_arch
-
         # The recipe's architecture applies to random weights. Given weights bring their own.
-        config = replace(config, model=resolve_arch(replace(config.model, arch="auto")))
+        config = replace(config, model=replace(config.model, arch="auto"))
+        if config.model.weights in shipped_names() or Path(config.model.weights).exists():
+            from semraft.models.weights import resolve_arch
+
+            # Parsing downloads nothing: other weights are read when the run starts.
+            config = replace(config, model=resolve_arch(config.model))
     names_terms = any(word.partition("=")[0] == "--loss.terms" for word in options)
     return config if names_terms else skip_raft_terms(default, config)

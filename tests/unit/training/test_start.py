@@ -37,6 +37,7 @@ def test_the_architecture_is_read_from_the_weights(recipe: str) -> None:
     assert base.model.arch != "small"
     assert run_config(base, ["--model.weights", "small"], "train").model.arch == "small"
     assert run_config(base, ["--model.weights=small", "--model.arch=auto"], "train").model.arch == "small"
+    assert run_config(base, ["--model.weights", "raft-small"], "train").model.arch == "auto"  # No download.
     assert run_config(base, ["--seed", "1"], "train").model.arch == base.model.arch
 
 
