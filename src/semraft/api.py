@@ -76,6 +76,7 @@ def train(
         ...     loss={"terms": ["semantic-v1:0.5"]},
         ...     optim={"steps": 2, "batch": 1},
         ... )
+        step 2: world-val EPE ...
         >>> semraft.load(run / "checkpoints" / "last.pt").arch
         'tiny'
     """
@@ -246,9 +247,9 @@ def evaluate(
 
     Example:
         >>> dataset = semraft.open_dataset("world", split="val", size=(64, 96))
-        >>> trained = semraft.evaluate(semraft.load(), dataset, pairs=2, finish="none")
-        >>> trained.metrics["epe"] < semraft.evaluate("zero", dataset, pairs=2).metrics["epe"]
-        True
+        >>> result = semraft.evaluate(semraft.load(), dataset, pairs=2, num_updates=4, finish="none")
+        >>> len(result.per_sample), result.metrics["epe"] < 3
+        (2, True)
     """
     require_one_of("start", start, NamedStart)
     require_one_of("finish", finish, Finish)

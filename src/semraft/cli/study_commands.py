@@ -19,6 +19,7 @@ from semraft.cli.options import Json, print_table, run_config
 from semraft.config import RunConfig
 from semraft.config.data import DataConfig, parse_mixture, parse_roots
 from semraft.config.purpose import purpose_of
+from semraft.plugins.registry import use_plugins
 from semraft.studies.study import START, Study, load_study, override
 
 
@@ -59,7 +60,8 @@ def run(arguments: Sequence[str]) -> int:
     from semraft.studies.study_plugins import resolve_plugins
 
     found = STUDIES.get(options.study) or load_study(Path(options.study))
-    study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
+    with use_plugins(found.plugins):  # An option may name one of their architectures.
+        study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
     folder = Path(options.out or f"studies/{study.name}")
     failed = _run(resolve_plugins(study, folder), folder, options)
     return 1 if failed else 0
