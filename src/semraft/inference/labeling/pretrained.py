@@ -1,5 +1,6 @@
 """Loading of `transformers` models from the Hugging Face Hub or from a folder."""
 
+import logging
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -130,15 +131,20 @@ def _without_broken_torchvision() -> Iterator[None]:
 
 @contextmanager
 def _quiet_transformers() -> Iterator[Any]:
-    """Import transformers and silence its loading reports, which `_load` checks by itself."""
+    """Import transformers and silence its loading reports and retries. Errors are reported in one line."""
     transformers = import_module("transformers")
-    verbosity = transformers.logging.get_verbosity()
-    shows_bars = transformers.logging.is_progress_bar_enabled()
-    transformers.logging.set_verbosity_error()
+    levels = {logger: logger.level for logger in map(logging.getLogger, ("transformers", "huggingface_hub"))}
+    for logger in levels:
+        logger.setLevel(logging.ERROR)
+    # The bar for reading the weights would only flicker. Those for downloads stay.
+    bars = transformers.logging.is_progress_bar_enabled()
     transformers.logging.disable_progress_bar()
+    if bars:
+        import_module("huggingface_hub.utils").enable_progress_bars()
     try:
         yield transformers
     finally:
-        transformers.logging.set_verbosity(verbosity)
-        if shows_bars:
+        if bars:
             transformers.logging.enable_progress_bar()
+        for logger, level in levels.items():
+            logger.setLevel(level)

@@ -1,0 +1,192 @@
+"""`semraft label`, with tiny models of random weights, and with the default models where they download."""
+
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.cli.main import run
+from semraft.data.files.pictures import read_ids, write_image
+from semraft.inference.labeling import pretrained
+from semraft.inference.labeling.box_masks import _embed_without_padding
+from semraft.inference.labeling.class_names import class_lookup
+from semraft.inference.labeling.labeler import Labeler
+from tests.helpers import PATIENCE_S, REAL_DATA
+from tests.unit.inference.rigid.street import street
+
+NAMES = {0: "Road", 1: "car, automobile", 2: "spaceship"}
+SIZE = {"height": 64, "width": 96}
+
+
+@pytest.fixture(scope="module")
+def models(tmp_path_factory):
+    """A folder with a model of each kind. Biases make each predict cars, whatever its other weights are."""
+    folder = tmp_path_factory.mktemp("models")
+    torch.manual_seed(0)
+    with pretrained._without_broken_torchvision():
+        import transformers as hf
+
+        names = {"id2label": NAMES, "label2id": {name: key for key, name in NAMES.items()}}
+        semantic = hf.SegformerForSemanticSegmentation(
+            hf.SegformerConfig(
+                depths=[1] * 4,
+                hidden_sizes=[8] * 4,
+                num_attention_heads=[1] * 4,
+                decoder_hidden_size=8,
+                **names,
+            )
+        )
+        semantic.decode_head.classifier.bias.data = torch.tensor([0.0, 50, 0])
+        backbone = hf.ResNetConfig(
+            embedding_size=8, hidden_sizes=[8] * 4, depths=[1] * 4, out_indices=[1, 2, 3, 4]
+        )
+        config = hf.DetrConfig(
+            backbone_config=backbone, d_model=128, encoder_layers=1, decoder_layers=1, encoder_ffn_dim=8,
+            decoder_ffn_dim=8, num_queries=1, **names,
+        )  # fmt: skip
+        detector, panoptic = hf.DetrForObjectDetection(config), hf.DetrForSegmentation(config)
+        for model in (detector, panoptic.detr):
+            model.class_labels_classifier.bias.data = torch.tensor([0.0, 50, 0, 0])
+        box = detector.bbox_predictor.layers[-1]
+        box.weight.data.zero_()
+        box.bias.data = torch.tensor([0.25, 0.5, 0.25, 0.5]).logit()  # Center, width and height.
+        panoptic.mask_head.output_conv.bias.data.fill_(50)
+        vision = {
+            "hidden_size": 8,
+            "num_hidden_layers": 2,
+            "num_attention_heads": 1,
+            "mlp_dim": 8,
+            "image_size": 96,
+        }
+        vision |= {"global_attn_indexes": [1], "window_size": 2, "output_channels": 16, "num_pos_feats": 8}
+        sam = hf.SamModel(
+            hf.SamConfig(
+                vision_config=vision,
+                prompt_encoder_config={"hidden_size": 16, "image_size": 96},
+                mask_decoder_config={"hidden_size": 16, "mlp_dim": 8, "iou_head_hidden_dim": 8},
+            )
+        )
+        square = {"height": 96, "width": 96}
+        for name, model, processor in (
+            ("semantic", semantic, hf.SegformerImageProcessorPil(size=SIZE)),
+            ("detector", detector, hf.DetrImageProcessorPil(size=SIZE)),
+            ("panoptic", panoptic, hf.DetrImageProcessorPil(size=SIZE)),
+            ("sam", sam, hf.SamImageProcessorPil(size={"longest_edge": 96}, pad_size=square)),
+        ):
+            model.save_pretrained(folder / name)
+            processor.save_pretrained(folder / name)
+    return folder
+
+
+def test_class_names_of_public_models_are_mapped():
+    names = [
+        "sky-other-merged",
+        "Traffic Sign (Front)",
+        "traffic light",
+        "person, individual",
+        "On Rails",
+        "hot dog",
+    ]
+    assert class_lookup(dict(enumerate(names))).tolist() == [7, 5, 5, 8, 11, 255]
+
+
+@pytest.mark.parametrize("kind", ["semantic", "panoptic"])
+def test_segmentation_models(kind, models):
+    labeler = Labeler(str(models / kind))
+    classes, instances = labeler(street().image1)
+    assert classes.shape == instances.shape == street().objects.shape
+    assert (classes == 10).all()
+    assert (instances == 1).all()
+    assert "spaceship" in labeler.notice
+
+
+def test_a_detector_fills_its_boxes_or_asks_the_mask_model(models):
+    classes, instances = Labeler(str(models / "detector"), None)(street().image1)
+    expected = np.zeros((160, 384), bool)
+    expected[40:120, 48:144] = True
+    np.testing.assert_array_equal(instances, expected)
+    np.testing.assert_array_equal(classes, np.where(expected, 10, 255))
+    masked = Labeler(str(models / "detector"), str(models / "sam"))(street().image1)
+    assert not np.array_equal(masked.instances, instances)
+    np.testing.assert_array_equal(masked.classes == 10, masked.instances == 1)
+
+
+def test_the_embedding_of_a_square_image_is_that_of_the_library(models, generator):
+    encoder = pretrained.load_pretrained(str(models / "sam"), torch.device("cpu")).model.vision_encoder
+    for parameter in encoder.parameters():
+        parameter.data.normal_(std=0.3, generator=generator)
+    pixels = torch.randn(1, 3, 96, 96, generator=generator)
+    torch.testing.assert_close(
+        _embed_without_padding(encoder, pixels, 96, 96), encoder(pixels).last_hidden_state
+    )
+
+
+def test_labels_are_read_by_predict_describe_and_the_dataset(models, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("drive/frames").mkdir(parents=True)
+    for number, image in enumerate([*street()[:2]] * 2):
+        write_image(f"drive/frames/{number:04d}.png", image)
+    model = ["--model", str(models / "detector"), "--mask-model", "none"]
+    assert run(["label", "drive/frames", "--out", "drive", *model]) == 0
+    assert "4 of 4 frames" in capsys.readouterr().out
+    instances = read_ids("drive/instances/0000.png")
+    assert instances.sum() == 80 * 96
+
+    frames = ["drive/frames/0000.png", "drive/frames/0001.png", "--fast", "--formats", "flo"]
+    assert run(["predict", *frames, "--out", "stored", "--objects", "drive"]) == 0
+    assert run(["predict", *frames, "--out", "detected", "--objects", "detect", *model]) == 0
+    assert Path("stored/0000.flo").read_bytes() == Path("detected/0000.flo").read_bytes()
+
+    assert run(["data", "describe", "drive"]) == 0
+    sample = semraft.open_dataset("files", "drive")[0]
+    np.testing.assert_array_equal(sample.labels1, np.where(instances, 10, 255))
+    np.testing.assert_array_equal(sample.instances1, instances)
+
+
+@pytest.mark.parametrize("case", ["no extra", "empty folder", "no classes"])
+def test_a_model_that_cannot_be_used_gets_one_line(case, models, tmp_path, monkeypatch, capsys):
+    write_image(tmp_path / "a.png", street().image1)
+    model, named = {
+        "no extra": (models, "labels"),
+        "empty folder": (tmp_path, "config.json"),
+        "no classes": (models / "sam", "mask model"),
+    }[case]
+    if case == "no extra":
+        monkeypatch.setattr(pretrained, "find_spec", lambda name: None)
+    assert run(["label", str(tmp_path / "a.png"), "--out", str(tmp_path / "out"), "--model", str(model)]) == 2
+    (line,) = capsys.readouterr().err.splitlines()
+    assert named in line
+    assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.slow
+def test_without_a_network_one_line_says_what_to_do(tmp_path):
+    write_image(tmp_path / "a.png", street().image1)
+    with socket.socket() as closed:  # It is bound but does not listen, so connections are refused.
+        closed.bind(("127.0.0.1", 0))
+        hub = {
+            "HF_ENDPOINT": f"http://127.0.0.1:{closed.getsockname()[1]}",
+            "HF_HOME": str(tmp_path),
+            "NO_PROXY": "127.0.0.1",
+        }
+        done = subprocess.run(
+            [sys.executable, "-m", "semraft", "label", "a.png", "--out", "out"],
+            cwd=tmp_path, env=os.environ | hub, capture_output=True, text=True, timeout=PATIENCE_S,
+        )  # fmt: skip
+    assert done.returncode == 2
+    (line,) = done.stderr.splitlines()
+    assert "https://huggingface.co/facebook/detr-resnet-50" in line
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not REAL_DATA.exists(), reason="needs real frames")
+def test_the_default_models_find_the_cars_of_a_real_frame():
+    sample = semraft.open_dataset("kitti", REAL_DATA / "kitti2015_pairs", "val")[5]
+    found, cars = Labeler()(sample.image1).classes == 10, sample.labels1 == 10
+    assert (found & cars).sum() / (found | cars).sum() > 0.8
