@@ -2,7 +2,7 @@
 
     python -m benchmarks.long_runs [--runs N] [--seed N]
 
-Prints a Markdown table for docs/diagnosis.md. The noise of single batches is that of the studies `answer` and
+Prints a Markdown table for docs/reference/diagnosis.md. The noise of single batches is that of the studies `answer` and
 `late`. A harmful case changes at half of its steps, and counts only if its first half raises no alarm.
 """
 

@@ -30,7 +30,7 @@ for 2 of 480 valid samples."""
 STILL_MORE = 1.7
 """A sample is flagged if its zero-flow pixels have more than this multiple of the photometric error of its
 moving pixels. Noise and augmentation affect both alike, so a larger error indicates missing ground truth that
-is stored as zero flow. docs/diagnosis.md has the detection rates."""
+is stored as zero flow. With static cameras, up to 3% of the valid samples are flagged."""
 MIN_POINTS = 30
 """A sample with fewer usable grid points is not checked."""
 CLIPPED_EVERY = 5
