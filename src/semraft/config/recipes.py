@@ -314,7 +314,8 @@ def _unsupervised_recipes(base: RunConfig) -> dict[str, Recipe]:
         validate_every=250,
     )
     visible = "where=unsupervised,mask=forward-backward"
-    census, signed_distance = f"census:1,{visible}", f"signed-distance:0.5,{visible}"
+    # With these weights, the gradient of the signed distance is about half as large as the census gradient.
+    census, signed_distance = f"census:1,{visible}", f"signed-distance:2,{visible}"
     return {
         "files-frames": Recipe(
             "fine-tune the included weights on your frames, without ground-truth flow (census loss)",

@@ -113,8 +113,8 @@ def _learning_notes(record: Record, verdict: Verdict) -> Iterator[str]:
         yield "the training batches have no ground-truth flow, so only the loss terms train the network"
     for curve in zero_flow_curves(record):
         if not curve.is_below():
-            when = f"from step {fair_steps(record)} on, at the end of the run or in two validations in a row"
-            yield f"the run does not beat zero flow yet ({curve.name}); this counts as a symptom {when}"
+            when = f"if it persists after step {fair_steps(record)}"
+            yield f"the run does not beat zero flow on {curve.name} yet, which becomes a symptom {when}"
 
 
 TAKEN = {

@@ -78,9 +78,11 @@ def ranked_causes(
             term=term,
         )
 
-    def likelihood(cause: RankedCause) -> tuple[bool, bool, int, bool]:
+    def likelihood(cause: RankedCause) -> tuple[bool, bool, bool, int, bool]:
+        # Oversized updates also violate invariants: for example, they make the correlations overflow.
+        explains_all = cause.name == "rate-too-high" and _has_oversized_updates(verdict)
         pro, contra = len(cause.evidence_for), len(cause.evidence_against)
-        return cause.is_broken, pro > 0, pro - contra if pro else 0, contra > 0
+        return explains_all, cause.is_broken, pro > 0, pro - contra if pro else 0, contra > 0
 
     found = [ranked(*parts) for parts in (*_invariants(record, verdict), *_terms(record, verdict))]
     found += [ranked(name, facts) for name, facts in _others(record, verdict).items()]
@@ -178,13 +180,17 @@ def _rate_too_high(
         unstable: The symptoms that point to a high rate directly.
         poor: The symptoms of a poor result, which point to the rate only if the updates are large.
     """
+    if _has_oversized_updates(verdict):  # The symptom states the size, and applies from the first step on.
+        return _facts_of([*unstable, *poor])
     size, steps = list(evidence.update_size(record)), list(evidence.of_steps(record, verdict.first_step))
-    if any(found.name == "oversized-updates" for found in unstable):
-        return [*_facts_of([*unstable, *poor]), *steps]  # The symptom already states the size.
     if unstable or (poor and any(fact.supports for fact in size)):
         return [*_facts_of([*unstable, *poor]), *size, *steps]
     learned = [] if poor else list(evidence.beats_zero_flow(record))
     return _if(False, [*learned, *size, *steps]) if learned else []
+
+
+def _has_oversized_updates(verdict: Verdict) -> bool:
+    return any(symptom.name == "oversized-updates" for symptom in verdict.symptoms)
 
 
 def _too_little_training(record: Record, above_floor: list[Finding], unstable: list[Finding]) -> list[Fact]:

@@ -13,7 +13,7 @@ from semraft.runs.scores import EPE, error_text, zero_flow_name
 
 FAIR_STEPS = 200
 """Number of steps after which a run must beat zero flow, unless its warm-up is longer."""
-FAR_TIMES, FAR_ABOVE, FAR_STEPS = 3.0, 1.0, 50
+FAR_TIMES, FAR_ABOVE, FAR_STEPS = 5.0, 2.0, 50
 """An error above FAR_TIMES the zero-flow error, and FAR_ABOVE higher than it, counts from FAR_STEPS on."""
 OVERSIZED_FROM_SCRATCH, OVERSIZED_PRETRAINED = 0.5, 0.15
 """Limits of a weight update, relative to the norm of the weights. The largest update of a recipe is 0.12."""
@@ -104,7 +104,8 @@ def update_limit(record: Record) -> float:
 
 def update_text(size: float) -> str:
     """Describe the result of `largest_update`."""
-    return f"at the highest learning rate, one step can change the weights by {size:.1%} of their norm"
+    change = f"{size:.0f} times" if size >= 2 else f"{size:.1%} of"
+    return f"at the highest learning rate, one step can change the weights by {change} their norm"
 
 
 def oversized_updates(record: Record) -> Iterator[Finding]:

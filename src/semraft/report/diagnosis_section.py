@@ -115,7 +115,8 @@ def _head(diagnosis: Diagnosis) -> str:
         lines.append("First symptom none so far")
     if diagnosis.likely:
         likeliest = diagnosis.likely[0]
-        text = f"{likeliest.title}, {likeliest.weight}: {likeliest.evidence_for[0]}"
+        reason = likeliest.evidence_for[0] if likeliest.is_broken else likeliest.means
+        text = f"{likeliest.title}, {likeliest.weight}: {reason}"
         lines.append(_wrapped(f"Likely cause  {text}"))
         lines.append(f"To test it    {likeliest.experiment}")
         lines.append(_wrapped(f"              {likeliest.settles}"))
@@ -130,7 +131,9 @@ def _block(title: str, lines: Sequence[str]) -> str:
 
 def _wrapped(text: str, indent: str = "") -> str:
     further = indent + "  " if text[:1] in "+-!" or indent else " " * 14
-    return textwrap.fill(text, WIDTH, initial_indent=indent, subsequent_indent=further)
+    return textwrap.fill(
+        text, WIDTH, initial_indent=indent, subsequent_indent=further, break_on_hyphens=False
+    )
 
 
 def write_page(diagnosis: Diagnosis, out: Path) -> None:

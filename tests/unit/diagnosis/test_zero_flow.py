@@ -41,8 +41,8 @@ def names(causes):
         ({100: 1.5, 200: 2.0}, 200, 200),
         ({100: 1.5, 200: None}, 200, 200),  # The prediction was not finite.
         ({50: 2.4, 100: 2.1}, 100, None),  # Too early.
-        ({50: 9.0, 100: 7.0}, 100, 50),  # Early, but far above the floor.
-        ({4: 9.0}, 4, None),
+        ({50: 19.0, 100: 11.0}, 100, 50),  # Early, but far above the floor.
+        ({4: 19.0}, 4, None),
         ({100: 1.5, 200: 2.1}, 400, None),  # One validation in the middle of a run is not enough.
         ({100: 2.4, 200: 2.1}, 400, 100),
         ({200: 2.4, 400: 2.1}, 10_000, None),  # The warm-up is not over.
@@ -66,7 +66,7 @@ def test_an_extension_that_beats_zero_flow_is_healthy(tmp_path):
 
 def test_without_a_recorded_floor_the_training_batches_are_used(tmp_path):
     """Runs of release 0.1.0 and runs without validation have no zero-flow score."""
-    bad = pulse({"epe_px": 20.0, "first_epe_px": 20.0}, onset=1)
+    bad = pulse({"epe_px": 30.0, "first_epe_px": 30.0}, onset=1)
     assert names(diagnose(write_run(tmp_path / "run", pulses=bad)).verdict.symptoms) == [
         "no-better-than-zero-flow"
     ]
@@ -93,6 +93,12 @@ def test_pretrained_weights_tolerate_smaller_updates(tmp_path, weights, state):
     config = changed(CONFIG, model={"weights": weights})
     lines = {"pulses": pulse(), "healths": [{"step": 1, "moved_update": 0.01}], "metrics": scored({120: 1.9})}
     assert diagnose(write_run(tmp_path / "run", config=config, **lines)).verdict.state == state
+
+
+def test_oversized_updates_rank_before_the_overflow_that_they_cause(tmp_path):
+    lines = {"pulses": set_from(pulse(), correlation_abs_max=1e6), "metrics": scored({120: 9.0})}
+    found = diagnose(write_run(tmp_path / "run", healths=[{"step": 1, "moved_update": 1.0}], **lines))
+    assert names(found.likely[:2]) == ["rate-too-high", "half-overflow"]
 
 
 def test_a_short_run_rules_out_nothing_that_it_cannot_show(tmp_path):

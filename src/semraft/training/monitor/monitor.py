@@ -119,9 +119,9 @@ class Monitor:
             return
         self.judge()
         for rollback in read_rollbacks(self.run):
-            print(f"! {self.run} {rollback.text()}", file=sys.stderr)
+            tqdm.write(f"! {self.run} {rollback.text()}", sys.stderr)
         part = f"{self.share_pct:.1f} % of the time"
-        print(f"monitoring took {part}: {self.run / directory.HEALTH}", file=sys.stderr)
+        tqdm.write(f"monitoring took {part}: {self.run / directory.HEALTH}", sys.stderr)
 
     def close(self) -> None:
         """Remove the monitor's hooks from the model."""
