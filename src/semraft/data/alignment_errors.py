@@ -64,7 +64,9 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
     ) -> Errors:
         """Sum the error along a flow. Pixels that leave the frame get the error of zero flow."""
         found, is_inside = _warp(source, flow, cv2.INTER_LINEAR)
-        return _sum(cv2.absdiff(target, found), mask & is_inside) + _sum(zero_error, mask & ~is_inside)
+        return np.asarray(
+            _sum(cv2.absdiff(target, found), mask & is_inside) + _sum(zero_error, mask & ~is_inside)
+        )
 
     errors: Sums = {
         AS_READ: _sum(flow_error, moving & inside) + _sum(zero_error, moving & ~inside),

@@ -18,6 +18,7 @@ from semraft.data import alignment
 from semraft.data.alignment import Alignment, Sums
 from semraft.data.class_table import COMMON
 from semraft.data.datasets.pairs import WrongSize
+from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.label_tables import contradiction, count_ids, label_files
 from semraft.data.taxonomy import CLASSES, classes_of, read_source_ids, table_name
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, spread
@@ -70,6 +71,8 @@ class Report:
     """False for frames without ground-truth flow, which are suitable for unsupervised training."""
     split_overlaps: tuple[str, ...] = ()
     """Warnings about scenes and ground truth that occur in both splits. They do not fail the check."""
+    scene_changes: tuple[str, ...] = ()
+    """Ids of the pairs without ground truth whose frames appear to show different scenes; a warning."""
 
     @property
     def sound(self) -> bool:
@@ -110,6 +113,7 @@ class _Measured(NamedTuple):
     """A digest of both frames, or empty if nothing moves."""
     sums: Sums
     """The sums of the alignment test, and pixel counts by flow magnitude, common class and source id."""
+    scene_change: bool
 
 
 def check_dataset(
@@ -129,7 +133,7 @@ def check_dataset(
     """
     numbers = spread(range(len(dataset)), len(dataset) if read_pairs is None else read_pairs)
     tested = set(spread(numbers, alignment_pairs))
-    problems, misfits = list(dataset.problems), list[Problem]()
+    problems, misfits, scene_changes = list(dataset.problems), list[Problem](), list[str]()
     sums, sizes, longest_px, moving = Sums(), Counter[str](), 0.0, dict[bytes, Pair]()
     pool = ThreadPoolExecutor(min(8, os.cpu_count() or 1))  # Decoding releases the GIL.
     try:
@@ -141,6 +145,7 @@ def check_dataset(
                 continue
             sums = alignment.added(sums, result.sums)
             sizes[result.size] += 1
+            scene_changes += [pair.id] if result.scene_change else []
             longest_px = max(longest_px, result.magnitude_max_px)
             if result.frames:
                 original, path = moving.setdefault(result.frames, pair), pair.files["image1"]
@@ -170,6 +175,7 @@ def check_dataset(
         doubtful_table=contradiction(count_ids(label_files(dataset, LABEL_FILES)), table),
         flow=_flow_statistics(sums, longest_px),
         alignment=alignment.judge(sums),
+        scene_changes=tuple(scene_changes),
         has_flow_files=_has_flow_files(dataset),
     )
 
@@ -219,7 +225,9 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
         frames = b"".join(
             hashlib.blake2b(image.tobytes()).digest() for image in (sample.image1, sample.image2)
         )
-    return _Measured(f"{width}x{height}", magnitude_max_px, frames, sums)
+    # With ground truth, the alignment test finds unrelated frames.
+    scene_change = not len(flow) and is_scene_change(sample.image1, sample.image2)
+    return _Measured(f"{width}x{height}", magnitude_max_px, frames, sums, scene_change)
 
 
 def _counts(values: Integer[np.ndarray, "..."], most: int = 256) -> Int64[np.ndarray, " N"]:
@@ -299,6 +307,9 @@ def _lines(report: Report) -> Iterator[str]:
         yield from (f"    {error:7.2f}  {name}" for name, error in by_error)
         yield f"  ({alignment.CRITERION})"
     yield from (f"warning: {line}" for line in report.split_overlaps)
+    if report.scene_changes:
+        count, names = len(report.scene_changes), ", ".join(report.scene_changes[:MAX_NAMED])
+        yield f"warning: the frames of {count} pairs appear to show different scenes: {names}"
     yield f"NOT SOUND: {'; '.join(report.contradictions)}" if report.contradictions else "sound"
 
 

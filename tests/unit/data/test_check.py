@@ -14,8 +14,9 @@ from semraft.data.datasets import kitti, viper, virtual_kitti
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import read_image, write_image
 from semraft.sample import FlowDataset, FlowSample, Pair, Problem
-from tests.helpers import REAL_DATA, needs_real_data
+from tests.helpers import REAL_DATA, make_sample, needs_real_data
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_mask, write_viper
+from tests.unit.data.frames.clips import frame
 
 HEIGHT, WIDTH = 72, 104
 
@@ -334,3 +335,12 @@ def test_real_pairs_are_aligned_and_their_misreadings_are_not() -> None:
         for expected, misread in MISREAD.items():
             report = check_dataset(dataset_of(misread(sample)))
             assert (name, verdict(report), best_reading(report)) == (name, "not aligned", expected)
+
+
+def test_unrelated_frames_without_ground_truth_are_reported(rng: np.random.Generator) -> None:
+    sample = dataclasses.replace(make_sample(rng, 64, 96), image1=frame(0), valid=np.zeros((64, 96), bool))
+    related, unrelated = (dataclasses.replace(sample, image2=frame(1, scene)) for scene in (0, 1))
+    assert check_dataset(dataset_of(related)).scene_changes == ()
+    report = check_dataset(dataset_of(unrelated))
+    assert len(report.scene_changes) == 1
+    assert "different scenes" in as_text(report)

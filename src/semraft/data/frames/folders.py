@@ -30,7 +30,7 @@ LABEL_WORDS = re.compile(
 )
 """Words in the name of a file or its folder that suggest a label image."""
 MEASUREMENT_WORDS = re.compile(r"flow|depth|disp(?!lay)", re.IGNORECASE)
-"""Words in the name of a 16-bit file or its folder that suggest a measurement rather than a frame."""
+"""Words in the name of a file or its folder that suggest a measurement rather than a frame."""
 MIN_FLAT_FRAC = 0.8
 """In a label image, at least this fraction of the pixels equals its right neighbor."""
 MAX_LABEL_VALUES = 1024
@@ -65,9 +65,12 @@ def find_frames(folder: Path) -> FolderContents:
     series: dict[tuple[Path, str, str], list[Path]] = defaultdict(list)
     for path, stem in stems_without_hashes(images).items():
         series[path.parent, series_of(stem), path.suffix.lower()].append(path)
-    suspects = [paths for paths in series.values() if _look_like_labels(paths)]
+    suspects = [
+        paths for paths in series.values() if _look_like_labels(paths, _is_named(paths[0], LABEL_WORDS))
+    ]
     if len(suspects) == len(series):
-        suspects = [paths for paths in suspects if _is_named(paths[0], LABEL_WORDS, MEASUREMENT_WORDS)]
+        named = (paths for paths in suspects if _is_named(paths[0], LABEL_WORDS) or _is_measurement(paths[0]))
+        suspects = [paths for paths in named if _look_like_labels(paths, may_be_blank=False)]
     labels = {path for paths in suspects for path in paths}
     return FolderContents([path for path in images if path not in labels], sorted(labels))
 
@@ -107,28 +110,40 @@ def _is_output(path: Path, patterns: set[str]) -> bool:
     return any(series_of(stem) in patterns or path.with_name(f"{stem}.flo").exists() for stem in sources)
 
 
-def _is_named(path: Path, *patterns: re.Pattern[str]) -> bool:
-    """Return whether the name of a file or of its folder matches one of the patterns."""
-    return any(pattern.search(f"{path.absolute().parent.name}/{path.stem}") for pattern in patterns)
+def _is_named(path: Path, words: re.Pattern[str]) -> bool:
+    """Return whether the name of a file or of its folder contains one of the words."""
+    return words.search(f"{path.absolute().parent.name}/{path.stem}") is not None
 
 
-def _look_like_labels(paths: Sequence[Path]) -> bool:
+def _is_measurement(path: Path) -> bool:
+    """Return whether a file is named and encoded like 16-bit flow, depth or disparity."""
+    if not _is_named(path, MEASUREMENT_WORDS):
+        return False
+    try:
+        pixels = read_full_depth(path)
+    except (DamagedFile, OSError):
+        return False
+    is_gray, has_flags = (pixels[..., :1] == pixels).all(), np.isin(pixels[..., 2], (0, 1, 65535)).all()
+    return pixels.dtype == np.uint16 and bool(is_gray or has_flags)
+
+
+def _look_like_labels(paths: Sequence[Path], may_be_blank: bool) -> bool:
     """Return whether the first, middle and last file of a series look like labels or measurements."""
     if paths[0].suffix.lower() != ".png" and not _is_named(paths[0], LABEL_WORDS):
         return False
+    if _is_measurement(paths[0]):
+        return True
     has_regions = False
     for path in dict.fromkeys((paths[0], paths[len(paths) // 2], paths[-1])):
         try:
             pixels = read_full_depth(path)
         except (DamagedFile, OSError):
             continue  # The file is reported when it is read as a frame.
-        if pixels.dtype == np.uint16 and _is_named(path, MEASUREMENT_WORDS):
-            return True
         values = pixels.astype(np.int64) @ np.array([1 << 32, 1 << 16, 1])
         if np.mean(values[:, 1:] == values[:, :-1]) < MIN_FLAT_FRAC:
             return False
         count = len(np.unique(values))
         if count > MAX_LABEL_VALUES:
             return False
-        has_regions |= count > 1 or _is_named(path, LABEL_WORDS)  # A blank image alone is no evidence.
+        has_regions |= count > 1 or may_be_blank
     return has_regions

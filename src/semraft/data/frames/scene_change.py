@@ -1,9 +1,12 @@
 """Detect two frames that show different scenes, as at a cut in a video or between unrelated images."""
 
+from typing import Any
+
 import cv2
 import numpy as np
 from jaxtyping import Float32, UInt8
 
+from semraft.ops.warp import match_positions
 from semraft.sample import Image
 
 THUMBNAIL_PIXELS = 128 * 96
@@ -52,11 +55,10 @@ def matched_fraction(gray1: UInt8[np.ndarray, "H W"], gray2: UInt8[np.ndarray, "
         return None
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)
     dis.setFinestScale(0)
-    forward, backward = dis.calc(gray1, gray2, None), dis.calc(gray2, gray1, None)
-    targets = forward + np.dstack(
-        np.meshgrid(*(np.arange(side, dtype=np.float32) for side in gray1.shape[::-1]))
-    )
-    warped, returned = (cv2.remap(array, targets, None, cv2.INTER_LINEAR) for array in (detail2, backward))
+    nothing: Any = None  # OpenCV's type annotations do not allow None as the initial flow.
+    forward, backward = (np.asarray(dis.calc(*pair, nothing)) for pair in ((gray1, gray2), (gray2, gray1)))
+    x, y = match_positions(forward)
+    warped, returned = (cv2.remap(array, x, y, cv2.INTER_LINEAR) for array in (detail2, backward))
     correlation = _local_mean(detail1 * warped) / np.sqrt(energy1 * _local_mean(warped * warped) + 1e-3)
     matched = (correlation > 0.8) & (np.linalg.norm(forward + returned, axis=-1) < 1)
     return float(matched[textured].mean())

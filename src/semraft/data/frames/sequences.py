@@ -1,5 +1,6 @@
 """Order image files into sequences by the frame numbers or time stamps in their names."""
 
+import math
 import re
 from collections import Counter, defaultdict
 from collections.abc import Sequence
@@ -93,7 +94,8 @@ def stems_without_hashes(images: Sequence[Path]) -> dict[Path, str]:
     similar: dict[tuple[Path, str], list[Path]] = defaultdict(list)
     for path in images:
         similar[path.parent, series_of(HASH.sub("*", path.stem))].append(path)
-    stems, as_letters = {}, str.maketrans("0123456789", "ghijklmnop")
+    stems: dict[Path, str] = {}
+    as_letters = str.maketrans("0123456789", "ghijklmnop")
     for paths in similar.values():
         # `split` puts the matches at the odd indices. A column is a hash if any of its values has a letter.
         columns = [list(column) for column in zip(*(HASH.split(path.stem) for path in paths), strict=False)]
@@ -199,8 +201,9 @@ def _regular_step(steps: list[int], timed: bool) -> int:
     median = median_low(steps)
     if timed:
         # A long step that recurs, as in 50, 50, 100 ms, belongs to the rate. A rare one is a dropped frame.
-        plausible = [step for step in steps if step <= 3.5 * median]
-        return max(median, plausible[-min(max(2, len(plausible) // 4), len(plausible))])
+        plausible = [step for step in steps if step <= 2.5 * median]
+        recurrences = max(2, math.ceil(len(plausible) / 4))
+        return max(median, plausible[-recurrences:][0])
     similar = sum(abs(step - median) <= max(median / 5, 1) for step in steps)
     return median if 2 * similar >= len(steps) else 0
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import chain, groupby, islice
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import av
 import av.filter
@@ -172,7 +172,7 @@ def _captured_errors() -> Iterator[list[tuple[int, str, str]]]:
         av.logging.set_skip_repeated(skip_repeated)
 
 
-def _packets(container: InputContainer) -> "Iterator[av.Packet | None]":
+def _packets(container: InputContainer) -> "Iterator[av.Packet[Any] | None]":
     """Yield the non-empty packets of all streams, followed by None if the rest of the file is unreadable."""
     try:
         yield from (packet for packet in container.demux() if packet.size)

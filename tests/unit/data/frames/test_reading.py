@@ -329,7 +329,9 @@ NOT_FRAMES = {
     "tracks/{}.png": lambda number: regions(number) * np.uint16(1000),
     "classes/frames/{}.png": frame,
     "instances/{}.png": frame,
-    "flow/{}.png": lambda number: frame(number) * np.uint16(200),
+    "flow/{}.png": lambda number: frame(number) * np.uint16([200, 200, 0]),
+    "depth_left/{}.png": lambda number: frame(number)[..., 0] * np.uint16(200),
+    "masks/{}.png": lambda number: 0 * regions(number),
 }
 
 
@@ -346,7 +348,8 @@ def test_a_name_or_flat_colors_alone_do_not_make_labels(tmp_path):
     write_all(tmp_path, {f"to_label/{n}.png": frame(n) for n in range(3)})
     write_all(tmp_path, {f"cartoon/{n}.png": COLORS[regions(n)] for n in range(3)})
     write_all(tmp_path, {f"masks/{n}.png": regions(n) for n in range(3)})
-    assert frame_pairs([tmp_path / "to_label"]).count == frame_pairs([tmp_path / "cartoon"]).count == 2
+    write_all(tmp_path, {f"for_flow/{n}.png": frame(n) * np.uint16(257) for n in range(3)})
+    assert [frame_pairs([tmp_path / name]).count for name in ("to_label", "cartoon", "for_flow")] == [2, 2, 2]
     with pytest.raises(ValueError, match="label images"):
         frame_pairs([tmp_path / "masks"])
 

@@ -25,6 +25,7 @@ STEPS_MS = {
     "jitter": (JITTER_MS, []),
     "two drives": ([*JITTER_MS[:3], 600_000, *JITTER_MS[3:6]], [3]),
     "a dropped frame": ([*JITTER_MS[:7], 200, *JITTER_MS[7:]], [7]),
+    "two dropped frames": ([100, 100, 200, *[100] * 4, 200, 100, 100], [2, 7]),
     "mostly long steps": ([100, 100, 50] * 3, []),
     "mostly short steps": ([50, 50, 100] * 3, []),
     "an uneven rate and a gap": ([50, 50, 100] * 2 + [1000] + [50, 50, 100], [6]),
