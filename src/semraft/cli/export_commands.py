@@ -1,4 +1,4 @@
-"""Commands that hand networks and flow to other programs: `semraft convert` and others."""
+"""The commands `convert`, `export`, `submit` and `view`."""
 
 import sys
 from importlib import import_module
@@ -29,18 +29,18 @@ def convert(
     mix_with: str = "",
     mix_frac: float = 0.7,
 ) -> None:
-    """Write weights in another layout or file format, and compare the flow of both.
+    """Convert weights to another layout or file format, and verify that the flow does not change.
 
-    With --mix-with the mean of two networks: weights that were fine-tuned on made frames, mixed with those
-    they began with, keep more of what real frames need.
+    With --mix-with, write a weighted mean of two networks. Weights that were fine-tuned on synthetic data
+    stay more accurate on real frames if they are mixed with the weights that they started from.
 
     Args:
-        source: A name that `semraft weights` lists, or a file: of semraft, public RAFT or torchvision, also
-            as their trainings save it.
+        source: A name that `semraft weights` lists, or a weights file or training checkpoint from semraft,
+            the RAFT repository or torchvision.
         out: The file to write: .pth, .pt or .safetensors.
-        layout: The names of the tensors: of semraft, of the RAFT repository, or of torchvision.
-        mix_with: Other weights of the same architecture, as for `source`.
-        mix_frac: Their share in the mean, 0 to 1.
+        layout: The naming scheme of the tensors: semraft, princeton (the RAFT repository) or torchvision.
+        mix_with: Weights of the same architecture to mix with, given in the same way as the source.
+        mix_frac: The fraction of the --mix-with weights in the mean, from 0 to 1.
     """
     require_writable(out, source, mix_with)
     from semraft.export.conversion import convert_weights, mix_weights
@@ -52,7 +52,7 @@ def convert(
     difference_px, lost = convert_weights(model, out, layout)
     if lost:
         print(f"! {lost}", file=sys.stderr)
-    print(f"weights: {out} (flow on a made pair differs by {difference_px:.1g} px)")
+    print(f"weights: {out} (flow on a synthetic pair differs by {difference_px:.1g} px)")
 
 
 def export(
@@ -62,14 +62,15 @@ def export(
     format: Literal["onnx", "torch-export"] = "onnx",
     num_updates: NumUpdates = None,
 ) -> None:
-    """Write a network as a graph for programs without semraft, and compare its flow.
+    """Export a network as a graph that runs without semraft, and verify its flow.
 
-    Inputs image1 and image2: uint8 1 x H x W x 3, RGB, sides multiples of 8 from 128 on. Output flow:
-    float32 1 x H x W x 2, in pixels. The number of refinements is fixed in the graph.
+    The inputs image1 and image2 are uint8 RGB of shape 1 x H x W x 3. H and W must be multiples of 8 and at
+    least 128. The output flow is float32 of shape 1 x H x W x 2, in pixels. The number of iterations is fixed
+    in the graph.
 
     Args:
         out: The file to write.
-        format: ONNX (needs the extra `export`), or torch.export.
+        format: ONNX, which needs the `export` extra, or torch.export.
     """
     require_writable(out, checkpoint)
     from semraft import inference
@@ -80,11 +81,14 @@ def export(
     difference_px = export_network(model, out, format, updates)
     compared = "not compared: onnxruntime is not installed"
     if difference_px is not None:
-        compared = f"flow on a made pair differs by {difference_px:.1g} px"
-    print(f"network: {out} ({updates} refinements, {compared})")
+        compared = f"flow on a synthetic pair differs by {difference_px:.1g} px"
+    print(f"network: {out} ({updates} iterations, {compared})")
     own = f"--start {model.validation_start} --finish {model.validation_finish}"
     if own != (alone := "--start zero --finish none"):
-        print(f"! the graph has the network alone ({alone}); predict takes {own} by default", file=sys.stderr)
+        print(
+            f"! the graph contains only the network ({alone}), but predict uses {own} by default",
+            file=sys.stderr,
+        )
 
 
 @selects_kernels
@@ -139,7 +143,7 @@ def submit(
     )
     print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
     if packer := packing_command(benchmark, out):
-        print(f"pack it with the benchmark's own program: {packer}")
+        print(f"pack it with the benchmark's program: {packer}")
 
 
 def view(folder: Positional[Path], /, port: int = 8000) -> None:

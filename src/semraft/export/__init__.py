@@ -1,1 +1,1 @@
-"""Networks and flow for other programs: weight layouts, ONNX, submissions to benchmarks, videos."""
+"""Export networks and flow for other programs: weight layouts, ONNX, and benchmark submissions."""

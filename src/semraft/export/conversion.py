@@ -1,4 +1,4 @@
-"""Weights in another layout or file format, read back and compared."""
+"""Convert weights to another layout or file format, and verify that the flow does not change."""
 
 import copy
 import io
@@ -20,21 +20,24 @@ from semraft.storage.atomic import write_bytes
 
 ENDINGS = (".pt", ".pth", ".safetensors")
 PARITY_PX = 1e-3
-"""Largest difference of flow, anywhere, between a network and its copy."""
+"""The largest allowed difference between the flow of a network and the flow of its converted copy."""
 
 
 def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> FlowNetwork:
-    """A network with the mean of two networks' weights, each with its share (Wortsman et al., CVPR 2022).
+    """Interpolate linearly between the weights of two networks (Wortsman et al., CVPR 2022).
 
-    Refuses networks that differ in architecture or heads, and a share that is not within 0 and 1.
+    Returns a copy of `model` whose weights are `(1 - other_frac) * model + other_frac * other`.
+
+    Raises:
+        ValueError: If the architectures or heads differ, or `other_frac` is not between 0 and 1.
     """
     if not 0 <= other_frac <= 1:
-        raise ValueError(f"the share of the other weights is {other_frac}: give 0 to 1 (--mix-frac)")
+        raise ValueError(f"--mix-frac is {other_frac}: expected a fraction from 0 to 1")
     state, others = model.state_dict(), other.state_dict()
     if model.arch != other.arch or state.keys() != others.keys():
         raise ValueError(
-            f"only weights of one architecture can be mixed: these are of RAFT {model.arch} and {other.arch}"
-            f"{', with other heads' if model.arch == other.arch else ''}"
+            f"only weights of one architecture can be mixed: these are RAFT {model.arch} and {other.arch}"
+            f"{', with different heads' if model.arch == other.arch else ''}"
         )
     model = copy.deepcopy(model)
     model.load_state_dict(
@@ -47,26 +50,28 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
 
 
 def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[float, str]:
-    """Writes a network in a layout, by the file's ending with torch or as .safetensors, and reads it back.
+    """Write the weights of a network in a layout, then load the file again and compare the flow.
+
+    The extension of `out` selects the format: .pt or .pth for `torch.save`, or .safetensors.
 
     Returns:
-        The largest difference between the flow of the network and that of the file on a made pair, in pixels;
-        and a sentence on properties that the file does not keep, empty if there are none.
+        The largest difference in pixels between the two flows on a synthetic pair, and a message about the
+            settings that the file does not store. The message is empty if the file stores them all.
 
     Raises:
-        ValueError: Another ending, a network with parts that the layout has no names for, or one whose flow
-            is not finite: nothing is written.
-        RuntimeError: The flow of the file differs by more than PARITY_PX; the file is removed.
+        ValueError: If the extension is unknown, the layout can't represent the network, or the flow is not
+            finite. Nothing is written.
+        RuntimeError: If the flows differ by more than `PARITY_PX`. The file is removed.
     """
     if out.suffix not in ENDINGS:
-        raise ValueError(f"{out}: the ending says what to write, one of {', '.join(ENDINGS)}")
+        raise ValueError(f"{out}: the extension selects the format and must be one of {', '.join(ENDINGS)}")
     tensors = {name: value.clone() for name, value in in_layout(model, layout).items()}
     image1, image2 = made_pair()
     updates = model.validation_updates
     own = predict(model, image1, image2, updates, "float32", start="zero", finish="none")
     if not np.isfinite(own).all():
         raise ValueError(
-            "the network's flow is NaN or infinite: these weights have diverged, take earlier ones"
+            "the network's flow is NaN or infinite: the weights have diverged. Use an earlier checkpoint"
         )
     notes: dict[str, object] = {
         "semraft": CHECKPOINT_VERSION,
@@ -82,7 +87,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else None
         write_bytes(out, safetensors.torch.save(tensors, metadata=metadata))
     else:
-        packed = io.BytesIO()  # torch turns the error of a full disk into one that does not name it.
+        packed = io.BytesIO()  # torch.save would hide a full disk behind an unrelated error.
         torch.save({**notes, "model": tensors} if layout == "semraft" else tensors, packed)
         write_bytes(out, packed.getvalue())
     written = load(out)
@@ -91,19 +96,20 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     if not difference_px <= PARITY_PX:
         out.unlink()
         raise RuntimeError(f"{out}: its flow differs by {difference_px:.2g} px, so it was removed")
-    lost = [f"{updates} refinements: give that number"] if written.validation_updates != updates else []
+    lost = [f"--num-updates {updates}"] if written.validation_updates != updates else []
     for name in ("precision", "start", "finish"):
         setting = getattr(model, f"validation_{name}")
         if setting != getattr(written, f"validation_{name}"):
             lost.append(f"--{name} {setting}")
-    told = f"{out} does not keep that the weights were validated with {', and with '.join(lost)}"
+    told = f"{out} does not store the validation settings of the weights: pass {' '.join(lost)}"
     return difference_px, told if lost else ""
 
 
 def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
-    """The tensors of a network by the names of a layout, as its own code writes them.
+    """Return the state dict of a network with the names that a layout uses.
 
-    Refuses an architecture, a head or a conditioning that only semraft has.
+    Raises:
+        ValueError: If the layout has no names for the network's architecture, heads or conditioning.
     """
     state = model.state_dict()
     if layout == "semraft":
@@ -113,14 +119,14 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
     parts += ["RAFT tiny"] if model.arch == "tiny" else []
     parts += [f"the custom network {model.arch}"] if isinstance(model, CustomNetwork) else []
     if parts:
-        raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: take --layout semraft")
-    # RAFT's own files are saved from a data-parallel wrapper, and its code loads no others.
+        raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: use --layout semraft")
+    # The RAFT repository saves and loads the weights of a DataParallel wrapper, which have this prefix.
     prefix = "module." if layout == "princeton" else ""
     return {prefix + name: value for name, value in revert(state, layout, model.arch).items()}
 
 
 def made_pair() -> list[UInt8[np.ndarray, "128 160 3"]]:
-    """Two frames of a blurred random texture that moves 3 px to the left and 2 px up."""
+    """Create two frames of a blurred random texture that moves 3 px to the left and 2 px up."""
     noise = np.random.default_rng(0).integers(0, 256, (136, 168, 3), np.uint8)
     texture = cv2.normalize(cv2.GaussianBlur(noise, (0, 0), 2), None, 0, 255, cv2.NORM_MINMAX)  # type: ignore[call-overload]
     return [np.ascontiguousarray(texture[y : y + 128, x : x + 160]) for y, x in ((0, 0), (2, 3))]

@@ -1,4 +1,4 @@
-"""A network as a graph of tensor operations, for programs without semraft: torch.export and ONNX."""
+"""Export a network as a graph that runs without semraft, with torch.export or ONNX."""
 
 import copy
 import io
@@ -23,12 +23,12 @@ MAX_SIZE_PX = 8192
 
 
 class FlowOfFrames(nn.Module):
-    """A network with frames as cameras give them: uint8 RGB in, flow in pixels out, channels last."""
+    """Wraps a network so that it takes uint8 RGB frames and returns flow in pixels, channels last."""
 
     def __init__(self, model: RAFT, num_updates: int) -> None:
         super().__init__()
         self.model = copy.deepcopy(model).requires_grad_(False)
-        self.model.correlation = "all-pairs"  # The windows on demand are compiled loops.
+        self.model.correlation = "all-pairs"  # On-demand correlation uses kernels that can't be exported.
         self.num_updates = num_updates
 
     def forward(self, image1: UInt8[Tensor, "1 H W 3"], image2: UInt8[Tensor, "1 H W 3"]) -> Tensor:
@@ -38,25 +38,29 @@ class FlowOfFrames(nn.Module):
 
 
 def export_network(model: FlowNetwork, out: Path, kind: ExportFormat, num_updates: int) -> float | None:
-    """Writes the network as a graph with a fixed number of refinements, for frames of any size.
+    """Write a network as a graph with a fixed number of iterations and a dynamic frame size.
 
-    Inputs `image1` and `image2` are uint8 1 H W 3, RGB; H and W are multiples of 8, at least 128 (RAFT tiny:
-    64). The output `flow` is float32 1 H W 2. Heads are left out.
+    The inputs `image1` and `image2` are uint8 RGB of shape (1, H, W, 3). H and W must be multiples of 8 and
+    at least 128 (64 for RAFT tiny). The output `flow` is float32 of shape (1, H, W, 2). Heads are not
+    exported.
 
     Returns:
-        The largest difference, in pixels, to semraft's flow of a made pair of another size than the exported
-        one; None without onnxruntime.
+        The largest difference in pixels from semraft's flow, on a synthetic pair whose size differs from the
+            size used for the export. None for ONNX if onnxruntime is not installed.
 
     Raises:
-        ValueError: A network that is conditioned on true labels, or ONNX without the extra `export`.
+        ValueError: If the network is not RAFT or is conditioned on ground-truth labels, or if ONNX is
+            requested without the `export` extra.
     """
     if not isinstance(model, RAFT):
         raise ValueError(
             f"only RAFT can be exported, not the custom network {model.arch!r}: use torch.export"
         )
     if model.conditioning == "truth":
-        raise ValueError("the network is conditioned on true labels, which an exported one has no input for")
-    # The coarsest correlations have two rows and columns at least: torch makes a graph of its own for one.
+        raise ValueError(
+            "the network is conditioned on true labels, but an exported network has no input for them"
+        )
+    # The coarsest correlation level needs at least two rows and columns, because torch specializes size 1.
     fewest = 2**model.levels
     height, width = (
         STRIDE * torch.export.Dim(name, min=fewest, max=MAX_SIZE_PX // STRIDE) for name in ("rows", "columns")
@@ -64,7 +68,7 @@ def export_network(model: FlowNetwork, out: Path, kind: ExportFormat, num_update
     frame = torch.zeros(1, STRIDE * (fewest + 2), STRIDE * (fewest + 3), 3, dtype=torch.uint8)
     image1, image2 = (image[None] for image in made_pair())
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # Those of torch about its own code.
+        warnings.simplefilter("ignore")  # torch warns about its own internals.
         with torch.no_grad():
             program = torch.export.export(
                 FlowOfFrames(model, num_updates).eval(),
@@ -88,9 +92,9 @@ def export_network(model: FlowNetwork, out: Path, kind: ExportFormat, num_update
 
 
 def write_graph(program: torch.export.ExportedProgram, out: Path, kind: ExportFormat) -> None:
-    """Writes a graph as one file; ONNX needs the extra `export`."""
+    """Write an exported program to a single file. ONNX needs the `export` extra."""
     if kind == "torch-export":
-        packed = io.BytesIO()  # torch turns the error of a full disk into one that does not name it.
+        packed = io.BytesIO()  # torch would hide a full disk behind an unrelated error.
         torch.export.save(program, packed)
         write_bytes(out, packed.getvalue())
         return

@@ -60,9 +60,9 @@ def test_two_networks_are_mixed(small: Path, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "says"),
     [
-        (["--mix-frac", "1.5"], "share of the other weights is 1.5: give 0 to 1"),
+        (["--mix-frac", "1.5"], "--mix-frac is 1.5"),
         (["--mix-with", "tiny"], "of RAFT small and tiny"),
-        (["--mix-with", "heads"], "of RAFT small and small, with other heads"),
+        (["--mix-with", "heads"], "different heads"),
     ],
 )
 def test_networks_that_can_not_be_mixed(
@@ -80,7 +80,7 @@ def test_networks_that_can_not_be_mixed(
 def test_all_that_a_layout_does_not_keep_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Red when: the copy of shipped weights gives another flow with the one option that is named."""
     assert run(["convert", "small", str(tmp_path / "out.pth"), "--layout", "princeton"]) == 0
-    said = "12 refinements: give that number, and with --start coarse, and with --finish fused\n"
+    said = "--num-updates 12 --start coarse --finish fused\n"
     assert capsys.readouterr().err.endswith(said)
 
 
