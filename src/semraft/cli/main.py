@@ -7,6 +7,7 @@ An error that a user can cause is one line on standard error; SEMRAFT_TRACEBACK=
 import os
 import signal
 import sys
+import warnings
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Annotated
@@ -144,6 +145,7 @@ def main() -> None:
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
     if sys.argv[1:2] != ["train"]:  # A training has its own way out, and before that nothing to take back.
         signal.signal(signal.SIGTERM, stop)
+    warnings.formatwarning = _format_warning
     try:
         code = run(sys.argv[1:])
         sys.stdout.flush()
@@ -151,6 +153,13 @@ def main() -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = 1
     sys.exit(code)
+
+
+def _format_warning(
+    message: Warning | str, category: type[Warning], filename: str, lineno: int, line: str | None = None
+) -> str:
+    """Format a warning as one line like the other notices, without the source code that raised it."""
+    return f"! {message}\n" if category is UserWarning else f"! {category.__name__}: {message}\n"
 
 
 def run(arguments: Sequence[str]) -> int:
