@@ -1,4 +1,4 @@
-"""`semraft data ...`: make data, describe it, check it, pack it."""
+"""The `semraft data` commands, which synthesize, describe, check and pack datasets."""
 
 import math
 from contextlib import suppress
@@ -28,15 +28,15 @@ def synthesize(
     size: tuple[int, int] = (288, 960),
     seed: int = 0,
 ) -> None:
-    """Make driving data with exact ground truth, in the layout of a public data set.
+    """Generate synthetic driving data with exact ground truth, in the layout of a public dataset.
 
     Args:
-        root: A new or empty folder.
-        layout: Whose files, names and encodings.
-        train: Training pairs.
-        val: Validation pairs.
-        size: Height and width in pixels.
-        seed: The world's seed.
+        root: A new or empty folder to write to.
+        layout: The dataset whose folders, file names and encodings are used.
+        train: Number of training pairs.
+        val: Number of validation pairs.
+        size: Height and width of the frames in pixels.
+        seed: Random seed of the synthetic scenes.
     """
     from semraft.data.world.export import synthesize as write
 
@@ -56,15 +56,15 @@ def check(
     json: Json = False,
     list_bad: Annotated[str, tyro.conf.arg(metavar="FILE")] = "",
 ) -> int:
-    """Check data: missing and damaged files, statistics, and whether flow and labels fit the images.
+    """Check a dataset for missing and corrupt files, and test whether flow and labels fit the images.
 
     Args:
-        root: The data set's folder.
-        split: Which part of it.
-        pairs: How many pairs the alignment test takes.
-        read: Read so many pairs, spread evenly; all without it, which finds every damaged file.
+        root: The folder of the dataset.
+        split: The split to check.
+        pairs: Number of pairs for the alignment test.
+        read: Number of evenly spaced pairs to read. Default: all pairs, which finds every corrupt file.
         json: Print JSON instead of text.
-        list_bad: Write the ids of unusable pairs to this file, one a line.
+        list_bad: Write the ids of unusable pairs to this file, one per line.
     """
     from tqdm import tqdm
 
@@ -184,18 +184,18 @@ def pack(
     damaged: Literal["refuse", "skip"] = "refuse",
     label_table: LabelTable = None,
 ) -> None:
-    """Copy data into a pack, which training reads several times as fast.
+    """Copy a dataset into a pack, which training reads several times faster.
 
-    The pack takes the place of the data set's folder wherever one is asked for. Samples out of it are those
-    out of the files, bit for bit. An interrupted pack is finished by the same command.
+    A pack can be used wherever the dataset's folder is expected, and gives bit-identical samples. If packing
+    is interrupted, the same command completes it.
 
     Args:
-        root: The data set's folder.
-        out: A new or empty folder.
-        split: Which parts of it; all that are read out of one pack must be in it.
-        images: Keep images as pixels, or as the bytes of their files: a fifth of the space, half as fast.
-        workers: Threads that read and pack.
-        damaged: A damaged pair stops the work, or is left out, named and counted.
+        root: The folder of the dataset.
+        out: A new or empty folder for the pack.
+        split: The splits to pack. Include every split that will be read from this pack.
+        images: Store images as `pixels`, or as `files`, which need a fifth of the space but are half as fast.
+        workers: Number of threads that read and pack pairs.
+        damaged: What to do with a corrupt pair: `refuse` exits with an error, `skip` drops and reports it.
     """
     from tqdm import tqdm
 

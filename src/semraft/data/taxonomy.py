@@ -1,7 +1,7 @@
-"""Label tables: classes of the data sets and the common class of each.
+"""Label tables: the classes of each public dataset, and their mapping to the common classes.
 
-There are twelve common classes and 255 (ignored). Ids are looked up in a table of 256 entries, colours, as
-24 bits, in one of 2^24.
+There are twelve common classes, and the id 255 for ignored pixels. Ids are mapped with a lookup table of 256
+entries. Colors are packed into 24 bits and mapped with a lookup table of 2^24 entries.
 """
 
 from collections.abc import Iterable
@@ -55,10 +55,10 @@ VIPER_CLASSES = (
     SourceClass(30, "plane", (0, 100, 100), 255),
     SourceClass(31, "boat", (50, 0, 90), 255),
 )
-"""srrichter/viper, classes.csv. Van and train share a colour there."""
+"""The classes of VIPER (`classes.csv` in srrichter/viper). Van and train share a color."""
 
 VIPER_VAN_RVC = SourceClass(25, "van", (0, 80, 60), 10)
-"""Van in the Robust Vision Challenge's copy of the table, where van and train have different colours."""
+"""The van in the Robust Vision Challenge's version of the table, which gives it a distinct color."""
 
 VIRTUAL_KITTI_CLASSES = (
     SourceClass(0, "Terrain", (210, 0, 200), 2),
@@ -77,7 +77,7 @@ VIRTUAL_KITTI_CLASSES = (
     SourceClass(13, "Van", (0, 139, 139), 10),
     SourceClass(14, "Undefined", (0, 0, 0), 255),
 )
-"""Virtual KITTI 2, colors.txt; the files hold colours, so the ids are row numbers and ours alone."""
+"""The classes of Virtual KITTI 2 (`colors.txt`). Its files hold colors, so the ids are row numbers."""
 
 CITYSCAPES_CLASSES = (
     SourceClass(0, "unlabeled", (0, 0, 0), 255),
@@ -116,7 +116,7 @@ CITYSCAPES_CLASSES = (
     SourceClass(33, "bicycle", (119, 11, 32), 9),
     SourceClass(255, "license plate", (0, 0, 142), 255),
 )
-"""Cityscapes and KITTI semantics by labelId (not trainId); the licence plate's -1 is 255 in uint8."""
+"""The labelIds of Cityscapes, which KITTI uses too. The license plate's id of -1 is 255 in uint8."""
 
 _TRAINED = (7, 8, 11, 12, 13, 17, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 31, 32, 33)
 _BY_LABEL_ID = {entry.id: entry for entry in CITYSCAPES_CLASSES}
@@ -124,7 +124,7 @@ CITYSCAPES_TRAIN_CLASSES = (
     *(_BY_LABEL_ID[label]._replace(id=train_id) for train_id, label in enumerate(_TRAINED)),
     SourceClass(255, "ignored", (0, 0, 0), 255),
 )
-"""Cityscapes by labelTrainId: the 19 evaluated classes; all others are 255."""
+"""The labelTrainIds of Cityscapes: the 19 evaluated classes, and 255 for all others."""
 
 COMMON_CLASSES = (
     *(SourceClass(entry.id, entry.name, entry.color, entry.id) for entry in CLASSES),
@@ -159,9 +159,9 @@ TABLE_NAMES: dict[LabelTable, str] = {
     "bdd100k-panoptic": "BDD100K panoptic ids",
     "common-ids": "common classes",
 }
-"""Table -> its name for people."""
+"""Name of a label table -> its name in messages."""
 
-_UNKNOWN = 254  # An id of no class in any table.
+_UNKNOWN = 254  # No table uses this id.
 
 
 def _palette(classes: tuple[CommonClass, ...] | tuple[SourceClass, ...]) -> UInt8[np.ndarray, "256 3"]:
@@ -173,18 +173,18 @@ def _palette(classes: tuple[CommonClass, ...] | tuple[SourceClass, ...]) -> UInt
 
 
 PALETTE = _palette(CLASSES)
-"""Picture colours (RGB) of the common ids; 255 is black."""
+"""The RGB color of each common id. The id 255 is black."""
 VIPER_PALETTE = _palette(VIPER_CLASSES)
-"""Colours (RGB) of VIPER's ids, as its palette png files have them."""
+"""The RGB color of each VIPER id, as in the palette of VIPER's label files."""
 
 
 def classes_of(table: AnyTable) -> tuple[SourceClass, ...]:
-    """The classes of a label table."""
+    """Return the classes of a label table."""
     return table.classes if isinstance(table, OwnTable) else LABEL_TABLES[table]
 
 
 def table_name(table: AnyTable) -> str:
-    """The name of a label table for people."""
+    """Return the name of a label table for messages."""
     return f"the classes of {table.path}" if isinstance(table, OwnTable) else TABLE_NAMES[table]
 
 
@@ -195,7 +195,7 @@ def stuff_ids(classes: Iterable[SourceClass]) -> tuple[int, ...]:
 
 @cache
 def common_ids(classes: tuple[SourceClass, ...]) -> UInt8[np.ndarray, " 256"]:
-    """The common id of each id of a data set; 254 for an id that the data set lacks."""
+    """Return a lookup table from a dataset's ids to the common ids. Unknown ids map to 254."""
     table = np.full(256, _UNKNOWN, np.uint8)
     for entry in classes:
         table[entry.id] = entry.common
@@ -204,14 +204,14 @@ def common_ids(classes: tuple[SourceClass, ...]) -> UInt8[np.ndarray, " 256"]:
 
 
 def read_labels(path: Path | str, table: AnyTable, part: FramePart | None = None) -> UInt8[np.ndarray, "H W"]:
-    """Labels of a png, whole or a part, as common ids.
+    """Read a PNG label image, or a window of it, and map it to the common classes.
 
-    Files of VIPER hold ids (palette or grey) or colours. Van and train share a colour there, which is read as
-    van: train is not evaluated, and a dictionary in the table's order would turn every van into a train.
-    Pavement of Virtual KITTI is terrain, as it is painted so.
+    VIPER files may hold ids or colors. The color that van and train share is read as van, because trains are
+    not evaluated. Sidewalks in Virtual KITTI are read as terrain, because the dataset labels them so.
 
     Raises:
-        DamagedFile: An id or colour that the table lacks; ids where colours belong, or the reverse; 16 bits.
+        DamagedFile: If the table lacks an id or a color, the file holds ids instead of colors or the reverse,
+            or an id exceeds 255.
     """
     return common_ids(classes_of(table)).take(read_source_ids(path, table, part))
 
@@ -219,7 +219,7 @@ def read_labels(path: Path | str, table: AnyTable, part: FramePart | None = None
 def read_source_ids(
     path: Path | str, table: AnyTable, part: FramePart | None = None
 ) -> UInt8[np.ndarray, "H W"]:
-    """Labels of a png as ids of the data set's own table, for counts by its names; as `read_labels`."""
+    """Read a label image like `read_labels`, but return the ids of the dataset's own table."""
     path = Path(path)
     if isinstance(table, OwnTable):
         by_color = table.by_color
@@ -250,10 +250,10 @@ def _stored_ids(path: Path, table: AnyTable, part: FramePart | None) -> Integer[
 
 @cache
 def _ids_by_code(table: AnyTable, by_color: bool) -> UInt8[np.ndarray, " N"]:
-    """Id in label files, or colour as a number of 24 bits -> id of the data set."""
+    """Return a lookup table from a stored id, or a color packed into 24 bits, to the dataset's id."""
     ids = np.full(1 << (24 if by_color else 8), _UNKNOWN, np.uint8)
     others = (VIPER_VAN_RVC,) if table == "viper-ids" else ()
-    for entry in (*reversed(classes_of(table)), *others):  # Of two with one colour the first counts: van.
+    for entry in (*reversed(classes_of(table)), *others):  # The first class of a color wins.
         ids[int.from_bytes(entry.color) if by_color else entry.id] = entry.id
     return ids
 
@@ -265,7 +265,7 @@ def viper_instances(path: Path | str, part: FramePart | None = None) -> Int32[np
     vehicles. Class 0 has no instances.
 
     Raises:
-        DamagedFile: Not a png of colours, or R is above 31 and so no class (channels in the wrong order).
+        DamagedFile: If the file is not a color PNG, or R exceeds 31, which suggests swapped channels.
     """
     colors = packed_colors(Path(path), part)
     if (red := int(colors.max()) >> 16) >= len(VIPER_CLASSES):
@@ -275,15 +275,15 @@ def viper_instances(path: Path | str, part: FramePart | None = None) -> Int32[np
 
 
 def virtual_kitti_instances(path: Path | str, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:
-    """Instances of a Virtual KITTI 2 `instancegt` png: trackID + 1, 0 where there is none."""
+    """Read a Virtual KITTI 2 `instancegt` PNG, which holds trackID + 1, or 0 for no instance."""
     return read_ids(path, part).astype(np.int32)
 
 
 def kitti_instances(path: Path | str, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:
-    """Instances of a KITTI `instance` png: labelId * 256 + n, unique over classes; 0 where n is 0.
+    """Read a KITTI `instance` PNG as labelId * 256 + n, or as 0 where the instance number n is 0.
 
     Raises:
-        DamagedFile: As `read_ids`, or instances in a png of 8 bits, which has no room for the class.
+        DamagedFile: If `read_ids` fails, or the file has only 8 bits, which cannot hold the class.
     """
     values = read_ids(path, part)
     if values.dtype == np.uint8 and values.any():
@@ -292,17 +292,13 @@ def kitti_instances(path: Path | str, part: FramePart | None = None) -> Int32[np
 
 
 def packed_colors(path: Path, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:
-    """Colours of a png as numbers of 24 bits, R first.
-
-    Raises:
-        DamagedFile: As `read_colors`.
-    """
+    """Read a PNG file like `read_colors`, and pack each color into 65536 R + 256 G + B."""
     wide = read_colors(path, part).astype(np.int32)
     return wide[..., 0] << 16 | wide[..., 1] << 8 | wide[..., 2]
 
 
 def _name_codes(codes: Integer[np.ndarray, " N"], by_color: bool) -> str:
-    """The most frequent ids or colours, and how often each is there."""
+    """Format the most frequent ids or colors with their pixel counts."""
     values, counts = np.unique(codes, return_counts=True)
     most = np.argsort(-counts, kind="stable")[:5]
     names = [

@@ -1,1 +1,1 @@
-"""First description of a folder of files: which are frames, flow and labels, and which belong together."""
+"""`semraft data describe`: find the frames, flow and labels in a folder, and match them to each other."""

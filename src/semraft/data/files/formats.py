@@ -1,7 +1,7 @@
-"""Flow files to arrays and back: .flo, .flo5, .pfm, the 16-bit pngs of KITTI and Virtual KITTI, .npz, .npy.
+"""Readers and writers for flow files: .flo, .flo5, .pfm, .npz, .npy, and 16-bit PNG in two encodings.
 
-Every reader raises FileNotFoundError for a file that is not there and DamagedFile for one that does not hold
-what it should; a wrong call is a ValueError.
+Every reader raises FileNotFoundError for a missing file and DamagedFile for a file with unexpected content.
+Invalid arguments raise ValueError.
 """
 
 import io
@@ -25,10 +25,10 @@ from semraft.storage.records import read_bytes
 
 Encoding = Literal["kitti", "virtual-kitti"]
 ENCODINGS: tuple[Encoding, ...] = get_args(Encoding)
-"""Encodings of flow in a 16-bit png."""
+"""The encodings of flow in a 16-bit PNG file."""
 
 UNKNOWN_FLOW_PX = 1e9
-"""Middlebury's rule for .flo and .pfm: a larger component, and NaN, means that the flow is unknown."""
+"""Middlebury's limit for .flo and .pfm files. A larger component, or NaN, marks the flow as unknown."""
 
 _VIPER = {"u": ("float", "H W"), "v": ("float", "H W")}
 _PFM_HEADER = re.compile(rb"(PF|Pf)\s+(\d{1,9})\s+(\d{1,9})\s+(-?)[\d.]\S*\s")
@@ -37,20 +37,25 @@ _PFM_HEADER = re.compile(rb"(PF|Pf)\s+(\d{1,9})\s+(\d{1,9})\s+(-?)[\d.]\S*\s")
 def read_flow(
     path: Path | str, encoding: Encoding | None = None, part: FramePart | None = None, use_mask: bool = True
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
-    """Reads flow and its validity from a .flo, .flo5, .pfm, .png, .npz or .npy file.
+    """Read flow and its validity mask from a .flo, .flo5, .pfm, .png, .npz or .npy file.
 
-    Pixels, u right and v down; invalid flow is 0, never NaN. Invalid is: in .flo, .flo5 and .pfm a component
-    beyond 1e9 or not finite; in .png a third channel of 0; in .npz (VIPER: float16 `u`, `v`) a component that
-    is not finite. A .npy file, or a .npz file with a single array, holds `H W 2` or `2 H W`
-    and follows the rule of .flo. It may have a batch axis of size 1. A .npz file may also hold an array
-    `flow` beside others. If `use_mask` is set, its array `valid` or `mask` marks the valid pixels.
+    The flow is in pixels, with u to the right and v down. Invalid flow is returned as 0, never as NaN. In a
+    PNG file, a pixel is invalid if its third channel is 0. In the other formats, it is invalid if a component
+    is not finite or exceeds 1e9.
 
-    `encoding` is needed for .png alone, whose two encodings look alike: KITTI's, u = (R - 32768) / 64, and
-    Virtual KITTI's, u = (2 R / 65535 - 1) (W - 1), with v from G and H. With `part` its window only.
+    A NumPy array has the shape `(H, W, 2)` or `(2, H, W)`, optionally with a batch axis of size 1. A .npz file
+    holds a single array, an array named `flow`, or the two arrays `u` and `v` as in VIPER.
+
+    Args:
+        path: The flow file.
+        encoding: Required for PNG files, whose encodings look alike. `kitti` means u = (R - 32768) / 64, and
+            `virtual-kitti` means u = (2 R / 65535 - 1) (W - 1). Likewise, v follows from G and H.
+        part: The window to read, and the size that the flow must have. Default: the whole file.
+        use_mask: Whether an array `valid` or `mask` in a .npz file marks the valid pixels.
 
     Raises:
-        ValueError: A .png without encoding, a .flo5 without h5py, or a suffix that is none of the six.
-        DamagedFile: Truncated, wrong magic or size, 8-bit png, npz keys or shapes that are no flow.
+        ValueError: If the suffix is unknown, a PNG file has no encoding, or h5py is needed but missing.
+        DamagedFile: If the file is truncated, has a wrong header, or does not hold flow.
 
     Example:
         >>> _ = semraft.write_flow("flow.png", np.full((4, 6, 2), 1.5, np.float32), encoding="kitti")
@@ -88,7 +93,7 @@ def read_flow(
         mask = read_mask_file(path, part)
         require_same_size(path, mask.shape, valid.shape, "its flow")
         valid &= mask
-    for component in (0, 1):  # Each by itself: indexing both by a mask takes ten times as long.
+    for component in (0, 1):  # Masked indexing of both components at once is ten times slower.
         np.copyto(flow[..., component], 0, where=~valid)
     return flow, valid
 
@@ -99,20 +104,26 @@ def write_flow(
     valid: Bool[np.ndarray, "H W"] | None = None,
     encoding: Encoding | None = None,
 ) -> int:
-    """Writes flow `H W 2` as `read_flow` reads it, and returns the number of pixels written as valid.
+    """Write flow of shape `(H, W, 2)`, and return the number of pixels that were written as valid.
 
-    Reading gives back .flo, .flo5 and .pfm exactly, in float32; KITTI png within 1/128 px; Virtual KITTI png
-    within (W - 1) / 65535 px in u and (H - 1) / 65535 px in v; VIPER npz within half a float16 step, which is
-    1/8 px below 512 px.
+    The formats .flo, .flo5 and .pfm store float32 exactly. A KITTI PNG is accurate to 1/128 px. A Virtual
+    KITTI PNG is accurate to (W - 1) / 65535 px in u and (H - 1) / 65535 px in v. A VIPER .npz file stores
+    float16, which is accurate to 1/8 px below 512 px.
 
-    A valid pixel that the encoding can't hold (KITTI beyond -512..511.984 px, Virtual KITTI beyond W - 1 or
-    H - 1, float16 beyond 65504) is written as invalid, since clipping would falsify it, and is not counted.
-    Without `valid`, whatever is finite is valid. Invalid pixels get the sign of the format: 1e10 in .flo,
-    NaN in .flo5, .pfm and .npz, third channel 0 in .png.
+    Flow that the format cannot represent is written as invalid, because clipping would falsify it. The limits
+    are -512 to 511.984 px for KITTI, W - 1 and H - 1 for Virtual KITTI, and 65504 px for float16. Invalid
+    pixels are marked with 1e10 in .flo, with NaN in .flo5, .pfm and .npz, and with a third channel of 0 in
+    PNG files.
+
+    Args:
+        path: The file to write. Its suffix selects the format.
+        flow: The flow in pixels, with u to the right and v down.
+        valid: The pixels whose flow is known. Default: all pixels with finite flow.
+        encoding: `kitti` or `virtual-kitti`. Required for PNG files.
 
     Raises:
-        ValueError: Wrong shape, a .png without encoding, a .flo5 without h5py, an unknown suffix, NaN or Inf
-            called valid.
+        ValueError: If a shape is wrong, the suffix is unknown, a PNG file has no encoding, h5py is needed
+            but missing, or a valid pixel is not finite.
 
     Example:
         >>> semraft.write_flow("flow.flo", np.zeros((4, 6, 2), np.float32))
@@ -140,7 +151,7 @@ def write_flow(
                 raise ValueError(f"{path}: Virtual KITTI's encoding needs 2x2 pixels at least")
             raw = np.rint((flow - offset) / scale)
             valid &= ((raw >= 0) & (raw <= 65535)).all(-1)
-            raw = np.where(valid[..., None], raw, 32768)  # As in real KITTI files where nothing is known.
+            raw = np.where(valid[..., None], raw, 32768)  # Real KITTI files hold this at invalid pixels.
             flag = np.where(valid, 1 if encoding == "kitti" else 65535, 0)
             write_bytes(path, encode(".png", np.dstack([flag, raw[..., 1], raw[..., 0]]).astype(np.uint16)))
         case ".npz":
@@ -156,12 +167,13 @@ def write_flow(
 
 
 def read_pfm(path: Path | str) -> Float32[np.ndarray, "H W ..."]:
-    """Reads a portable float map, `H W` (Pf) or `H W 3` (PF), top row first although the file has it last.
+    """Read a portable float map of shape `(H, W)` or `(H, W, 3)`, with the top row first.
 
-    Values as stored: of the scale only the sign is used (negative is little endian), as all writers do.
+    Values are returned as stored. Of the scale in the header, only the sign is used: negative means little
+    endian. The file stores the bottom row first.
 
     Raises:
-        DamagedFile: Wrong magic, or more or fewer bytes than the header says.
+        DamagedFile: If the header is wrong, or the file size does not match it.
     """
     path = Path(path)
     data = read_bytes(path)
@@ -176,7 +188,7 @@ def read_pfm(path: Path | str) -> Float32[np.ndarray, "H W ..."]:
 
 
 def write_pfm(path: Path | str, values: Float[np.ndarray, "H W ..."]) -> None:
-    """Writes `H W` or `H W 3` as a portable float map, little endian, exact in float32."""
+    """Write an array of shape `(H, W)` or `(H, W, 3)` as a little-endian portable float map."""
     if values.shape[2:] not in ((), (3,)) or values.size == 0:
         raise ValueError(f"values: shape {values.shape}, expected (H, W) or (H, W, 3)")
     height, width = values.shape[:2]
@@ -194,10 +206,10 @@ def _read_flo(path: Path) -> Float32[np.ndarray, "H W 2"]:
 
 
 def hdf5() -> Any:
-    """The package that reads and writes .flo5 files.
+    """Import and return h5py, which reads and writes .flo5 files.
 
     Raises:
-        ValueError: It is not installed.
+        ValueError: If h5py is not installed.
     """
     try:
         import h5py
@@ -207,13 +219,13 @@ def hdf5() -> Any:
 
 
 def read_flo5(path: Path, choose: Choose) -> Float32[np.ndarray, "h w 2"]:
-    """The window that `choose` takes of the flow in an HDF5 file, as stored: unknown flow is NaN.
+    """Read the window that `choose` selects from the flow in an HDF5 file. Unknown flow is NaN.
 
-    Only the blocks that the window touches are decompressed.
+    Only the blocks that overlap the window are decompressed.
 
     Raises:
-        ValueError: h5py is not installed.
-        DamagedFile: Cut off, no HDF5 file, or one without floats `H W 2` called `flow`.
+        ValueError: If h5py is not installed.
+        DamagedFile: If the file is corrupt, or has no float dataset `flow` of shape `(H, W, 2)`.
     """
     h5py = hdf5()
     if path.stat().st_size == 0:
@@ -227,7 +239,7 @@ def read_flo5(path: Path, choose: Choose) -> Float32[np.ndarray, "h w 2"]:
             top, left, height, width = choose(stored.shape[:2])
             part = stored[top : top + height, left : left + width]
     except OSError as error:
-        if error.errno is not None:  # The system's: no such file, no permission.
+        if error.errno is not None:  # An OS error, such as a missing file.
             raise
         raise DamagedFile(path, f"can't be read as HDF5: {error}") from error
     return np.asarray(part, np.float32)
@@ -255,14 +267,14 @@ def _read_flow_png(
 def _part(
     path: Path, values: Float[np.ndarray, "H W *channels"], part: FramePart | None
 ) -> Float32[np.ndarray, "h w *channels"]:
-    with np.errstate(over="ignore"):  # Of float64 beyond float32: infinite, which is no flow.
+    with np.errstate(over="ignore"):  # Values beyond float32 become infinite, and thus invalid.
         return (values if part is None else part.of(path, values)).astype(np.float32)
 
 
 def _png_scale(
     path: Path, encoding: Encoding | None, height: int, width: int
 ) -> tuple[Float[np.ndarray, " 2"], Float[np.ndarray, " 2"]]:
-    """Scale and offset of (u, v) = raw * scale + offset."""
+    """Return the scale and the offset of a PNG encoding, such that (u, v) = raw * scale + offset."""
     if encoding == "kitti":
         return np.full(2, 1 / 64), np.full(2, -512.0)
     if encoding != "virtual-kitti":
@@ -272,7 +284,7 @@ def _png_scale(
 
 
 def _largest_component(flow: Float[np.ndarray, "H W 2"]) -> Float[np.ndarray, "H W"]:
-    """max(|u|, |v|), and NaN where either is: below any limit only if both are."""
+    """Return max(|u|, |v|) per pixel. The result is NaN if either component is NaN."""
     largest: Float[np.ndarray, "H W"] = np.maximum(np.abs(flow[..., 0]), np.abs(flow[..., 1]))
     return largest
 

@@ -1,12 +1,12 @@
-"""A data set in a copy made for training: whatever is read is the same bit for bit, only sooner.
+"""Packs: copies of a dataset that give bit-identical samples and are faster to read.
 
-A pack is a folder of the pairs of one data set as their own reader gives them, cut into bands of rows, so
-that a crop costs the rows it needs and not the frame. A frame that two pairs share is in it once. `pack`
-writes it; `index` is for `semraft.data.open_dataset`, which finds a pack by its manifest.
+A pack stores the decoded pairs of one dataset in bands of rows, so a crop reads only the rows that it needs.
+A frame that two pairs share is stored once. `pack` writes a pack. `semraft.data.open_dataset` recognizes a
+pack by its manifest and opens it with `index`.
 
-    PACK/manifest.json    written last: the pairs, what is wrong with the others, and what the source was
-    PACK/packing.json     as long as the pack is not whole: what it is being made from
-    PACK/frames/..., PACK/pairs/...    arrays (`packed_arrays`), named after the source's image and flow files
+    PACK/manifest.json    the pairs, the problems of unusable pairs, and the source; written last
+    PACK/packing.json     the source and the options; exists only while the pack is incomplete
+    PACK/frames/..., PACK/pairs/...    the arrays (see `packed_arrays`), named after the source files
 """
 
 import hashlib
@@ -29,15 +29,15 @@ from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 MANIFEST = "manifest.json"
 UNFINISHED = "packing.json"
 _OF_A_FRAME = ("image", "labels", "instances")
-"""Fields of one frame, in one file: `labels` of a frame is `labels1` of one pair and `labels2` of another."""
+"""The fields that are stored per frame. A frame's `labels` are `labels1` or `labels2` of a pair."""
 
 ROLES: tuple[Literal["flow", "image1", "image2"], ...] = ("flow", "image1", "image2")
-"""Files of a pair in a pack."""
+"""The files that each pair has in a pack."""
 Images = Literal["pixels", "files"]
 
 
 class PackedFiles(TypedDict):
-    """Path and bytes of the files of a pair in a pack."""
+    """The path and the size in bytes of each file of a packed pair."""
 
     flow: tuple[str, Count]
     image1: tuple[str, Count]
@@ -45,7 +45,7 @@ class PackedFiles(TypedDict):
 
 
 class PackedPair(TypedDict):
-    """A pair in a manifest."""
+    """The entry of a pair in the manifest."""
 
     id: str
     scene: str
@@ -53,11 +53,11 @@ class PackedPair(TypedDict):
     sizes: dict[str, Count]
     image1_sha256: str
     sparse: NotRequired[bool]
-    """As the split, if it is not there."""
+    """Whether the ground truth is sparse. Default: the value of the split."""
 
 
 class PackedSplit(TypedDict):
-    """A split in a manifest."""
+    """The entry of a split in the manifest."""
 
     dataset: str
     sparse: bool
@@ -85,22 +85,22 @@ def pack(
     damaged: Literal["refuse", "skip"] = "refuse",
     progress: Callable[..., Iterable[Any]] = lambda results, total: results,
 ) -> dict[str, int]:
-    """Copies splits of a data set into the pack `out`, and returns how many pairs of each are in it.
+    """Copy splits of a dataset into the pack `out`, and return the number of packed pairs per split.
 
-    Every file is written whole or not at all, and the manifest last: an interrupted pack is no pack, and the
-    same call finishes it.
+    Every file is written atomically, and the manifest is written last. An interrupted pack cannot be opened,
+    and the same call completes it.
 
     Args:
-        source: Split -> the data set, whose files lie under `root`.
-        images: Store images as pixels, or as the bytes of their files: a fifth of the space, but a crop
-            decodes the whole frame.
-        damaged: A damaged pair stops the packing, or is left out and named in the manifest. A file that is
-            missing is named there in any case, as the source's own `problems` name it.
-        progress: As in `check_dataset`.
+        source: A function that opens a split of the dataset, whose files lie under `root`.
+        images: Whether to store images as pixels or as the bytes of their files. Files need a fifth of the
+            space, but each crop then decodes the whole frame.
+        damaged: Whether a corrupt pair raises an error, or is skipped and listed in the manifest. Missing
+            files are always listed there, as they are in the source's `problems`.
+        progress: A wrapper such as tqdm, as in `check_dataset`.
 
     Raises:
-        ValueError: `out` holds anything else; a data set without files.
-        DamagedFile: A damaged pair, with "refuse".
+        ValueError: If `out` holds anything but this incomplete pack, or the dataset has no files.
+        DamagedFile: If a pair is corrupt and `damaged` is "refuse".
     """
     datasets = {split: source(split) for split in splits}
     bad = [bad for dataset in datasets.values() for bad in dataset.problems if bad.kind != "missing"]
@@ -108,7 +108,7 @@ def pack(
         raise DamagedFile(bad[0].path, f"{bad[0].kind} {bad[0].detail} ({len(bad)} such files)")
     sources = {}
     for split, dataset in datasets.items():
-        # Of the files names and sizes only, as it must be quick.
+        # Only the names and sizes of the files are hashed, because this must be fast.
         files = "".join(repr((pair.id, pair.sizes())) for pair in dataset.pairs)
         identity = f"{dataset.name}{files}{dataset.reading or dataset.label_table}"
         sources[split] = hashlib.sha256(identity.encode()).hexdigest()[:16]
@@ -116,7 +116,7 @@ def pack(
     _begin(out, begun)
     packed: dict[str, Any] = {}
     for split, dataset in datasets.items():
-        pool = ThreadPoolExecutor(workers)  # Decoding and compressing release the interpreter's lock.
+        pool = ThreadPoolExecutor(workers)  # Decoding and compressing release the GIL.
         try:
             results = pool.map(partial(_pack_pair, dataset, root, out, images, damaged), range(len(dataset)))
             entries = list(progress(results, total=len(dataset)))
@@ -137,15 +137,15 @@ def pack(
 
 
 def is_pack(root: Path) -> bool:
-    """True where a folder is a pack, finished or not."""
+    """Return whether a folder is a pack, complete or not."""
     return (root / MANIFEST).exists() or (root / UNFINISHED).exists()
 
 
 def index(name: str, root: Path, split: str) -> FlowDataset:
-    """The data set `name` out of the pack `root`; a pair with a file unlike what was packed is a Problem.
+    """Open a split of the dataset `name` from a pack. A missing or resized file is reported as a `Problem`.
 
     Raises:
-        ValueError: The pack was never finished, is of another data set, or lacks the split.
+        ValueError: If the pack is incomplete, holds another dataset, or lacks the split.
     """
     if not (root / MANIFEST).exists():
         raise ValueError(f"{root} is a pack that was interrupted: the same `semraft data pack` finishes it")
@@ -209,7 +209,7 @@ def _read_part(name: str, sparse: frozenset[str], pair: Pair, choose: Choose) ->
 
 
 def _begin(out: Path, begun: dict[str, Any]) -> None:
-    """Makes the folder of a new pack, or checks that the one there is an unfinished one of the same data."""
+    """Create the folder of a new pack, or check that it holds an incomplete pack of the same data."""
     text = json.dumps(begun)
     if (out / MANIFEST).exists():
         raise ValueError(f"{out} is a finished pack: nothing is overwritten, give a new folder")
@@ -228,7 +228,7 @@ def _begin(out: Path, begun: dict[str, Any]) -> None:
 def _pack_pair(
     dataset: FlowDataset, root: Path, out: Path, images: Images, damaged: str, number: int
 ) -> dict[str, Any] | Problem:
-    """Writes the files of a pair that are not there yet; returns its entry in the manifest, or its damage."""
+    """Write the missing files of a pair. Return its manifest entry, or a `Problem` if it is corrupt."""
     pair = dataset.pairs[number]
     if not pair.files:
         raise ValueError(f"{dataset.name} has no files to pack: it is made, not read")
@@ -238,7 +238,7 @@ def _pack_pair(
         if not is_packed:
             sample = dataset[number]
             is_sparse = sample.sparse
-        elif dataset.sparse:  # Perhaps not in all of its pairs.
+        elif dataset.sparse:  # A sparse dataset may have dense pairs too.
             is_sparse = dataset.read_part(pair, lambda frame: Window(0, 0, 1, 1))[0].sparse
     except DamagedFile as error:
         if damaged == "refuse":
@@ -270,15 +270,15 @@ def _pack_pair(
 
 
 def _place(pair: Pair, role: str, root: Path, provides: frozenset[str]) -> Path:
-    """Path in the pack of a frame, or of a pair's own fields: the name of the source's file, extended."""
-    source = pair.files.get(role, pair.files["image1"])  # A pair without flow has fields of its own too.
+    """Return the path of a frame, or of a pair's flow and masks, in the pack. It extends the source path."""
+    source = pair.files.get(role, pair.files["image1"])  # A pair without flow has this file too.
     path = Path(os.path.relpath(source, root))
     if ".." in path.parts:
         raise ValueError(f"{source} lies outside of {root}: only files in the data set's folder are packed")
     if role == "flow":
         partner = "" if "flow" in pair.files else f"+{pair.files['image2'].name}"
         return Path("pairs", path.with_name(f"{path.name}{partner}.pack"))
-    # Frames that are known better in one pair than in another are two files; "u": there, but unknown.
+    # A frame with labels in one pair and none in another needs two files. "u" marks a placeholder field.
     fields = {f"{kind}{role[-1]}": kind[0] for kind in _OF_A_FRAME}
     known = "".join(
         letter if field in pair.files else f"u{letter}"

@@ -1,8 +1,8 @@
-"""One file of a pack: the arrays of a frame or of a pair, in bands of rows that are read one by one.
+"""The file format of a pack: the arrays of a frame or a pair, in bands of rows that are read separately.
 
-A header (JSON) lists the arrays and their places. Each band is deflated by itself and carries a checksum.
-Numbers of several bytes, and the two components of flow, are stored as one plane for each byte, which
-deflates to a third.
+A JSON header lists the arrays and their positions. Each band is compressed separately and has a checksum.
+Multi-byte numbers, and the two components of flow, are stored as one plane per byte, which compresses them to
+a third of their size.
 """
 
 import json
@@ -24,7 +24,7 @@ from semraft.storage.npz import require_size
 from semraft.storage.records import Count, DamagedFile, parse_json, validate_schema
 
 LARGEST_FILE = 2**30
-"""Bytes of the largest image file that is read from a pack."""
+"""Maximum size in bytes of an image file inside a pack."""
 _KINDS: dict[str, tuple[str | int, ...]] = {
     "image": ("uint8", 3),
     **dict.fromkeys(("labels", "labels1", "labels2"), ("uint8",)),
@@ -32,11 +32,11 @@ _KINDS: dict[str, tuple[str | int, ...]] = {
     **dict.fromkeys(("flow", "backward_flow"), ("float32", 2)),
     **dict.fromkeys(("valid", "valid_noc", "backward_valid", "occluded1", "occluded2", "moving1"), ("bool",)),
 }
-"""Array of a pack -> its type and channels."""
+"""Name of a packed array -> its dtype and its number of channels."""
 
 
 class StoredArray(TypedDict):
-    """An array in the header of a file of a pack."""
+    """The header entry of one array."""
 
     stored: Literal["file", "bool", "uint8", "uint16", "int32", "float16", "float32"]
     dtype: NotRequired[str]
@@ -45,7 +45,7 @@ class StoredArray(TypedDict):
 
 
 class Header(TypedDict):
-    """The header of a file of a pack."""
+    """The header of a packed file."""
 
     frame: tuple[int, int]
     arrays: dict[str, StoredArray]
@@ -53,17 +53,17 @@ class Header(TypedDict):
 
 Array = Shaped[np.ndarray, "H W *channels"]
 Stored = Array | bytes
-"""An array, or the bytes of an image file in its place."""
+"""An array, or the bytes of an image file that replace it."""
 
 _MAGIC = b"semraft pack 1\n"
 _BAND_ROWS = 32
 _LEVEL = 3
 _IMAGE_LEVEL = 0
-"""Images are not deflated: it takes a fifth to two fifths off, and twenty times as long to read."""
+"""Images are not compressed: this would save 20 to 40 % and make reading twenty times slower."""
 
 
 def to_bytes(frame: tuple[int, int], arrays: Mapping[str, Stored]) -> bytes:
-    """The bytes of a file of a pack, for arrays of one height and width."""
+    """Serialize arrays of the same height and width as a packed file."""
     entries: dict[str, Any] = {}
     bodies: list[bytes] = []
     for name, array in arrays.items():
@@ -87,13 +87,13 @@ def to_bytes(frame: tuple[int, int], arrays: Mapping[str, Stored]) -> bytes:
 
 
 class PackedFile:
-    """A file of a pack: height and width of its arrays, and any window of them."""
+    """A packed file, from which any window of its arrays can be read."""
 
     def __init__(self, path: Path) -> None:
-        """Reads the header.
+        """Read the header.
 
         Raises:
-            DamagedFile: No file of a pack, or its header is not as it was written.
+            DamagedFile: If the file is not a packed file, or its header is corrupt.
         """
         self.path = path
         with path.open("rb") as file:
@@ -115,10 +115,10 @@ class PackedFile:
                 raise DamagedFile(path, f"{name} is {found}, expected {kind}")
 
     def read(self, window: Window) -> dict[str, Array]:
-        """The window of every array, as it was before packing.
+        """Read a window of every array, with the values and the dtype that it had before packing.
 
         Raises:
-            DamagedFile: What is read is not as it was written.
+            DamagedFile: If the data is corrupt.
         """
         arrays: dict[str, Array] = {}
         offset = self._first_body
@@ -162,7 +162,7 @@ def _join(bands: list[bytes], top: int, entry: StoredArray, frame: tuple[int, in
 
 
 def _inflated(deflated: bytes, most: int) -> bytes:
-    """The content of a band; more than it should hold is not inflated."""
+    """Decompress a band, and raise a ValueError if it is truncated or exceeds `most` bytes."""
     stream = isal_zlib.decompressobj()
     content: bytes = stream.decompress(deflated, most + 1)
     if len(content) > most or not stream.eof:
@@ -171,7 +171,7 @@ def _inflated(deflated: bytes, most: int) -> bytes:
 
 
 def _planes(band: Array) -> bytes:
-    """A band's bytes; of numbers of several bytes, first the first byte of all, then the second, ..."""
+    """Return the bytes of a band in planes: the first byte of every number, then the second, and so on."""
     if band.itemsize == 1:
         return band.tobytes()
     height, width = band.shape[:2]
@@ -180,9 +180,9 @@ def _planes(band: Array) -> bytes:
 
 
 def _smallest(array: Array) -> Array:
-    """The array in the smallest type that holds its values exactly."""
+    """Convert an array to the smallest dtype that holds its values exactly."""
     if array.dtype == np.float32:
-        with np.errstate(over="ignore"):  # What is too large becomes infinite, and so is not the same.
+        with np.errstate(over="ignore"):  # Values that overflow become infinite and fail the comparison.
             half = array.astype(np.float16)
         return half if np.array_equal(half.astype(np.float32).view(np.int32), array.view(np.int32)) else array
     if array.dtype == np.int32 and array.min() >= 0:

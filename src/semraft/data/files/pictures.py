@@ -1,9 +1,9 @@
-"""Picture files to arrays and back: images, label ids, label colours, masks.
+"""Readers and writers for image files: frames, label ids, label colors and masks.
 
-Every reader raises FileNotFoundError for a file that is not there and DamagedFile for one that does not hold
-what it should; a wrong call is a ValueError. The size of a picture is read from its header before it is
-decoded: of png (`png`), jpg (ITU-T T.81, B.2.2), ppm and pgm (netpbm's ppm(5), pgm(5)) and bmp (Microsoft's
-BITMAPINFOHEADER). Other kinds that OpenCV knows are refused.
+Every reader raises FileNotFoundError for a missing file and DamagedFile for a file with unexpected content.
+Invalid arguments raise ValueError. The size of an image is read from its header before it is decoded, for
+PNG (see `png`), JPEG (ITU-T T.81, B.2.2), PPM and PGM (netpbm's ppm(5) and pgm(5)), BMP (Microsoft's
+BITMAPINFOHEADER) and WebP. Other formats are rejected, even if OpenCV supports them.
 """
 
 import re
@@ -23,24 +23,29 @@ from semraft.storage.records import read_bytes
 
 _PNM = re.compile(rb"P([1-6])(?:\s+#[^\n]*)*\s+(\d{1,9})(?:\s+#[^\n]*)*\s+(\d{1,9})\s")
 _NO_FRAME = {0xC4, 0xC8, 0xCC}
-"""Markers among those of frames, 0xC0 to 0xCF, that have other segments."""
+"""JPEG markers in the range of the frame headers, 0xC0 to 0xCF, that begin other segments."""
 _ALONE = {0x01, *range(0xD0, 0xD9)}
-"""Markers without a segment."""
+"""JPEG markers that have no segment."""
 MAX_JPEG_PIXELS = 512
-"""Pixels that a byte of a jpg can stand for: each 8x8 block of the first component takes a bit at least."""
+"""Maximum number of pixels per byte of a JPEG file. Each 8x8 block needs at least one bit."""
 
 
 def read_image(
     path: Path | str, part: FramePart | None = None, bits: int | None = None
 ) -> UInt8[np.ndarray, "H W 3"]:
-    """Reads a picture (jpg, png, ppm, bmp, webp) as RGB, whole or a part; grey is repeated, alpha dropped.
+    """Read a JPEG, PNG, PPM, BMP or WebP image as 8-bit RGB.
 
-    The grid is the file's own: an EXIF orientation is not applied, as flow and labels have none.
-    `bits` is the number of bits that a 16-bit file uses. Such a file is rejected if `bits` is None.
+    A grayscale image is repeated in all three channels, and an alpha channel is dropped. The EXIF orientation
+    is not applied, because flow and label files have none.
+
+    Args:
+        path: The image file.
+        part: The window to read, and the size that the image must have. Default: the whole image.
+        bits: The number of bits that a 16-bit file uses. By default a 16-bit file is rejected.
 
     Raises:
-        WrongSize: Not of the frame's size.
-        DamagedFile: Undecodable, cut off, not 8 bits a channel, of another kind, or larger than MAX_PIXELS.
+        WrongSize: If the image does not have the size that `part` requires.
+        DamagedFile: If the file is corrupt, has an unsupported format, or has more than `MAX_PIXELS` pixels.
 
     Example:
         >>> import cv2
@@ -53,19 +58,19 @@ def read_image(
 
 
 def whole(size: tuple[int, int]) -> Window:
-    """The window that is all of a frame of this height and width."""
+    """Return the window that covers a whole frame of the given height and width."""
     return Window(0, 0, *size)
 
 
 def chosen(path: Path, part: FramePart | None) -> Choose:
-    """The window of a file that is read once its height and width are known: the part, or the whole."""
+    """Return a function that maps the size of a file to the window to read: `part`, or the whole file."""
     return whole if part is None else partial(part.within, path)
 
 
 def decode_image(
     path: Path, data: bytes, choose: Choose, bits: int | None = None
 ) -> UInt8[np.ndarray, "h w 3"]:
-    """The window that `choose` takes of a picture in a file's bytes, as `read_image` reads it."""
+    """Decode the window that `choose` selects from the bytes of an image file, as `read_image` does."""
     image = _decode_full_depth(path, data, choose)
     if image.dtype == np.uint8:
         return image
@@ -107,7 +112,7 @@ def _decode_full_depth(
             return stored_pixels(path, chunks, choose)
     else:
         _require_possible_size(path, data)
-    # Older OpenCV fills the missing part of a cut file with grey and returns it as if it were whole.
+    # Older versions of OpenCV silently fill the missing part of a truncated file with gray.
     if data.startswith(b"\xff\xd8") and data.rfind(b"\xff\xd9") < data.rfind(b"\xff\xda"):
         raise DamagedFile(path, "the JPEG data is cut off: no end marker after the last scan")
     flags = cv2.IMREAD_COLOR | cv2.IMREAD_ANYDEPTH | cv2.IMREAD_IGNORE_ORIENTATION
@@ -116,7 +121,7 @@ def _decode_full_depth(
 
 
 def _require_possible_size(path: Path, data: bytes) -> None:
-    """Refuses a picture, not a png, that is too large for semraft or for its bytes."""
+    """Reject an image other than PNG whose header declares more pixels than are allowed or possible."""
     most = 8 * len(data)
     if data.startswith(b"\xff\xd8"):
         size, most = _jpeg_size(data), MAX_JPEG_PIXELS * len(data)
@@ -125,7 +130,7 @@ def _require_possible_size(path: Path, data: bytes) -> None:
     elif data.startswith(b"BM") and len(data) >= 26:
         is_old = data[14:18] == b"\x0c\0\0\0"
         width, height = struct.unpack_from("<hh" if is_old else "<ii", data, 18)
-        size, most = (abs(height), width), MAX_PIXELS  # Run lengths may stand for anything.
+        size, most = (abs(height), width), MAX_PIXELS  # Run-length coding has no lower size limit.
     elif data[:4] + data[8:12] == b"RIFFWEBP" and len(data) >= 30:
         size, most = _webp_size(data), MAX_PIXELS
     else:
@@ -147,7 +152,7 @@ def _webp_size(data: bytes) -> tuple[int, int]:
 
 
 def _jpeg_size(data: bytes) -> tuple[int, int] | None:
-    """Height and width in the first frame header, which is before any pixel."""
+    """Return the height and width in the first JPEG frame header, which precedes all pixel data."""
     at = 2
     while 0 <= (at := data.find(b"\xff", at)) < len(data) - 8:
         marker = data[at + 1]
@@ -162,10 +167,10 @@ def _jpeg_size(data: bytes) -> tuple[int, int] | None:
 
 
 def write_image(path: Path | str, image: UInt8[np.ndarray, "H W 3"]) -> None:
-    """Writes RGB as png or ppm (exact) or jpg (lossy, OpenCV's quality of 95).
+    """Write an RGB image as PNG or PPM (lossless), or as JPEG (lossy, with quality 95).
 
     Raises:
-        ValueError: Another suffix.
+        ValueError: If the path has any other suffix.
     """
     suffix = Path(path).suffix.lower()
     if suffix not in (".png", ".ppm", ".jpg", ".jpeg"):
@@ -174,10 +179,10 @@ def write_image(path: Path | str, image: UInt8[np.ndarray, "H W 3"]) -> None:
 
 
 def holds_ids(path: Path | str) -> bool:
-    """True where a png holds one number a pixel (grey or palette) rather than colours.
+    """Return whether a PNG file is a grayscale or palette image, which has one number per pixel.
 
     Raises:
-        DamagedFile: Not a png.
+        DamagedFile: If the file is not a PNG file.
     """
     path = Path(path)
     with path.open("rb") as file:
@@ -190,12 +195,13 @@ def holds_ids(path: Path | str) -> bool:
 def read_ids(
     path: Path | str, part: FramePart | None = None
 ) -> UInt8[np.ndarray, "H W"] | Int32[np.ndarray, "H W"]:
-    """Reads the numbers of a grey or palette png, of a palette the indices and never the colours.
+    """Read the values of a grayscale PNG file, or the indices of a palette PNG file.
 
-    uint8 for up to 8 bits a pixel, int32 for 16. Numbers are as stored, also below 8 bits (0 and 1, not 255).
+    The result is uint8 for up to 8 bits per pixel, and int32 for 16 bits. Values are returned as stored, so a
+    1-bit image gives 0 and 1.
 
     Raises:
-        DamagedFile: Not a png, cut off, or a png of colours.
+        DamagedFile: If the file is not a PNG file, is truncated, or is a color image.
     """
     path = Path(path)
     chunks, choose = png.split_png(path, read_bytes(path)), chosen(path, part)
@@ -207,10 +213,10 @@ def read_ids(
 
 
 def write_ids(path: Path | str, ids: Integer[np.ndarray, "H W"]) -> None:
-    """Writes numbers as a grey png: 8 bits for uint8, 16 bits for any other integer type.
+    """Write ids as a grayscale PNG file, with 8 bits for uint8 and 16 bits for other integer types.
 
     Raises:
-        ValueError: Another suffix than .png, or a number outside 0..65535.
+        ValueError: If the suffix is not `.png`, or an id lies outside 0..65535.
     """
     _require_png(path)
     if ids.dtype != np.uint8:
@@ -221,10 +227,10 @@ def write_ids(path: Path | str, ids: Integer[np.ndarray, "H W"]) -> None:
 
 
 def write_palette(path: Path | str, ids: UInt8[np.ndarray, "H W"], palette: UInt8[np.ndarray, "K 3"]) -> None:
-    """Writes numbers as an 8-bit palette png: viewers show row k of `palette` (RGB), `read_ids` gives k.
+    """Write ids as an 8-bit palette PNG file. Viewers show id k in the RGB color `palette[k]`.
 
     Raises:
-        ValueError: Another suffix than .png, or an id that the palette lacks.
+        ValueError: If the suffix is not `.png`, or the palette has no color for an id.
     """
     _require_png(path)
     if ids.max() >= len(palette):
@@ -236,10 +242,11 @@ def write_palette(path: Path | str, ids: UInt8[np.ndarray, "H W"], palette: UInt
 
 
 def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.ndarray, "H W 3"]:
-    """Reads labels stored as colours from a png: RGB as stored, a palette expanded, alpha dropped.
+    """Read a PNG label image as RGB colors. A palette is expanded, and an alpha channel is dropped.
 
     Raises:
-        DamagedFile: Not a png (lossy colours are no labels), cut off, grey, or 16 bits a channel.
+        DamagedFile: If the file is truncated, is grayscale, has 16 bits per channel, or is not a PNG file.
+            Lossy formats are not accepted, because they change the colors.
     """
     path = Path(path)
     data, choose = read_bytes(path), chosen(path, part)
@@ -254,10 +261,10 @@ def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.nda
 
 
 def read_mask(path: Path | str, part: FramePart | None = None) -> Bool[np.ndarray, "H W"]:
-    """Reads a png as a mask: True where a pixel is not 0 (of colours: not black).
+    """Read a PNG file as a mask that is True where a pixel is not zero, or not black.
 
     Raises:
-        DamagedFile: Not a png, or cut off.
+        DamagedFile: If the file is not a PNG file or is truncated.
     """
     values = read_ids(path, part)[..., None] if holds_ids(path) else read_colors(path, part)
     mask: Bool[np.ndarray, "H W"] = np.any(values != 0, axis=-1)
@@ -265,34 +272,34 @@ def read_mask(path: Path | str, part: FramePart | None = None) -> Bool[np.ndarra
 
 
 def write_mask(path: Path | str, mask: Bool[np.ndarray, "H W"]) -> None:
-    """Writes a mask as a grey png, 255 where True."""
+    """Write a mask as a grayscale PNG file, with 255 for True."""
     write_ids(path, mask.astype(np.uint8) * np.uint8(255))
 
 
 def stored_pixels(
     path: Path, chunks: png.Chunks, choose: Choose
 ) -> UInt8[np.ndarray, "h w c"] | UInt16[np.ndarray, "h w c"]:
-    """The window of a grey, palette or RGB png's samples as stored: of a palette the indices; R, G, B.
+    """Return a window of the stored samples of a PNG file: gray values, palette indices, or R, G and B.
 
     Raises:
-        DamagedFile: Its data is not what its header says.
+        DamagedFile: If the pixel data does not match the header.
     """
     header = png.header_of(chunks)
     if png.is_plain(header):
         return png.stored_pixels(path, chunks, choose(header.size))
-    # OpenCV expands palettes and can't be told not to. Called grey, the same data decodes to indices.
+    # OpenCV always expands a palette. Declared as grayscale, the same data decodes to the indices.
     color_type = png.RGB if header.color_type == png.RGB else png.GREY
     bare = [(b"IHDR", bytes(header._replace(color_type=color_type)))]
     bare += [chunk for chunk in chunks if chunk[0] in (b"IDAT", b"IEND")]
     pixels = decode(path, png.join_png(bare), cv2.IMREAD_UNCHANGED)
     pixels = choose(pixels.shape[:2]).of(pixels)
     if header.depth < 8:
-        pixels //= 255 // (2**header.depth - 1)  # Undoes the stretch of 1, 2 and 4 bits to 0..255.
+        pixels //= 255 // (2**header.depth - 1)  # OpenCV scales 1, 2 and 4 bits to 0..255.
     return _swap_red_blue(pixels) if pixels.ndim == 3 else pixels[..., None]
 
 
 def decode(path: Path, data: bytes, flags: int) -> Shaped[np.ndarray, "H W ..."]:
-    """The picture in a file's bytes as OpenCV gives it: `flags` are its, colours are B, G, R."""
+    """Decode the bytes of an image file with OpenCV's `imdecode` flags. Colors are in BGR order."""
     try:
         image = cv2.imdecode(np.frombuffer(data, np.uint8), flags)
     except cv2.error as error:
@@ -303,7 +310,7 @@ def decode(path: Path, data: bytes, flags: int) -> Shaped[np.ndarray, "H W ..."]
 
 
 def encode(suffix: str, image: Shaped[np.ndarray, "H W ..."]) -> bytes:
-    """The bytes of a file with this suffix that holds the picture, colours in OpenCV's B, G, R."""
+    """Encode a grayscale or BGR image in the file format that the suffix names."""
     done, data = cv2.imencode(suffix, image)
     if not done:
         raise ValueError(f"image: {image.dtype}{image.shape} can't be encoded as {suffix}")

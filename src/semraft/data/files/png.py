@@ -1,7 +1,7 @@
-"""Png files: their chunks, each proven by its checksum, and a window of their pixels as they are stored.
+"""A PNG reader that verifies the checksum of each chunk and decodes only a window of the pixels.
 
-OpenCV decodes whole. Here rows below the window are not inflated, those above it not unfiltered where no
-later one needs them, and columns right of it never.
+OpenCV always decodes the whole image. This reader does not inflate the rows below the window. It unfilters
+the rows above the window only if later rows depend on them, and never the columns to its right.
 
 Source: W3C, Portable Network Graphics (PNG) Specification, third edition, 5 (chunks) and 9 (filters).
 """
@@ -21,25 +21,25 @@ from semraft.storage.npz import MAX_INFLATED, require_size
 
 SIGNATURE = b"\x89PNG\r\n\x1a\n"
 GREY, RGB, PALETTE, RGBA = 0, 2, 3, 6
-"""Colour types, as a header has them."""
+"""The color types in a PNG header."""
 _CHANNELS = {GREY: 1, RGB: 3, PALETTE: 1, RGBA: 4}
 _NONE, _SUB, _UP, _AVERAGE, _PAETH = range(5)
-"""Filters, as the first byte of each row has them."""
+"""The filter types, one of which is stored in the first byte of each row."""
 InflateError = cast("type[Exception]", isal_zlib.IsalError)
-"""Error of isal for data that does not inflate; isal's own annotation calls it an instance."""
+"""The exception that isal raises for corrupt data. The cast corrects isal's type annotation."""
 _HEADER = struct.Struct(">IIBBBBB")
 
 Chunks = list[tuple[bytes, bytes]]
-"""Type and body of each, IHDR first and IEND last."""
+"""The type and the body of each chunk, from IHDR to IEND."""
 
 
 class Header(NamedTuple):
-    """Values of an IHDR chunk, in its order."""
+    """The fields of an IHDR chunk, in their stored order."""
 
     width: int
     height: int
     depth: int
-    """Bits of a sample."""
+    """Number of bits per sample."""
     color_type: int
     compression: int
     filter_method: int
@@ -50,12 +50,12 @@ class Header(NamedTuple):
 
     @property
     def size(self) -> tuple[int, int]:
-        """Height and width."""
+        """The height and the width."""
         return self.height, self.width
 
     @property
     def kind(self) -> str:
-        """Name of such a file for messages, as "an 8-bit grey png"."""
+        """A description of the format for messages, such as "an 8-bit RGB PNG"."""
         names = {GREY: "grey", RGB: "RGB", PALETTE: "palette", RGBA: "RGBA"}
         return (
             f"{'an' if self.depth == 8 else 'a'} {self.depth}-bit {names.get(self.color_type, 'other')} png"
@@ -63,11 +63,11 @@ class Header(NamedTuple):
 
 
 def split_png(path: Path, data: bytes) -> Chunks:
-    """The chunks of a file's bytes.
+    """Split the bytes of a PNG file into chunks.
 
     Raises:
-        DamagedFile: No png, cut off, a checksum that fails, no header, or a size that semraft does not
-            read or the file's data can't have.
+        DamagedFile: If the file is not a PNG file, is truncated, fails a checksum, has no header, or declares
+            a size that is too large for semraft or for its data.
     """
     if not data.startswith(SIGNATURE):
         raise DamagedFile(path, f"starts with {data[:8]!r}, which is no png signature")
@@ -91,7 +91,7 @@ def split_png(path: Path, data: bytes) -> Chunks:
 
 
 def join_png(chunks: Chunks) -> bytes:
-    """The bytes of a file of these chunks."""
+    """Join chunks into the bytes of a PNG file."""
     parts = [SIGNATURE]
     for kind, body in chunks:
         parts += [struct.pack(">I", len(body)), kind, body, struct.pack(">I", isal_zlib.crc32(kind + body))]
@@ -99,12 +99,12 @@ def join_png(chunks: Chunks) -> bytes:
 
 
 def header_of(chunks: Chunks) -> Header:
-    """Header of a png, from its first chunk."""
+    """Parse the header from the first chunk."""
     return Header(*_HEADER.unpack(chunks[0][1]))
 
 
 def is_plain(header: Header) -> bool:
-    """True where `stored_pixels` can read it: some pixels, whole bytes a sample, rows one after another."""
+    """Return whether `stored_pixels` supports an image: it is not interlaced and has 8 or 16 bits."""
     ways = (header.compression, header.filter_method, header.interlace)
     known = header.depth in (8, 16) and header.color_type in _CHANNELS and ways == (0, 0, 0)
     return known and min(header.size) > 0
@@ -113,11 +113,11 @@ def is_plain(header: Header) -> bool:
 def stored_pixels(
     path: Path, chunks: Chunks, window: Window
 ) -> UInt8[np.ndarray, "h w c"] | UInt16[np.ndarray, "h w c"]:
-    """The window of a plain png's samples: of a palette the indices, of colours R, G, B in this order.
+    """Decode a window of the samples of a plain PNG image: gray values, palette indices, or RGB(A).
 
     Raises:
-        DamagedFile: Its data does not inflate, ends before the window does, or is filtered in no known way.
-        ValueError: The window goes beyond the picture.
+        DamagedFile: If the data is corrupt, ends above the window's last row, or uses an unknown filter.
+        ValueError: If the window extends beyond the image.
     """
     header = header_of(chunks)
     pixel_bytes = _CHANNELS[header.color_type] * header.depth // 8
@@ -135,11 +135,11 @@ def stored_pixels(
         raise DamagedFile(path, f"the png's data ends in row {len(inflated) // row_bytes} of {header.height}")
     rows = np.frombuffer(inflated, np.uint8, needed).reshape(bottom, row_bytes)
     first = window.top
-    while first > 0 and rows[first, 0] > _SUB:  # It is filtered by the row above it.
+    while first > 0 and rows[first, 0] > _SUB:  # This row's filter needs the row above.
         first -= 1
     if rows[first:, 0].max() > _PAETH:
         raise DamagedFile(path, f"can't be decoded: a row has the filter {rows[first:, 0].max()}")
-    # A row and a column of zeros before the first: where a filter finds no neighbour, it is 0.
+    # Filters treat a missing neighbor as 0, so the samples get a leading row and column of zeros.
     samples = np.zeros((1 + bottom - first, (1 + right) * pixel_bytes), np.uint8)
     _unfilter(rows[first:], pixel_bytes, samples)
     pixels = samples.reshape(len(samples), 1 + right, pixel_bytes)
@@ -150,8 +150,8 @@ def stored_pixels(
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
 def _unfilter(rows, pixel_bytes, samples):
-    """Samples, with zeros for a row above and a pixel before them, from rows of a filter and what it left."""
-    ahead, end = np.uint64(pixel_bytes), np.uint64(samples.shape[1])  # Unsigned: none counts from the end.
+    """Undo the row filters into `samples`, which has a leading row and a leading pixel of zeros."""
+    ahead, end = np.uint64(pixel_bytes), np.uint64(samples.shape[1])  # Unsigned indices skip wraparound.
     for number in range(len(rows)):
         kind, stored, above, row = rows[number, 0], rows[number, 1:], samples[number], samples[number + 1]
         if kind == _NONE:
@@ -174,8 +174,8 @@ def _unfilter(rows, pixel_bytes, samples):
 @njit(cache=True, nogil=True)
 @no_type_check
 def _paeth(left, above, corner):
-    """Paeth predictor: the neighbour that is nearest to left + above - corner, the first of equal ones."""
-    # In 16 bits and without branches, half of the time: which of them it is can't be foreseen.
+    """Return the Paeth predictor: the neighbor closest to left + above - corner, the first on a tie."""
+    # The choice is unpredictable, so 16-bit arithmetic without branches halves the time.
     a, b, c = np.int16(left), np.int16(above), np.int16(corner)
     to_a, to_b = np.int16(b - c), np.int16(a - c)
     to_c = abs(np.int16(to_a + to_b))
