@@ -269,7 +269,7 @@ def viper_instances(path: Path | str, part: FramePart | None = None) -> Int32[np
     """
     colors = packed_colors(Path(path), part)
     if (red := int(colors.max()) >> 16) >= len(VIPER_CLASSES):
-        raise DamagedFile(path, f"class {red} in the red channel, VIPER has 0..31")
+        raise DamagedFile(path, f"has class {red} in the red channel, but VIPER has 0..31")
     numbered = np.isin(common_ids(VIPER_CLASSES), THINGS).take(colors >> 16) | (colors & 0xFFFF > 0)
     return np.where(numbered & (colors > 0xFFFF), colors, np.int32(0))
 
@@ -287,7 +287,7 @@ def kitti_instances(path: Path | str, part: FramePart | None = None) -> Int32[np
     """
     values = read_ids(path, part)
     if values.dtype == np.uint8 and values.any():
-        raise DamagedFile(Path(path), "has 8 bits a pixel, instances have 16 (labelId * 256 + n)")
+        raise DamagedFile(Path(path), "has 8 bits per pixel, but instances need 16 (labelId * 256 + n)")
     return np.where(values & 0xFF, values, 0).astype(np.int32)
 
 

@@ -79,7 +79,7 @@ BOMBS: dict[str, tuple[str, bytes, Callable[[Path], object], str]] = {
         read_image,
         "67,108,864 pixels",
     ),
-    "tiff": ("a.png", b"II*\0" + bytes(99), read_image, "no png, jpg, ppm"),
+    "tiff": ("a.png", b"II*\0" + bytes(99), read_image, "not PNG, JPEG"),
     "npz": ("a.npz", npz_of((768000, 1024), 9, zipfile.ZIP_DEFLATED), read_flow, "values are read"),
     "npz of more": (
         "a.npz",
@@ -88,7 +88,7 @@ BOMBS: dict[str, tuple[str, bytes, Callable[[Path], object], str]] = {
         "longer or",
     ),
     "npz by LZMA": ("a.npz", npz_of((3, 4), 24, zipfile.ZIP_LZMA), read_flow, "numpy does not use"),
-    "pfm of many digits": ("a.pfm", b"PF\n" + b"9" * 5000 + b" 1\n-1.0\n", read_flow, "no header"),
+    "pfm of many digits": ("a.pfm", b"PF\n" + b"9" * 5000 + b" 1\n-1.0\n", read_flow, "pfm header"),
     "checkpoint": ("a.pt", deflated_checkpoint(), load_model, "compressed"),
 }
 

@@ -237,7 +237,7 @@ def test_labels_of_16_bits_are_refused(tmp_path: Path) -> None:
 
 def test_a_colour_picture_is_no_cityscapes_label(tmp_path: Path) -> None:
     write_image(tmp_path / "a.png", np.full((3, 4, 3), 7, np.uint8))
-    with pytest.raises(DamagedFile, match="holds colours"):
+    with pytest.raises(DamagedFile, match="holds colors"):
         cityscapes_labels(tmp_path / "a.png")
 
 
@@ -251,7 +251,7 @@ def test_viper_instances_are_unique_across_classes(tmp_path: Path) -> None:
     assert instances.dtype == np.int32
     np.testing.assert_array_equal(instances, [[0x180102, 0x180009, 0], [0x14FFFF, 0x190009, 0x140000]])
     write_image(tmp_path / "b.png", colors[..., ::-1])
-    with pytest.raises(DamagedFile, match=r"class 255 in the red channel, VIPER has 0\.\.31"):
+    with pytest.raises(DamagedFile, match=r"class 255 in the red channel.* 0\.\.31"):
         viper_instances(tmp_path / "b.png")
 
 

@@ -405,7 +405,7 @@ PLANTED = {
         "viper", each_raw("inst/*/*.png", lambda raw: raw[..., ::-1]), "damaged .*red channel"
     ),
     "instances of 8 bits": Planted(
-        "kitti", with_ids("instance", np.ones((HEIGHT, WIDTH), np.uint8)), "damaged .*8 bits a pixel"
+        "kitti", with_ids("instance", np.ones((HEIGHT, WIDTH), np.uint8)), "damaged .*8 bits per pixel"
     ),
     "moving objects inverted": Planted(
         "kitti",

@@ -101,7 +101,7 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
         return
     yield shell_command(*check)
     if "flow" in columns:
-        recipe = ["files-base", "--model.weights", "small", "--model.arch", "small"]
+        recipe = ["files-base", "--model.weights", "small"]
     else:
         recipe = ["files-unsupervised" if {"labels1", "labels2"} <= columns else "files-frames"]
     options = ["--data.root", root, "--data.crop", *(max(side, MIN_CROP_PX) for side in description.crop)]

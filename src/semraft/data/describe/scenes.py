@@ -63,8 +63,8 @@ def group_scenes(folder: Path, pairs: Pairs, fit: Fit | None) -> dict[str, str]:
 def assign_splits(pairs: Sequence[Candidate], scene_of: dict[str, str]) -> list[str]:
     """Return the split of each pair.
 
-    Folders named after splits decide. Otherwise the last scenes, with a fifth of the pairs, are held out. If
-    there is only one scene, the end of each of its sequences is held out.
+    Folders named after splits decide. Otherwise whole scenes with about a fifth of the pairs are held out,
+    starting from the last. If there is only one scene, the end of each of its sequences is held out.
     """
     by_name = [
         next((SPLITS[part] for part in map(str.lower, pair.image1.parts) if part in SPLITS), "train")
@@ -82,10 +82,11 @@ def assign_splits(pairs: Sequence[Candidate], scene_of: dict[str, str]) -> list[
         split_of = {pair: split for some in sequences.values() for pair, split in _split_by_time(some)}
         return [split_of[pair] for pair in pairs]
     held_out, missing = set(), max(1, round(HELD_OUT_FRAC * len(pairs)))
-    while missing > 0 and len(sizes) > 1:
-        scene, size = sizes.popitem()
-        held_out.add(scene)
-        missing -= size
+    for scene, size in reversed(sizes.items()):
+        if size < 2 * missing:  # A larger scene would lead further away from the wanted fraction.
+            held_out.add(scene)
+            missing -= size
+    held_out = held_out or {min(reversed(sizes), key=sizes.__getitem__)}
     return ["val" if scene_of[pair.scene] in held_out else "train" for pair in pairs]
 
 

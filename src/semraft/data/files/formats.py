@@ -43,8 +43,8 @@ def read_flow(
     PNG file, a pixel is invalid if its third channel is 0. In the other formats, it is invalid if a component
     is not finite or exceeds 1e9.
 
-    A NumPy array has the shape `(H, W, 2)` or `(2, H, W)`, optionally with a batch axis of size 1. A .npz file
-    holds a single array, an array named `flow`, or the two arrays `u` and `v` as in VIPER.
+    A NumPy array has the shape `(H, W, 2)` or `(2, H, W)`, optionally with a batch axis of size 1. A .npz
+    file holds a single array, an array named `flow`, or the two arrays `u` and `v` as in VIPER.
 
     Args:
         path: The flow file.
@@ -73,7 +73,7 @@ def read_flow(
         case ".pfm":
             values = read_pfm(path)
             if values.ndim != 3:
-                raise DamagedFile(path, "has one channel (Pf), flow needs three (PF)")
+                raise DamagedFile(path, "has one channel (Pf), but flow needs three (PF)")
             flow = _part(path, values[..., :2], part)
         case ".png":
             flow, valid = _read_flow_png(path, encoding, part)
@@ -85,7 +85,7 @@ def read_flow(
             flow = _part(path, read_flow_array(path), part)
         case _:
             raise ValueError(
-                f"{path}: flow is read from .flo, .flo5, .pfm, .png, .npz or .npy, not {path.suffix!r}"
+                f"{path}: flow can be read from .flo, .flo5, .pfm, .png, .npz or .npy, not {path.suffix!r}"
             )
     if valid is None:
         valid = _largest_component(flow) <= UNKNOWN_FLOW_PX
@@ -148,7 +148,7 @@ def write_flow(
         case ".png":
             scale, offset = _png_scale(path, encoding, *valid.shape)
             if not scale.all():
-                raise ValueError(f"{path}: Virtual KITTI's encoding needs 2x2 pixels at least")
+                raise ValueError(f"{path}: Virtual KITTI's encoding needs at least 2x2 pixels")
             raw = np.rint((flow - offset) / scale)
             valid &= ((raw >= 0) & (raw <= 65535)).all(-1)
             raw = np.where(valid[..., None], raw, 32768)  # Real KITTI files hold this at invalid pixels.
@@ -161,7 +161,7 @@ def write_flow(
                 np.savez_compressed(file, u=half[..., 0], v=half[..., 1])
         case _:
             raise ValueError(
-                f"{path}: flow is written to .flo, .flo5, .pfm, .png or .npz, not {path.suffix!r}"
+                f"{path}: flow can be written as .flo, .flo5, .pfm, .png or .npz, not {path.suffix!r}"
             )
     return int(valid.sum())
 
@@ -179,7 +179,7 @@ def read_pfm(path: Path | str) -> Float32[np.ndarray, "H W ..."]:
     data = read_bytes(path)
     header = _PFM_HEADER.match(data)
     if header is None:
-        raise DamagedFile(path, f"starts with {data[:16]!r}, which is no header of a .pfm file")
+        raise DamagedFile(path, f"starts with {data[:16]!r}, which is not a .pfm header")
     width, height = int(header[2]), int(header[3])
     shape = (height, width, 3) if header[1] == b"PF" else (height, width)
     _check_size(path, width, height, len(data), header.end() + 4 * math.prod(shape))
@@ -234,14 +234,14 @@ def read_flo5(path: Path, choose: Choose) -> Float32[np.ndarray, "h w 2"]:
         with h5py.File(path, "r") as file:
             stored = file.get("flow")
             if not isinstance(stored, h5py.Dataset) or stored.shape[2:] != (2,) or stored.dtype.kind != "f":
-                raise DamagedFile(path, "has no data set `flow` of floats of shape (H, W, 2)")
+                raise DamagedFile(path, "has no float dataset `flow` of shape (H, W, 2)")
             require_size(path, *stored.shape[:2])
             top, left, height, width = choose(stored.shape[:2])
             part = stored[top : top + height, left : left + width]
     except OSError as error:
         if error.errno is not None:  # An OS error, such as a missing file.
             raise
-        raise DamagedFile(path, f"can't be read as HDF5: {error}") from error
+        raise DamagedFile(path, f"cannot be read as HDF5: {error}") from error
     return np.asarray(part, np.float32)
 
 
@@ -256,8 +256,8 @@ def _read_flow_png(
     scale, offset = _png_scale(path, encoding, *header.size)
     raw = stored_pixels(path, chunks, chosen(path, part))
     if encoding == "kitti" and (largest := int(raw[..., 2].max())) > 1:
-        reason = f"its third channel holds {largest}, KITTI's is 0 (invalid) or 1 (valid)"
-        raise DamagedFile(path, f"{reason}: another encoding, or channels in another order")
+        reason = f"its third channel holds {largest}, but KITTI uses 0 (invalid) or 1 (valid)"
+        raise DamagedFile(path, f"{reason}: check the encoding and the channel order")
     flow = np.empty((*raw.shape[:2], 2), np.float32)
     for component in range(2):
         flow[..., component] = raw[..., component] * scale[component] + offset[component]
@@ -278,7 +278,7 @@ def _png_scale(
     if encoding == "kitti":
         return np.full(2, 1 / 64), np.full(2, -512.0)
     if encoding != "virtual-kitti":
-        raise ValueError(f'{path}: encoding {encoding!r}, a png needs encoding="kitti" or "virtual-kitti"')
+        raise ValueError(f'{path}: a PNG file needs encoding="kitti" or "virtual-kitti", got {encoding!r}')
     extent_px = np.array([width - 1.0, height - 1.0])
     return 2 * extent_px / 65535, -extent_px
 
@@ -304,14 +304,14 @@ def _check_flow(
     if valid.shape != finite.shape or valid.dtype != np.bool_:
         raise ValueError(f"valid: {valid.dtype}{valid.shape}, expected bool{finite.shape} as flow")
     if (valid & ~finite).any():
-        raise ValueError(f"flow: NaN or Inf in {(valid & ~finite).sum()} pixels that `valid` calls valid")
+        raise ValueError(f"flow: NaN or Inf in {(valid & ~finite).sum()} pixels that are marked as valid")
     return flow.astype(np.float32), valid.copy()
 
 
 def _check_size(path: Path, width: int, height: int, size: int, expected: int) -> None:
     require_size(path, height, width)
     if size != expected:
-        raise DamagedFile(path, f"says {width}x{height}, which takes {expected} bytes; the file has {size}")
+        raise DamagedFile(path, f"declares {width}x{height}, which needs {expected} bytes, but has {size}")
 
 
 # Names of release 0.1.0.

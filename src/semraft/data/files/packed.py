@@ -148,19 +148,21 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
         ValueError: If the pack is incomplete, holds another dataset, or lacks the split.
     """
     if not (root / MANIFEST).exists():
-        raise ValueError(f"{root} is a pack that was interrupted: the same `semraft data pack` finishes it")
+        raise ValueError(
+            f"{root} is an interrupted pack: repeat the `semraft data pack` command to finish it"
+        )
     content = read_json(root / MANIFEST, dict)
     check_format_version(root / MANIFEST, "pack", content.get("format"))
     manifest = validate_schema(root / MANIFEST, content, Manifest)
     if split not in manifest["splits"]:
         raise ValueError(
-            f"{root} holds {', '.join(manifest['splits'])} only: pack {split} too, into a new folder"
+            f"{root} holds only {', '.join(manifest['splits'])}: create a new pack that includes {split}"
         )
     entry = manifest["splits"][split]
     if entry["dataset"] != name:
         raise ValueError(f"{root} is a pack of {entry['dataset']}, not of {name}")
     if unknown := set(entry["provides"]) - set(OPTIONAL_FIELDS):
-        raise DamagedFile(root / MANIFEST, f"{unknown} are no fields of a sample")
+        raise DamagedFile(root / MANIFEST, f"{unknown} are not fields of a sample")
     listing, pairs, origins = new_listing(), [], {}
     problems = [Problem(pair, Path(path), kind, detail) for pair, path, kind, detail in entry["problems"]]
     for row in entry["pairs"]:
@@ -170,7 +172,11 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
             path = files[role] = root / place
             found = listing(path.parent).get(path.name)
             if found != size:
-                what = "is gone from the pack" if found is None else f"has {found} bytes, {size} were packed"
+                what = (
+                    "is missing from the pack"
+                    if found is None
+                    else f"has {found} bytes, but {size} were packed"
+                )
                 problems.append(Problem(row["id"], path, "damaged", what))
         if len(problems) == known:
             pairs.append(Pair(id=row["id"], scene=row["scene"], files=files))
@@ -202,7 +208,9 @@ def _read_part(name: str, sparse: frozenset[str], pair: Pair, choose: Choose) ->
     for number in ("1", "2"):
         frame = PackedFile(pair.files[f"image{number}"])
         if frame.frame != own.frame:
-            raise DamagedFile(frame.path, f"is of {frame.frame}, its pair of {own.frame}: pack the data anew")
+            raise DamagedFile(
+                frame.path, f"has the size {frame.frame}, but its pair has {own.frame}: pack the data again"
+            )
         arrays |= {kind + number: array for kind, array in frame.read(window).items()}
     is_sparse = pair.id in sparse
     return FlowSample(id=pair.id, scene=pair.scene, dataset=name, sparse=is_sparse, **arrays), own.frame
@@ -212,14 +220,14 @@ def _begin(out: Path, begun: dict[str, Any]) -> None:
     """Create the folder of a new pack, or check that it holds an incomplete pack of the same data."""
     text = json.dumps(begun)
     if (out / MANIFEST).exists():
-        raise ValueError(f"{out} is a finished pack: nothing is overwritten, give a new folder")
+        raise ValueError(f"{out} is a finished pack and is not overwritten: choose a new folder")
     if (out / UNFINISHED).exists():
         if (out / UNFINISHED).read_text() != text:
             raise ValueError(
-                f"{out} is an unfinished pack of other data or options: delete it or give a new folder"
+                f"{out} is an unfinished pack of other data or options: delete it or choose a new folder"
             )
     elif out.exists() and (not out.is_dir() or any(out.iterdir())):
-        raise ValueError(f"{out} is not empty: give a new folder, nothing is overwritten")
+        raise ValueError(f"{out} is not empty and is not overwritten: choose a new folder")
     else:
         out.mkdir(parents=True, exist_ok=True)
         write_text(out / UNFINISHED, text)
@@ -231,7 +239,7 @@ def _pack_pair(
     """Write the missing files of a pair. Return its manifest entry, or a `Problem` if it is corrupt."""
     pair = dataset.pairs[number]
     if not pair.files:
-        raise ValueError(f"{dataset.name} has no files to pack: it is made, not read")
+        raise ValueError(f"{dataset.name} has no files to pack: its scenes are synthetic")
     paths = {role: _place(pair, role, root, dataset.provides) for role in ROLES}
     is_packed, is_sparse = all((out / path).exists() for path in paths.values()), dataset.sparse
     try:
@@ -274,7 +282,7 @@ def _place(pair: Pair, role: str, root: Path, provides: frozenset[str]) -> Path:
     source = pair.files.get(role, pair.files["image1"])  # A pair without flow has this file too.
     path = Path(os.path.relpath(source, root))
     if ".." in path.parts:
-        raise ValueError(f"{source} lies outside of {root}: only files in the data set's folder are packed")
+        raise ValueError(f"{source} lies outside {root}: only files in the dataset's folder can be packed")
     if role == "flow":
         partner = "" if "flow" in pair.files else f"+{pair.files['image2'].name}"
         return Path("pairs", path.with_name(f"{path.name}{partner}.pack"))

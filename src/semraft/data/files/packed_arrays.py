@@ -100,7 +100,7 @@ class PackedFile:
             start = file.read(len(_MAGIC) + 8)
             text = file.read(int.from_bytes(start[-8:-4]))
         if not start.startswith(_MAGIC) or zlib.crc32(text) != int.from_bytes(start[-4:]):
-            raise DamagedFile(path, "is no file of a pack, or its header is damaged")
+            raise DamagedFile(path, "is not a packed file, or its header is corrupt")
         header = validate_schema(path, parse_json(path, text), Header)
         self._first_body = len(start) + len(text)
         self.frame: tuple[int, int] = (header["frame"][0], header["frame"][1])
@@ -109,7 +109,7 @@ class PackedFile:
         for name, entry in self._arrays.items():
             kind, is_file = _KINDS.get(name), entry["stored"] == "file" and name == "image"
             if kind is None or len(entry["bodies"]) != (1 if is_file else -(-self.frame[0] // _BAND_ROWS)):
-                raise DamagedFile(path, f"its header has no sound entry of {name}")
+                raise DamagedFile(path, f"its header has no valid entry for {name}")
             found = (entry.get("dtype"), *entry.get("channels", ["?"]))
             if not is_file and found != kind:
                 raise DamagedFile(path, f"{name} is {found}, expected {kind}")
@@ -136,7 +136,7 @@ class PackedFile:
                     else:
                         arrays[name] = _join(bodies, first * _BAND_ROWS, entry, self.frame, window)
                 except (InflateError, ValueError) as error:
-                    raise DamagedFile(self.path, f"the packed {name} is damaged: {error}") from error
+                    raise DamagedFile(self.path, f"the packed {name} is corrupt: {error}") from error
                 offset += sum(lengths)
         return arrays
 
@@ -166,7 +166,7 @@ def _inflated(deflated: bytes, most: int) -> bytes:
     stream = isal_zlib.decompressobj()
     content: bytes = stream.decompress(deflated, most + 1)
     if len(content) > most or not stream.eof:
-        raise ValueError(f"it is cut off, or inflates to more than {most} bytes")
+        raise ValueError(f"it is truncated, or decompresses to more than {most} bytes")
     return content
 
 

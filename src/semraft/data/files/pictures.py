@@ -114,7 +114,7 @@ def _decode_full_depth(
         _require_possible_size(path, data)
     # Older versions of OpenCV silently fill the missing part of a truncated file with gray.
     if data.startswith(b"\xff\xd8") and data.rfind(b"\xff\xd9") < data.rfind(b"\xff\xda"):
-        raise DamagedFile(path, "the JPEG data is cut off: no end marker after the last scan")
+        raise DamagedFile(path, "the JPEG data is truncated: there is no end marker after the last scan")
     flags = cv2.IMREAD_COLOR | cv2.IMREAD_ANYDEPTH | cv2.IMREAD_IGNORE_ORIENTATION
     image = decode(path, data, flags)
     return _swap_red_blue(choose(image.shape[:2]).of(image))
@@ -134,9 +134,9 @@ def _require_possible_size(path: Path, data: bytes) -> None:
     elif data[:4] + data[8:12] == b"RIFFWEBP" and len(data) >= 30:
         size, most = _webp_size(data), MAX_PIXELS
     else:
-        raise DamagedFile(path, f"starts with {data[:8]!r}, which is no png, jpg, ppm, pgm, bmp or webp")
+        raise DamagedFile(path, f"starts with {data[:8]!r}, so it is not PNG, JPEG, PPM, PGM, BMP or WebP")
     if size is None:
-        raise DamagedFile(path, "can't be decoded: the JPEG data has no frame header")
+        raise DamagedFile(path, "cannot be decoded: the JPEG data has no frame header")
     require_size(path, *size, most)
 
 
@@ -174,7 +174,7 @@ def write_image(path: Path | str, image: UInt8[np.ndarray, "H W 3"]) -> None:
     """
     suffix = Path(path).suffix.lower()
     if suffix not in (".png", ".ppm", ".jpg", ".jpeg"):
-        raise ValueError(f"{path}: a picture is written to .png, .ppm or .jpg, not {suffix!r}")
+        raise ValueError(f"{path}: images can be written as .png, .ppm or .jpg, not {suffix!r}")
     write_bytes(path, encode(suffix, _swap_red_blue(image)))
 
 
@@ -188,7 +188,7 @@ def holds_ids(path: Path | str) -> bool:
     with path.open("rb") as file:
         head = file.read(26)
     if not head.startswith(png.SIGNATURE) or len(head) < 26:
-        raise DamagedFile(path, "is no png file" if head else "is empty (0 bytes)")
+        raise DamagedFile(path, "is not a PNG file" if head else "is empty (0 bytes)")
     return head[25] in (png.GREY, png.PALETTE)
 
 
@@ -207,7 +207,7 @@ def read_ids(
     chunks, choose = png.split_png(path, read_bytes(path)), chosen(path, part)
     header = png.header_of(chunks)
     if header.color_type not in (png.GREY, png.PALETTE):
-        raise DamagedFile(path, "holds colours, expected ids (a grey or palette png)")
+        raise DamagedFile(path, "holds colors, expected ids (a grayscale or palette PNG)")
     ids = stored_pixels(path, chunks, choose)[..., 0]
     return ids if ids.dtype == np.uint8 else ids.astype(np.int32)
 
@@ -221,7 +221,7 @@ def write_ids(path: Path | str, ids: Integer[np.ndarray, "H W"]) -> None:
     _require_png(path)
     if ids.dtype != np.uint8:
         if ids.min() < 0 or ids.max() > 65535:
-            raise ValueError(f"ids: from {ids.min()} to {ids.max()}, a 16-bit png holds 0..65535")
+            raise ValueError(f"ids range from {ids.min()} to {ids.max()}, but a 16-bit PNG holds 0..65535")
         ids = ids.astype(np.uint16)
     write_bytes(path, encode(".png", ids))
 
@@ -234,7 +234,7 @@ def write_palette(path: Path | str, ids: UInt8[np.ndarray, "H W"], palette: UInt
     """
     _require_png(path)
     if ids.max() >= len(palette):
-        raise ValueError(f"ids: {ids.max()} found, the palette has {len(palette)} colours from 0")
+        raise ValueError(f"ids go up to {ids.max()}, but the palette has only {len(palette)} colors")
     chunks = png.split_png(Path(path), encode(".png", ids))
     recast = png.header_of(chunks)._replace(color_type=png.PALETTE)
     parts = [(b"IHDR", bytes(recast)), (b"PLTE", palette.tobytes()), *chunks[1:]]
@@ -253,7 +253,7 @@ def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.nda
     chunks = png.split_png(path, data)
     header = png.header_of(chunks)
     if header.color_type not in (png.RGB, png.PALETTE, png.RGBA) or header.depth > 8:
-        raise DamagedFile(path, f"expected colours of 8 bits, got {header.kind}")
+        raise DamagedFile(path, f"expected 8-bit colors, got {header.kind}")
     if header.color_type == png.RGB:
         return stored_pixels(path, chunks, choose)
     colors = decode(path, data, cv2.IMREAD_COLOR | cv2.IMREAD_IGNORE_ORIENTATION)
@@ -303,9 +303,9 @@ def decode(path: Path, data: bytes, flags: int) -> Shaped[np.ndarray, "H W ..."]
     try:
         image = cv2.imdecode(np.frombuffer(data, np.uint8), flags)
     except cv2.error as error:
-        raise DamagedFile(path, f"can't be decoded: {error}") from error
+        raise DamagedFile(path, f"cannot be decoded: {error}") from error
     if image is None:
-        raise DamagedFile(path, "can't be decoded as an image")
+        raise DamagedFile(path, "cannot be decoded as an image")
     return image
 
 
@@ -313,13 +313,13 @@ def encode(suffix: str, image: Shaped[np.ndarray, "H W ..."]) -> bytes:
     """Encode a grayscale or BGR image in the file format that the suffix names."""
     done, data = cv2.imencode(suffix, image)
     if not done:
-        raise ValueError(f"image: {image.dtype}{image.shape} can't be encoded as {suffix}")
+        raise ValueError(f"image: {image.dtype}{image.shape} cannot be encoded as {suffix}")
     return data.tobytes()
 
 
 def _require_png(path: Path | str) -> None:
     if Path(path).suffix.lower() != ".png":
-        raise ValueError(f"{path}: ids are written to .png, not {Path(path).suffix!r}")
+        raise ValueError(f"{path}: ids must be written as .png, not {Path(path).suffix!r}")
 
 
 def _swap_red_blue(image: Shaped[np.ndarray, "H W 3"]) -> Shaped[np.ndarray, "H W 3"]:

@@ -56,9 +56,9 @@ class Header(NamedTuple):
     @property
     def kind(self) -> str:
         """A description of the format for messages, such as "an 8-bit RGB PNG"."""
-        names = {GREY: "grey", RGB: "RGB", PALETTE: "palette", RGBA: "RGBA"}
+        names = {GREY: "grayscale", RGB: "RGB", PALETTE: "palette", RGBA: "RGBA"}
         return (
-            f"{'an' if self.depth == 8 else 'a'} {self.depth}-bit {names.get(self.color_type, 'other')} png"
+            f"{'an' if self.depth == 8 else 'a'} {self.depth}-bit {names.get(self.color_type, 'other')} PNG"
         )
 
 
@@ -70,19 +70,19 @@ def split_png(path: Path, data: bytes) -> Chunks:
             a size that is too large for semraft or for its data.
     """
     if not data.startswith(SIGNATURE):
-        raise DamagedFile(path, f"starts with {data[:8]!r}, which is no png signature")
+        raise DamagedFile(path, f"starts with {data[:8]!r}, which is not a PNG signature")
     chunks: Chunks = []
     at = len(SIGNATURE)
     while not chunks or chunks[-1][0] != b"IEND":
         body_end = at + 8 + int.from_bytes(data[at : at + 4])
         if body_end + 4 > len(data):
-            raise DamagedFile(path, f"is cut off: the png goes on after its {len(data)} bytes")
+            raise DamagedFile(path, f"is truncated: the PNG data is incomplete at {len(data)} bytes")
         if isal_zlib.crc32(data[at + 4 : body_end]) != int.from_bytes(data[body_end : body_end + 4]):
-            raise DamagedFile(path, f"the png's checksum fails in the chunk at byte {at}")
+            raise DamagedFile(path, f"the PNG checksum is wrong in the chunk at byte {at}")
         chunks.append((data[at + 4 : at + 8], data[at + 8 : body_end]))
         at = body_end + 4
     if chunks[0][0] != b"IHDR" or len(chunks[0][1]) != _HEADER.size:
-        raise DamagedFile(path, "the png does not begin with its header")
+        raise DamagedFile(path, "the PNG data does not begin with a header")
     header = header_of(chunks)
     inflated_bits = 8 * MAX_INFLATED * (64 + sum(len(body) for kind, body in chunks if kind == b"IDAT"))
     bits_per_pixel = header.depth * _CHANNELS.get(header.color_type, 1)
@@ -123,22 +123,22 @@ def stored_pixels(
     pixel_bytes = _CHANNELS[header.color_type] * header.depth // 8
     bottom, right = window.top + window.height, window.left + window.width
     if bottom > header.height or right > header.width:
-        raise ValueError(f"{path}: {window} goes beyond a picture of {header.width}x{header.height}")
+        raise ValueError(f"{path}: {window} extends beyond an image of {header.width}x{header.height}")
     row_bytes = 1 + header.width * pixel_bytes
     needed = bottom * row_bytes
     deflated = b"".join(body for kind, body in chunks if kind == b"IDAT")
     try:
         inflated = isal_zlib.decompressobj().decompress(deflated, min(needed, sys.maxsize))
     except InflateError as error:
-        raise DamagedFile(path, f"can't be decoded: {error}") from error
+        raise DamagedFile(path, f"cannot be decoded: {error}") from error
     if len(inflated) < needed:
-        raise DamagedFile(path, f"the png's data ends in row {len(inflated) // row_bytes} of {header.height}")
+        raise DamagedFile(path, f"the PNG data ends in row {len(inflated) // row_bytes} of {header.height}")
     rows = np.frombuffer(inflated, np.uint8, needed).reshape(bottom, row_bytes)
     first = window.top
     while first > 0 and rows[first, 0] > _SUB:  # This row's filter needs the row above.
         first -= 1
     if rows[first:, 0].max() > _PAETH:
-        raise DamagedFile(path, f"can't be decoded: a row has the filter {rows[first:, 0].max()}")
+        raise DamagedFile(path, f"cannot be decoded: a row has the unknown filter {rows[first:, 0].max()}")
     # Filters treat a missing neighbor as 0, so the samples get a leading row and column of zeros.
     samples = np.zeros((1 + bottom - first, (1 + right) * pixel_bytes), np.uint8)
     _unfilter(rows[first:], pixel_bytes, samples)

@@ -76,7 +76,7 @@ def test_missing_damaged_and_wrong_size_files_are_named(tmp_path: Path) -> None:
     dataset = spring.index(tmp_path, "train", cameras=("left",), directions=("FW",))
     assert [(bad.pair_id, bad.kind) for bad in dataset.problems] == [("0001/FW_left_0003", "missing")]
     cut_off(flows / "flow_FW_left_0001.flo5")
-    with pytest.raises(DamagedFile, match=r"flow_FW_left_0001\.flo5: can't be read as HDF5"):
+    with pytest.raises(DamagedFile, match=r"flow_FW_left_0001\.flo5: .*HDF5"):
         dataset[0]
     with h5py.File(flows / "flow_FW_left_0002.flo5", "w") as file:
         file["flow"] = flow_field()
@@ -84,7 +84,7 @@ def test_missing_damaged_and_wrong_size_files_are_named(tmp_path: Path) -> None:
         dataset[1]
     with h5py.File(flows / "flow_FW_left_0002.flo5", "w") as file:
         file["disparity"] = flow_field()
-    with pytest.raises(DamagedFile, match="has no data set `flow`"):
+    with pytest.raises(DamagedFile, match="`flow`"):
         dataset[1]
 
 

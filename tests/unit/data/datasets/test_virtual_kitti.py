@@ -90,7 +90,7 @@ def test_flow_is_not_read_as_kitti(tmp_path: Path) -> None:
     """Red when: the KITTI encoding, u = (R - 32768) / 64, is used: same container, other numbers."""
     write_tree(one_root(tmp_path))
     dataset = virtual_kitti.index(tmp_path, "train")
-    with pytest.raises(DamagedFile, match="KITTI's is 0"):
+    with pytest.raises(DamagedFile, match="third channel"):
         read_flow(dataset.pairs[0].files["flow"], encoding="kitti")
     np.testing.assert_allclose(dataset[0].flow, flow_field(), atol=2e-4)
 

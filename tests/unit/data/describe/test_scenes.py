@@ -108,3 +108,9 @@ def test_overlap_is_reported_by_check_and_train(scene, drive, flow, expected, tm
 def test_unrelated_frames_with_consecutive_numbers_are_reported(tmp_path):
     save_series(tmp_path, "{}.png", lambda k: frame(0, drive=k))
     assert "cuts" in [guess.about for guess in describe(tmp_path).guesses]
+
+
+def test_a_long_last_drive_is_not_held_out(tmp_path):
+    for drive, count in enumerate((3, 3, 9)):
+        save_series(tmp_path, f"{drive}/{{}}.png", lambda k, drive=drive: frame(k, drive), count)
+    assert [row["scene"] for row in describe(tmp_path).rows if row["split"] == "val"] == ["1", "1"]

@@ -283,9 +283,9 @@ def test_reading_one_png_encoding_as_the_other_goes_wrong(tmp_path: Path, flow: 
 def test_a_kitti_png_with_another_validity_is_refused(tmp_path: Path, flow: np.ndarray) -> None:
     """Virtual KITTI's file, and one whose channels were written in OpenCV's order: red when it is read."""
     write_flow(tmp_path / "a.png", flow, encoding="virtual-kitti")
-    with pytest.raises(DamagedFile, match=r"a\.png: its third channel holds 65535, KITTI's is 0 .* or 1"):
+    with pytest.raises(DamagedFile, match=r"a\.png: its third channel holds 65535.*KITTI"):
         read_flow(tmp_path / "a.png", "kitti")
-    with pytest.raises(DamagedFile, match="channels in another order"):
+    with pytest.raises(DamagedFile, match="channel order"):
         read_flow(png16(tmp_path / "b.png", red=1, green=32768, blue=32896), "kitti")
 
 
@@ -294,9 +294,9 @@ def test_a_kitti_png_with_another_validity_is_refused(tmp_path: Path, flow: np.n
 
 def test_a_png_without_encoding_is_refused(tmp_path: Path, flow: np.ndarray) -> None:
     path = png16(tmp_path / "a.png", 1, 2, 3)
-    with pytest.raises(ValueError, match=r'a png needs encoding="kitti" or "virtual-kitti"'):
+    with pytest.raises(ValueError, match=r'encoding="kitti" or "virtual-kitti"'):
         read_flow(path)
-    with pytest.raises(ValueError, match="a png needs encoding"):
+    with pytest.raises(ValueError, match="encoding"):
         write_flow(path, flow)
 
 
@@ -324,7 +324,7 @@ def test_flow_that_is_not_finite_can_not_be_called_valid(
     tmp_path: Path, flow: np.ndarray, name: str, encoding: Encoding | None
 ) -> None:
     flow[1, 2, 1] = np.nan
-    with pytest.raises(ValueError, match="NaN or Inf in 1 pixels that `valid` calls valid"):
+    with pytest.raises(ValueError, match="NaN or Inf in 1 pixels"):
         write_flow(tmp_path / name, flow, np.ones((HEIGHT, WIDTH), bool), encoding)
     assert write_flow(tmp_path / name, flow, encoding=encoding) == HEIGHT * WIDTH - 1
 
@@ -348,14 +348,14 @@ def test_a_file_that_is_too_long_is_damaged(tmp_path: Path, flow: np.ndarray, na
     write_flow(tmp_path / name, flow)
     with (tmp_path / name).open("ab") as file:
         file.write(b"\0")
-    with pytest.raises(DamagedFile, match=rf"says {WIDTH}x{HEIGHT}, which takes \d+ bytes"):
+    with pytest.raises(DamagedFile, match=rf"{WIDTH}x{HEIGHT}.* \d+ bytes"):
         read_flow(tmp_path / name)
 
 
 def test_a_negative_or_absurd_size_is_damaged(tmp_path: Path) -> None:
     for width, height in ((-3, -2), (0, 0), (2**30, 2**30)):
         (tmp_path / "a.flo").write_bytes(b"PIEH" + struct.pack("<ii", width, height) + bytes(48))
-        with pytest.raises(DamagedFile, match=rf"says {width}x{height}"):
+        with pytest.raises(DamagedFile, match=rf"{width}x{height}"):
             read_flow(tmp_path / "a.flo")
 
 

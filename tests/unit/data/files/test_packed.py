@@ -160,7 +160,7 @@ def test_an_interrupted_pack_says_so_and_goes_on(trees: dict[str, Path], tmp_pat
     source = functools.partial(index, "virtual-kitti", root)
     with pytest.raises(Interrupted):
         packed.pack(source, root, out, ("train",), workers=1, progress=stop)
-    with pytest.raises(ValueError, match=r"pack that was interrupted: the same `semraft data pack`"):
+    with pytest.raises(ValueError, match=r"interrupted.*`semraft data pack`"):
         index("virtual-kitti", out)
     with pytest.raises(ValueError, match="unfinished pack of other data"):
         make_pack("kitti", trees["kitti"], out)
@@ -185,7 +185,7 @@ def test_a_pack_that_lost_a_file_names_it(packs: dict[str, Path], tmp_path: Path
     damaged = index("viper", out)
     assert [(bad.pair_id, bad.path) for bad in damaged.problems] == [(pairs[0].id, lost), (pairs[-1].id, cut)]
     assert {pair.id for pair in damaged.pairs} == {pair.id for pair in pairs[1:-1]}
-    with pytest.raises(DamagedFile, match="gone from the pack"):
+    with pytest.raises(DamagedFile, match="from the pack"):
         refuse_problems(damaged, "refuse", "skip", "--data.")
 
 
@@ -247,7 +247,7 @@ def test_a_pack_is_of_one_data_set_and_has_the_splits_asked_for(packs: dict[str,
     """Red when: a pack of one data set is opened as another, or a split it lacks comes out empty."""
     with pytest.raises(ValueError, match="is a pack of viper, not of kitti"):
         index("kitti", packs["viper"])
-    with pytest.raises(ValueError, match="holds train only"):
+    with pytest.raises(ValueError, match="only train"):
         index("viper", packs["viper"], "val")
 
 

@@ -133,7 +133,7 @@ def test_palette_round_trip_keeps_ids_and_colours(tmp_path: Path, rng: np.random
     write_palette(tmp_path / "a.png", ids, palette)
     np.testing.assert_array_equal(read_ids(tmp_path / "a.png"), ids)
     np.testing.assert_array_equal(read_colors(tmp_path / "a.png"), palette[ids])
-    with pytest.raises(ValueError, match="the palette has 3 colours"):
+    with pytest.raises(ValueError, match="3 colors"):
         write_palette(tmp_path / "b.png", ids, palette[:3])
 
 
@@ -154,7 +154,7 @@ def test_ids_round_trip(
 
 @pytest.mark.parametrize("wrong", [-1, 65536])
 def test_ids_beyond_16_bits_are_refused(tmp_path: Path, wrong: int) -> None:
-    with pytest.raises(ValueError, match=r"a 16-bit png holds 0\.\.65535"):
+    with pytest.raises(ValueError, match=r"0\.\.65535"):
         write_ids(tmp_path / "a.png", np.array([[3, wrong]], np.int32))
 
 
@@ -163,23 +163,23 @@ def test_colours_are_no_ids_and_ids_no_colours(tmp_path: Path, image: np.ndarray
     write_image(tmp_path / "colors.png", image)
     write_ids(tmp_path / "ids.png", image[..., 0])
     assert not holds_ids(tmp_path / "colors.png")
-    with pytest.raises(DamagedFile, match="holds colours, expected ids"):
+    with pytest.raises(DamagedFile, match="expected ids"):
         read_ids(tmp_path / "colors.png")
-    with pytest.raises(DamagedFile, match="got an 8-bit grey png"):
+    with pytest.raises(DamagedFile, match="8-bit grayscale"):
         read_colors(tmp_path / "ids.png")
     np.testing.assert_array_equal(read_colors(tmp_path / "colors.png"), image)
 
 
 def test_label_colours_of_16_bits_are_refused(tmp_path: Path) -> None:
     """Red when: a flow png is read as colours, cut to 8 bits."""
-    with pytest.raises(DamagedFile, match="got a 16-bit RGB png"):
+    with pytest.raises(DamagedFile, match="16-bit RGB"):
         read_colors(png16(tmp_path / "a.png", 1000, 2000, 3000))
 
 
 def test_label_colours_are_not_read_from_lossy_files(tmp_path: Path, image: np.ndarray) -> None:
     write_image(tmp_path / "a.jpg", image)
     for reader in (read_colors, read_ids, read_mask):
-        with pytest.raises(DamagedFile, match="png"):
+        with pytest.raises(DamagedFile, match="PNG"):
             reader(tmp_path / "a.jpg")
 
 
@@ -217,7 +217,7 @@ def test_a_jpg_without_its_end_is_refused_whatever_opencv_does(tmp_path: Path, i
     path = tmp_path / "a.jpg"
     write_image(path, image)
     path.write_bytes(path.read_bytes()[:-2])
-    with pytest.raises(DamagedFile, match="the JPEG data is cut off"):
+    with pytest.raises(DamagedFile, match=r"JPEG .* truncated"):
         read_image(path)
 
 

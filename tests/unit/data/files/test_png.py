@@ -100,15 +100,15 @@ def test_what_is_wrong_with_the_data_is_damage(rng: np.random.Generator) -> None
         return png.stored_pixels(HERE, chunks_of(pixels, png.RGB, data), window)
 
     missing = zlib.compress(filtered(pixels[:4], [1] * 4))
-    with pytest.raises(DamagedFile, match="the png's data ends in row 4 of 6"):
+    with pytest.raises(DamagedFile, match="row 4 of 6"):
         read(missing, whole)
     np.testing.assert_array_equal(read(missing, upper), upper.of(pixels))
-    with pytest.raises(DamagedFile, match="can't be decoded"):
+    with pytest.raises(DamagedFile, match="be decoded"):
         read(b"nothing" + sound, upper)
-    with pytest.raises(DamagedFile, match="can't be decoded"):
+    with pytest.raises(DamagedFile, match="be decoded"):
         read(sound[:-1] + bytes([sound[-1] ^ 1]), whole)
     unknown = filtered(pixels, [1] * 6)
-    with pytest.raises(DamagedFile, match="a row has the filter 5"):
+    with pytest.raises(DamagedFile, match="filter 5"):
         read(zlib.compress(b"\5" + unknown[1:]), whole)
 
 
@@ -117,7 +117,7 @@ def test_a_window_beyond_the_picture_is_refused(window: Window) -> None:
     """Red when: compiled loops, which check no index, read the memory behind it."""
     pixels = np.zeros((6, 5, 3), np.uint8)
     chunks = chunks_of(pixels, png.RGB, zlib.compress(filtered(pixels, [0] * 6)))
-    with pytest.raises(ValueError, match="goes beyond a picture of 5x6"):
+    with pytest.raises(ValueError, match=r"beyond .* 5x6"):
         png.stored_pixels(HERE, chunks, window)
 
 
@@ -127,7 +127,7 @@ def test_a_chunk_below_the_window_is_proven_too() -> None:
     chunks = chunks_of(pixels, png.RGB, zlib.compress(filtered(pixels, [0] * 64), 0))
     data = bytearray(png.join_png(chunks))
     data[-100] ^= 1
-    with pytest.raises(DamagedFile, match="checksum fails"):
+    with pytest.raises(DamagedFile, match="checksum"):
         pictures.decode_image(HERE, bytes(data), lambda size: Window(0, 0, 2, 2))
 
 
