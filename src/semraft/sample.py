@@ -2,8 +2,8 @@
 
 Flow is in pixels, from frame 1 to frame 2, on the grid of frame 1. Component 0 points right and component 1
 points down. `valid` is always present and bool. Invalid flow is stored as 0 and is never read. Labels use
-semraft's common classes, with 255 for ignored pixels. Instance id 0 means no instance. docs/conventions.md
-has the details.
+semraft's common classes, with 255 for ignored pixels. Instance id 0 means no instance.
+docs/reference/conventions.md has the details.
 """
 
 import dataclasses
