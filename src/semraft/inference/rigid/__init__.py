@@ -6,7 +6,8 @@ The static scene is rigid, so its flow lies on epipolar lines, and each object h
 1. `camera` estimates the camera's motion from the flow that matches well.
 2. `static_scene` finds the depth of every pixel as if it stood still, with `road` and `plane_sweep`.
 3. `objects` fits a motion to each labeled object, and `unlabeled` searches for further moving objects.
-4. `selection` decides for each pixel whether it belongs to the static scene.
+4. `selection` decides for each pixel whether it belongs to the static scene, and `edges` aligns the
+   borders of the flow with those of the image.
 
 Positions are arrays `2 H W` of x and y in pixels. `ends` are the positions in image 2 that a flow leads to.
 """

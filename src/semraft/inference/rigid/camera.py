@@ -15,6 +15,8 @@ PLANE_PX = 1.0
 """Distance up to which a match fits a homography."""
 STANDING_FRAC = 0.85
 """The camera stands if a homography has this fraction of the inliers of the fundamental matrix."""
+DEEP_FRAC = 0.7
+"""With a smaller fraction the scene has clear depth, and the motion cannot be a mere zoom."""
 FOCAL_WIDTHS = 0.6
 """The assumed focal length, in image widths (80 degrees of view).
 
@@ -43,6 +45,8 @@ class MovingCamera(NamedTuple):
     epipole: Float32[np.ndarray, " 3"]
     looks_ahead: bool
     """Whether the camera moves along its optical axis, forward or back, and not sideways."""
+    sees_depth: bool
+    """Whether much of the scene lies off its largest plane."""
 
     def ends(self, parallax: Map) -> Positions:
         """Return the ends of static pixels of this parallax."""
@@ -89,7 +93,8 @@ def estimate_camera(
     )
     fundamental, rigid_frac = _fit_fundamental(rays1, rays2, LINE_PX / focal_px)
     homography, on_plane = cv2.findHomography(first, second, cv2.RANSAC, PLANE_PX, maxIters=_HYPOTHESES)
-    if homography is not None and on_plane.mean() > STANDING_FRAC * rigid_frac:
+    plane_frac = 0.0 if homography is None else float(on_plane.mean())
+    if plane_frac > STANDING_FRAC * rigid_frac:
         return StandingCamera(_to_pixels(transform(homography, pixels))), rigid_frac
 
     heading = np.linalg.svd(fundamental)[0][:, 2]
@@ -97,8 +102,9 @@ def estimate_camera(
     across = np.cross(heading, fundamental.T).T
     rotation = 2 * across / np.trace(across) + np.outer(heading, heading)
     far = transform(lens @ rotation @ np.linalg.inv(lens), pixels)
+    looks_ahead = bool(abs(heading[2]) > MIN_FORWARD_COSINE)
     camera = MovingCamera(
-        far, (lens @ heading).astype(np.float32), bool(abs(heading[2]) > MIN_FORWARD_COSINE)
+        far, (lens @ heading).astype(np.float32), looks_ahead, plane_frac < DEEP_FRAC * rigid_frac
     )
     parallax, _ = camera._replace(far=far[:, *grid]).parallax(ends[:, *grid])
     if np.median(parallax[use[grid]]) < 0:  # The scene lies in front of the camera.

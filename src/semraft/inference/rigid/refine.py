@@ -9,6 +9,7 @@ from jaxtyping import Float32
 
 from semraft.inference.classical import refine_variationally
 from semraft.inference.rigid.camera import MovingCamera, estimate_camera
+from semraft.inference.rigid.edges import sharpen_edges
 from semraft.inference.rigid.links import correct_model, find_links
 from semraft.inference.rigid.matching import (
     NEUTRAL_COST,
@@ -22,6 +23,7 @@ from semraft.inference.rigid.matching import (
 )
 from semraft.inference.rigid.moving import find_moving
 from semraft.inference.rigid.objects import ObjectIds, move_objects
+from semraft.inference.rigid.road import find_hood
 from semraft.inference.rigid.selection import choose_non_static
 from semraft.inference.rigid.static_scene import depth_from_flow, solve_static_scene
 from semraft.inference.rigid.unlabeled import HULL_BONUS, add_unlabeled_objects
@@ -44,7 +46,7 @@ MAX_WORKING_PIXELS = 1_000_000
 
 DRIVE_MARGIN, LABELED_MARGIN, CAUTIOUS_MARGIN = 0.05, 0.2, -0.03
 """How much better than the static scene the given flow must match to be kept: on a drive, where the labels
-show no moving object, and in a scene that shows no road and has no labels."""
+show no moving object, and in any other scene without labels."""
 
 
 class Refinement(NamedTuple):
@@ -80,7 +82,9 @@ def _refine_pair(
     background, off_outlines = objects == 0, ~_outlines(objects)
     ends = np.ascontiguousarray(pair.pixels + flow.transpose(2, 0, 1))
     cost = local_mean(pair.cost(ends), 7)
-    trusted = off_outlines & ~dilate(~is_inside(ends, pair.size) | (cost > MAX_TRUSTED_COST), 5)
+    speed_px = length(ends - pair.pixels)
+    hood = find_hood(speed_px)
+    trusted = off_outlines & ~hood & ~dilate(~is_inside(ends, pair.size) | (cost > MAX_TRUSTED_COST), 5)
 
     estimate = estimate_camera(pair.pixels, ends, trusted & background & (cost < NEUTRAL_COST))
     if estimate is None:
@@ -94,28 +98,34 @@ def _refine_pair(
         return None
 
     links = find_links(pair.image1, labels)
-    tolerance = MODEL_PX + MODEL_FRAC * length(ends - pair.pixels)
+    tolerance = MODEL_PX + MODEL_FRAC * speed_px
     if isinstance(camera, MovingCamera):
         scene = solve_static_scene(pair, camera, depth, ends, background, off_outlines, links)
         shows_traffic = camera.looks_ahead
+        # Dense traffic can hide the road.
+        drives_ahead = camera.looks_ahead and (road is not None or camera.sees_depth)
     else:
         scene = correct_model(camera.ends, ends, trusted, tolerance, links)
+        drives_ahead = False
         shows_traffic = bool(np.median(length(camera.ends - pair.pixels)[::8, ::8]) < MAX_STANDING_PX)
     if scene is None:
         return None
 
     has_own_motion = np.zeros(pair.size, bool)
-    margin = np.full(pair.size, CAUTIOUS_MARGIN if road is None else DRIVE_MARGIN, np.float32)
+    margin = np.full(pair.size, DRIVE_MARGIN if drives_ahead else CAUTIOUS_MARGIN, np.float32)
     if not background.all():
         scene, has_own_motion = move_objects(pair, objects, scene, ends, trusted, tolerance, links)
         margin = np.where(has_own_motion, np.float32(DRIVE_MARGIN), np.float32(LABELED_MARGIN))
     if shows_traffic:
-        ends, cores = add_unlabeled_objects(pair, ends, scene, ~has_own_motion, crossing_only=road is None)
+        ends, cores = add_unlabeled_objects(
+            pair, ends, scene, ~has_own_motion & ~hood, crossing_only=road is None
+        )
         margin[cores] = -HULL_BONUS
-    result = np.where(choose_non_static(pair, scene, ends, margin, links), ends, scene)
-    return Refinement(
-        np.dstack(tuple(result - pair.pixels)), find_moving(pair.pixels, result, camera, road, objects)
-    )
+    result = np.where(choose_non_static(pair, scene, ends, margin, links) | hood, ends, scene)
+    refined = np.dstack(tuple(result - pair.pixels))
+    if drives_ahead:  # The outlines of labeled objects are more reliable than colors.
+        refined = sharpen_edges(pair.image1, refined, ~dilate(~off_outlines, OUTLINE_PX))
+    return Refinement(refined, find_moving(pair.pixels, result, camera, road, objects) & ~hood)
 
 
 def _outlines(objects: ObjectIds) -> Region:

@@ -86,8 +86,9 @@ def solve_static_scene(
     parallax = np.where(confirmed, given, found)
     known = confirmed | (reliable & off_outlines & (found > lowest))
 
-    filled = np.maximum(fit_local_planes(parallax, known, px_per_unit, links), floor)
+    # An extrapolated plane may not leave the range of the sweep, nor sink below the road.
+    filled = fit_local_planes(parallax, known, px_per_unit, links)
     filled = np.where(is_inside(ends, pair.size), filled, np.maximum(filled, LEAVING_FRAC * given))
-    filled = np.minimum(filled, np.maximum(found.max(), floor))  # No plane is nearer than the sweep reaches.
+    filled = np.maximum(filled.clip(found.min(), found.max()), floor)
     known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
     return camera.ends(np.where(known, parallax, filled))

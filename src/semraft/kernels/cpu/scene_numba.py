@@ -184,3 +184,36 @@ def planes_of_moments(moments, ridge, fit):
             vx, vy = sums[7] * scale - mean * mean_x, sums[8] * scale - mean * mean_y
             rise = (vx * yy - vy * xy) * (x - mean_x) + (vy * xx - vx * xy) * (y - mean_y)
             fit[y, x] = mean + rise / (xx * yy - xy * xy)
+
+
+@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
+@no_type_check
+def guided_median(flow, key, low, high, colors, weight_of_distance, rows, columns, radius, out):
+    """Write, at the given pixels, the flow of the weighted median of `key` among neighbors of similar color.
+
+    The neighbors are every second pixel within `radius`. Their keys lie between `low` and `high`, which are
+    divided into 16 bins. A pixel whose key is in the bin of the median or next to it keeps its flow.
+    """
+    height, width = key.shape
+    sums = np.empty((16, 3), np.float32)
+    for index in range(len(rows)):
+        y, x = rows[index], columns[index]
+        sums[:] = 0
+        total, scale = np.float32(0), np.float32(15.99) / (high[y, x] - low[y, x])
+        red, green, blue = np.int32(colors[y, x, 0]), np.int32(colors[y, x, 1]), np.int32(colors[y, x, 2])
+        for v in range(max(y - radius, 0), min(y + radius + 1, height), 2):
+            for u in range(max(x - radius, 0), min(x + radius + 1, width), 2):
+                distance = (
+                    abs(colors[v, u, 0] - red) + abs(colors[v, u, 1] - green) + abs(colors[v, u, 2] - blue)
+                )
+                weight, place = weight_of_distance[distance], np.uint32((key[v, u] - low[y, x]) * scale)
+                sums[place, 0] += weight * flow[v, u, 0]
+                sums[place, 1] += weight * flow[v, u, 1]
+                sums[place, 2] += weight
+                total += weight
+        median, below = 0, sums[0, 2]
+        while median < 15 and below < total / 2:
+            median += 1
+            below += sums[median, 2]
+        if abs(median - np.int32((key[y, x] - low[y, x]) * scale)) > 1:
+            out[y, x, 0], out[y, x, 1] = sums[median, 0] / sums[median, 2], sums[median, 1] / sums[median, 2]

@@ -37,6 +37,16 @@ def test_flow_that_leaves_the_image_is_restored():
     assert scene.errors(semraft.refine_flow(scene.image1, scene.image2, given))[leaves].mean() < 1
 
 
+def test_the_hood_in_a_dashcam_image_stays_in_place_and_is_not_the_road():
+    scene = street()
+    image2, flow = scene.image2.copy(), degraded(scene)
+    image2[-24:], flow[-24:] = scene.image1[-24:], 0
+    found = refine.refine(scene.image1, image2, flow, None, drive_only=True)
+    assert np.abs(found.flow[-20:]).max() < 0.3
+    assert not found.moving[-24:].any()
+    assert scene.errors(found.flow)[:-30].mean() < 0.6 * scene.errors(flow)[:-30].mean()
+
+
 def test_a_mover_that_the_labels_miss_keeps_its_flow():
     scene = street(car_m=CROSSING)
     flow = semraft.refine_flow(scene.image1, scene.image2, degraded(scene), scene.objects == 2)

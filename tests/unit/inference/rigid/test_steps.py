@@ -5,6 +5,7 @@ import pytest
 
 from semraft.inference.rigid.affine import align_affine, search_affine
 from semraft.inference.rigid.camera import estimate_camera
+from semraft.inference.rigid.edges import sharpen_edges
 from semraft.inference.rigid.links import find_links, fit_local_planes
 from semraft.inference.rigid.matching import dilate, is_inside, length, prepare_pair, transform
 from semraft.inference.rigid.moving import find_moving
@@ -45,6 +46,16 @@ def test_planes_fill_a_hole_and_stop_at_an_outline():
     links = find_links(np.zeros((HEIGHT, WIDTH, 3), np.uint8), objects)
     filled = fit_local_planes(np.where(hole, np.float32(99), values), ~hole, constant(1), links)
     assert np.abs(filled - values)[hole & (np.abs(PIXELS[0] - 200.5) > 2)].max() < 0.1
+
+
+def test_the_flow_of_a_pole_is_taken_back_from_its_background():
+    pole, halo = (np.abs(PIXELS[0] - 100) < half_width for half_width in (3, 6))
+    image = np.where(pole[..., None], np.uint8(30), np.full((HEIGHT, WIDTH, 3), 200, np.uint8))
+    flow, expected = (
+        np.dstack([constant(2) + 10 * mask, constant(1)]).astype(np.float32) for mask in (halo, pole)
+    )
+    np.testing.assert_allclose(sharpen_edges(image, flow, EVERYWHERE), expected, atol=1e-3)
+    np.testing.assert_array_equal(sharpen_edges(image, flow, ~EVERYWHERE), flow)
 
 
 def test_search_and_alignment_recover_the_motion_of_a_car():
