@@ -2,8 +2,8 @@
 
     python -m benchmarks.long_runs [--runs N] [--seed N]
 
-Prints a Markdown table for docs/reference/diagnosis.md. The noise of single batches is that of the studies `answer` and
-`late`. A harmful case changes at half of its steps, and counts only if its first half raises no alarm.
+Prints a Markdown table for docs/reference/diagnosis.md. The noise of single batches is taken from the studies
+`answer` and `late`. A harmful case changes halfway, and counts only if its first half raises no alarm.
 """
 
 from collections.abc import Callable

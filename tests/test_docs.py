@@ -17,7 +17,7 @@ import pytest
 import torch
 from tensorboard.backend.event_processing.event_multiplexer import EventMultiplexer
 
-from semraft.cli import main, study_commands
+from semraft.cli import main, study_commands, train_command
 from semraft.config import ModelConfig, RunConfig
 from semraft.config.recipes import RECIPES
 from semraft.data import DATASETS
@@ -279,11 +279,11 @@ def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     commands = {name: run if name in trained else idle(run) for name, run in main.COMMANDS.items()}
     monkeypatch.setattr(main, "COMMANDS", commands)
     monkeypatch.setattr("semraft.training.loop.train", lambda *_: None)
-    monkeypatch.setattr(main, "_profile", lambda *_: None)
+    monkeypatch.setattr(train_command, "_profile", lambda *_: None)
     (tmp_path / "checkpoints").mkdir()
     (tmp_path / "checkpoints" / "last.pt").touch()
-    monkeypatch.setattr(main, "_run_folder", lambda run: tmp_path)
-    monkeypatch.setattr(main, "load_config", lambda _: RECIPES["world-base"].config)
+    monkeypatch.setattr(train_command, "_run_folder", lambda run: tmp_path)
+    monkeypatch.setattr(train_command, "load_config", lambda _: RECIPES["world-base"].config)
     monkeypatch.setattr(study_commands, "override", base_only)
     monkeypatch.setattr(study_commands, "_run", lambda *_: {})
 
