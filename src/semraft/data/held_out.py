@@ -21,7 +21,7 @@ from semraft.data.frames import IMAGES
 from semraft.sample import FlowDataset
 from semraft.storage.spreadsheet import unescape_formula
 
-LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "name", "held_out")
+LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "sequence", "drive", "name", "held_out")
 """Titles of the column that holds the names in a held-out list with a header, in the order of preference."""
 _Entry = tuple[str, str]
 """A name in a held-out list, preceded by its place for error messages."""
@@ -131,11 +131,11 @@ def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str,
     filled = [title for title in LIST_COLUMNS if any(title in row.values for row in rows)]
     known = [title for title in filled if any(names.find(row.values.get(title, "")) for row in rows)]
     column = next(iter(known or filled), "")
-    # A row whose preferred column is empty may name a whole scene in another column.
-    return column, [
-        (row.place, next((row.values[t] for t in known if t in row.values), row.values.get(column, "")))
-        for row in rows
-    ]
+    entries = []
+    for row in rows:  # A row whose preferred column is empty may name a whole scene in another column.
+        cells = [row.values[title] for title in known or filled if title in row.values]
+        entries.append((row.place, cells[0] if cells else ""))
+    return column, entries
 
 
 def _require_no_entry_above(titles: Iterable[_Entry], names: _Names) -> None:
@@ -161,17 +161,14 @@ def _entries_without_header(path: Path, lines: Sequence[str], names: _Names) -> 
     entries = [(f"{path} line {number}", row[best]) for (number, _), row in zip(records, rows, strict=True)]
     # A single unknown word is more likely a mistyped name than a title, and must not be skipped.
     while any(counts) and not names.find(text := entries[0][1]):
-        is_title = not text or text == "0" or " " in text or text.startswith("#") or text.endswith(":")
+        is_pandas_header = text in ("", "0")
+        is_title = is_pandas_header or " " in text or text.startswith("#") or text.endswith(":")
         if not is_title or names.closest(text):
             break
         place, _ = entries.pop(0)
         if text:
             notify_once(f"{place}: {text!r} is read as a title")
-    if width > 1 and any(
-        row[place] and not row[place].isdigit()
-        for row in rows[len(rows) - len(entries) :]
-        for place in range(width)
-        if place != best
-    ):
+    other_cells = (cell for row in rows[len(rows) - len(entries) :] for cell in row[:best] + row[best + 1 :])
+    if any(cell and not cell.isdigit() for cell in other_cells):  # Row numbers are not worth a notice.
         notify_once(f"{path}: only column {best + 1} is used")
     return entries

@@ -54,8 +54,10 @@ def format_csv(rows: Iterable[Iterable[Cell]], line_end: str = "\n") -> str:
     cells = [list(row) for row in rows]
     escaped = [[f"'{cell}" if looks_like_formula(cell) else cell for cell in row] for row in cells]
     text = io.StringIO()
-    quoting = csv.QUOTE_MINIMAL if escaped == cells else csv.QUOTE_ALL
-    csv.writer(text, lineterminator=line_end, quoting=quoting).writerows(escaped)
+    writer = csv.writer(
+        text, lineterminator=line_end, quoting=csv.QUOTE_MINIMAL if escaped == cells else csv.QUOTE_ALL
+    )
+    writer.writerows(escaped)
     return text.getvalue()
 
 

@@ -170,7 +170,7 @@ def read_records(
 ) -> Iterator[tuple[int, list[str]]]:
     """Yield the line number and the stripped cells of each CSV record from the line with index `start` on.
 
-    Empty records are skipped, and so are comments: lines after the first that begin with `#` and a space.
+    Empty records are skipped, and so are comments: lines that begin with `# ` and are not full rows.
 
     Raises:
         ValueError: If a quotation mark is not closed. The message names the line where the record begins.
@@ -182,7 +182,8 @@ def read_records(
         nonlocal last, number
         for last in range(start + 1, len(lines) + 1):
             line = lines[last - 1]
-            if last == number and width and line.startswith("# "):
+            is_comment = line.startswith("# ") and not _are_rows([line], delimiter, width)
+            if is_comment and width and last == number:
                 number += 1
             else:
                 yield padding.sub('"', line) if '"' in line else line

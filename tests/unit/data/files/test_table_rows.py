@@ -109,3 +109,7 @@ def test_pair_ids_in_the_scores_are_not_formulas(tmp_path):
     assert read_table(tmp_path / "per_sample.csv") == [
         {"split": "val", "id": "=1+1", "scene": "@a", "epe": "-1.5"}
     ]
+
+
+def test_a_row_that_begins_like_a_comment_is_read(tmp_path):
+    assert len(read(tmp_path, TABLE.replace("\na/1.png", "\n# 1/1.png"))) == 3
