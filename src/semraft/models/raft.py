@@ -134,7 +134,7 @@ class RAFT(FlowNetwork):
         The check waits for the device, so on a GPU only the first call is checked.
         """
         is_due = image.device.type == "cpu" or (image.is_cuda and not self._has_checked_range)
-        if torch.compiler.is_compiling() or torch.jit.is_tracing() or type(image) is not Tensor or not is_due:
+        if torch.compiler.is_compiling() or type(image) is not Tensor or not is_due:
             return
         found = normalized_range(image)
         if found == "-1..1":

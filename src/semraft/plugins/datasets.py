@@ -111,7 +111,7 @@ def _reopen(source: str, name: str, root: Path | None, split: str, field: str) -
 def _normalize(sample: FlowSample, pair: Pair, dataset: str, sparse: bool) -> FlowSample:
     """Apply the conventions of built-in readers: contiguous arrays, and zero flow at invalid pixels."""
     arrays: dict[str, Any] = {
-        name: np.require(array, requirements="CW")
+        name: np.require(array, requirements=("C", "W"))
         for name in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS)
         if (array := getattr(sample, name)) is not None
     }

@@ -63,7 +63,7 @@ def _register(plugin: Plugin, kind: str, name: Any, part: object, stack: ExitSta
             f"{where}: invalid name {name!r} in {kind}: start with a lowercase letter and use only letters, "
             "digits, - and _"
         )
-    registry = CUSTOM_ARCHITECTURES if kind == "ARCHITECTURES" else built_in
+    registry: dict[str, Any] = CUSTOM_ARCHITECTURES if kind == "ARCHITECTURES" else built_in
     if name in built_in or name in registry or (kind, name) == ("ARCHITECTURES", "auto"):
         owner = next((other.name for other in _active if name in other.parts[kind]), "semraft")
         raise PluginError(f"{where}: {KINDS[kind]} {name!r} is already defined by {owner}: rename it")

@@ -91,10 +91,12 @@ def report_errors(
     """
     try:
         yield
-    except (PluginError, MemoryError, *passes):
-        raise
     except Exception as error:
-        if type(error).__name__ == "OutOfMemoryError":  # Compared by name because importing torch is slow.
+        # torch's OutOfMemoryError is compared by name, because importing torch is slow.
+        if (
+            isinstance(error, (PluginError, MemoryError, *passes))
+            or type(error).__name__ == "OutOfMemoryError"
+        ):
             raise
         message = error.msg if isinstance(error, SyntaxError) else " ".join(str(error).split())
         cause = f"{type(error).__name__}: {message}" if message else type(error).__name__
