@@ -48,19 +48,21 @@ METRICS: dict[str, Metric] = {
     "wauc": Metric("100 sum_i w_i mean(e <= i/20 px) / sum_i w_i, w_i = (101 - i)/100", "0..100", "higher"),
     "wauc_image_mean": Metric("mean over pairs of the pair's wauc", "0..100", "higher"),
     "flow_px": Metric("mean length of the predicted flow, where there is no ground truth", "px", "neither"),
-    "miou_pct": Metric("mean of iou_pct over the classes that are labelled or decoded", "per cent", "higher"),
+    "miou_pct": Metric(
+        "mean of iou_pct over the classes that are labeled or predicted", "per cent", "higher"
+    ),
     "iou_pct": Metric(
-        "decoded and labelled as the class / decoded or labelled so, known pixels of both frames",
+        "intersection over union of the predicted and the labeled class, in both frames",
         "per cent",
         "higher",
     ),
     "temporal_consistency_pct": Metric(
-        "visible pixels whose decoded class is the one decoded where the true flow leads / visible pixels",
+        "visible pixels with the same predicted class at their ground-truth target / visible pixels",
         "per cent",
         "higher",
     ),
     "occlusion_f1_pct": Metric(
-        "2 TP / (2 TP + FP + FN) of the pixels called occluded; of one kind: among that kind and the visible",
+        "2 TP / (2 TP + FP + FN) of predicted occlusion; for one kind, over that kind and visible pixels",
         "per cent",
         "higher",
     ),
@@ -76,15 +78,15 @@ ALL = "all"
 """The stratum of all valid pixels. The names of its metrics have no suffix."""
 
 STRATA: dict[str, str] = {
-    "ground": "labelled sidewalk or terrain, which some data sets don't tell apart",
+    "ground": "sidewalk or terrain, which some datasets do not distinguish",
     "boundary": "at most 5 px from a boundary between labels",
     "interior": "more than 5 px from any boundary between labels",
-    "moving": "on an object that moves on its own",
-    "static": "not on an object that moves on its own",
+    "moving": "on an independently moving object",
+    "static": "not on an independently moving object",
     "occluded": "not visible in frame 2: covered, or out of frame",
     "visible": "visible in frame 2",
     "out_of_frame": "the ground truth leads out of the image",
-    "covered": "in frame, but covered there by something nearer",
+    "covered": "inside frame 2, but covered by a nearer surface",
     "noc": "KITTI's non-occluded ground truth",
     "foreground": "KITTI's object map (Fl-fg)",
     "background": "outside KITTI's object map (Fl-bg)",

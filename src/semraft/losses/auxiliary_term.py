@@ -182,7 +182,7 @@ def check_options(term: Term, config: TermConfig) -> None:
     if config.labels == "decoder" and config.boundary == "instance":
         raise ValueError(f"loss term {config.name!r}: labels=decoder has no instances: choose boundary=class")
     if config.mask in term.refused_masks:
-        raise ValueError(f"loss term {config.name!r} can't learn from mask={config.mask}: choose exact")
+        raise ValueError(f"loss term {config.name!r} does not support mask={config.mask}: use exact")
 
 
 def _no_such_option(term: Term, name: str, option: str) -> ValueError:

@@ -132,7 +132,7 @@ def test_needs_follow_the_options() -> None:
         ("boundary-weight:1,gain=high", "'boundary-weight': gain is 'high': expected a number"),
         ("matching:1,where=things", "'matching' has no option where; it has none of its own"),
         ("census:1,where=cars", "class cars"),
-        ("occlusion:1,mask=predicted", "can't learn from mask=predicted"),
+        ("occlusion:1,mask=predicted", "does not support mask=predicted"),
         ("smoothness:1,labels=decoder,boundary=instance", "labels=decoder has no instances"),
         ("segmentation:1,labels=decoder", "'segmentation' has no option labels"),
         ("zero-forcing:1,where=things", "'zero-forcing' has no option where; it has none of its own"),
