@@ -181,7 +181,8 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     for split, own in record.validation.items():
         scored = [found.validation.get(split, NOTHING) for found in records]
         name = main_metric(own)
-        floor = Curve("zero flow", THIRD, *own.finite(zero_flow_name(name)))
+        steps, zero_flow_errors = own.finite(zero_flow_name(name))
+        floor = Curve("zero flow", THIRD, steps, zero_flow_errors)
         metric, unit = (name, "") if name == EPE else ("", "photometric error")
         wanted.append((f"validation on {split}", metric, unit, [*_by_run(names, scored, name), floor]))
     marks = []
