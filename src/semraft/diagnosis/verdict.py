@@ -53,6 +53,9 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     )
     # Terms come last, because a wrong learning rate also shrinks the flow, which makes a term look biased.
     causes = (*sorted(broken, key=by_step), *sorted(heavy_term(record), key=by_step)) or symptoms
+    # Oversized updates come first, because they also violate invariants from some later step on.
+    oversized = [symptom for symptom in symptoms if symptom.name == "oversized-updates"]
+    causes = tuple(dict.fromkeys([*oversized, *causes]))
     state: State = "worse" if causes else "healthy"
     if any(symptom.name == "non-finite" for symptom in symptoms):
         state = "diverged"

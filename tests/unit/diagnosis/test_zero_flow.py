@@ -99,6 +99,10 @@ def test_oversized_updates_rank_before_the_overflow_that_they_cause(tmp_path):
     lines = {"pulses": set_from(pulse(), correlation_abs_max=1e6), "metrics": scored({120: 9.0})}
     found = diagnose(write_run(tmp_path / "run", healths=[{"step": 1, "moved_update": 1.0}], **lines))
     assert names(found.likely[:2]) == ["rate-too-high", "half-overflow"]
+    assert (found.verdict.first_step, names(found.verdict.causes)) == (
+        1,
+        ["oversized-updates", "half-overflow"],
+    )
 
 
 def test_a_short_run_rules_out_nothing_that_it_cannot_show(tmp_path):
