@@ -16,7 +16,7 @@ from tests.parity.torchvision_shim import raft_small
 
 @pytest.fixture(scope="module")
 def small(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A checkpoint of RAFT small that was validated with 3 refinements."""
+    """A checkpoint of RAFT small that was --num-updates 3."""
     path = tmp_path_factory.mktemp("weights") / "small.pt"
     state = build_model(ModelConfig(arch="small"), 1).state_dict()
     notes = {"semraft": 1, "arch": "small", "validation_updates": 3, "precision": "float32"}
@@ -34,7 +34,7 @@ def test_layouts_and_formats(
     assert run(["convert", str(small), str(out), "--layout", layout]) == 0
     printed = capsys.readouterr()
     assert "differs by 0 px" in printed.out
-    assert ("validated with 3 refinements" in printed.err) == (layout != "semraft")
+    assert ("--num-updates 3" in printed.err) == (layout != "semraft")
     model = semraft.load(out)
     assert model.validation_updates == (3 if layout == "semraft" else 24)
     expected = torch.load(small, weights_only=True)["model"]
@@ -61,7 +61,7 @@ def test_two_networks_are_mixed(small: Path, tmp_path: Path) -> None:
     ("options", "says"),
     [
         (["--mix-frac", "1.5"], "--mix-frac is 1.5"),
-        (["--mix-with", "tiny"], "of RAFT small and tiny"),
+        (["--mix-with", "tiny"], "RAFT small and tiny"),
         (["--mix-with", "heads"], "different heads"),
     ],
 )
@@ -80,7 +80,7 @@ def test_networks_that_can_not_be_mixed(
 def test_all_that_a_layout_does_not_keep_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Red when: the copy of shipped weights gives another flow with the one option that is named."""
     assert run(["convert", "small", str(tmp_path / "out.pth"), "--layout", "princeton"]) == 0
-    said = "--num-updates 12 --start coarse --finish fused\n"
+    said = "--num-updates 12 --start coarse --finish rigid\n"
     assert capsys.readouterr().err.endswith(said)
 
 
