@@ -25,7 +25,7 @@ def _smoke(recipe: str) -> RunConfig:
     )
 
 
-def _demo(*terms: str) -> RunConfig:
+def _world(*terms: str) -> RunConfig:
     """Configure a short fine-tuning run of the included weights on the world with photographic effects."""
     base = changed(
         RECIPES["world-base"].config,
@@ -45,6 +45,29 @@ def _demo(*terms: str) -> RunConfig:
         validate_start=False,  # All six runs start from the same weights.
     )
     return with_terms(base, *terms)
+
+
+def _demo(*terms: str) -> RunConfig:
+    """Shrink `_world` to about a minute of one core, so that the demo can afford five seeds.
+
+    Training uses small crops of downscaled frames. Validation keeps the full size, at which moving objects
+    are large enough to be resolved. The settings were chosen on world seed 47 with seeds 100 to 102.
+    """
+    return changed(
+        _world(*terms),
+        data={
+            "crop": (64, 160),
+            "augment": {"min_log2_scale": -0.8, "max_log2_scale": -0.3},
+            "validation_pairs": 48,
+            "world": {"seed": 48, "scenes": 48},
+        },
+        # At twice this learning rate, single runs get much worse on static pixels, which hides the effect.
+        optim={"steps": 70, "learning_rate": 3e-4},
+        num_updates=4,
+        validation_updates=8,
+        validate_every=70,
+        saved_pairs=16,
+    )
 
 
 _MOVING_OBJECTS = "Does a semantic loss improve the flow of moving objects that have no ground truth?"
@@ -78,15 +101,28 @@ STUDIES = {
             seeds=(0, 1),
         ),
         Study(
-            name="world",
-            about="fine-tune the included weights without ground truth on moving objects: base, V1 and the "
-            "recommended loss at 160x320; two seeds are too few for a verdict",
+            name="demo",
+            about="the study of `make demo`: fine-tune the included weights without ground truth on moving "
+            "objects, with the base loss, V1 and the recommended loss",
             question=_MOVING_OBJECTS,
             metric="epe_moving",
             variants={
                 "base": _demo(),
                 "semantic-v1": _demo("semantic-v1:0.5"),
                 "signed-distance": _demo(*RECOMMENDED),
+            },
+            base="base",
+            seeds=_FIVE,
+        ),
+        Study(
+            name="world",
+            about="the demo's variants with larger crops and more scenes, but too few seeds for a verdict",
+            question=_MOVING_OBJECTS,
+            metric="epe_moving",
+            variants={
+                "base": _world(),
+                "semantic-v1": _world("semantic-v1:0.5"),
+                "signed-distance": _world(*RECOMMENDED),
             },
             base="base",
             seeds=(0, 1),
