@@ -1,14 +1,15 @@
-"""Times semraft's RAFT against torchvision's (and official code at a path), and what memory each takes.
+"""Compare the time and memory of semraft's RAFT with torchvision, ONNX Runtime and OpenVINO.
 
     python benchmarks/peers.py [--only TEXT] [--rounds 3] [--precision float32] [--official PATH]
                                [--compile] [--markdown FILE]
 
-Contestants have the same weights and take turns in one process on one core (A B A B), in CPU time, so that a
-busy machine slows all of them; the first turn of each is not counted. A ratio is the median over rounds of
-torchvision / contestant, with the smallest and the largest. Peak memory is that of a process of its own which
-does the work once, above what it holds before. All run under the same autocast; `--default-precision` sets
-semraft's default against torchvision's (float32) instead. `--official` is a checkout of the authors' code
-(princeton-vl/RAFT). `--compile` adds torchvision under torch.compile, compiled before the first turn.
+All implementations use the same weights. They run in turn in one process on one thread and are timed in CPU
+time, so a busy machine affects them equally. One warm-up run is not counted. The speedup is the median over
+rounds of torchvision's time divided by the implementation's time, with its range. Peak memory is measured in
+a separate process, above that process's idle level.
+
+ONNX Runtime and OpenVINO are included for float32 inference if they are installed. Their flow is checked
+against semraft's, and their memory is not measured.
 """
 
 import argparse
@@ -22,6 +23,7 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -29,6 +31,7 @@ os.environ.setdefault("OMP_NUM_THREADS", "1")
 
 import torch
 from memory import memory_mb
+from onnx_runtimes import export_graph, installed_runtimes
 from torch import Tensor, nn
 from torchvision_here import torchvision
 
@@ -42,7 +45,7 @@ optical_flow = torchvision.models.optical_flow
 
 @dataclass(frozen=True)
 class Work:
-    """A piece of work people do: a training step or a prediction."""
+    """A workload: one training step or one prediction."""
 
     name: str
     arch: str
@@ -53,19 +56,19 @@ class Work:
 
 
 WORKS = (
-    Work("inference large 376x1248, 24 refinements", "large", (376, 1248), 24, False),
-    Work("inference large 720x1280, 12 refinements", "large", (720, 1280), 12, False),
-    Work("inference small 376x1248, 24 refinements", "small", (376, 1248), 24, False),
-    Work("training step large 288x960, 12 refinements", "large", (288, 960), 12, True),
-    Work("training step small 288x960, 12 refinements", "small", (288, 960), 12, True),
-    Work("inference large 1080x1920, 12 refinements", "large", (1080, 1920), 12, False, timed=False),
+    Work("inference large 376x1248, 12 iterations", "large", (376, 1248), 12, False),
+    Work("inference large 720x1280, 12 iterations", "large", (720, 1280), 12, False),
+    Work("inference small 376x1248, 12 iterations", "small", (376, 1248), 12, False),
+    Work("training step large 288x960, 12 iterations", "large", (288, 960), 12, True),
+    Work("training step small 288x960, 12 iterations", "small", (288, 960), 12, True),
+    Work("inference large 1080x1920, 12 iterations", "large", (1080, 1920), 12, False, timed=False),
 )
 
 Run = Callable[[], None]
 
 
 def images(size: tuple[int, int]) -> tuple[Tensor, Tensor]:
-    """Smooth random images, the second one the first moved by (5, 3) pixels."""
+    """Return a smooth random image and a copy shifted by (5, 3) pixels."""
     generator = torch.Generator().manual_seed(1)
     coarse = torch.rand(1, 3, size[0] // 8 + 3, size[1] // 8 + 3, generator=generator)
     image = nn.functional.interpolate(coarse, scale_factor=8, mode="bicubic").clamp(0, 1) * 255
@@ -79,10 +82,35 @@ def autocast(precision: str) -> contextlib.AbstractContextManager[None]:
     return torch.autocast("cpu", dtype=getattr(torch, precision))
 
 
-def make(contestant: str, work: Work, precision: str, official: str | None) -> Run:
-    """The work, ready to be done by one contestant; what is not counted happens here."""
+def random_network(arch: str) -> nn.Module:
+    """Build torchvision's RAFT with random weights that are the same in every call."""
     torch.manual_seed(0)
-    weights = getattr(optical_flow, f"raft_{work.arch}")(weights=None).state_dict()
+    return getattr(optical_flow, f"raft_{arch}")(weights=None)
+
+
+def make_runtimes(work: Work) -> dict[str, Run]:
+    """Prepare an inference workload for each installed ONNX runtime, and check the flow that it computes."""
+    loaders = installed_runtimes()
+    if not loaders:
+        return {}
+    model, pair = random_network(work.arch), images(work.size)
+    graph = export_graph(model, *pair, work.num_updates)
+    ours, flows = _network("semraft", work, model.state_dict(), None)
+    ours.eval()
+    with torch.inference_mode():
+        expected = flows(*pair)[-1].numpy()
+
+    def predict(name: str, infer: Callable[[Tensor, Tensor], object]) -> None:
+        difference_px = abs(infer(*pair) - expected).mean()
+        if not difference_px < 0.01:
+            raise SystemExit(f"{name} differs from semraft by {difference_px:.3g} px on average")
+
+    return {name: partial(predict, name, load(graph)) for name, load in loaders.items()}
+
+
+def make(contestant: str, work: Work, precision: str, official: str | None) -> Run:
+    """Prepare a workload for one implementation and return the function to time."""
+    weights = random_network(work.arch).state_dict()
     image1, image2 = images(work.size)
     truth, valid = torch.randn(1, 2, *work.size), torch.ones(1, *work.size, dtype=torch.bool)
     model, flows = _network(contestant, work, weights, official)
@@ -94,7 +122,7 @@ def make(contestant: str, work: Work, precision: str, official: str | None) -> R
         if contestant.startswith("semraft"):
             loss = sequence_loss(predicted, truth, valid)
         else:
-            # As the public training code has it.
+            # The loss as the official training code computes it.
             last = len(predicted) - 1
             shares = (
                 0.8 ** (last - t) * (valid[:, None] * (flow - truth).abs()).mean()
@@ -134,7 +162,7 @@ def _network(
     model.load_state_dict(weights)
     called: Callable[..., list[Tensor]] = model
     if contestant.endswith("compile"):
-        # For this size alone: after another one it would be compiled for every size, which is slower.
+        # Without a reset, a second size would trigger a compilation for dynamic sizes, which is slower.
         torch._dynamo.reset()
         called = torch.compile(model, dynamic=False)
     return model, lambda image1, image2: called(
@@ -143,7 +171,7 @@ def _network(
 
 
 def _official(checkout: Path, arch: str, weights: dict[str, Tensor]) -> nn.Module:
-    """The authors' network from their checkout, with the same weights."""
+    """Build the official network from a checkout of its repository, with the given weights."""
     sys.path.insert(0, str(checkout / "core"))
     try:
         module = importlib.import_module("raft")
@@ -165,7 +193,7 @@ def _official(checkout: Path, arch: str, weights: dict[str, Tensor]) -> nn.Modul
 
 
 def paired(runs: dict[str, Run], rounds: int) -> dict[str, list[float]]:
-    """CPU seconds of every contestant in every round, in turn; one turn of each before them."""
+    """Run all implementations in turn, after one warm-up, and return the CPU seconds of each round."""
     for run in runs.values():
         run()
     seconds: dict[str, list[float]] = {name: [] for name in runs}
@@ -178,7 +206,7 @@ def paired(runs: dict[str, Run], rounds: int) -> dict[str, list[float]]:
 
 
 def peak_mb(contestant: str, work: Work, precision: str, official: str | None) -> float:
-    """Peak resident memory of a process that does the work once, above what it held before."""
+    """Measure the peak resident memory of a workload in a separate process, above its idle level."""
     command = [sys.executable, __file__, "--memory", contestant, "--only", work.name]
     command += ["--precision", precision, *(["--official", official] if official else [])]
     return float(subprocess.run(command, check=True, capture_output=True, text=True).stdout.split()[-1])
@@ -186,7 +214,7 @@ def peak_mb(contestant: str, work: Work, precision: str, official: str | None) -
 
 def measure_memory(contestant: str, work: Work, precision: str, official: str | None) -> None:
     tiny = Work("", work.arch, (128, 128), 1, work.trains)
-    make(contestant, tiny, precision, official)()  # Libraries are loaded and kernels compiled.
+    make(contestant, tiny, precision, official)()  # Load libraries and compile kernels first.
     run = make(contestant, work, precision, official)
     before_mb = memory_mb("VmRSS")
     run()
@@ -195,12 +223,14 @@ def measure_memory(contestant: str, work: Work, precision: str, official: str | 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--only", default="", help="works whose name contains this")
+    parser.add_argument("--only", default="", help="run only the workloads whose name contains this text")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--precision", default="float32", choices=["float32", "bfloat16"])
-    parser.add_argument("--default-precision", action="store_true")
+    parser.add_argument(
+        "--default-precision", action="store_true", help="run semraft in its default precision"
+    )
     parser.add_argument("--official", help="a checkout of princeton-vl/RAFT")
-    parser.add_argument("--compile", action="store_true")
+    parser.add_argument("--compile", action="store_true", help="add torchvision under torch.compile")
     parser.add_argument("--no-memory", action="store_true")
     parser.add_argument("--markdown", type=Path)
     parser.add_argument("--memory", help=argparse.SUPPRESS)
@@ -208,7 +238,9 @@ def main() -> None:
     torch.set_num_threads(1)
     works = [work for work in WORKS if options.only in work.name]
     if not works:
-        raise SystemExit(f"--only {options.only}: no such work; there are {[work.name for work in WORKS]}")
+        raise SystemExit(
+            f"--only {options.only}: unknown workload; choose from {[work.name for work in WORKS]}"
+        )
     if options.memory:
         measure_memory(options.memory, works[0], options.precision, options.official)
         return
@@ -218,7 +250,7 @@ def main() -> None:
     table = [
         f"{cpu_name()}, one thread, torch {torch.__version__}; semraft {ours}, peers {options.precision}",
         "",
-        "| work | contestant | CPU s, median | ratio (range) | peak MB above idle |",
+        "| workload | implementation | CPU s, median | speedup (range) | peak MB above idle |",
         "| --- | --- | --- | --- | --- |",
     ]
     print("\n".join(table), flush=True)
@@ -231,7 +263,7 @@ def main() -> None:
 
 
 def measure(work: Work, options: argparse.Namespace, ours: str) -> list[str]:
-    """The rows of one work."""
+    """Measure one workload and return its table rows."""
     contestants = ["torchvision", *(["official"] if options.official else [])]
     contestants += ["torchvision compile"] if options.compile else []
     contestants += ["semraft", *(["semraft recompute everything"] if work.trains else [])]
@@ -239,18 +271,19 @@ def measure(work: Work, options: argparse.Namespace, ours: str) -> list[str]:
     seconds: dict[str, list[float]] = {}
     if work.timed:
         runs = {name: make(name, work, precisions[name], options.official) for name in contestants}
+        if not work.trains and options.precision == "float32":
+            runs |= make_runtimes(work)
         seconds = paired(runs, options.rounds)
         del runs
     rows = []
-    for name in contestants:
-        time_s = ratio = "-"
+    for name in seconds or contestants:
+        time_s = ratio = memory = "-"
         if seconds:
             ratios = [theirs / own for theirs, own in zip(seconds["torchvision"], seconds[name], strict=True)]
             time_s = f"{statistics.median(seconds[name]):.2f}"
             ratio = f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
-        memory = (
-            "-" if options.no_memory else f"{peak_mb(name, work, precisions[name], options.official):.0f}"
-        )
+        if name in contestants and not options.no_memory:
+            memory = f"{peak_mb(name, work, precisions[name], options.official):.0f}"
         rows.append(f"| {work.name} | {name} | {time_s} | {ratio} | {memory} |")
     return rows
 
