@@ -1,15 +1,15 @@
-"""The numbers of docs/answer.md, from the folder of a study `answer` or `real`.
+"""Compute the results of docs/answer.md from the folder of the study `answer` or `real`.
 
     python -m benchmarks.answer FOLDER [--json FILE] [--against VARIANT] [--mix-with FILE [--only NAME ...]]
 
-Prints a table for each regime: differences from its base with the 95 % interval over seeds and scenes (KITTI
-of a few pairs: over seeds), and KITTI by speed and refinement. With --json the runs and comparisons are added
-to that file, where they replace earlier ones of the same variant, seed and start.
+The script prints a table per regime, with each variant's difference from the base and its 95 % interval.
+--against selects another reference. --mix-with averages each run's weights with its initial weights, scores
+the result, and prints the means over seeds; --only names the variants, with the reference first.
 
-With --against the differences are from that variant, of the others of its regime.
-
-With --mix-with the weights of each run are mixed with those it began with, as by `semraft convert`, and
-scored as the runs were; prints their means over seeds. --only names the variants, the reference first.
+--json adds the records to a file and replaces earlier records of the same run. `runs` has one record per run,
+with `start`, `regime`, `variant`, `seed` and `metrics`, and `comparisons` has the paired differences. REGIMES
+defines the regime names. The suffix `-mixed` marks averaged weights. The suffix `-first` marks runs with a
+faulty occlusion mask, which treated pixels that leave the crop as visible; no table uses these runs.
 """
 
 import json
@@ -36,36 +36,26 @@ WORLD, KITTI = "world-val", "kitti"
 METRICS = {
     "epe_moving": "moving objects",
     "epe_boundary": "near boundaries",
-    "epe_static": "what stands still",
+    "epe_static": "static pixels",
     "epe_occluded": "occluded",
     "epe": "all pixels",
     "epe_condition_dusk": "dusk",
     "epe_condition_night": "night",
     "epe_condition_fog": "fog",
 }
-"""Metric on the world's scenes -> its name in the tables; all are EPE in pixels."""
+"""The table's name of each metric on the synthetic scenes. All are EPE in pixels."""
 KITTI_METRICS = {"epe_image_mean": "kitti_epe", "fl": "kitti_fl"}
-KITTI_DETAILS = {
-    "epe_speed_0_10": "below 10 px",
-    "epe_speed_10_40": "10 to 40 px",
-    "epe_speed_40": "above 40 px",
-    "epe_iter_005": "6 refinements",
-    "epe_iter_011": "12 refinements",
-    "epe_iter_023": "24 refinements",
-}
-"""The same on KITTI, as means over pixels."""
 REGIMES = {"dense": "a", "longer": "b", "static": "b-short", "few": "c", "real": "d", "dark": "d-dark"}
-"""First word of a variant -> its regime in docs/answer.md."""
+"""The regime in the results file for the first word of each variant."""
 IDENTITY = ("regime", "variant", "seed", "start", "against", "split", "metric")
-"""Fields that tell the records of a results file apart."""
+"""The fields that identify a record of the results file."""
 
 
 def runs_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """A record a run: regime, variant, seed and metrics, those on KITTI among them."""
+    """Return one record per run, with its regime, variant, seed and metrics."""
     found: dict[tuple[str, str, int], dict[str, float]] = {}
-    on_kitti = KITTI_METRICS | {name: f"kitti_{name}" for name in KITTI_DETAILS}
     for entry in summary["runs"]:
-        names = on_kitti if entry["split"] == KITTI else {name: name for name in (*METRICS, "fl", "1px")}
+        names = KITTI_METRICS if entry["split"] == KITTI else {name: name for name in (*METRICS, "fl", "1px")}
         regime, _, variant = entry["variant"].partition("-")
         metrics = found.setdefault((REGIMES[regime], variant, entry["seed"]), {})
         metrics |= {ours: entry["metrics"][name] for name, ours in names.items() if name in entry["metrics"]}
@@ -76,7 +66,7 @@ def runs_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 
 def mixed_runs(folder: Path, start: Path, start_frac: float, variants: Sequence[str]) -> list[dict[str, Any]]:
-    """As `runs_of`, of the weights of each run mixed with its start's."""
+    """Score each run's weights averaged with its initial weights, and return records as `runs_of` does."""
     entries = []
     for run in (run for variant in variants for run in sorted(folder.glob(f"runs/{variant}-seed*"))):
         config = load_config(run / "config.json")
@@ -90,7 +80,7 @@ def mixed_runs(folder: Path, start: Path, start_frac: float, variants: Sequence[
 
 
 def over_seeds(runs: list[dict[str, Any]], metric: str) -> str:
-    """Means of a metric over seeds, and each variant's difference from the first with its 95 % interval."""
+    """Format each variant's mean of a metric, and its difference from the first with a 95 % interval."""
     values: dict[str, dict[int, float]] = {}
     for run in runs:
         values.setdefault(f"{run['regime']}-{run['variant']}", {})[run["seed"]] = run["metrics"][metric]
@@ -106,7 +96,7 @@ def over_seeds(runs: list[dict[str, Any]], metric: str) -> str:
 
 
 def comparisons_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Each variant against its reference: the difference in pixels, and how sure it is."""
+    """Select the comparisons and fields of a summary that the results file keeps."""
     wanted = {WORLD: METRICS, KITTI: KITTI_METRICS}
     fields = ("variant", "against", "split", "metric", "difference", "relative_pct", "crossed", "state")
     return [
@@ -117,12 +107,12 @@ def comparisons_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 
 def markdown(titles: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """A Markdown table."""
+    """Format rows as a Markdown table."""
     return "\n".join(f"| {' | '.join(row)} |" for row in (titles, ["---"] * len(titles), *rows))
 
 
 def table(summary: Mapping[str, Any], base: str) -> str:
-    """The variants of a regime as rows of a Markdown table: base's errors, and the differences from them."""
+    """Return a Markdown table of the base's errors and the differences of its regime's variants."""
     means = {entry["split"]: entry["metrics"] for entry in summary["means"] if entry["variant"] == base}
     found = [entry for entry in summary["comparisons"] if entry["against"] == base]
     regime = base.partition("-")[0]  # The bases of other regimes are compared with the study's base too.
@@ -146,18 +136,8 @@ def _cell(entry: Mapping[str, Any]) -> str:
     return f"{entry['difference']:+.3f}{interval}, {entry['relative_pct'][0]:+.1f} %"
 
 
-def kitti_table(summary: Mapping[str, Any]) -> str:
-    """Each variant's EPE on KITTI by speed and by refinement, as a Markdown table of means over seeds."""
-    rows = [
-        [entry["variant"], *(f"{entry['metrics'].get(name, np.nan):.2f}" for name in KITTI_DETAILS)]
-        for entry in summary["means"]
-        if entry["split"] == KITTI
-    ]
-    return markdown(["KITTI, EPE in px", *KITTI_DETAILS.values()], rows)
-
-
 def add_results(path: Path, start: str, results: Mapping[str, list[dict[str, Any]]]) -> None:
-    """Adds records to the lists of a results file: a study is run in parts, on several days and machines."""
+    """Merge records into a results file, so that a study can be run in parts."""
     known = json.loads(path.read_text()) if path.exists() else {}
     for name, records in results.items():
         every = [*known.get(name, []), *({"start": start} | record for record in records)]
@@ -167,7 +147,7 @@ def add_results(path: Path, start: str, results: Mapping[str, list[dict[str, Any
 
 @dataclass(frozen=True)
 class Options:
-    """The folder of the study, and where its numbers go."""
+    """The study folder and the options that the module docstring describes."""
 
     folder: Positional[Path]
     json: Path | None = None
@@ -194,8 +174,6 @@ def main(options: Options) -> None:
         summary = compare(of_regime, summary["protocol"], options.against)
     for base in bases:
         print(table(summary, base), end="\n\n")
-    if KITTI in summary["splits"]:
-        print(kitti_table(summary))
     if options.json:
         add_results(options.json, start, {"runs": runs_of(summary), "comparisons": comparisons_of(summary)})
 

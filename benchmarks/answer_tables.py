@@ -1,8 +1,6 @@
-"""The two main tables of docs/answer.md, from docs/results/answer.json; the first is in the README too.
+"""Print the table of docs/answer.md and the pooled test of V1 on KITTI, from docs/results/answer.json.
 
-    python -m benchmarks.answer_tables
-
-Prints the planned test of V1 on KITTI too, which takes six cells of the second table together.
+Usage: python -m benchmarks.answer_tables
 """
 
 import json
@@ -11,50 +9,47 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from benchmarks.answer import KITTI, WORLD, markdown
+from benchmarks.answer import WORLD, markdown
 
 from semraft.analysis.statistics import paired_t
 from semraft.experiments.answer import ANSWER, REAL
 
 RESULTS = Path(__file__).parents[1] / "docs" / "results" / "answer.json"
-STARTS = {"raft-small.pth": "public weights", "small": "shipped weights"}
+STARTS = {"raft-small.pth": "public", "small": "included"}
 TRUTH = {
-    "dense": "a: of every pixel",
-    "static": "b: none on moving objects",
-    "longer": "b, for 600 steps",
-    "few": "c: of 40 scenes",
-    "dark": "d: none in dusk, night and fog",
-    "real": "d: none on real frames",
+    "dense": "all pixels",
+    "static": "none on moving objects",
+    "longer": "the same, 600 steps",
+    "few": "only 40 scenes",
+    "dark": "none in dusk, night, fog",
+    "real": "none on real frames",
 }
 LOSSES = {
     "v1": "V1",
-    "v1-share": "V1, share 0.05",
-    "planes": "motion models, boundary weights",
-    "things": "labels and census, share 0.4",
-    "labels": "labels and census, share 0.4",
-    "things-twice": "labels and census, share 0.8",
-    "longer-things": "labels and census, share 0.8",
-    "real-labels": "own labels and census, share 0.8",
-    "pictures": "census alone, share 0.4",
-    "pictures-twice": "census alone, share 0.8",
+    "v1-share": "V1, 0.05",
+    "planes": "motion models",
+    "things": "labels + census, 0.4",
+    "labels": "labels + census, 0.4",
+    "things-twice": "labels + census, 0.8",
+    "longer-things": "labels + census, 0.8",
+    "real-labels": "decoder labels + census, 0.8",
+    "pictures": "census, 0.4",
+    "pictures-twice": "census, 0.8",
 }
-"""Variant, without its regime where all regimes agree -> its name in the tables."""
-COLUMNS = {
-    WORLD: {"epe_moving": "moving objects", "epe": "all pixels"},
-    KITTI: {"epe_image_mean": "KITTI EPE", "fl": "KITTI Fl"},
-}
+"""The table's name of each variant. The key omits the regime if the name is the same in all regimes."""
+COLUMNS = {"epe_moving": "moving objects", "epe": "all pixels"}
 V1_CELLS = [
     (start, regime, variant)
     for start, regime in (("small", "c"), ("small", "d-dark"), ("raft-small.pth", "b-short"))
     for variant in ("v1", "v1-share")
 ]
-"""The cells with V1 that had not begun when the others suggested a gain on KITTI."""
+"""The settings with V1 that had not been run when the others suggested a gain on KITTI."""
 
 
 def change(comparison: Mapping[str, Any]) -> str:
-    """A difference in per cent of the base, with its 95 % interval over seeds and scenes.
+    """Format a difference in percent of the base, with its 95 % interval over seeds and scenes.
 
-    With too few scenes the interval is over seeds alone. Fewer seeds than planned are named.
+    With too few scenes the interval is over seeds only. The number of seeds is added if some are missing.
     """
     mean, low, high = comparison["relative_pct"]
     if comparison["crossed"]["low"] is not None:
@@ -64,36 +59,31 @@ def change(comparison: Mapping[str, Any]) -> str:
     return text if seeds == len(ANSWER.seeds) else f"{text}, {seeds} seeds"
 
 
-def main_table(comparisons: Sequence[Mapping[str, Any]], split: str) -> str:
-    """Every variant that has run against its base, from both starts, as a Markdown table."""
+def main_table() -> str:
+    """Return a Markdown table of each variant against its base, for both initial weights."""
+    comparisons = json.loads(RESULTS.read_text())["comparisons"]
     found = {
         (entry["variant"], entry["against"], entry["start"], entry["metric"]): entry
         for entry in comparisons
-        if entry["split"] == split
+        if entry["split"] == WORLD
     }
-    columns = [(start, metric) for start in STARTS for metric in COLUMNS[split]]
+    columns = [(start, metric) for start in STARTS for metric in COLUMNS]
     rows, last_regime = [], ""
     for variant in (*ANSWER.variants, *REAL.variants):
         regime, _, loss = variant.partition("-")
         entries = [found.get((variant, f"{regime}-base", *column)) for column in columns]
         if any(entries):
             names = ["" if regime == last_regime else TRUTH[regime], LOSSES.get(variant, LOSSES[loss])]
-            rows.append([*names, *(change(entry) if entry else "not run" for entry in entries)])
+            rows.append([*names, *(change(entry) if entry else "" for entry in entries)])
             last_regime = regime
-    titles = [f"{STARTS[start]}: {COLUMNS[split][metric]}" for start, metric in columns]
-    return markdown(["flow truth in training", "added loss", *titles], rows)
-
-
-def main_tables() -> list[str]:
-    """The table of the procedural world and that of KITTI."""
-    comparisons = json.loads(RESULTS.read_text())["comparisons"]
-    return [main_table(comparisons, split) for split in COLUMNS]
+    titles = [f"{STARTS[start]}: {COLUMNS[metric]}" for start, metric in columns]
+    return markdown(["ground truth in training", "added loss, share", *titles], rows)
 
 
 def pooled_change(runs: Sequence[Mapping[str, Any]], cells: Sequence[tuple[str, str, str]]) -> str:
-    """The change of KITTI's EPE in per cent over cells (start, regime, variant), with its 95 % interval.
+    """Format the change of the KITTI EPE in percent, pooled over settings (start, regime, variant).
 
-    Cells share seeds and bases, so they are not independent: each seed gives one value, its mean over them.
+    The settings share seeds and bases, so they are not independent. Each seed contributes only its mean.
     """
     epe = {(r["start"], r["regime"], r["variant"], r["seed"]): r["metrics"]["kitti_epe"] for r in runs}
     ratios = [
@@ -105,5 +95,5 @@ def pooled_change(runs: Sequence[Mapping[str, Any]], cells: Sequence[tuple[str, 
 
 
 if __name__ == "__main__":
-    print(*main_tables(), sep="\n\n")
+    print(main_table())
     print("\nV1 on KITTI:", pooled_change(json.loads(RESULTS.read_text())["runs"], V1_CELLS))

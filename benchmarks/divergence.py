@@ -1,10 +1,9 @@
-"""Tables of docs/divergence.md, from the folder of a divergence study.
+"""Print the results of docs/divergence.md from the folder of a divergence study.
 
     python -m benchmarks.divergence FOLDER
 
-Runs of one seed see the same batches, so that their errors are compared batch by batch: several times finer
-than 200 held-out scenes, where two runs part by chance. Differences are means over seeds with their 95 %
-interval (t over seeds).
+Runs with the same seed see the same batches, so their training errors are compared batch by batch. This is
+several times more sensitive than 200 held-out scenes. Intervals are 95 % t intervals over seeds.
 """
 
 import json
@@ -21,54 +20,37 @@ from semraft.analysis.statistics import paired_t
 from semraft.diagnosis.record import Record, read_record
 
 HARMED = "v1-5"
-"""The harmful variant that suspected causes and cures are compared with."""
+"""The harmful variant, with which the suspected causes and the safeguards are compared."""
 WINDOW = 50
-"""Batches that a mean is over: at the end, and for each place of the course."""
+"""The number of batches at the end of a run that are averaged."""
 STRATA = {
     "epe": "all pixels",
-    "epe_visible": "visible",
     "epe_occluded": "occluded",
-    "epe_static": "what stands still",
-    "epe_moving": "what moves",
-    "epe_boundary": "near boundaries",
-    "epe_interior": "inside",
-    "epe_speed_0_10": "slower than 10 px",
-    "epe_speed_10_40": "10 to 40 px",
-    "epe_speed_40": "faster than 40 px",
-    "epe_road": "road",
-    "epe_building": "buildings",
-    "epe_vegetation": "vegetation",
-    "epe_car": "cars",
-    "epe_person": "people",
-    "fl": "Fl, points",
-    "fl_moving": "Fl on what moves",
+    "epe_moving": "moving objects",
+    "epe_interior": "class interiors",
+    "fl_moving": "Fl on moving objects",
 }
-"""Held-out metrics whose rows are told, and what they are of."""
-Over = Float64[np.ndarray, "S ..."]
-"""A number, or one for each window, of every seed."""
+"""The held-out metrics to print, with their names."""
+Over = Float64[np.ndarray, " S"]
+"""One value per seed."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Late:
-    """The last batches of a variant's runs."""
+    """Statistics of the last training batches of a variant's runs."""
 
-    windows_px: Over
-    """The mean error of each window of batches."""
+    epe_px: Over
     length: Over
-    """Predicted over true flow in the last one."""
+    """The ratio of predicted to true flow length."""
 
 
 def late(records: list[Record]) -> Late:
-    def windows(record: Record) -> np.ndarray:
-        errors = record.pulse.get("epe_px")
-        return errors[len(errors) % WINDOW :].reshape(-1, WINDOW).mean(axis=1)
-
     def length(record: Record) -> float:
         found, true = (record.pulse.get(name)[-WINDOW:] for name in ("length_px", "true_length_px"))
         return float(found.sum() / true.sum())
 
     return Late(
-        windows_px=np.array([windows(record) for record in records]),
+        epe_px=np.array([record.pulse.get("epe_px")[-WINDOW:].mean() for record in records]),
         length=np.array([length(record) for record in records]),
     )
 
@@ -83,7 +65,7 @@ def over_seeds(differences: Over) -> str:
 
 
 def compared(row: Mapping[str, Any]) -> str:
-    """A comparison of summary.json; bold if its interval, of itself, says which way."""
+    """Format a comparison of summary.json, in bold if its uncorrected interval excludes zero."""
     text = interval(row["difference"], row["low"], row["high"])
     return f"**{text}**" if row["low"] > 0 or row["high"] < 0 else text
 
@@ -112,47 +94,25 @@ def main(folder: Annotated[Path, tyro.conf.Positional]) -> None:
         name: late([read_record(folder / "runs" / f"{name}-seed{seed}") for seed in seeds])
         for name in (base, *against)
     }
-    harm = {name: lates[name].windows_px - lates[other].windows_px for name, other in against.items()}
-    short = {name: lates[name].length - lates[other].length for name, other in against.items()}
+    harm = {name: lates[name].epe_px - lates[other].epe_px for name, other in against.items()}
 
     print_table(
-        (
-            "variant",
-            "EPE of its base",
-            "EPE, last batches",
-            "held out",
-            "occluded",
-            "moving",
-            "length (base's)",
-        ),
+        ("variant", "EPE, last batches", "flow length / true length (base)"),
         (
             (
                 f"`{name}`",
-                f"{means[other]['epe']:.3f}",
-                over_seeds(harm[name][:, -1]),
-                *(compared(held_out[name][metric]) for metric in ("epe", "epe_occluded", "epe_moving")),
+                over_seeds(harm[name]),
                 f"{lates[name].length.mean():.2f} ({lates[other].length.mean():.2f})",
             )
             for name, other in against.items()
         ),
     )
     if HARMED in against:
+        others = [name for name in against if name != HARMED and "base" not in name]
         print_table(
-            (f"harm less that of `{HARMED}`", "EPE, last batches", "length"),
-            (
-                (
-                    f"`{name}`",
-                    over_seeds(harm[name][:, -1] - harm[HARMED][:, -1]),
-                    over_seeds(short[name] - short[HARMED]),
-                )
-                for name in against
-                if name != HARMED and "base" not in name
-            ),
+            ("variant", f"harm minus the harm of `{HARMED}`"),
+            ((f"`{name}`", over_seeds(harm[name] - harm[HARMED])) for name in others),
         )
-    print_table(
-        ("EPE", *(f"to step {WINDOW * (place + 1)}" for place in range(lates[base].windows_px.shape[1]))),
-        ((f"`{name}`", *map(over_seeds, course.T)) for name, course in harm.items()),
-    )
     print_table(
         ("held out", f"`{base}`", *(f"`{name}`" for name in against)),
         (

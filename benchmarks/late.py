@@ -1,9 +1,9 @@
-"""The late worsening of docs/answer.md, from the folder of a study `late`.
+"""Test whether the error rises late in training, from the folder of the study `late` (docs/answer.md).
 
     python -m benchmarks.late FOLDER [--json FILE]
 
-Prints the change of each variant's errors from the middle of the training to its end, with the 95 % interval
-over seeds. With --json the curves and verdicts of the runs are written as well.
+The script prints the change of each variant's errors from the middle of training to the end, with the 95 %
+interval over seeds. --json also writes the curves and verdicts of the runs.
 """
 
 import json
@@ -22,18 +22,18 @@ from semraft.analysis.variants import variants
 CURVES = {"validation EPE": ("world-val", "epe"), "flow loss of training": ("train", "flow_loss")}
 PARTS = 12
 MIDDLE, END = slice(5, 7), slice(10, 12)
-"""Twelfths of a training: of 6000 steps 2501 to 3500, where the original study turned, and 5001 to 6000."""
+"""The compared twelfths of a run. The original study's runs began to get worse in the middle."""
 
 
 def course(run: Run, split: str, metric: str) -> list[float]:
-    """The mean of a metric in each twelfth of a run; the validation before the first step is in none."""
+    """Return the mean of a metric in each twelfth of a run, without the validation before the first step."""
     steps, values = run.curve(split, metric)
     parts = (steps - 1) * PARTS // run.steps
     return [float(values[parts == part].mean()) for part in range(PARTS)]
 
 
 def late_change(courses: list[list[float]]) -> str:
-    """Cells of a table from the `course` of each seed: middle, end, and the change with its interval."""
+    """Format the middle, the end and the change with its interval, from the `course` of each seed."""
     middle, end = (np.array(courses)[:, part].mean(axis=1) for part in (MIDDLE, END))
     pct = paired_t(100 * (end / middle - 1))
     change = f"{pct.difference:+.1f} % ({pct.low:+.1f} to {pct.high:+.1f})"

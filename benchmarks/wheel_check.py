@@ -1,8 +1,8 @@
-"""Builds sdist and wheel, installs the wheel into a new environment of each given Python and tries it there.
+"""Build the wheel, and run the README's quick start from it in a new environment for each given Python.
 
     python -m benchmarks.wheel_check ~/.pyenv/versions/3.1[123]*/bin/python
 
-No development tool is installed, and nothing of this checkout is on the path. Needs a package index.
+The environment has no development tools and cannot import this checkout. The check needs a package index.
 """
 
 import shlex
@@ -14,26 +14,24 @@ from pathlib import Path
 from zipfile import ZipFile
 
 ROOT = Path(__file__).parents[1]
-EXTRAS = "clearml,ray,spring,export"
-PROGRAM = textwrap.dedent("""
-    import importlib.resources, platform, cv2, numpy, torch, semraft
-    noise = numpy.random.default_rng(0).integers(0, 256, (72, 99, 3), numpy.uint8)
-    cv2.imwrite("a.png", noise[:, :96])
-    cv2.imwrite("b.png", noise[:, 3:])
+EXTRAS = "clearml,ray,spring,export,labels"
+VERSIONS = textwrap.dedent("""
+    import importlib.resources, platform, torch
     assert (importlib.resources.files("semraft") / "py.typed").is_file()
     print(platform.python_version(), torch.__version__, sep=" | ")
 """)
-COMMANDS = (
-    "python -m semraft weights",
-    "semraft predict a.png b.png --out flow --num-updates 1",
-)
+
+
+def first_block(language: str) -> str:
+    """Return the README's first code block in a language."""
+    return (ROOT / "README.md").read_text().split(f"```{language}\n")[1].split("```")[0]
 
 
 def build(place: Path) -> Path:
-    """Builds the sdist from this checkout, and the wheel from the sdist alone; returns the wheel.
+    """Build the sdist from this checkout and the wheel from the sdist, and return the wheel's path.
 
     Raises:
-        AssertionError: The wheel lacks a file of the package: the report's parts, weights, a licence.
+        AssertionError: The wheel lacks a tracked file of the package.
     """
     sdist = "import sys, setuptools.build_meta as backend; backend.build_sdist(sys.argv[1])"
     subprocess.run([sys.executable, "-c", sdist, place], cwd=ROOT, check=True, stdout=subprocess.DEVNULL)
@@ -50,7 +48,7 @@ def build(place: Path) -> Path:
 
 
 def check(python: str, wheel: Path) -> str:
-    """Installs the wheel and runs the commands; returns a row of a table: Python, torch, what was written."""
+    """Install the wheel, run the quick start, and return a table row with the versions and output files."""
     with tempfile.TemporaryDirectory() as place:
 
         def run(*command: str) -> str:
@@ -63,17 +61,19 @@ def check(python: str, wheel: Path) -> str:
         constraints = f"--constraint={ROOT / 'constraints.txt'}"
         install = [str(programs / "pip"), "install", "-q", "--only-binary=:all:", constraints]
         run(*install, "--no-compile", str(wheel))
-        versions = run(str(programs / "python"), "-c", PROGRAM)
-        for command in COMMANDS:
-            program, *arguments = shlex.split(command)
-            run(str(programs / program), *arguments)
+        versions = run(str(programs / "python"), "-c", VERSIONS)
+        for line in first_block("sh").splitlines():
+            program, *arguments = shlex.split(line, comments=True)
+            if program != "pip":
+                run(str(programs / program), *arguments)
+        run(str(programs / "python"), "-c", first_block("python"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
         written = ", ".join(sorted(path.name for path in Path(place, "flow").iterdir()))
         return f"| {versions} | {written} | {EXTRAS.replace(',', ', ')} |"
 
 
 def main() -> None:
-    """Checks what this checkout builds with every Python that is named."""
+    """Check the wheel with every Python on the command line."""
     with tempfile.TemporaryDirectory() as place:
         wheel = build(Path(place))
         for python in sys.argv[1:]:

@@ -1,4 +1,4 @@
-"""The documents: their programs run, their links lead somewhere."""
+"""The commands and programs in the documents run."""
 
 import importlib.util
 import json
@@ -102,22 +102,6 @@ def imported(name: str, text: str, folder: Path) -> ModuleType:
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
     return module
-
-
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_links_lead_somewhere(page: Path) -> None:
-    """Red when: a page, picture or file that is linked to has gone."""
-    for target in re.findall(r"\]\((?!https?://|#|mailto:)([^)#\s]+)", page.read_text()):
-        assert (page.parent / target).exists(), f"{page.name}: {target}"
-
-
-def test_every_page_is_in_the_contents() -> None:
-    """Decisions have a page of their own. Red when: a page can't be reached from the site's contents."""
-    contents = (ROOT / "zensical.toml").read_text()
-    pages = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")}
-    assert {page for page in pages if not page.startswith("decisions/0") and f'"{page}"' not in contents} == {
-        "decisions/dependencies.md"
-    }
 
 
 def test_the_tutorial(

@@ -1,8 +1,8 @@
-"""Optical flow of a camera or a video by onnxruntime: neither semraft nor torch is needed.
+"""Compute the optical flow of a camera or a video with ONNX Runtime, without semraft or torch.
 
 pip install numpy opencv-python onnxruntime
-python onnx_flow.py raft-small.onnx 0                  # the first camera, in a window; q ends
-python onnx_flow.py raft-small.onnx drive.mp4 out.mp4  # a video, into a video
+python onnx_flow.py raft-small.onnx 0                  # show the first camera; press q to quit
+python onnx_flow.py raft-small.onnx drive.mp4 out.mp4  # write the flow of a video
 """
 
 import sys
@@ -12,11 +12,11 @@ import numpy as np
 import onnxruntime
 
 FASTEST_PX = 20.0
-"""Speed of the full colour, pixels a frame."""
+"""The flow magnitude, in pixels, that is shown at full brightness."""
 
 
 def flow_of(session, before, after):
-    """Flow H W 2 from one RGB frame to the next, in pixels; the network takes multiples of 8."""
+    """Return the flow (H, W, 2) between two RGB frames, in pixels. Pad the frames to multiples of 8."""
     height, width = before.shape[:2]
     below, right = -height % 8, -width % 8
     frames = [np.pad(frame, ((0, below), (0, right), (0, 0)), mode="edge")[None] for frame in (before, after)]
@@ -25,7 +25,7 @@ def flow_of(session, before, after):
 
 
 def picture_of(flow):
-    """BGR picture: hue is the direction, brightness the speed."""
+    """Return a BGR image in which hue is the direction and brightness is the speed."""
     angle, speed = np.arctan2(flow[..., 1], flow[..., 0]), np.hypot(flow[..., 0], flow[..., 1])
     hue = (angle % (2 * np.pi)) / (2 * np.pi) * 180
     value = np.minimum(speed / FASTEST_PX, 1) * 255

@@ -44,7 +44,7 @@ def keep_freed_memory() -> None:
     """Make glibc keep freed blocks of up to 32 MiB for reuse. Other C libraries are left unchanged.
 
     By default, every large tensor is requested from the system and returned to it. Clearing and mapping its
-    pages takes a tenth of a training step on the CPU (docs/performance.md).
+    pages takes a tenth of a training step on the CPU.
     """
     if platform.libc_ver()[0] == "glibc":
         library = ctypes.CDLL(None)
@@ -55,8 +55,8 @@ def keep_freed_memory() -> None:
 def bound_kernel_caches() -> None:
     """Limit oneDNN's cache to KEPT_KERNELS kernels instead of 1024. Call this before the first convolution.
 
-    oneDNN caches a kernel for each layer and frame size, which adds 25 to 55 MB per 100 different sizes
-    (docs/reliability.md). All kernels of a training step still fit into the smaller cache.
+    oneDNN caches a kernel for each layer and frame size, which adds 25 to 55 MB per 100 different sizes.
+    All kernels of a training step still fit into the smaller cache.
     """
     for name in ("ONEDNN_PRIMITIVE_CACHE_CAPACITY", "LRU_CACHE_CAPACITY"):
         os.environ.setdefault(name, str(KEPT_KERNELS))

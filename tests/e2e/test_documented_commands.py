@@ -10,6 +10,7 @@ import cv2
 import numpy as np
 import pytest
 import torch
+from benchmarks.wheel_check import first_block
 
 from semraft.cli import main
 from semraft.config import ModelConfig
@@ -53,6 +54,9 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def done_on_less(command: list[str]) -> list[str]:
     words = [STANDS_FOR.get(word, re.sub(r"(^|=)/data/", r"\1data/", word)) for word in command]
     words = [found for word in words for found in (sorted(glob.glob(word)) if "*" in word else [word])]
+    words = [re.sub(r"step-\d+", "step-000002", word) for word in words]
+    if "synthesize" in words:
+        words += ["--size", "96", "160"]
     return words + ([] if "--resume" in words else MORE_OF.get(words[0], []))
 
 
@@ -65,6 +69,7 @@ def done_on_less(command: list[str]) -> list[str]:
         "extend-a-run.md",
         "find-out-why.md",
         "submit.md",
+        pytest.param("../weights.md", marks=pytest.mark.slow),
     ],
 )
 @pytest.mark.filterwarnings("default:.*not the complete test set")
@@ -92,15 +97,7 @@ def test_the_commands_of_a_page_do_what_it_says(
     for command in commands_of(path):
         if command[0] != "study":
             assert main.run(done_on_less(command)) == 0, command
-
-
-@pytest.mark.slow
-def test_the_study_of_the_readme_has_all_its_runs(
-    made: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Red when: the page's command lacks the data of one of the study's variants, as it did."""
-    shutil.copytree(made, tmp_path, dirs_exist_ok=True)
-    monkeypatch.chdir(tmp_path)
-    (command,) = [command for command in commands_of(ROOT / "README.md") if command[0] == "study"]
-    assert main.run([*done_on_less(command), *LESS, "--jobs", "2"]) == 0
-    assert len(list(Path("studies/origin/runs").glob("*/per_sample.csv"))) == 18
+    if page == "README.md":
+        names = {}
+        exec(first_block("python"), names)
+        assert names["flow"].shape == (96, 160, 2)

@@ -20,7 +20,7 @@ from tests.parity import torchvision_shim
 from tests.parity.test_torchvision_raft import TORCHVISION, make_pair, real_frames, run_theirs, textures
 
 BOUND = 10.0
-"""Of torchvision's own error: a decimal digit (what was seen: docs/performance.md, "Rounding")."""
+"""The allowed error as a multiple of torchvision's error."""
 SIZE = (256, 272)
 
 

@@ -56,7 +56,6 @@ def test_a_flow_is_shown_as_a_picture() -> None:
 def test_the_notebook(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its cells, one after another. Red when: a name has gone, or the last line of a cell shows nothing."""
     monkeypatch.chdir(tmp_path)
-    torch.save(build_model(ModelConfig(arch="small"), 1).state_dict(), "raft-small.pth")
     rng = np.random.default_rng(0)
     for name in ("frame1.png", "frame2.png"):
         cv2.imwrite(name, rng.integers(0, 256, (64, 72, 3), dtype=np.uint8))

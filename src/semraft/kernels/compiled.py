@@ -5,7 +5,8 @@ writable, as in a container whose user owns no files. In that case the cache goe
 system's temporary directory.
 
 The kernels copy arrays element by element. For `a[:] = b`, Numba compiles the formatting of an error message,
-which adds three seconds to the first call.
+which adds three seconds to the first call. They loop over slices rather than from `start` to `stop` inside an
+array, where Numba's check for negative indices makes a loop eight times slower.
 """
 
 import os

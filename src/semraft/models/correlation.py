@@ -31,8 +31,7 @@ from semraft.models.memory import volumes_fit
 CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
 """Feature-map locations per iteration above which the on-demand lookup is faster on a CPU.
 
-The cost of the volume is quadratic in the number of locations, and the cost of a lookup is linear
-(docs/performance.md).
+The cost of the volume is quadratic in the number of locations, and the cost of a lookup is linear.
 """
 
 Tensors = tuple[Tensor, ...]

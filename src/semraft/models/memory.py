@@ -60,8 +60,8 @@ def choose_recompute(
     """Resolve `auto` for a training step on a batch of images. Other kinds are returned unchanged.
 
     On a CPU, `auto` recomputes the encoders and the upsampling, which takes 7 % more time and needs a third
-    of the memory (docs/performance.md). On other devices it recomputes as little as possible while the stored
-    activations fit into KEPT_FRAC of the free memory.
+    of the memory. On other devices it recomputes as little as possible while the stored activations fit
+    into KEPT_FRAC of the free memory.
     """
     if kind != "auto" or not torch.is_grad_enabled():
         return "nothing" if kind == "auto" else kind

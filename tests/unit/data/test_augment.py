@@ -88,7 +88,7 @@ def test_images_are_the_resized_frame_at_the_same_positions(
 def test_labels_and_masks_come_from_the_nearest_pixel(
     crop: tuple[int, int], window: Window, rng: np.random.Generator
 ) -> None:
-    """Trap 2. Red when: labels are resized bilinearly, or one field takes another pixel."""
+    """Red when: labels are resized bilinearly, or one field takes another pixel."""
     sample = make_sample(rng)
     rows, columns = (np.floor(place + 0.5).astype(int) for place in positions(window, crop))
     result = cut(dataclasses.replace(sample, valid_noc=sample.valid), window, crop)
@@ -100,7 +100,7 @@ def test_labels_and_masks_come_from_the_nearest_pixel(
 
 
 def test_no_label_is_invented(rng: np.random.Generator) -> None:
-    """Trap 2: between sky 2 and car 24 lies 13. Red when: labels are resized bilinearly."""
+    """Interpolating sky (2) and car (24) gives 13. Red when: labels are resized bilinearly."""
     sample = dataclasses.replace(
         make_sample(rng),
         labels1=rng.choice(np.array([2, 24], np.uint8), (37, 53)),
@@ -119,7 +119,7 @@ def test_no_label_is_invented(rng: np.random.Generator) -> None:
 def test_flow_is_multiplied_by_the_realised_factor_of_its_axis(
     crop: tuple[int, int], window: Window, sparse: bool
 ) -> None:
-    """Trap 4. Red when: flow is not scaled, u gets v's factor, or the requested scale is used."""
+    """Red when: flow is not scaled, u gets v's factor, or the requested scale is used."""
     result = cut(dataclasses.replace(still_sample(flow=(3, -2)), sparse=sparse), window, crop)
     factors = np.array([3 * crop[1] / window.width, -2 * crop[0] / window.height], np.float32)
     np.testing.assert_allclose(
@@ -130,7 +130,7 @@ def test_flow_is_multiplied_by_the_realised_factor_of_its_axis(
 
 
 def test_nothing_is_invented_across_invalid_pixels(rng: np.random.Generator) -> None:
-    """Trap 3: flow pulled towards the zeros that stand for sky, in pixels that stay valid.
+    """Valid pixels must not be blended with the zeros that stand for unknown flow.
 
     Red when: flow and mask are both resized bilinearly, or a blend that touches an invalid pixel is kept.
     """
@@ -146,7 +146,7 @@ def test_nothing_is_invented_across_invalid_pixels(rng: np.random.Generator) -> 
 
 
 def test_no_flow_between_two_motions(rng: np.random.Generator) -> None:
-    """Trap 3: bilinear flow across a motion edge is a motion that nothing has. Red when: it is kept there."""
+    """Bilinear flow across a motion edge belongs to neither object. Red when: it is kept there."""
     fast = rng.random((37, 53)) > 0.5
     flow = np.where(fast[..., None], np.float32([20, -9]), np.float32([-20, 11]))
     for crop, window in (ENLARGED, SHRUNK):
@@ -178,7 +178,7 @@ def test_smooth_flow_is_interpolated() -> None:
 def test_one_measured_pixel_moves_to_its_nearest_new_place(
     crop: tuple[int, int], window: Window, row: int, column: int
 ) -> None:
-    """Trap 5, on a grid that is not square. Red when: rows and columns change places, row 0 or column 0 is
+    """Sparse flow on a non-square grid. Red when: rows and columns change places, row 0 or column 0 is
     lost, or the measurement is spread over several pixels."""
     sample = still_sample(flow=(3, -2))
     valid = np.zeros((37, 53), bool)
@@ -196,7 +196,7 @@ def test_one_measured_pixel_moves_to_its_nearest_new_place(
 
 
 def test_of_measurements_that_meet_the_nearest_to_the_centre_stays(rng: np.random.Generator) -> None:
-    """Trap 5: the original keeps the last in raster order. Red when: it is the first or the last."""
+    """RAFT's code keeps the last in raster order. Red when: it is the first or the last."""
     crop, window = SHRUNK
     valid = rng.random((37, 53)) > 0.3
     flow = rng.normal(0, 5, (37, 53, 2)).astype(np.float32) * valid[..., None]
@@ -271,7 +271,7 @@ def test_scale_and_stretch_are_the_protocols() -> None:
 
 @pytest.mark.parametrize(("axis", "signs"), [(1, (-1, 1)), (0, (1, -1))])
 def test_a_flip_mirrors_every_array_and_negates_its_own_component(axis: int, signs: tuple[int, int]) -> None:
-    """Traps 6 and 7. Red when: a mask or a label is not mirrored, or the wrong component is negated."""
+    """Red when: a mask or a label is not mirrored, or the wrong component is negated."""
     sample = make_sample(np.random.default_rng(2))
     result = flip(sample, axis)
     for name, array in arrays(sample).items():
@@ -319,7 +319,7 @@ def test_occlusion_is_not_claimed_where_the_flow_is_unknown() -> None:
 
 
 def test_the_eraser_leaves_frame_1_alone_and_hides_what_moves_there() -> None:
-    """Trap 8. Red when: frame 1's flow or labels change, frame 2 keeps a label, instance or backward flow in
+    """Red when: frame 1's flow or labels change, frame 2 keeps a label, instance or backward flow in
     the box, or what moved there stays visible."""
     sample = still_sample(flow=(4, -3))
     erased = np.zeros((37, 53), bool)
@@ -388,7 +388,7 @@ def test_recolour_clips_instead_of_wrapping_around() -> None:
 
 
 def test_a_third_of_a_turn_makes_red_green() -> None:
-    """Trap 15. Red when: images are taken for BGR, or the hue is scaled to 180 steps."""
+    """Red when: images are taken for BGR, or the hue is scaled to 180 steps."""
     red = np.tile(np.array([200, 40, 40], np.uint8), (4, 5, 1))
     # 8 bits of hue: half a step in the turn and half in the colour, 3.75 levels each, and rounding.
     np.testing.assert_allclose(recolour(red, Colour(1, 1, 1, 1 / 3))[0, 0].astype(int), [40, 200, 40], atol=5)
@@ -422,7 +422,7 @@ def test_both_frames_get_one_colour_except_when_asymmetric() -> None:
 
 @pytest.mark.parametrize("sparse", [False, True])
 def test_augment_is_a_function_of_its_arguments(sparse: bool, rng: np.random.Generator) -> None:
-    """Trap 18. Red when: a global generator is used, or the sample that a memory keeps is written to."""
+    """Red when: a global generator is used, or the sample that a memory keeps is written to."""
     sample = dataclasses.replace(make_sample(rng, 60, 83), sparse=sparse)
     for array in arrays(sample).values():
         array.flags.writeable = False

@@ -225,7 +225,7 @@ def test_a_weight_that_would_never_be_drawn_is_refused() -> None:
 
 
 def test_a_sample_depends_on_seed_and_number_alone() -> None:
-    """Trap 18. Red when: a global generator is used, or all samples are augmented alike."""
+    """Red when: a global generator is used, or all samples are augmented alike."""
     arguments = [make_dataset()], [1.0], CONFIG
     first = training_sample(3, 42, *arguments).sample
     global_numpy().seed(1)  # Must not matter.
@@ -240,7 +240,7 @@ def test_a_sample_depends_on_seed_and_number_alone() -> None:
 
 @pytest.mark.parametrize("workers", [1, 2])
 def test_workers_do_not_change_the_batches(workers: int) -> None:
-    """Trap 18. Red when: workers draw from generators of their own, or batches come out of order."""
+    """Red when: workers draw from generators of their own, or batches come out of order."""
     datasets, weights = [make_dataset("one"), make_dataset("two", 4)], [2.0, 1.0]
     alone = list(training_batches(datasets, weights, CONFIG, 42, OPTIM))
     config = dataclasses.replace(CONFIG, workers=workers)
@@ -291,7 +291,7 @@ def test_a_batch_that_processes_cannot_share_is_refused_at_once() -> None:
 
 
 def test_loading_leaves_the_global_generators_alone() -> None:
-    """Facts, the last trap. Red when: DataLoader takes its seed from torch's global generator."""
+    """Red when: DataLoader takes its seed from torch's global generator."""
     state = torch.get_rng_state()
     numpy = global_numpy().get_state()[1].copy()
     for workers in (0, 1):
@@ -303,7 +303,7 @@ def test_loading_leaves_the_global_generators_alone() -> None:
 
 
 def test_reading_and_augmenting_the_world_leaves_the_global_generators_alone() -> None:
-    """Facts, the last trap. Red when: random state is set inside a reader, which re-seeds the whole run."""
+    """Red when: random state is set inside a reader, which re-seeds the whole run."""
     state = torch.get_rng_state()
     numpy = global_numpy().get_state()[1].copy()
     dataset = open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=2))

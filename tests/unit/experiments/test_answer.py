@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from benchmarks import answer
 from benchmarks.answer import add_results, runs_of
-from benchmarks.answer_tables import RESULTS, change, main_tables, pooled_change
+from benchmarks.answer_tables import RESULTS, change, main_table, pooled_change
 from benchmarks.late import course, late_change
 
 from semraft.analysis.runs import load_run
@@ -80,7 +80,5 @@ def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
 
 
 def test_the_documents_have_the_numbers_of_the_results_file() -> None:
-    """Red when: runs are added and the tables of `python -m benchmarks.answer_tables` are not copied."""
-    docs, (world, kitti) = RESULTS.parents[1], main_tables()
-    assert world in (docs.parent / "README.md").read_text(encoding="utf-8")
-    assert all(table in (docs / "answer.md").read_text(encoding="utf-8") for table in (world, kitti))
+    """Red when: runs are added and the table of `python -m benchmarks.answer_tables` is not copied."""
+    assert main_table() in (RESULTS.parents[1] / "answer.md").read_text(encoding="utf-8")

@@ -2,8 +2,7 @@
 
 Each value describes one batch. Gradient statistics cover the batch of all processes, and the others cover
 rank 0's part. Each loss term costs an extra backward pass (the gradient of the flow loss is the total minus
-the terms), so the interval grows with the number of terms. This keeps the cost below 3% of the training time
-(docs/performance.md).
+the terms), so the interval grows with the number of terms. This keeps the cost below 3% of the training time.
 """
 
 import math

@@ -159,7 +159,7 @@ def test_ids_beyond_16_bits_are_refused(tmp_path: Path, wrong: int) -> None:
 
 
 def test_colours_are_no_ids_and_ids_no_colours(tmp_path: Path, image: np.ndarray) -> None:
-    """Red when: RGB labels are read as grey (traps: luma makes classes collide)."""
+    """Red when: RGB labels are read as gray levels, in which classes collide."""
     write_image(tmp_path / "colors.png", image)
     write_ids(tmp_path / "ids.png", image[..., 0])
     assert not holds_ids(tmp_path / "colors.png")
