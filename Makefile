@@ -1,4 +1,4 @@
-# A fresh machine needs `make demo` and `make test`; everything else is for those who change the code.
+# New users need only `make demo` and `make test`. Both create .venv if it is missing.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
@@ -7,13 +7,13 @@ DEMO ?= demo
 DEVICE ?= cpu
 BENCHMARK ?= benchmark-results
 SOAK ?= soak
-# A process a core, one thread each: tiny networks are slower on two.
+# One single-threaded process per core, because tiny networks are slower on two threads.
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest -n logical --maxprocesses 8 --dist loadfile
 PEERS ?=
 WEIGHTS ?= pretrained
 CARRY ?= pretrained-gpu.pt
 
-# What checks a GPU: any Python with torch for CUDA and semraft's requirements; its options, as "--pairs FOLDER".
+# Any Python with a CUDA build of torch and semraft's requirements, and options such as "--pairs FOLDER".
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
 GPU_CHECK ?=
 
@@ -25,22 +25,22 @@ $(VENV)/.ready: pyproject.toml constraints.txt
 	$(PYTHON) -c 'import sys; assert (3, 11) <= sys.version_info < (3, 14), "semraft needs Python 3.11 to 3.13, this is " + sys.version'
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev]'
-	# Compiles the CPU loops, once an installation, in a few steps on the smallest frames.
+	# Compile the Numba kernels once, with a few steps on the smallest frames.
 	$(BIN)/semraft train world-signed-distance --profile --num-updates 1 --optim.batch 1 \
 		--data.world.size 64 72 --data.crop 64 64 > /dev/null
 	touch $@
 
-# What has to be beaten, then the study of the world: its runs share the cores, its report is the last word.
+# Score the baselines, then run the study `world` and write its report.
 demo: setup
 	rm -rf $(DEMO)/study.json $(DEMO)/jobs $(DEMO)/runs
 	$(BIN)/semraft evaluate zero farneback dis small --dataset world --pairs 100 --size 160 320 --photographs
 	$(BIN)/semraft study run world --out $(DEMO) --jobs 3 --device $(DEVICE)
 
-# Pre-training from scratch: some 20 hours of a core; stop it whenever, the same command goes on.
+# Pre-train from scratch, which takes many hours. Repeat the command to resume (docs/weights.md).
 weights: setup
 	$(BIN)/python benchmarks/pretrain.py --out $(WEIGHTS) --milestone-minutes 15
 
-# Eight minutes of a GPU at a time, on from the file CARRY if it is there (docs/gpu.md).
+# Pre-train on a GPU for eight minutes, resuming from the file CARRY if it exists (docs/gpu.md).
 weights-gpu:
 	PYTHONPATH=src $(GPU_PYTHON) benchmarks/pretrain.py --chain gpu --out $(WEIGHTS) --minutes 8 --carry $(CARRY)
 
@@ -59,11 +59,11 @@ test-slurm: setup
 	unshare --net --pid --fork --kill-child --mount-proc sh -c 'ip link set lo up && \
 		ip address add 127.0.0.2/8 dev lo && OMP_NUM_THREADS=1 $(BIN)/python -m pytest tests/slurm -m slow -s'
 
-# The tests that depend on arithmetic, computed as other processors would: docs/processors.md.
+# Repeat the numerical tests with the instruction sets of other processors.
 test-processors: setup
 	$(BIN)/python -m tests.processors
 
-# Hours: trainings and studies killed and stopped at random instants; the same command goes on (docs/reliability.md).
+# Kill and stop runs and studies at random times, for hours. Repeat the command to resume (docs/reliability.md).
 soak: setup
 	$(BIN)/python benchmarks/soak.py kills --count 100 --out $(SOAK)
 	$(BIN)/python benchmarks/soak.py stops --count 50 --out $(SOAK)
@@ -84,18 +84,18 @@ fmt: setup
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-# Half an hour on a quiet machine; the tables go to BENCHMARK, paths of peers into PEERS (--official PATH).
+# Write the speed tables to BENCHMARK, in half an hour. PEERS holds options such as --official PATH.
 benchmark: setup
 	mkdir -p $(BENCHMARK)
 	$(BIN)/python benchmarks/peers.py $(PEERS) --markdown $(BENCHMARK)/peers.md
 	$(BIN)/python benchmarks/scaling.py --markdown $(BENCHMARK)/scaling.md
 	$(BIN)/python benchmarks/data_loading.py --markdown $(BENCHMARK)/data.md
 
-# Eight minutes where a GPU is at hand (docs/gpu.md).
+# Check correctness and speed on a GPU, in eight minutes (docs/gpu.md).
 gpu-check:
 	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.gpu_check --out gpu-check $(GPU_CHECK)
 
-# The site, into site/; a dead link fails.
+# Build the documentation into site/. A broken link is an error.
 docs: setup
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[docs]'
 	$(BIN)/zensical build --clean --strict

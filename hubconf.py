@@ -1,4 +1,4 @@
-"""Entry points of torch.hub: torch.hub.load("OWNER/semraft" or a folder, "raft_small", weights="FILE")."""
+"""Entry points for torch.hub, as in `torch.hub.load(CHECKOUT, "raft_small", source="local")`."""
 
 import sys
 from pathlib import Path
@@ -11,10 +11,10 @@ import semraft  # noqa: E402
 
 
 def raft_large(weights=""):
-    """RAFT as published, with the weights of a file or a shipped name; random ones without it."""
+    """Build RAFT large. `weights` is a file or a name from `semraft weights`. Default: random weights."""
     return semraft.load(weights, arch="large") if weights else semraft.raft_large()
 
 
 def raft_small(weights=""):
-    """RAFT small as published, with the weights of a file or a shipped name; random ones without it."""
+    """Build RAFT small. `weights` is a file or a name from `semraft weights`. Default: random weights."""
     return semraft.load(weights, arch="small") if weights else semraft.raft_small()

@@ -1,14 +1,13 @@
-"""Times loading: VIPER-layout 1080p files, packs of them, the plain pipeline on the same files; the world.
+"""Time data loading from 1080p files in VIPER's layout, from packs, and from the synthetic datasets.
 
     python benchmarks/data_loading.py [--samples 40] [--markdown FILE] [--data FOLDER]
 
-All ways take turns on one sample after another in one process on one core, in CPU time, so that a busy
-machine slows all of them. A ratio is the median over samples of plain / ours, with its quartiles. What no,
-one or two workers deliver is wall-clock time; a training's start, to the end of its first step, is both.
+The loaders take turns on each sample, in one process on one core, and are timed in CPU time. A ratio is the
+median over samples of the plain pipeline's time divided by semraft's, with its quartiles. The throughput with
+0, 1 and 2 workers is measured in wall time, and the startup of a training run in both.
 
-The plain pipeline is what public training code does: decode every file whole, jitter the colours of whole
-frames (torchvision's ColorJitter, both frames alike four times in five), erase boxes, resize whole frames,
-flow and label maps, flip, crop. Its ranges are those of `AugmentConfig`.
+The plain pipeline follows public training code with the ranges of `AugmentConfig`. It decodes whole files,
+applies torchvision's ColorJitter, erases boxes, resizes all arrays, flips, and crops last.
 """
 
 import argparse
@@ -267,8 +266,8 @@ def as_markdown(
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--samples", type=int, default=40)
-    parser.add_argument("--markdown", type=Path, help="write the tables to this file too")
-    parser.add_argument("--data", type=Path, help="keep the made data here, and use what is there already")
+    parser.add_argument("--markdown", type=Path, help="also write the tables to this file")
+    parser.add_argument("--data", type=Path, help="keep the generated data in this folder and reuse it")
     options = parser.parse_args()
     cv2.setNumThreads(0)
     torch.set_num_threads(1)

@@ -1,6 +1,7 @@
-"""Data sets for `benchmarks.faults --wide`: the procedural world as people's data looks.
+"""Datasets for `benchmarks.faults --wide`: synthetic scenes in the form of real datasets.
 
-KITTI's layout with truth at 1 to 25 % of the pixels, VIPER's, and FlyingChairs' with a standing camera.
+They use KITTI's layout with ground truth at 1 to 25 % of the pixels, VIPER's layout, and FlyingChairs' layout
+with a static camera.
 """
 
 import fcntl

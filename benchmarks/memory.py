@@ -1,4 +1,4 @@
-"""Memory of a process."""
+"""Read the memory use of a process."""
 
 from pathlib import Path
 

@@ -1,8 +1,10 @@
-"""Memory over many predictions and many training steps: `python -m benchmarks.memory_growth [--steps 2000]`.
+"""Check whether memory grows over many predictions and training steps.
 
-Prints the resident memory as it goes, and the slope of the second half, with the standard error of a straight
-line. Predictions are of ever new sizes, by a tiny network; ONEDNN_PRIMITIVE_CACHE_CAPACITY and
-LRU_CACHE_CAPACITY choose how many kernels oneDNN keeps. The training has two loader processes, which count.
+    python -m benchmarks.memory_growth [--steps 2000]
+
+The script prints the resident memory over time, and the slope of the second half with its standard error.
+Each prediction has a new image size, which fills oneDNN's kernel cache; ONEDNN_PRIMITIVE_CACHE_CAPACITY and
+LRU_CACHE_CAPACITY set its size. The memory of training includes two loader workers.
 """
 
 import argparse

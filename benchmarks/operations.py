@@ -1,14 +1,13 @@
-"""Counts the operations that a device is asked for in a training step: forward, losses, backward.
+"""Count the operations that a training step launches on a device.
 
     python benchmarks/operations.py [--terms-only] [--markdown FILE]
 
-Each costs a GPU some microseconds, however small its tensors. Counted on the pretended device of the tests,
-so that no GPU is needed: what torch's dispatcher is asked for, without views and uninitialised memory, and
-each of semraft's own kernels as one. The counts do not depend on the machine or on the size of the frames.
+Every operation costs a GPU a few microseconds, however small its tensors are. The script counts the calls to
+torch's dispatcher on the tests' simulated device, so it needs no GPU. Views and allocations are left out, and
+each of semraft's kernels counts once. The counts do not depend on the machine.
 
-Steps are of RAFT large in float32 with twelve refinements, semraft's as `semraft train` has it by default,
-torchvision's with the plain L1 loss. A term's count is what it adds to the flow loss; heads and further
-passes of the network come on top.
+The steps use RAFT large in float32 with 12 iterations, and torchvision's step uses the plain L1 loss. A
+term's count is what it adds to the flow loss, without heads and extra passes of the network.
 """
 
 import argparse
@@ -154,8 +153,8 @@ def counts(terms_only: bool) -> Iterator[tuple[str, int]]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--terms-only", action="store_true", help="without the two networks")
-    parser.add_argument("--markdown", type=Path, help="a file for the table")
+    parser.add_argument("--terms-only", action="store_true", help="count only the loss terms")
+    parser.add_argument("--markdown", type=Path, help="also write the table to this file")
     asked = parser.parse_args()
     lines = ["| what | operations |", "| --- | --- |"]
     print(*lines, sep="\n", flush=True)

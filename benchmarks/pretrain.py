@@ -1,16 +1,16 @@
-"""Pre-trains RAFT small, stage after stage, in any number of sittings: `make weights`, `make weights-gpu`.
+"""Pre-train RAFT small in resumable stages (`make weights` and `make weights-gpu`).
 
     python benchmarks/pretrain.py --out FOLDER --minutes M [--chain cpu|gpu] [--device auto]
                                   [--carry FILE] [--stage NAME --weights FILE] [OPTION OF semraft train ...]
 
-Goes on where the last sitting ended: FOLDER holds a run for each stage (`semraft recipes`: pretrain-...), and
-each stage starts from the last weights of the one before. Every --milestone-minutes and at the end of the
-sitting it writes FOLDER/milestone.safetensors, in half precision and in the public layout, and its card,
-milestone.json. With --stage and --weights a new chain starts at that stage from that file.
+FOLDER holds one run per stage, and each stage starts from the previous stage's last weights. Repeating the
+command resumes the chain. Every --milestone-minutes and on exit, the script writes the weights to
+FOLDER/milestone.safetensors, in half precision and the public layout, and their model card to milestone.json.
+--stage and --weights start a new chain at that stage from that file.
 
---carry FILE is for machines that keep nothing: one file below 16 MB that the sitting ends with, and that the
-next one goes on from where FOLDER is empty. The moments of AdamW are bfloat16 in it, all else is exact: going
-on from it is sound but not the same to the bit.
+--carry FILE is for machines without persistent storage. The script writes this file (under 16 MB) on exit,
+and resumes from it if FOLDER is empty. It stores AdamW's moments in bfloat16, so such a resume is not
+bit-identical.
 """
 
 import argparse

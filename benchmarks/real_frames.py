@@ -1,14 +1,13 @@
-"""How networks do on real frames: EPE and Fl after 6, 12 and 24 refinements, beside OpenCV's DIS.
-
-First flow and finish are those that the weights were validated with; --finish none is the network alone.
+"""Score networks on real frames after 6, 12 and 24 iterations, next to OpenCV's DIS.
 
     python benchmarks/real_frames.py --data FOLDER [--pairs TEXT,...] [--finish none] [--json FILE]
                                       [WEIGHTS ...]
 
-Looks below FOLDER for KITTI 2015 (flow_occ), Middlebury (frame10.png, frame11.png, flow10.flo) and
-FlyingChairs (NUMBER_img1.ppm, NUMBER_img2.ppm, NUMBER_flow.flo); a pair that is there twice counts once. With
---pairs only those whose name (kitti/000010, middlebury/Urban3, chairs/00001) contains one of the texts. Means
-are over pairs: of EPE in pixels, and of Fl in per cent.
+The initial flow and the post-processing are those stored with the weights. --finish none scores only the
+network. The script searches FOLDER for KITTI 2015 (flow_occ), Middlebury (frame10.png, frame11.png,
+flow10.flo) and FlyingChairs (NUMBER_img1.ppm, NUMBER_img2.ppm, NUMBER_flow.flo), and ignores duplicates.
+--pairs selects the pairs whose name, such as kitti/000010, contains one of the texts. EPE in pixels and Fl in
+percent are averaged over pairs.
 """
 
 import argparse

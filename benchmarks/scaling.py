@@ -1,11 +1,10 @@
-"""How time and memory of semraft grow: with resolution, batch, refinements, and processes training together.
+"""Measure how time and memory grow with resolution, batch size, iterations and processes.
 
     python benchmarks/scaling.py [--only TEXT] [--arch large] [--markdown FILE]
 
-Every point is a process of its own on one core that warms up on a small pair and then does the work once: CPU
-seconds, and peak resident memory above what it held before. The last table trains the tiny network on the
-procedural world with one and two processes at the same global batch: wall-clock seconds a step, without the
-first, each process on one core. Loader workers are in data_loading.py.
+Each point runs once in a separate process on one core, after a warm-up on a small pair. The script reports
+CPU seconds and the peak resident memory above the idle level. The last table trains the tiny network with one
+and two processes at the same global batch size, and reports wall time per step without the first step.
 """
 
 import argparse

@@ -1,13 +1,13 @@
-"""Trainings and studies that are killed and stopped at random instants, compared with undisturbed ones.
+"""Kill and stop training runs and studies at random times, and compare them with uninterrupted ones.
 
     python benchmarks/soak.py kills --count 100     # SIGKILL; one and two processes, with and without workers
     python benchmarks/soak.py stops --count 50      # SIGTERM and Ctrl-C, to the process and to its group
-    python benchmarks/soak.py workers --count 10    # SIGKILL to a loader process
-    python benchmarks/soak.py disks --count 10      # full disks; they are mounted, which needs root
-    python benchmarks/soak.py studies --count 30    # studies in ten kinds of trouble each; needs root as well
+    python benchmarks/soak.py workers --count 10    # SIGKILL to a loader worker
+    python benchmarks/soak.py disks --count 10      # full disks; mounting them needs root
+    python benchmarks/soak.py studies --count 30    # ten failures per study; needs root
 
-Trial k is the same in every session but for the machine's timing. A line of OUT/KIND.jsonl holds what it
-found; trials that are there are not repeated, so that the same command goes on. Exit code 1: a trial failed.
+Trials are deterministic except for the machine's timing. Each result is a line of OUT/KIND.jsonl, and
+finished trials are skipped, so repeating the command resumes it. The exit code is 1 if a trial failed.
 """
 
 import argparse

@@ -1,7 +1,7 @@
-"""Makes torchvision importable beside the CPU build of torch: import this module before it.
+"""Make torchvision importable with the CPU build of torch. Import this module first.
 
-Its compiled part wants CUDA; without it the import fails on two operators whose schemas are not declared and
-which neither RAFT nor the transforms use.
+torchvision's compiled extension needs CUDA. Without it, the import fails on two undeclared operators, which
+neither RAFT nor the transforms use.
 """
 
 import torch

@@ -1,13 +1,11 @@
-"""The share of validation in a training at the study's protocol, from parts measured one by one.
+"""Estimate the fraction of training time that validation takes under the original study's protocol.
 
     python benchmarks/validation.py [--device auto] [--precision auto] [--batch 6] [--rounds 3]
 
-The parts: a training step (RAFT large, crops of 288x960, 12 refinements; with another batch than 6 its time
-is taken in proportion), the flow of a VIPER pair (1080x1920) and of a KITTI pair (375x1242) after 24 with the
-errors of all of them, reading a pair, scoring it. Pairs are made, in the layouts of both. On the CPU all is
-CPU time; on a GPU steps and flow are wall-clock time until it is done. Reading and scoring run in threads
-beside the flow (`score_pairs`), so that of each pair the slowest of the three counts. A part is the median of
-its rounds, all parts taken in turn, after a round that does not count.
+The script times the parts separately, on synthetic pairs: a training step of RAFT large (288x960, 12
+iterations, scaled to a batch of 6), the flow of a VIPER and a KITTI pair with 24 iterations, and reading and
+scoring a pair. Reading and scoring run in threads beside the network, so only the slowest of the three
+counts. Each time is the median over rounds after a warm-up: wall time for work on a GPU, otherwise CPU time.
 """
 
 import argparse

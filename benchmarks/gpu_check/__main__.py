@@ -1,12 +1,12 @@
-"""Checks semraft on a GPU in a few minutes: right, how fast, how close to what the device can do.
+"""Check correctness and speed on a GPU in a few minutes.
 
     python -m benchmarks.gpu_check --out FOLDER [--minutes 8] [--parts NAME ...] [--device cuda]
                                    [--weights FILE] [--pairs FOLDER] [--workers N] [--small]
 
-From the checkout's root, with semraft installed or PYTHONPATH=src; torch 2.7 or later. Every part is a
-process of its own: an error, or its time, costs only that part. FOLDER gets results.json and results.md, both
-written anew after each part, each part's rows while it runs (PART.jsonl) and what it printed (PART.log).
-`--pairs` holds real pairs in KITTI 2015's layout, `--weights` RAFT weights. Exit code 1: a part failed.
+Run this from the root of the checkout, with semraft installed or PYTHONPATH=src. Each part runs in a separate
+process, so an error or a timeout affects only that part. FOLDER receives results.json and results.md after
+every part, and each part's rows (PART.jsonl) and output (PART.log). `--pairs` is a folder in the layout of
+KITTI 2015, and `--weights` names RAFT weights. The exit code is 1 if a part failed.
 """
 
 import argparse
@@ -108,7 +108,7 @@ def parsed(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--weights", type=Path)
     parser.add_argument("--pairs", type=Path)
     parser.add_argument("--workers", type=int, default=min(16, os.cpu_count() or 1))
-    parser.add_argument("--small", action="store_true", help="tiny sizes: does every part run?")
+    parser.add_argument("--small", action="store_true", help="use tiny sizes, to check that every part runs")
     parser.add_argument("--part", choices=list(PARTS), help=argparse.SUPPRESS)
     parser.add_argument("--seconds", type=float, help=argparse.SUPPRESS)
     return parser.parse_args(arguments)

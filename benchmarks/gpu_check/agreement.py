@@ -1,4 +1,4 @@
-"""The network on the CPU in float32 against the device in each precision, on the same pairs."""
+"""Compare the flow on the device, in each precision, with the CPU's flow in float32."""
 
 from collections.abc import Iterator
 

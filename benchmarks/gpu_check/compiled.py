@@ -1,4 +1,4 @@
-"""The first two cases of `speed` with torchvision under torch.compile: last, as compiling takes minutes."""
+"""Repeat the first two cases of `speed` with torchvision under torch.compile, which takes minutes."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""The device, and whether it computes at all."""
+"""Report the device and check that it computes correctly."""
 
 import platform
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Samples a second that the loader delivers, that steps on one batch take, and that training reaches."""
+"""Measure the samples per second of the loader, of steps on a fixed batch, and of real training."""
 
 import time
 from collections.abc import Iterator

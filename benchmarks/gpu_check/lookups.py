@@ -1,8 +1,8 @@
-"""The correlation lookup's kernels: right, and how close to what the device can move and compute.
+"""Check the values of the correlation kernels, and compare their speed with the device's limits.
 
-A call's bound is the longest of three times that no kernel of this design can beat: its compulsory DRAM bytes
-at the rate of a copy measured here, its L1 bytes at 128 bytes a clock and multiprocessor, its operations at
-128 fused multiply-adds. For the backward of `correlate` it leaves out the rate of atomics.
+The bound of a call is the longest of three times: its unavoidable DRAM traffic at the measured copy rate, its
+L1 traffic at 128 bytes per clock and multiprocessor, and its arithmetic at 128 fused multiply-adds per clock
+and multiprocessor. The bound for the backward pass of `correlate` ignores the cost of atomics.
 """
 
 import importlib.util

@@ -1,4 +1,4 @@
-"""The tests that are marked `gpu`."""
+"""Run the tests that are marked `gpu`."""
 
 import importlib.util
 import re

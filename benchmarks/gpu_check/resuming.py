@@ -1,7 +1,7 @@
-"""A run that is killed and resumed against the same run left alone: are the weights the same, bit for bit?
+"""Check that a killed and resumed run ends with the same weights as an uninterrupted one.
 
-Two runs are left alone, so that one sees whether the device repeats itself at all. All three run beside each
-other, with --deterministic; the operations that have none are named.
+A second uninterrupted run shows whether the device is repeatable at all. The three runs train at the same
+time with --deterministic, and operations without a deterministic implementation are reported.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""The device a check runs on, its inputs, and how its work is timed."""
+"""The device, inputs and timing that the parts of the check share."""
 
 import argparse
 import statistics

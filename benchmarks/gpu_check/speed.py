@@ -1,4 +1,4 @@
-"""Inference and the gradient of the flow loss, semraft against torchvision with the same weights."""
+"""Time inference and the gradient of the flow loss against torchvision, with the same weights."""
 
 import contextlib
 import importlib.util

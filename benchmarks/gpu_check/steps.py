@@ -1,4 +1,4 @@
-"""Whole training steps: without and with each loss term, and torchvision's; operations and waits of each."""
+"""Time whole training steps with each loss term, and count their operations and synchronizations."""
 
 import importlib.util
 import warnings

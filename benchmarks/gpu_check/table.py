@@ -1,4 +1,4 @@
-"""A check's results as Markdown."""
+"""Format the results of a check as Markdown."""
 
 from collections.abc import Mapping
 from typing import Any
