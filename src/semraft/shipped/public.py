@@ -7,6 +7,7 @@ import sys
 from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
+from urllib.error import HTTPError
 
 TORCHVISION_URL = "https://download.pytorch.org/models"
 MIRROR_VARIABLE = "SEMRAFT_WEIGHTS_URL"
@@ -151,6 +152,8 @@ def download(weights: PublicWeights) -> Path:
         path.parent.mkdir(parents=True, exist_ok=True)
         torch.hub.download_url_to_file(url, str(path), weights.sha256, progress=sys.stderr.isatty())
     except (OSError, HTTPException, RuntimeError, ValueError) as error:  # RuntimeError: another digest.
+        if isinstance(error, HTTPError):
+            error.close()  # It holds the open response.
         reason = " ".join(str(error).split())
         raise OSError(
             f"cannot download {url} ({reason}): download it on another machine and save it as {path} "
