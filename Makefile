@@ -17,24 +17,38 @@ CARRY ?= pretrained-gpu.pt
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
 GPU_CHECK ?=
 
-.PHONY: setup demo weights weights-gpu test test-all test-slurm test-processors soak benchmark gpu-check docs lint type fmt golden clean
+.PHONY: setup install demo weights weights-gpu test test-all test-slurm test-processors soak benchmark gpu-check docs lint type fmt golden clean
 
+# Install semraft with the development tools.
 setup: $(VENV)/.ready
 
-$(VENV)/.ready: pyproject.toml constraints.txt
-	$(PYTHON) -c 'import sys; assert (3, 11) <= sys.version_info < (3, 14), "semraft needs Python 3.11 to 3.13, this is " + sys.version'
-	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev]'
-	# Compile the Numba kernels once, with a few steps on the smallest frames.
-	$(BIN)/semraft train world-signed-distance --profile --num-updates 1 --optim.batch 1 \
-		--data.world.size 64 72 --data.crop 64 64 > /dev/null
-	touch $@
+# Install only semraft and its runtime dependencies, which is all that the demo needs.
+install: $(VENV)/.installed
 
-# Score the baselines, then run the study `world` and write its report.
-demo: setup
-	rm -rf $(DEMO)/study.json $(DEMO)/jobs $(DEMO)/runs
-	$(BIN)/semraft evaluate zero farneback dis small --dataset world --pairs 100 --size 160 320 --photographs
-	$(BIN)/semraft study run world --out $(DEMO) --jobs 3 --device $(DEVICE)
+# The training step compiles the Numba kernels once, so that parallel runs do not each compile them.
+$(VENV)/.installed: pyproject.toml constraints.txt
+	@$(PYTHON) -c 'import sys; assert (3, 11) <= sys.version_info < (3, 14), "semraft needs Python 3.11 to 3.13, this is " + sys.version'
+	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable .
+	@echo "Compiling the CPU kernels"
+	@rm -rf $(VENV)/warm-up
+	@$(BIN)/semraft train world-semantic-v1 --output $(VENV)/warm-up --device cpu --model.arch small \
+		--loss.terms matching:1 semantic-v1:1 signed-distance:1,where=things census:1,where=things \
+		--optim.steps 1 --optim.batch 1 --num-updates 1 --validation-updates 1 --data.validation-pairs 1 \
+		--data.world.size 64 72 --data.crop 64 64 --data.world.photographs --data.workers 0 \
+		> $(VENV)/warm-up.log 2>&1 || { cat $(VENV)/warm-up.log; exit 1; }
+	@rm -rf $(VENV)/warm-up $(VENV)/warm-up.log
+	@touch $@
+
+$(VENV)/.ready: $(VENV)/.installed
+	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev]'
+	@touch $@
+
+# Predict one synthetic pair with and without scene geometry and labels, then run the study `demo`.
+demo: install
+	@rm -rf "$(DEMO)/study.json" "$(DEMO)/jobs" "$(DEMO)/runs"
+	$(BIN)/python examples/scene_geometry.py --out "$(DEMO)"
+	$(BIN)/semraft study run demo --out "$(DEMO)" --jobs 3 --device $(DEVICE)
 
 # Pre-train from scratch, which takes many hours. Repeat the command to resume (docs/weights.md).
 weights: setup
