@@ -1,6 +1,7 @@
-"""The command line. Ctrl-C while its modules load ends the process at once, with a line.
+"""The command-line interface.
 
-An exception there would be a traceback of somebody's module, or be swallowed by one: torch's are.
+Ctrl-C during an import ends the process at once with one line. An exception at that point would either print
+a traceback from another package or be swallowed by it, as happens in torch.
 """
 
 import gc
@@ -18,7 +19,7 @@ __getattr__ = cli_attribute
 
 
 def stop(number: int, frame: FrameType | None) -> None:
-    """Ends the command as Ctrl-C does: the handler of a signal."""
+    """Handle a signal by ending the command as Ctrl-C does."""
     while frame is not None:
         if frame.f_code.co_filename.startswith("<frozen importlib"):
             os.write(2, b"semraft: stopped\n")
@@ -29,10 +30,11 @@ def stop(number: int, frame: FrameType | None) -> None:
 
 @contextmanager
 def fast_imports() -> Iterator[None]:
-    """Keeps the garbage collector away from the modules that are imported inside, now and later.
+    """Exclude the modules that are imported in this context from garbage collection.
 
-    It would search torch's objects several times while they are made and again at the exit, for a second in
-    all. Nothing changes in a program that has torch already: its own garbage would never be freed.
+    The collector would scan torch's objects several times during the import and again at exit, which takes
+    about a second. This does nothing if torch is already imported, because the calling program's garbage
+    would then never be freed.
     """
     if "torch" in sys.modules or not gc.isenabled():
         yield

@@ -1,4 +1,4 @@
-"""Completion of `semraft` in a shell: a script that knows the commands, their options and their names."""
+"""Shell completion for semraft's commands, options, recipes and studies."""
 
 import inspect
 from collections.abc import Callable, Mapping
@@ -15,11 +15,11 @@ SCRIPT = """_semraft() {{
 }}
 complete -o default -F _semraft semraft
 """
-"""For bash; zsh reads it after bashcompinit. Where no word fits, file names are completed."""
+"""The script for bash, which zsh reads after bashcompinit. It completes file names if no word matches."""
 
 
 def completion_script(commands: Mapping[str, Callable[..., object]]) -> str:
-    """The script for a shell: options of every command, names of recipes, studies and data sets."""
+    """Build the completion script for the given commands."""
     cases = {f'" {command} "*': words_of(command, function) for command, function in commands.items()}
     for command in PLUGIN_COMMANDS:
         cases.get(f'" {command} "*', []).append("--plugin")
@@ -34,7 +34,7 @@ def completion_script(commands: Mapping[str, Callable[..., object]]) -> str:
 
 
 def words_of(command: str, function: Callable[..., object]) -> list[str]:
-    """The words that may follow a command: names first, then options."""
+    """List the words that may follow a command: recipe or study names, then options."""
     if command in ("train", "study run"):
         from semraft.cli.study_commands import RunOptions
         from semraft.cli.train_help import options_of

@@ -156,7 +156,7 @@ def view(folder: Positional[Path], /, port: int = 8000) -> None:
     from semraft.report.viewer import make_server
 
     with make_server(folder, port) as server:
-        print(f"view: http://127.0.0.1:{server.server_address[1]}/ (Ctrl-C ends)", flush=True)
+        print(f"view: http://127.0.0.1:{server.server_address[1]}/ (press Ctrl-C to stop)", flush=True)
         server.serve_forever()
 
 

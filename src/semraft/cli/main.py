@@ -1,7 +1,7 @@
-"""The command line: argv -> one function. Commands import what they need when they run.
+"""The entry point, which dispatches the arguments to a command. Commands import their modules lazily.
 
-Exit codes: 0 done, 1 the work failed, 2 the call was wrong, 75 the time is up and the run is to be resumed.
-An error that a user can cause is one line on standard error; SEMRAFT_TRACEBACK=1 shows where it came from.
+The exit code is 0 for success, 1 if the work failed, 2 for invalid arguments, and 75 if a run reached its
+time limit. A user's error is one line on standard error, and SEMRAFT_TRACEBACK=1 prints the traceback.
 """
 
 import os
@@ -28,7 +28,7 @@ from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
 
 OUT_OF_TIME = 75
-"""The exit code of a training that --max-minutes stopped: EX_TEMPFAIL of sysexits.h, try again."""
+"""The exit code of a run that --max-minutes stopped. It is EX_TEMPFAIL in sysexits.h."""
 
 
 def report(
@@ -84,7 +84,7 @@ def losses(json: Json = False) -> None:
 
 
 def datasets(json: Json = False) -> None:
-    """List the data sets."""
+    """List the datasets."""
     from semraft.data import DATASETS
 
     print_table({name: (index.__doc__ or "").split("\n")[0] for name, index in DATASETS.items()}, json)
@@ -131,25 +131,25 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
     "architectures": architectures,
     "completion": completion,
 }
-"""Command -> function. One that returns a number means it as the exit code."""
+"""The function of each command. If it returns a number, that is the exit code."""
 GROUPS = ("data", "study")
-"""First words of commands that have two."""
+"""The first words of the two-word commands."""
 
 
 def main() -> None:
-    """Runs the command that the arguments name."""
+    """Run the command in `sys.argv` and exit with its exit code."""
     if not sys.stderr.isatty():
-        os.environ.setdefault("TQDM_MININTERVAL", "10")  # A log file needs no ten lines a second.
-    if sys.argv[1:2] not in (["train"], ["study"]):  # Their small steps are faster with threads that spin.
-        # Waiting threads sleep: beside other work spinning ones make minutes of seconds.
+        os.environ.setdefault("TQDM_MININTERVAL", "10")  # Keep progress bars from flooding a log file.
+    if sys.argv[1:2] not in (["train"], ["study"]):  # Small training steps are faster with spinning threads.
+        # Let idle threads sleep. On a busy machine, spinning threads slow a prediction down many times.
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
-    if sys.argv[1:2] != ["train"]:  # A training has its own way out, and before that nothing to take back.
+    if sys.argv[1:2] != ["train"]:  # Training installs a handler that saves a checkpoint.
         signal.signal(signal.SIGTERM, stop)
     warnings.formatwarning = _format_warning
     try:
         code = run(sys.argv[1:])
         sys.stdout.flush()
-    except BrokenPipeError:  # A reader such as `head` has had enough; Python flushes once more at its end.
+    except BrokenPipeError:  # A reader such as `head` closed the pipe, and Python flushes again at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = 1
     sys.exit(code)
@@ -163,7 +163,7 @@ def _format_warning(
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Runs a command and returns its exit code."""
+    """Run a command and return its exit code."""
     group = arguments[0] if arguments and arguments[0] in GROUPS else ""
     words = 2 if group else 1
     command = " ".join(arguments[:words])
@@ -176,7 +176,7 @@ def run(arguments: Sequence[str]) -> int:
         print(f"semraft {semraft.__version__}")
         return 0
     if command not in COMMANDS:
-        print(f"semraft: no command is called {command!r}\n\n{_help()}", file=sys.stderr)
+        print(f"semraft: unknown command {command!r}\n\n{_help()}", file=sys.stderr)
         return 2
     try:
         plugins, options = split_plugins(arguments[words:])
@@ -203,8 +203,8 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _exit_code(error: Exception) -> int | None:
-    """1 for work that failed, 2 for a wrong call, OUT_OF_TIME, None for a fault of ours."""
-    names = {kind.__name__ for kind in type(error).__mro__}  # By name: their modules import torch.
+    """Return the exit code for an exception, or None if it indicates a bug in semraft."""
+    names = {kind.__name__ for kind in type(error).__mro__}  # Importing these classes would import torch.
     if "OutOfTime" in names:
         return OUT_OF_TIME
     if names & {"DamagedFile", "TrainingStopped", "StudyStopped", "OutOfMemoryError"}:
@@ -215,7 +215,7 @@ def _exit_code(error: Exception) -> int | None:
 
 
 def _help(prefix: str = "") -> str:
-    """The list of commands, each with the first line of its docstring."""
+    """Format the list of commands, each with the first line of its docstring."""
     rows = [
         f"  {name:16} {(function.__doc__ or '').splitlines()[0]}\n"
         for name, function in COMMANDS.items()
@@ -223,7 +223,7 @@ def _help(prefix: str = "") -> str:
     ]
     return (
         "usage: semraft COMMAND ...\n\nRAFT optical flow with semantic supervision on driving data.\n\n"
-        f"{''.join(rows)}\n`semraft COMMAND --help` explains one."
+        f"{''.join(rows)}\n`semraft COMMAND --help` lists the options of a command."
     )
 
 

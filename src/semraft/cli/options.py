@@ -1,4 +1,4 @@
-"""Shared parts of commands: options that several have, checks of output files, and tables."""
+"""Options, output checks and table printing that several commands share."""
 
 import functools
 import os
@@ -26,13 +26,14 @@ Result = TypeVar("Result")
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
 DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.")]
 LabelTable = Annotated[
-    IdTable | None, arg(help="The table of the ids in label files, if not the data set's own.")
+    IdTable | None, arg(help="The table of the ids in the label files. Default: the dataset's usual table.")
 ]
 Weights = Annotated[
     str, arg(help="A name from `semraft weights`, a weights file, or a run folder (its last checkpoint).")
 ]
 NumUpdates = Annotated[
-    int | None, arg(help="Refinements; those the weights were validated with, or 24, without it.")
+    int | None,
+    arg(help="Number of flow update iterations. Default: the value stored with the weights, or 24."),
 ]
 Finish = Annotated[
     Literal["as-validated", "none", "fused", "rigid"],
@@ -42,7 +43,7 @@ Finish = Annotated[
         "network's flow. Default: the value stored with the weights, which is rigid for the included weights."
     ),
 ]
-Device = Annotated[str, arg(help="auto, cpu, cuda or cuda:N.")]
+Device = Annotated[str, arg(help="The device to run on: auto, cpu, cuda or cuda:N.")]
 Kernels = Annotated[
     KernelChoice,
     arg(help="The correlation lookup. auto: the device's kernels if they work. plain: PyTorch operations."),
@@ -50,8 +51,8 @@ Kernels = Annotated[
 PrecisionName = Annotated[
     Literal["as-validated", "auto", "float32", "bfloat16", "float16"],
     arg(
-        help="Arithmetic of the network; as-validated: that of the weights' validation, if this device "
-        "computes in that at speed, else float32."
+        help="The precision of the network. Default: the value stored with the weights if this device "
+        "supports it, otherwise float32."
     ),
 ]
 
@@ -72,18 +73,20 @@ def selects_kernels(command: Callable[Arguments, Result]) -> Callable[Arguments,
 
 
 def require_writable(path: Path, *read: str) -> None:
-    """Refuses an output file that can't be written, before the work for it begins: a ValueError.
+    """Check an output file before any work is done for it.
 
-    Also one that is among the files that are `read`; other names in it are passed over.
+    Raises:
+        ValueError: The file cannot be written, or is one of the inputs in `read`. Entries of `read` that are
+            not files or runs are ignored.
     """
     if path.is_dir():
-        raise ValueError(f"{path} is a folder, the output is a file: give its name too")
+        raise ValueError(f"{path} is a folder, but the output is a file: add a file name")
     require_writable_folder(path.parent)
     if path.exists() and not os.access(path, os.W_OK):
-        raise ValueError(f"{path} can't be overwritten: it is read-only")
+        raise ValueError(f"{path} cannot be overwritten: it is read-only")
     inputs = [resolve_checkpoint(Path(name)) if is_run(Path(name)) else Path(name) for name in read if name]
     if path.exists() and any(file.exists() and path.samefile(file) for file in inputs):
-        raise ValueError(f"{path} is read by this command too: give the output another name")
+        raise ValueError(f"{path} is also an input of this command: choose another output name")
 
 
 def require_output_folder(folder: Path) -> None:
@@ -92,18 +95,19 @@ def require_output_folder(folder: Path) -> None:
 
 
 def require_writable_folder(folder: Path) -> None:
-    """Refuses a folder in which no file can be made, or that is none: a ValueError."""
+    """Raise a ValueError unless `folder` is an existing folder in which files can be created."""
     if not folder.is_dir():
-        raise ValueError(f"{folder} {'is no folder' if folder.exists() else 'is not there: make it first'}")
+        problem = "is not a folder" if folder.exists() else "does not exist: create it first"
+        raise ValueError(f"{folder} {problem}")
     try:
         with TemporaryFile(dir=folder):
             pass
     except OSError as error:
-        raise ValueError(f"{folder}: nothing can be written there: {error.strerror}") from error
+        raise ValueError(f"cannot write to {folder}: {error.strerror}") from error
 
 
 def print_table(rows: dict[str, Any], as_json: bool) -> None:
-    """Prints a name and a line about it, or everything as JSON."""
+    """Print each name with its description, or all rows as JSON."""
     if as_json:
         print(dumps(rows, indent=2))
         return
@@ -113,10 +117,10 @@ def print_table(rows: dict[str, Any], as_json: bool) -> None:
 
 
 def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunConfig:
-    """A configuration with these options of a command in the place of its own values."""
+    """Parse command-line options and return `default` with their values applied."""
     options, retired = split_retired_options(options)
     named = ""
-    for word in options:  # Of a wrong term tyro would only say that nothing fits.
+    for word in options:  # Parse the terms first, because tyro would hide the reason for an invalid one.
         if word.startswith("--"):
             named = word
         elif named == "--loss.terms":

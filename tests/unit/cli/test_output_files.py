@@ -24,7 +24,7 @@ def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("name", "says"),
-    [("gone/a.json", "gone is not there"), ("file/a.json", "file is no folder"), ("", "is a folder")],
+    [("gone/a.json", "gone does not exist"), ("file/a.json", "file is not a folder"), ("", "is a folder")],
 )
 def test_a_file_that_can_not_be_written_is_refused(tmp_path: Path, name: str, says: str) -> None:
     (tmp_path / "file").write_text("")
@@ -48,7 +48,7 @@ def test_commands_refuse_their_output_first(
     """Red when: hours of work end with "No such file or directory"; to score the world takes minutes."""
     out = str(tmp_path / "gone" / "out")
     assert run([out if word == "OUT" else word for word in command]) == 2
-    assert f"{tmp_path}/gone is not there: make it first" in capsys.readouterr().err
+    assert f"{tmp_path}/gone does not exist" in capsys.readouterr().err
 
 
 @pytest.fixture

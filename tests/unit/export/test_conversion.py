@@ -125,7 +125,7 @@ def test_weights_that_diverged_are_refused_and_no_source_is_written_over(
     state = build_model(ModelConfig(arch="tiny"), 1).state_dict()
     torch.save({name: 1e18 * value for name, value in state.items()}, weights)
     before = weights.read_bytes()
-    for out, message in (("mine.pth", "is read by this command too"), ("new.pth", "weights have diverged")):
+    for out, message in (("mine.pth", "is also an input"), ("new.pth", "weights have diverged")):
         assert run(["convert", str(weights), str(tmp_path / out)]) == 2
         assert message in capsys.readouterr().err
     assert weights.read_bytes() == before
