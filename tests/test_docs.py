@@ -24,6 +24,7 @@ from semraft.data import DATASETS
 from semraft.models.weights import build_model
 from semraft.studies import Study
 from tests.unit.analysis.page import Page
+from tests.unit.inference.labeling.tiny_models import save_tiny_models
 
 ROOT = Path(__file__).parents[1]
 DOCS = ROOT / "docs"
@@ -203,6 +204,7 @@ def test_commands_on_two_frames(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         cv2.imwrite(name, frame)
         clip.write(frame)
     clip.release()
+    models = save_tiny_models(tmp_path / "models")
     commands = [
         command
         for page in ("look-at-flow.md", "take-a-network-elsewhere.md")
@@ -211,6 +213,8 @@ def test_commands_on_two_frames(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     ]
     for command in commands:
         fewer = ["--num-updates", "1"] if command[0] == "predict" else []
+        if command[0] == "label" or "detect" in command:
+            fewer += ["--model", str(models / "detector"), "--mask-model", str(models / "sam")]
         assert main.run([{"100": "0", "400": "2"}.get(word, word) for word in command] + fewer) == 0, command
     written = ("flow/frame1.flo", "flow/frame1_sheet.png", "out.mp4", "mine.safetensors")
     assert all((tmp_path / name).stat().st_size > 1000 for name in written)
