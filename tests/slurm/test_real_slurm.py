@@ -98,12 +98,17 @@ def test_a_run_survives_every_termination(slurm, tmp_path):
 @pytest.mark.parametrize("launched_by_srun", [False, True], ids=["local", "srun"])
 def test_a_study_is_saved_requeued_and_finished(slurm, tmp_path, launched_by_srun):
     """Fails if the study sends SIGTERM to srun, or if the job is requeued before its runs have saved."""
-    study = f"{mine(tmp_path, steps=8, seeds=1)} --out study --checkpoint-every 1000"
-    if launched_by_srun:
-        (launcher,) = re.findall(r'--launcher "srun .*"', DOCUMENT.read_text())
-        study += " " + launcher.replace("--nodes=2", "--nodes=1").replace("-per-node=3", "-per-node=1")
-    write_scripts(tmp_path, TINY, f"{study} --jobs 2")
-    allocation = ("--gpus-per-node=4",) if launched_by_srun else ()
+    study = f"{mine(tmp_path, steps=8, seeds=1)} --out study --checkpoint-every 1000 --jobs 2"
+    write_scripts(tmp_path, TINY, study)
+    allocation = ()
+    if launched_by_srun:  # Two steps with one GPU each share the node.
+        line, launcher = re.search(r'(#SBATCH .*)\n.* (--launcher "srun .*")', DOCUMENT.read_text()).groups()
+        for typed, tiny in (("--nodes=2", "--nodes=1"), ("per-node=3", "per-node=1"), ("task=24", "task=2")):
+            launcher = launcher.replace(typed, tiny)
+        write_scripts(tmp_path, TINY, f"{study} {launcher}")
+        script = tmp_path / "study.sh"
+        script.write_text(re.sub("#SBATCH .*", line, script.read_text(), count=1))
+        allocation = ("--nodes=1",)
     runs = [tmp_path / "study" / "runs" / f"{name}-seed0" for name in ("base", "v1")]
     job = slurm.submit(*allocation, "--export=ALL,PAUSE_AT=2 5", "study.sh", cwd=tmp_path)
 

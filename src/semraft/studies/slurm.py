@@ -24,7 +24,8 @@ def terminate_job_steps(session: int) -> bool:
     job = [os.environ["SLURM_JOB_ID"]] if "SLURM_JOB_ID" in os.environ else []
     try:
         listing = _run("scontrol", "--oneliner", "show", "step", *job)
-        found = re.findall(r"^StepId=(\S+) .*\bSrunHost:Pid=(\S+):(\d+)", listing, re.MULTILINE)
+        # A step that still waits for resources has no number. It has no tasks, so its srun can be terminated.
+        found = re.findall(r"^StepId=(\S+\.\d+) .*\bSrunHost:Pid=(\S+):(\d+)", listing, re.MULTILINE)
         steps = [step for step, host, pid in found if _is_in_session(host, int(pid), session)]
         if steps:
             _run("scancel", "--signal=TERM", *steps)
@@ -38,8 +39,7 @@ def _run(*command: str) -> str:
 
 
 def _is_in_session(host: str, pid: int, session: int) -> bool:
-    # The batch step has no srun. SLURM lists it with process id 0, which means this process to `getsid`.
-    if pid == 0 or host.partition(".")[0] != socket.gethostname().partition(".")[0]:
+    if host.partition(".")[0] != socket.gethostname().partition(".")[0]:
         return False
     try:
         return os.getsid(pid) == session
