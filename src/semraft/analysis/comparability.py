@@ -54,7 +54,7 @@ def find_duplicate_seeds(groups: Mapping[str, Sequence[Run]]) -> Iterator[Duplic
 def find_unpaired_runs(
     groups: Mapping[str, Sequence[Run]], references: Mapping[str, str]
 ) -> Iterator[UnpairedRun]:
-    """Yield the runs that have other batches or initial weights than their reference, despite equal settings.
+    """Yield the runs that differ from their reference in batches or initial weights, despite equal settings.
 
     The reference is the run with the same seed of the variant that `references` names.
     """
