@@ -181,7 +181,7 @@ def run(arguments: Sequence[str]) -> int:
     try:
         plugins, options = split_plugins(arguments[words:])
         with command_plugins(command, plugins, options):
-            if command in ("train", "study run"):  # Their options depend on the recipe or study.
+            if command in ("train", "study run"):  # These options depend on the recipe or study.
                 return COMMANDS[command](options) or 0
             return (
                 tyro.cli(

@@ -140,7 +140,7 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
     if config.model.weights not in ("", default.model.weights) and not (
         names_arch and config.model.arch != "auto"
     ):
-        # The recipe's architecture applies to random weights. Given weights bring their own.
+        # The recipe's architecture applies to random weights. Given weights determine the architecture.
         config = replace(config, model=replace(config.model, arch="auto"))
         if config.model.weights in shipped_names() or Path(config.model.weights).exists():
             from semraft.models.weights import resolve_arch

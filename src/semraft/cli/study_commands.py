@@ -60,7 +60,7 @@ def run(arguments: Sequence[str]) -> int:
     from semraft.studies.study_plugins import resolve_plugins
 
     found = STUDIES.get(options.study) or load_study(Path(options.study))
-    with use_plugins(found.plugins):  # An option may name one of their architectures.
+    with use_plugins(found.plugins):  # An option may name an architecture that a plugin defines.
         study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
     folder = Path(options.out or f"studies/{study.name}")
     failed = _run(resolve_plugins(study, folder), folder, options)
