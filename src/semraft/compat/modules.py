@@ -41,7 +41,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.cli.__main__": "semraft.__main__",
     "semraft.data.formats": "semraft.data.files.formats",
 }
-"""Old module path -> current path. An entry for a package also covers its submodules."""
+"""Maps each old module path to its current path. An entry for a package also covers its submodules."""
 
 
 def current_path(path: str) -> str | None:

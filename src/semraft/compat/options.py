@@ -1,4 +1,4 @@
-"""Training options of the first release that are written as `--altered` today. They are not in `--help`."""
+"""Training options of the first release that `--altered` replaces. They are not listed in `--help`."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -8,7 +8,7 @@ from semraft.config.earlier_versions import OF_V1, RETIRED
 from semraft.experiments.faults.fault_config import FAULTS, FaultConfig, fault_of
 
 _ALTERATIONS = {"--" + ".".join(path).replace("_", "-"): meanings for path, meanings in RETIRED.items()}
-"""Option -> value -> the alteration that has the same effect."""
+"""The equivalent alteration for each option and value."""
 _DEFAULTS = {
     "--data.draws": "by-seed",
     "--data.augment.invalid-targets": "left-out",
@@ -22,7 +22,7 @@ def split_retired_options(options: Sequence[str]) -> tuple[list[str], dict[str, 
     """Separate the retired options from a command line.
 
     Returns:
-        The words for the parser, and retired option -> value for `apply_retired_options`.
+        The words for the parser, and the value of each retired option for `apply_retired_options`.
     """
     words, retired, remaining = [], {}, iter(options)
     for word in remaining:
