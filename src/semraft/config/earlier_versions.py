@@ -16,9 +16,9 @@ RETIRED = {
     ("data", "augment", "labels"): {"grey-blended": "grey-labels"},
     ("loss", "normalize"): {"valid-broadcast": "broadcast-flow-mask"},
 }
-"""Path of a retired field -> value -> the equivalent alteration. Any other value was the default."""
+"""The equivalent alteration for each retired field and value. Any other value was the default."""
 OF_V1 = {"mean": {"all": "v1-mean-all"}, "masked_by": {"broadcast": "v1-broadcast-mask"}}
-"""Retired option of the term `semantic-v1` -> value -> the equivalent alteration."""
+"""The equivalent alteration for each retired option of the term `semantic-v1` and its value."""
 OWN_OPTIONS: dict[str, str | int | float] = {
     "order": 2,
     "penalty": "l1",

@@ -1,6 +1,6 @@
-"""The default models that label images. They stand here so that `--help` can show them without torch."""
+"""The default models that label images. They are defined here so that `--help` need not import torch."""
 
 DETECTOR = "facebook/detr-resnet-50"
-"""Finds the boxes of people and vehicles."""
+"""The detector that finds the bounding boxes of people and vehicles."""
 MASK_MODEL = "facebook/sam-vit-base"
-"""Turns the boxes into masks."""
+"""The model that turns the bounding boxes into masks."""

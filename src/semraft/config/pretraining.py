@@ -83,7 +83,7 @@ CHAINS: dict[str, dict[str, RunConfig]] = {
         ),
     },
 }
-"""Chain name -> its stages, in order."""
+"""The stages of each chain, in order."""
 
 
 def about(config: RunConfig) -> str:

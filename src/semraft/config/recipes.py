@@ -105,7 +105,7 @@ def along_the_flow(signed_distance: float, census: float, options: str) -> tuple
 
 
 def _idea_recipes() -> dict[str, Recipe]:
-    """Build one recipe per idea proposed in the original study, on the world. The weights are not tuned."""
+    """Build one recipe per idea of the original study, on synthetic scenes. The weights are not tuned."""
     decoder = "segmentation:0.5"
     consistency = f"temporal-consistency:share=0.1,{_RAMPED}"
     warp, there = f"label-warp:share=0.4,where=things,{_RAMPED}", "mask=forward-backward"
