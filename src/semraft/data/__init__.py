@@ -8,7 +8,7 @@ from typing import Any
 
 from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
-from semraft.data import torch_data as torch_data  # Importing it teaches DataLoader to batch samples.
+from semraft.data import torch_data as torch_data  # This import lets DataLoader collate samples.
 from semraft.data.datasets import (
     flying_chairs,
     flying_things,

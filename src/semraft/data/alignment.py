@@ -25,9 +25,9 @@ from semraft.data.alignment_errors import measure as measure
 Verdict = Literal["aligned", "not aligned", "undecided"]
 
 MIN_MOVING_FRAC = 0.01
-"""Readings can't be compared if a smaller fraction of the valid pixels moves."""
+"""Minimum fraction of the valid pixels that must move for interpretations of the flow to be compared."""
 MIN_IN_FRAME_FRAC = 0.5
-"""The flow does not belong to the frames if a smaller fraction of it ends inside frame 2."""
+"""Minimum fraction of the flow that must end inside frame 2. Otherwise it does not belong to the frames."""
 MAX_ERROR_RATIO = 0.9
 """Flow that fits has at most this fraction of the error of zero flow."""
 CLEARLY_BETTER_RATIO = 0.95
@@ -46,11 +46,12 @@ ESTIMATE_CONFIRMS_RATIO = 0.9
 ESTIMATE_EXPLAINS_RATIO = 0.85
 """Estimated motion is reported instead of the best misreading below this fraction of its error."""
 MAX_LABEL_RATIO = 1.1
-"""Labels belong to other frames if they differ this many times as often along the flow as with zero flow."""
+"""Labels belong to other frames if their mismatch along the flow is this multiple of the zero-flow
+mismatch."""
 LABELS_BETTER_RATIO = 0.7
-"""Other labels are better if they differ at less than this fraction as many pixels as the labels as read."""
+"""Another reading of the labels is better if it has less than this fraction of the mismatched pixels."""
 MIN_OCCLUDED_FRAC = 0.005
-"""The occlusion mask is not checked if a smaller fraction of the pixels inside the frame is occluded."""
+"""Minimum fraction of occluded pixels inside the frame for the occlusion mask to be checked."""
 MIN_OCCLUDED_RATIO = 0.5
 """The occlusion mask is wrong if occluded pixels have less than this fraction of the error elsewhere."""
 MIN_ZEROS_FRAC = 0.05
@@ -157,7 +158,7 @@ def misfit(sums: Sums) -> str:
 
 
 def _reading_is_better(other: Errors, own: Errors) -> bool:
-    """Return whether another reading explains the frames clearly better than the flow as read."""
+    """Return whether another interpretation of the flow explains the frames clearly better."""
     if other[TEXTURE] < TEXTURE_DECIDES_RATIO * own[TEXTURE]:
         return True
     return bool((other < own * (CLEARLY_BETTER_RATIO, TEXTURE_CONFIRMS_RATIO)).all())
@@ -175,7 +176,7 @@ def _compare(other: Errors, own: Errors) -> str:
 
 
 def _static_verdict(sums: Sums, moving_frac: float) -> tuple[Verdict, str]:
-    """Check flow that is almost zero: the frames must not move either."""
+    """Check that the frames show no motion if the flow is almost zero."""
     still = f"{moving_frac:.2%} of the valid pixels move"
     kinds = ("zero", "of_size", "estimated")
     zero, of_size, estimated = (sums[f"still_{kind}"] / sums["visible"] for kind in kinds)
@@ -217,8 +218,8 @@ def _verdict(
             f"{zeros_frac:.0%} of the valid pixels have a flow of exactly 0, but the frames move there: "
             "unknown flow is marked as valid"
         )
-    # Zero flow alone would be too easy to beat, because interpolation smooths noise along any flow. Flipped
-    # flow is smoothed just as much.
+    # Zero flow by itself would be too easy to beat, because interpolation smooths noise along any flow.
+    # Flipped flow is smoothed just as much.
     baseline = np.minimum(readings[ZERO_FLOW], readings[FLIPPED])
     for kind, channel in (("error", COLOR), ("texture error", TEXTURE)):
         if own[channel] < MAX_ERROR_RATIO * baseline[channel]:

@@ -125,7 +125,7 @@ def _features(image: Image) -> _Features:
 
 
 def _misreadings(flow: Flow, png_flow: bool) -> Iterator[tuple[str, Flow]]:
-    """Yield the name of each usual misreading, and the flow that would be correct if it had occurred."""
+    """Yield the name of each common way to misread flow, together with the flow that corrects for it."""
     yield "u and v swapped", flow[..., ::-1]
     yield FLIPPED, -flow
     yield "sign of u flipped", flow * np.array([-1, 1], np.float32)

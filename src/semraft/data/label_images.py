@@ -45,7 +45,7 @@ MAX_CHANNEL_ID = 63
 _GENERIC_LEVELS = {0, 64, 128, 192, 255}
 """Channel values of generic palettes such as Pascal VOC's. Colors made of these values match by chance."""
 ColorCounts = dict[Color, Int64[np.ndarray, " 3"]]
-"""Color -> its number of pixels in the whole image, in the upper third and in the lower third."""
+"""The pixel counts of each color in the whole image, in the upper third and in the lower third."""
 
 
 class ClassGuess(NamedTuple):
@@ -237,7 +237,7 @@ def _classes_of_colors(colors: ColorCounts, series: str, table: IdTable | None) 
 def _classes_of_palette(
     counts: IdCounts, palette: dict[int, Color], table: IdTable | None
 ) -> ClassGuess | None:
-    """Identify the classes from the colors of a palette, or return None if these are no evidence."""
+    """Identify the classes from the colors of a palette, or return None if they are inconclusive."""
     colors: ColorCounts = defaultdict(lambda: np.zeros(3, np.int64))
     for index, color in palette.items():
         colors[color] += np.stack(counts)[:, index]

@@ -39,7 +39,8 @@ _LANDMARK_HEIGHTS = {
     "building": (-0.3, 1.0),
     "vegetation": (-0.5, 1.0),
 }
-"""Class -> range of its height, which is 1 if it lies in the upper third only and -1 in the lower third."""
+"""The expected range of each class's vertical position, from 1 (upper third only) to -1 (lower third
+only)."""
 _MAX_COVERAGE = {
     "road": ("upper", 0.02),
     "sidewalk": ("upper", 0.02),
@@ -55,7 +56,7 @@ _MAX_COVERAGE = {
     "large_vehicle": ("whole", 0.2),
     "ignored": ("upper", 0.2),
 }
-"""Common class -> a part of the image, and the largest fraction of it that the class covers in a street."""
+"""For each common class, a part of the image and the largest fraction of it that the class may cover."""
 
 
 class IdCounts(NamedTuple):
@@ -102,7 +103,7 @@ def misplaced_classes(counts: IdCounts, classes: Sequence[SourceClass]) -> list[
 
 
 def landmarks(counts: IdCounts, table: IdTable) -> list[str]:
-    """Return those of road, car, sky, building and vegetation that lie where a street scene has them."""
+    """Return which of road, car, sky, building and vegetation are at their usual place in a street scene."""
     # Only the main id of a class is evidence: a rare one, such as a rail track, would match by chance.
     main_ids = {name: list[int]() for name in ("road", *_LANDMARK_HEIGHTS)}
     for entry in LABEL_TABLES[table]:

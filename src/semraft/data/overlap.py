@@ -1,4 +1,4 @@
-"""Detection of validation pairs that show what a network is trained on."""
+"""Detection of validation pairs that overlap with the training data."""
 
 import functools
 import hashlib

@@ -145,7 +145,7 @@ LABEL_TABLES: dict[LabelTable, tuple[SourceClass, ...]] = {
     "bdd100k-panoptic": public_classes.BDD100K_PANOPTIC_CLASSES,
     "common-ids": COMMON_CLASSES,
 }
-"""Name of a label table -> its classes."""
+"""The classes of each label table, by the table's name."""
 TABLE_NAMES: dict[LabelTable, str] = {
     "label-ids": "Cityscapes labelIds",
     "train-ids": "Cityscapes labelTrainIds",
@@ -159,7 +159,7 @@ TABLE_NAMES: dict[LabelTable, str] = {
     "bdd100k-panoptic": "BDD100K panoptic ids",
     "common-ids": "common classes",
 }
-"""Name of a label table -> its name in messages."""
+"""The display name of each label table in messages."""
 
 _UNKNOWN = 254  # No table uses this id.
 

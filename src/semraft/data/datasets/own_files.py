@@ -50,7 +50,7 @@ from semraft.storage.quoting import shell_command
 
 CLASSES_FILE = "classes.csv"
 UNKNOWN = {"labels1": IGNORE_LABEL, "labels2": IGNORE_LABEL, "instances1": 0, "instances2": 0}
-"""Field -> the value that fills it in a pair that has no such file, although other pairs do."""
+"""The fill value of each field, for a pair that lacks a file that other pairs have."""
 
 
 def index(root: Path, split: str, label_table: LabelTable | None = None) -> FlowDataset:
@@ -137,7 +137,7 @@ def _read(
     without_flow = replace(pair, files={role: path for role, path in files.items() if role != "flow"})
     arrays, part = read_frames(without_flow, choose, fields=readers, bits=storage.bits)
     if "flow" in files:
-        # A row that names its flow file as a mask too gives the mask in that file another role.
+        # If a row also lists its flow file as a mask, the mask in that file has that role instead.
         is_validity = files["flow"] not in (files.get("invalid"), files.get("occluded1"))
         use_mask = is_validity or validity_key(files["flow"]) != "mask"
         arrays["flow"], arrays["valid"] = storage.units.read(files["flow"], part, use_mask)

@@ -17,11 +17,11 @@ FILES = {
     "occlusion": "occluded1",
     "invalid": "invalid",
 }
-"""Column that holds a path -> the role of the file."""
+"""The role of the file in each column that holds a path."""
 COLUMNS = (*FILES, "encoding", "scale_u", "scale_v", "sparse", "instance_channels", "bits", "scene", "split")
 SPLITS = {"train": "train", "training": "train", "val": "val", "validation": "val", "valid": "val"}
 SPLITS |= {"test": "test", "testing": "test"}
-"""Spelling of a split, in a cell or as a folder name -> the split."""
+"""Maps the spellings of a split, in a cell or as a folder name, to the split."""
 _ENCODINGS = {keyword(name): name for name in FLOW_ENCODINGS}
 
 
@@ -50,7 +50,7 @@ class PairRow(NamedTuple):
     """A checked row of the table."""
 
     paths: dict[str, str]
-    """Role -> path of the file, relative to the table."""
+    """The path of the file of each role, relative to the table."""
     storage: Storage
     scene: str
     split: str

@@ -37,7 +37,7 @@ _HINTS: dict[Hint, str] = {
     "labels": r"label\w*|segs?|segm|semseg|segmentations?|semantics?|class(es|gt)?|cls|annotations?",
     "frames": r"frames?|images?|imgs?|rgb|colou?r|cam|camera",
 }
-"""What a name suggests -> the words that suggest it. Earlier entries take precedence."""
+"""The words in a name that suggest each kind of file. Earlier entries take precedence."""
 
 
 class Kind(NamedTuple):

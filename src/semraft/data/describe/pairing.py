@@ -36,7 +36,7 @@ MAX_ERROR_RATIO = 0.9
 ALIKE_RATIO = 1.05
 """Two interpretations fit equally well if their errors differ by less than this factor."""
 MAX_RESCALED_RATIO = 0.7
-"""Another encoding than the format's usual one is chosen only if it reduces the error to this fraction."""
+"""An encoding other than the format's usual one is chosen only if it reduces the error to this fraction."""
 NEXT = "each frame with the next one"
 
 
@@ -46,7 +46,7 @@ class Family:
 
     kind: Kind
     files: dict[Path, list[Path]] = field(default_factory=dict)
-    """File -> the frames that it may belong to."""
+    """The frames that each file may belong to."""
     words: frozenset[str] = frozenset()
     """The words that the paths of the files have and the paths of their frames lack."""
 

@@ -28,7 +28,7 @@ _MASK_WORDS: dict[Role, str] = {
     "valid": r"(flow)?valid(ity)?(flow)?(masks?|maps?)?",
     "invalid": r"(flow)?invalid(masks?|maps?)?",
 }
-"""Role of a mask -> the words that name it."""
+"""The words in a file name that indicate each role of a mask."""
 _OTHER_MEANINGS = {"no", "non", "not", "depth", "disp", "disparity", "bw", "bwd", "backward", "backwards"}
 """Words that negate the name of a mask, or attach it to something other than the forward flow."""
 _MASK_OPTIONS = "--valid, --invalid, --occlusion, --labels or --instances"
@@ -80,7 +80,7 @@ def assign_roles(
 
 
 def _eligible(families: Sequence[Family], role: Role, stated: Stated) -> list[Family]:
-    """Return the families that are known to have a role, or else those whose role is open."""
+    """Return the groups of files that are known to have a role, or else the undecided groups."""
     known = [family for family in families if role in family.kind.stated]
     return known if known or stated.has(role) else [family for family in families if not family.kind.stated]
 

@@ -21,7 +21,7 @@ class Stated:
     """The options of `semraft data describe`."""
 
     patterns: Mapping[Role, Sequence[str]] = field(default_factory=dict)
-    """Role -> folders, glob patterns or series names such as `flow/#.flo` that select its files."""
+    """The folders, glob patterns or series names (such as `flow/#.flo`) that select each role's files."""
     label_table: IdTable | None = None
     label_channel: str = ""
     instance_channels: Channels = ()

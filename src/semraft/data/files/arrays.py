@@ -18,7 +18,7 @@ MASK_KEYS = {
     "invalid": ("invalid", "invalid_mask", "mask"),
     "occlusion": ("occlusion", "occlusions", "occluded", "occ", "occ_mask", "occlusion_mask", "mask"),
 }
-"""Role of a mask -> its names in a `.npz` file that holds several arrays."""
+"""The names of each kind of mask in a `.npz` file that holds several arrays."""
 
 
 def read_flow_array(path: Path) -> Float[np.ndarray, "H W 2"]:

@@ -16,7 +16,7 @@ PNG_ENCODINGS: dict[FlowEncoding | None, Encoding] = {
     "virtual-kitti": "virtual-kitti",
     "dsec": "kitti",
 }
-"""Encoding of a 16-bit PNG file -> the encoding that `read_flow` decodes it with."""
+"""Maps the encoding of a 16-bit PNG file to the encoding that `read_flow` decodes it with."""
 RELATIVE_ENCODINGS = tuple(name for name in FLOW_ENCODINGS if name not in PNG_ENCODINGS)
 """Encodings whose unit depends on the image size."""
 
@@ -29,7 +29,7 @@ class FlowUnits(NamedTuple):
     """Factors for u and v, applied after the encoding."""
 
     def mismatch(self, path: str) -> str:
-        """Return a message if the encoding cannot be that of this file, and otherwise an empty string."""
+        """Return a message if the encoding does not apply to this file's format, or else an empty string."""
         is_png = path.lower().endswith(".png")
         if is_png and self.encoding not in PNG_ENCODINGS:
             return f"the flow {path} is a PNG file: its encoding must be kitti, virtual-kitti or dsec"

@@ -1,4 +1,4 @@
-"""Paths in a table as people write them on Windows and macOS, resolved to the files that exist."""
+"""Resolution of the paths in a table, which may follow Windows or macOS conventions, to existing files."""
 
 import functools
 import os

@@ -32,7 +32,7 @@ _KINDS: dict[str, tuple[str | int, ...]] = {
     **dict.fromkeys(("flow", "backward_flow"), ("float32", 2)),
     **dict.fromkeys(("valid", "valid_noc", "backward_valid", "occluded1", "occluded2", "moving1"), ("bool",)),
 }
-"""Name of a packed array -> its dtype and its number of channels."""
+"""The dtype and the number of channels of each packed array, by name."""
 
 
 class StoredArray(TypedDict):

@@ -19,7 +19,7 @@ DELIMITERS = ",;\t|"
 MAX_TITLE_LINES = 100
 """Number of lines at the top of a file that are searched for the header."""
 _NO_VALUE = {"na", "n/a", "#n/a", "nan", "null", "none", "<na>", "-"}
-"""What R, pandas, databases and people write into a cell that has no value."""
+"""Placeholders for a missing value, as R, pandas, databases and users write them."""
 _TRUE = ("yes", "y", "true", "1", "1.0", "1,0", "x", "ja", "wahr", "vrai", "verdadero")
 _FALSE = ("no", "n", "false", "0", "0.0", "0,0", "nein", "falsch", "faux", "falso")
 _SYNONYMS = {"colour": "color", "r": "red", "g": "green", "b": "blue"}

@@ -40,7 +40,7 @@ HASH = re.compile(
 MIN_TIME_STAMP = 10**6
 """Numbers from this value on are treated as time stamps, and smaller numbers as frame numbers."""
 MAX_STEP_RATIO = 1.5
-"""A step that is longer than this multiple of the regular step is a gap: it has room for a missing frame."""
+"""A step that is longer than this multiple of the regular step is a gap, in which a frame may be missing."""
 MAX_RATE_RATIO = 10
 """Steps that differ by more than this factor cannot both be frame intervals of one recording."""
 

@@ -42,8 +42,8 @@ LOST_AND_FOUND = "lost+found"
 _VIPER_IDS = (3, 4, 6, 9, 11, 10, 8, 2, 20, 23, 24, 27)
 _VIRTUAL_KITTI_IDS = (5, 0, 0, 4, 6, 9, 2, 1, 14, 14, 12, 11)
 _CITYSCAPES_IDS = (7, 8, 22, 11, 14, 17, 21, 23, 24, 32, 26, 27)
-"""Common class id -> the dataset's class id. Virtual KITTI has no sidewalk or person class, so sidewalks
-become Terrain and people become Undefined."""
+"""Maps each common class id to the dataset's class id. Virtual KITTI has no sidewalk or person class, so
+sidewalks become Terrain and people become Undefined."""
 _VARIED_VIPER_IDS = {CAR: (24, 24, 25), LARGE_VEHICLE: (27, 26, 29)}
 _VARIED_VIRTUAL_KITTI_IDS = {CAR: (12, 12, 13)}
 """Ids that alternate by instance: some cars become vans, and some trucks become buses or VIPER's trains."""
