@@ -112,7 +112,7 @@ MIN_TRUTH_FRAC = 0.001
 
 
 def with_truth(pulse: Series, *names: str) -> tuple[np.ndarray, ...]:
-    """Apply `Series.finite` to the lines with ground truth, or to all lines if it was not counted."""
+    """Apply `Series.finite` to the lines with ground truth, or to all lines if that was not recorded."""
     return pulse.where(~(pulse.get("trusted_frac") < MIN_TRUTH_FRAC)).finite(*names)
 
 

@@ -1,4 +1,4 @@
-"""Symptoms of a run that does not beat a flow of zero, which is the least that any network must achieve."""
+"""Symptoms of a run that does not beat zero flow, the baseline that every network must beat."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
