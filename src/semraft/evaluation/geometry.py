@@ -20,7 +20,7 @@ from semraft.sample import Estimate, FlowDataset, FlowSample
 
 
 class SampleObjects(NamedTuple):
-    """A way to get the objects of a sample's first frame."""
+    """A source that provides the object instances of a sample's first frame."""
 
     objects_of: Callable[[FlowSample], ObjectIds]
     description: str
@@ -77,7 +77,7 @@ def open_sample_objects(
 def score_with_finish(
     score: Callable[[Predict], Evaluation], predict: Predict, finish: Finish, objects: SampleObjects | None
 ) -> Evaluation:
-    """Score a predictor that applies `finish` by itself, and record the objects and the unrefined pairs."""
+    """Score a predictor that does its own post-processing, and record the objects and the unrefined pairs."""
     unrefined: list[str] = []
 
     def counted(sample: FlowSample) -> Estimate:
@@ -110,7 +110,7 @@ def score_other_method(
             sample.image1, sample.image2, complete, objects and objects.objects_of(sample)
         ):
             complete, moving = refined
-        # A pixel without flow in its file stays an error of the method.
+        # A pixel without flow in its file still counts as an error.
         return Estimate(flows=[np.where(known, complete, flow)], moving1=moving)
 
     return score_with_finish(score, finished, chosen, objects)
