@@ -61,7 +61,7 @@ _VARIANTS = {
         **_V1,
     },
 }
-"""Regime -> variant -> its loss terms. `pictures` uses no labels, so any gain over it is due to the
+"""The loss terms of each variant, by regime. `pictures` uses no labels, so any gain over it is due to the
 labels."""
 
 ANSWER = Study(

@@ -53,7 +53,7 @@ _V1 = {
     "v1-5-gamma-1": ("base-gamma-1", "5"),
     "v1-5-updates-8": ("base-updates-8", "5"),
 }
-"""Variant -> its base variant, the weight and options of V1, and any alterations that affect only V1."""
+"""For each variant: its base variant, the weight and options of V1, and alterations that affect only V1."""
 _CURES = {
     # V1 without its bias, at the same weight: relative to the ground truth's differences, or of second order.
     "gradient-matching-5": ("gradient-matching:5,mask=same-label", {}),
@@ -67,7 +67,7 @@ _CURES = {
     "v1-5-uncertainty": ("semantic-v1:5,modulation=uncertainty", {}),
     "v1-5-exact-learning-rate": ("semantic-v1:5,mask=exact,schedule=learning-rate", {}),
 }
-"""Variant -> its loss term and further fields of its `LossConfig`."""
+"""The loss term of each variant, and further fields of its `LossConfig`."""
 _TOLD_APART = ("base", "v1", "v1-5", "v1-exact", "gradient-matching-5", "v1-5-cap")
 
 

@@ -19,7 +19,7 @@ from semraft.losses.terms import TERMS
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowSample, Prediction
 
 NOTHING_PX = {"as-zero": 0.0, "as-65504": 65504.0}
-"""Alteration -> the value that stands in for unknown flow in a resize. 65504 is the largest float16."""
+"""The placeholder for unknown flow during a resize, by alteration. 65504 is the largest float16."""
 
 
 def resize_as_it_was(altered: frozenset[str], sample: FlowSample, crop: tuple[int, int]) -> FlowSample:

@@ -23,7 +23,7 @@ FAULTS: dict[Fault, str] = {
     "no-clipping": "gradients are not clipped",
     "optimizer-restart": "AdamW's moments are reset, as in a restart without the optimizer state",
 }
-"""Fault -> its effect on training."""
+"""The effect of each fault on training."""
 
 AS_IT_WAS = {
     "fixed-draws": "sample order and augmentation use seed 0, regardless of the run's seed",
@@ -34,7 +34,7 @@ AS_IT_WAS = {
     "v1-broadcast-mask": "V1 masks each sample with the same-label mask of every sample of the batch",
     "v1-mean-all": "V1 is averaged over all pixels",
 }
-"""Alteration -> the behavior of the original study's code that it reproduces (docs/divergence.md)."""
+"""The behavior of the original study's code that each alteration reproduces (docs/divergence.md)."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -70,4 +70,4 @@ def flow_not_scaled(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
 
 
 RESIZES: dict[str, Resize] = {"label-resize": labels_like_images, "flow-scale": flow_not_scaled}
-"""Fault -> the faulty resize function that implements it."""
+"""The faulty resize function that implements each fault."""
