@@ -95,7 +95,7 @@ def write_submission(
     folder = out.with_suffix(".files") if is_kitti else out
     finish = resolve_finish(finish, model.validation_finish, "--objects" if objects else "")
     call = [benchmark, str(root.resolve()), digest_of(model.state_dict()), num_updates, start]
-    # A record of release 0.1.0 names no finish. It stands for the one that the weights had there.
+    # A record of release 0.1.0 has no finish, and implies the finish that the weights had in that release.
     if finish != ("none" if model.validation_finish == "none" else "fused"):
         call += [finish, objects.description if objects else None]
     _begin(folder, call)
