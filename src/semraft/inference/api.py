@@ -39,7 +39,7 @@ class FlowArray(np.ndarray):
     """A flow (H, W, 2) in pixels. It is a plain array that a notebook displays in the Middlebury colors."""
 
     def _repr_png_(self) -> bytes | None:
-        """Return the color image as PNG, or None for a part of a flow, such as one component."""
+        """Return the color-coded flow as PNG, or None if the array is only a slice, such as one component."""
         if self.ndim != 3 or self.shape[2] != 2:
             return None
         return encode(".png", flow_to_color(np.asarray(self))[..., ::-1])
@@ -109,8 +109,8 @@ def predict(
             (B, 3, H, W). The pairs of a batch are predicted one after another.
         image2: The second image, of the same size.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
-        precision: The precision of the network. Default: the one stored with the weights if the device is
-            fast in it, otherwise float32.
+        precision: The precision of the network. Default: the one stored with the weights if the device
+            supports it efficiently, otherwise float32.
         top_padding: "none" pads only below the image, as the published figures on KITTI do.
         start: The initial flow: "zero", "coarse" for motion that is too fast for the weights, or a flow, such
             as `carried_forward` of the preceding pair of a video. Default: the value stored with the weights.
@@ -171,7 +171,7 @@ def refine_flow(
 
     The camera's motion is estimated from the flow. The static scene is matched again along its epipolar lines
     and is completed where it is occluded or leaves the image. Each object gets an affine motion if that
-    matches better. If the scene is not rigid, the flow is returned unchanged. The work runs on the CPU.
+    matches better. If the scene is not rigid, the flow is returned unchanged. The refinement runs on the CPU.
 
     Args:
         image1: The first image, as for `predict`.
@@ -231,8 +231,8 @@ def estimate(
     """Predict one pair of uint8 RGB arrays, and return the flow together with the other outputs.
 
     These are the flows of all iterations (unless `keep` is "last"), the backward flow if `backward` is set,
-    the outputs of the network's heads, and the pixels that move on their own. Only the last flow and the
-    backward flow are post-processed. The other arguments are as for `predict`.
+    the outputs of the network's heads, and the mask of independently moving pixels. Only the last flow and
+    the backward flow are post-processed. The other arguments are as for `predict`.
     """
     network = as_network(model)
     settings = resolve_settings(
@@ -268,7 +268,7 @@ def estimate(
 
 
 def _require_pair(image1: np.ndarray, image2: np.ndarray) -> None:
-    """Check the sizes of two images that no network is going to check."""
+    """Check that two images have the same size and are large enough, for callers that run no network."""
     sizes = [f"{image.shape[1]}x{image.shape[0]}" for image in (image1, image2)]
     if sizes[0] != sizes[1]:
         raise ValueError(

@@ -11,7 +11,7 @@ from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import Flow, Image
 
 CELL_PX = 4
-"""The side of the squares for which one proposal is chosen."""
+"""Side length of the square blocks. One flow proposal is chosen per block."""
 PLANES = 6
 """The largest number of planes that are proposed."""
 _GRID_PX = 8
@@ -23,7 +23,7 @@ _LEFT_FRAME_COST = 0.2
 """The cost of a match outside the second frame. It lies between a good and a bad match."""
 _SWITCH_COST = 0.3
 _SWITCH_PX = 3.0
-"""Neighbors whose proposals differ by at least this much have the full cost of a switch."""
+"""Flow difference between neighboring blocks at which the smoothness cost reaches its maximum."""
 _OTHER_COST = 0.01
 """The extra cost of every proposal except the network's, which breaks ties in regions without texture."""
 _SMOOTHNESS = 40.0
@@ -104,7 +104,7 @@ def _length(vectors: Float32[np.ndarray, "*N 2"]) -> Float32[np.ndarray, "*N"]:
 
 
 def _plane_motions(flow: Flow, other: Flow) -> list[Flow]:
-    """Return the flows of homographies that are fitted in turn to the points where two flows agree."""
+    """Fit homographies one after another to the points where two flows agree, and return their flows."""
     height, width = flow.shape[:2]
     row, column = (axis.ravel() for axis in np.mgrid[4:height:_GRID_PX, 4:width:_GRID_PX])
     start, moved = np.stack([column, row], axis=1).astype(np.float32), flow[row, column]
@@ -129,7 +129,7 @@ def _match_costs(
 ) -> Float32[np.ndarray, "L H W"]:
     """Return the matching cost of each flow, at most 1.
 
-    It compares the brightness relative to its neighborhood, and its slopes, so that shadows do not matter.
+    The cost compares the locally normalized brightness and its gradients, so it is robust to shadows.
     """
     features, window = [], (15, 15)
     for grey in greys:
@@ -154,7 +154,7 @@ def _choose(
     proposals: Float32[np.ndarray, "L h w 2"],
     grey: Float32[np.ndarray, "h w"],
 ) -> Shaped[np.ndarray, "h w"]:
-    """Choose a proposal for each square, with low costs and few changes of flow, preferably at edges."""
+    """Choose a proposal for each block, minimizing the matching cost plus an edge-aware smoothness cost."""
     apart = _length(proposals[:, None] - proposals)
     total = costs.copy()
     for axis in (-2, -1):
@@ -173,7 +173,7 @@ def _choose(
 def _passed_on(
     costs: Float32[np.ndarray, "n L m"], change: Float32[np.ndarray, "n-1 L L m"]
 ) -> Float32[np.ndarray, "n L m"]:
-    """Return the messages of semi-global matching in one direction: the least cost of all earlier squares."""
+    """Compute the semi-global matching messages in one direction: the minimum cost of the earlier blocks."""
     added = np.zeros_like(costs)
     for index, switch in enumerate(change):
         before = costs[index] + added[index]

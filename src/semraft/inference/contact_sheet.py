@@ -1,4 +1,4 @@
-"""One image that shows a prediction: the frames, the flow, the objects, and where the flow is doubtful."""
+"""The contact sheet, an image that shows the frames, the flow, the objects and the unreliable pixels."""
 
 import cv2
 import numpy as np
@@ -17,7 +17,7 @@ _RED, _BLUE, _ORANGE, _CYAN = (225, 0, 0), (0, 90, 255), (255, 140, 0), (0, 255,
 
 
 def untrusted(flow: Flow, backward: Flow) -> Mask:
-    """Return True where a flow leaves the frame, or where the backward flow does not lead back."""
+    """Return True where a flow leaves the frame, or fails the forward-backward consistency check."""
     forward, back = (
         torch.from_numpy(np.ascontiguousarray(one)).permute(2, 0, 1)[None] for one in (flow, backward)
     )
@@ -32,16 +32,17 @@ def contact_sheet(
     objects: Integer[np.ndarray, "H W"] | None = None,
     moving: Mask | None = None,
 ) -> UInt8[np.ndarray, "S T 3"]:
-    """Draw four captioned images: frame 1 with its objects, frame 2, the flow, and the doubtful pixels.
+    """Draw four captioned images: frame 1 with its objects, frame 2, the flow, and the unreliable pixels.
 
     Args:
         pair: The frames.
         flow: The flow.
-        doubtful: The result of `untrusted`. Pixels that leave the frame get a color of their own.
+        doubtful: The result of `untrusted`. Pixels that leave the frame get a separate color.
         objects: The objects of frame 1, which are outlined.
-        moving: The pixels that move on their own, which are tinted.
+        moving: The independently moving pixels, which are tinted.
     """
-    # A higher percentile would be that of the nearest corner of the road, and leave the rest nearly white.
+    # With a higher percentile, the nearest part of the road would set the scale and the rest would look
+    # white.
     full_color_px = max(float(np.percentile(np.hypot(flow[..., 0], flow[..., 1]), 95)), 1.0)
     leaves = ~in_frame(*match_positions(flow))
     inconsistent = doubtful & ~leaves

@@ -46,8 +46,8 @@ def _finish(
 ) -> tuple[Flow, Mask | None]:
     if finish == "fused" or not np.isfinite(flow).all():
         return fuse_with_classical(image1, image2, flow, early), None
-    # On a drive the geometry replaces the fusion. It only needs DIS, which makes small motions exact but
-    # cannot follow a pixel out of the image.
+    # In a driving scene, the geometry replaces the fusion and needs only DIS. DIS is accurate for small
+    # motions, but cannot track a pixel that leaves the image.
     stays = in_frame(*match_positions(flow))[..., None]
     start = np.where(stays, opencv_flow(image1, image2, start=np.ascontiguousarray(flow)), flow)
     if drive := refine(image1, image2, start, objects, drive_only=True):
@@ -73,5 +73,5 @@ def estimate_fast(image1: Image, image2: Image, objects: ObjectIds | None, backw
 def finished(
     model: FlowNetwork, image1: Image, image2: Image, found: Estimate, early: Flow, finish: Finish
 ) -> Estimate:
-    """Call `apply_finish` with the post-processing that `finish` stands for with these weights."""
+    """Resolve `finish` for a network's weights, and post-process the estimate with `apply_finish`."""
     return apply_finish(image1, image2, found, early, resolve_finish(finish, model.validation_finish))

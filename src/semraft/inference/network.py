@@ -1,4 +1,4 @@
-"""The network's part of a prediction: padding, the initial flow, and the conversion to NumPy arrays."""
+"""Run a network on one image pair: padding, the initial flow, and the conversion to NumPy arrays."""
 
 from dataclasses import replace
 from typing import Any, Literal
@@ -68,7 +68,7 @@ def run_model(
     first, first_back = None, None  # Zero.
     begins = resolve_start(model, start)
     half = (height + 1) // 2, (width + 1) // 2
-    if isinstance(begins, np.ndarray):  # The copy is because torch rejects negative strides.
+    if isinstance(begins, np.ndarray):  # Copy the array, because torch rejects negative strides.
         first = on_cells(torch.from_numpy(np.array(begins, order="C")).permute(2, 0, 1)[None])
     elif begins == "coarse" and min(half) >= MIN_SIZE_PX:
         halves: list[Any] = [
@@ -117,9 +117,9 @@ def run_model(
 def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
     """Extrapolate a flow to the next pair of a video, as the initial flow for it (RAFT's warm start).
 
-    The result has one value for every 8 x 8 pixels, at the place that the value moved to. If several values
-    arrive at one place, the fastest wins, because it is usually the nearest to the camera. A place that none
-    reaches takes the nearest value.
+    The result has one value for every 8 x 8 pixels, which is moved along the flow. If several values arrive
+    at one location, the largest is kept, because it is usually the nearest to the camera. Holes are filled
+    with the nearest value.
     """
     from scipy import ndimage  # The import takes half a second, and only videos need it.
 
@@ -132,7 +132,7 @@ def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
     if not arrives.any():
         return np.zeros_like(cells)
     moved = cells[arrives]
-    order = np.hypot(*moved.T).argsort()  # The last assignment stays.
+    order = np.hypot(*moved.T).argsort()  # For duplicate indices, the last assignment wins.
     place = there_y[arrives].astype(int)[order], there_x[arrives].astype(int)[order]
     carried, is_empty = np.zeros_like(cells), np.ones(arrives.shape, bool)
     carried[place], is_empty[place] = moved[order], False

@@ -92,7 +92,7 @@ def predict_pairs(
         before = pair.image2, flow
         if estimated.moving1 is None:
             unrefined.append(pair.name)
-            # Refined flow is not checked: in occlusions the right flow matches worse than a wrong one.
+            # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
             if is_checked and (undone := undone_refinements(pair, estimated.flows)):
                 tqdm.write(
                     f"! {pair.name}: iteration {undone.best} matches frame 2 better than iteration "
@@ -114,7 +114,7 @@ def predict_pairs(
 
 
 def fastest_px(predict: Callable[..., Estimate], pairs: Iterable[FramePair]) -> float:
-    """Return the speed for the full color: the 99th percentile of these pairs' flow, at least 1 px."""
+    """Return the flow magnitude for full saturation: the 99th percentile over these pairs, at least 1 px."""
     flows = [predict(pair.image1, pair.image2, keep="last").flows[-1] for pair in pairs]
     if not flows:  # The video has only one frame.
         return 1.0
@@ -132,7 +132,7 @@ def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
     contrast1, contrast2 = (grey - cv2.blur(grey, (_BLUR_PX, _BLUR_PX)) for grey in greys)
 
     def compared(flow: Flow) -> tuple[np.ndarray, Mask]:
-        """Return the difference at each pixel, and where the flow stays inside frame 2."""
+        """Return the residual at each pixel, and the mask of pixels whose flow stays inside frame 2."""
         warped, seen = warp(torch.from_numpy(contrast2)[None, None], _as_tensor(flow))
         return np.abs(contrast1 - warped[0, 0].numpy()), seen[0].numpy()
 

@@ -11,7 +11,7 @@ from semraft.config import Precision
 from semraft.models.network import FlowNetwork, reference_tensor
 
 TopPadding = Literal["half", "none"]
-"""The part of the vertical padding above an image: half, as RAFT does on Sintel, or none, as on KITTI."""
+"""How much of the vertical padding goes above the image: half (RAFT on Sintel) or none (on KITTI)."""
 
 NamedStart = Literal["as-validated", "zero", "coarse"]
 Start = NamedStart | Float32[np.ndarray, "_ _ 2"]
@@ -32,7 +32,7 @@ images better. `rigid` refines the flow with the geometry of the scene and the m
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Settings:
-    """The options of a prediction. None of them is "as-validated"."""
+    """The options of a prediction, with every "as-validated" replaced by the stored value."""
 
     num_updates: int
     precision: Precision
@@ -76,7 +76,7 @@ def resolve_settings(
 
 
 def resolve_start(model: FlowNetwork, start: Start) -> Start:
-    """Return the initial flow that `start` stands for."""
+    """Resolve `start` to an initial flow, using the value stored with the weights for "as-validated"."""
     if not isinstance(start, str):
         return start
     require_one_of("start", start, NamedStart)
@@ -84,7 +84,7 @@ def resolve_start(model: FlowNetwork, start: Start) -> Start:
 
 
 def resolve_finish(finish: Finish, default: Finish, needs_geometry: str = "") -> Finish:
-    """Return the post-processing that `finish` stands for. See `resolve_settings`."""
+    """Resolve `finish` to a post-processing method. See `resolve_settings` for the arguments."""
     require_one_of("finish", finish, Finish)
     if not needs_geometry:
         return default if finish == "as-validated" else finish
@@ -96,9 +96,10 @@ def resolve_finish(finish: Finish, default: Finish, needs_geometry: str = "") ->
 
 
 def precision_of(model: FlowNetwork, name: str) -> Precision:
-    """Return the precision that `name` stands for on the network's device.
+    """Resolve the name of a precision for the network's device.
 
-    "as-validated" is the precision stored with the weights, or float32 if the device is slow in that one.
+    "as-validated" is the precision stored with the weights, or float32 if that precision is slow on the
+    device.
     """
     device = reference_tensor(model).device
     if name == "as-validated":

@@ -1,4 +1,4 @@
-"""The class names of public models (COCO, ADE20K, Cityscapes, Mapillary Vistas), mapped to ours."""
+"""Mapping of public class names (COCO, ADE20K, Cityscapes, Mapillary Vistas) to the common classes."""
 
 import re
 from collections.abc import Mapping
@@ -26,18 +26,18 @@ SYNONYMS = {
     "car": "van, automobile",
     "large_vehicle": "truck, bus, train, tram, on rails, trailer, caravan, other vehicle",
 }
-"""Our class name -> other names for it. Animals count as `person`, as they do in the table of VIPER."""
+"""The synonyms of each common class. Animals count as `person`, as in VIPER's label table."""
 
 
 def class_lookup(names: Mapping[int, str]) -> UInt8[np.ndarray, " N"]:
-    """Build a table from the class ids of a model to our class ids.
+    """Build a table from the class ids of a model to the common class ids.
 
     Args:
         names: The model's class id -> its name. A name may list synonyms (`"car, automobile"`), of which
             the first counts, or end in a qualifier (`"wall-brick"`, `"Traffic Sign (Front)"`).
 
     Returns:
-        Our class id for each id of the model, or 255 where the name is unknown.
+        The common class id for each id of the model, or 255 where the name is unknown.
     """
     known = {
         name: entry.id

@@ -1,4 +1,4 @@
-"""Label images for a folder of frames or a video: the work of `semraft label`."""
+"""The implementation of `semraft label`, which writes label images for a folder of frames or a video."""
 
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from semraft.inference.output_folder import OutputFolder
 def write_labels(labeler: Labeler, frames: Frames, out: Path) -> int:
     """Write `classes/NAME.png` and `instances/NAME.png` for each frame, and return the number of frames.
 
-    The frames of a video are written too, as `frames/NAME.png`, so that the folder can be trained on.
+    The frames of a video are written too, as `frames/NAME.png`, so that the folder can be used for training.
 
     Raises:
         ValueError: A file that semraft did not write would be overwritten.

@@ -16,7 +16,7 @@ from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
 
 MIN_SCORE = 0.7
-"""Confidence that a detection needs."""
+"""Minimum confidence of a detection."""
 
 
 class ImageLabels(NamedTuple):
@@ -25,7 +25,7 @@ class ImageLabels(NamedTuple):
     classes: Labels
     """Class ids of `ops.classes.CLASSES`; 255 where the model predicts none of them."""
     instances: Int32[np.ndarray, "H W"]
-    """One number from 1 for each person or vehicle; 0 elsewhere."""
+    """The instance id of each person or vehicle, starting at 1. All other pixels are 0."""
 
 
 class Labeler:
@@ -33,13 +33,13 @@ class Labeler:
 
     Args:
         model: A model for object detection, semantic segmentation or panoptic segmentation: its name on the
-            Hugging Face Hub, or a folder. Its class names are mapped to ours.
+            Hugging Face Hub, or a folder. Its class names are mapped to the common classes.
         mask_model: A Segment Anything model that turns the boxes of a detector into masks. If None, each
             object fills its box. It is not loaded for a segmentation model.
         device: The device to run the models on.
 
     Raises:
-        ValueError: A model cannot be loaded or is of another kind, or it knows none of our classes.
+        ValueError: A model cannot be loaded or is of another kind, or it predicts none of the common classes.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class Labeler:
                 "its config.json must use names such as road, person and car"
             )
         self.notice = ""
-        if unknown and self.pretrained.task != "detection":  # A detector knows many things that never drive.
+        if unknown and self.pretrained.task != "detection":  # Most detector classes are not traffic.
             self.notice = (
                 f"{len(unknown)} classes of {model} are written as unlabeled: {', '.join(unknown[:8])}"
             )
@@ -127,7 +127,7 @@ def _filled_box(box: Float[np.ndarray, " 4"], size: tuple[int, ...]) -> Mask:
 
 
 def _paint(regions: Iterable[tuple[int, Mask]], size: tuple[int, ...]) -> ImageLabels:
-    """Paint regions over each other, and number those that are people or vehicles."""
+    """Paint the regions in order into a label map, and assign instance ids to people and vehicles."""
     classes, instances = np.full(size, IGNORE_LABEL, np.uint8), np.zeros(size, np.int32)
     count = 0
     for class_id, mask in regions:

@@ -20,7 +20,7 @@ TASKS: dict[str, Task] = {
     "ForSegmentation": "panoptic",
     "SamModel": "masks",
 }
-"""End of the name of a model class -> what the model predicts."""
+"""Maps the suffix of a model's class name to the kind of output that the model predicts."""
 
 _TIMM_RESNET_KEYS = {
     r"\.model\.conv1\.": ".model.embedder.embedder.convolution.",
@@ -36,7 +36,7 @@ _TIMM_RESNET_KEYS = {
         )
     },
 }
-"""Weight names of timm's ResNet -> those of the same network in `transformers`."""
+"""Maps the weight names of timm's ResNet to the names that `transformers` uses."""
 
 
 class Pretrained(NamedTuple):
@@ -91,14 +91,14 @@ def _load(transformers: Any, name: str, device: torch.device) -> Pretrained:
     keys = None
     is_detr = config.model_type == "detr" and not config.dilation
     if is_detr and getattr(config.backbone_config, "backbone", "") == "resnet50":
-        # DETR is published with timm's ResNet. The one in transformers computes the same, and saves the
+        # DETR is published with timm's ResNet. The ResNet in transformers is equivalent, and avoids the
         # dependencies on timm and torchvision.
         config.backbone_config = transformers.ResNetConfig(out_indices=[1, 2, 3, 4])
         keys = _TIMM_RESNET_KEYS
     model, report = getattr(transformers, class_name).from_pretrained(
         name, config=config, key_mapping=keys, dtype=torch.float32, output_loading_info=True
     )
-    if missing := sorted(report["missing_keys"]):  # They would stay random.
+    if missing := sorted(report["missing_keys"]):  # Missing weights would stay random.
         raise ValueError(f"the model {name} lacks {len(missing)} weights, such as {missing[0]}")
     processor = transformers.AutoImageProcessor.from_pretrained(name, trust_remote_code=False)
     return Pretrained(model.to(device).eval(), processor, task)
@@ -136,7 +136,7 @@ def _quiet_transformers() -> Iterator[Any]:
     levels = {logger: logger.level for logger in map(logging.getLogger, ("transformers", "huggingface_hub"))}
     for logger in levels:
         logger.setLevel(logging.ERROR)
-    # The bar for reading the weights would only flicker. Those for downloads stay.
+    # Hide the progress bar for loading the weights, which would only flicker. Download bars stay visible.
     bars = transformers.logging.is_progress_bar_enabled()
     transformers.logging.disable_progress_bar()
     if bars:

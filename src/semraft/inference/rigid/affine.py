@@ -1,4 +1,4 @@
-"""Affine motions of objects: fitted to matches, found by correlation, and aligned to the images."""
+"""Estimation of affine object motion by fitting to matches, correlation search and image alignment."""
 
 from collections.abc import Sequence
 
@@ -22,18 +22,18 @@ Points = Float32[np.ndarray, "2 N"]
 
 ZOOMS = (0.8, 0.9, 1.0, 1.1, 1.25)
 SEARCH_SIZES, MAX_SEARCH_PX = 2.0, 250
-"""An object is searched up to this multiple of its size away, and a quarter as far up and down.
+"""The horizontal search range, as a multiple of the object's size. The vertical range is a quarter of it.
 
-At 10 images per second, a car moves less than its length. A wider search lets small objects, which resemble
-many things, jump to a false match.
+At 10 images per second, a car moves less than its length. A wider search lets small objects, which are
+ambiguous, jump to a false match.
 """
 MIN_CORRELATION = 0.5
 _PATCH_PX = 48
-"""The search shrinks the images until the object's box has about this side."""
+"""For the search, the images are downscaled until the object's box has about this side length."""
 
 
 def fit_affine(starts: Points, ends: Points, tolerance_px: float) -> Affine | None:
-    """Return the affine motion of most of the matches (RANSAC), or None if there is none."""
+    """Fit an affine motion to matches with RANSAC. Return None if the fit fails."""
     step = max(1, starts.shape[1] // 500)
     first, second = (np.ascontiguousarray(points.T[::step]) for points in (starts, ends))
     motion, _ = cv2.estimateAffine2D(first, second, ransacReprojThreshold=tolerance_px, maxIters=300)
@@ -41,7 +41,7 @@ def fit_affine(starts: Points, ends: Points, tolerance_px: float) -> Affine | No
 
 
 def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
-    """Return the shift and zoom at which the masked part of a box correlates best with image 2, or None."""
+    """Find the shift and scale at which a masked box correlates best with image 2, or return None."""
     rows, columns = box
     scale = min(1.0, _PATCH_PX / mask.size**0.5)
     reach = int(min(SEARCH_SIZES * mask.sum() ** 0.5, MAX_SEARCH_PX))
@@ -55,7 +55,7 @@ def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
             cv2.resize(array.astype(np.float32), size, interpolation=cv2.INTER_AREA)
             for array in (pair.grays[0][box], mask)
         )
-        # The object may have left the image by half.
+        # Up to half of the object may have left the image.
         padded = cv2.copyMakeBorder(area, 0, height // 2, width // 2, width // 2, cv2.BORDER_REPLICATE)
         if (coverage > 0.9).sum() < 20 or padded.shape[0] < height or padded.shape[1] < width:
             continue
@@ -76,14 +76,15 @@ def _scaled_size(array: np.ndarray, scale: float) -> tuple[int, int]:
 
 
 def align_affine(motion: Affine, points: Points, scales: Sequence[tuple[Features, Features]]) -> Affine:
-    """Improve a motion by robust Gauss-Newton steps on the brightness (Lucas and Kanade, 1981).
+    """Refine a motion by robust Gauss-Newton steps on the photometric error (Lucas and Kanade, 1981).
 
     Args:
         motion: The initial motion.
         points: The pixels of the object in image 1.
         scales: The features of both images, from the most blurred to the sharpest.
     """
-    # Coordinates relative to the object give all six parameters the same unit, so one damping suits them.
+    # Coordinates relative to the object give all six parameters the same unit, so they can share a damping
+    # factor.
     center, radius = points.mean(axis=1), points.std(axis=1).max() + 1
     to_image = np.array([[radius, 0, center[0]], [0, radius, center[1]], [0, 0, 1]])
     basis = np.vstack([(points - center[:, None]) / radius, np.ones_like(points[:1])])

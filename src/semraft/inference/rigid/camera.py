@@ -10,38 +10,38 @@ from semraft.inference.rigid.matching import Map, Positions, Region, length, tra
 
 MIN_POINTS = 100
 LINE_PX = 0.5
-"""Sampson distance up to which a match fits a fundamental matrix."""
+"""Maximum Sampson distance of an inlier of the fundamental matrix."""
 PLANE_PX = 1.0
-"""Distance up to which a match fits a homography."""
+"""Maximum reprojection error of an inlier of a homography."""
 STANDING_FRAC = 0.85
-"""The camera stands if a homography has this fraction of the inliers of the fundamental matrix."""
+"""The camera counts as stationary if a homography has this fraction of the fundamental matrix's inliers."""
 DEEP_FRAC = 0.7
-"""With a smaller fraction the scene has clear depth, and the motion cannot be a mere zoom."""
+"""Below this fraction of homography inliers, the scene has clear parallax and the motion is not a zoom."""
 FOCAL_WIDTHS = 0.6
-"""The assumed focal length, in image widths (80 degrees of view).
+"""The assumed focal length, in image widths (an 80 degree field of view).
 
 It does not change the epipolar lines. It only selects, among the homographies that fit them, one that is near
 a rotation, so that parallax is near 0 at the horizon.
 """
 MIN_FORWARD_COSINE = 0.87
-"""The camera looks along its way, forward or back, if it moves within 30 degrees of its optical axis."""
+"""Camera motion counts as forward or backward if it is within 30 degrees of the optical axis."""
 
 _POINTS, _HYPOTHESES = 2500, 300
-"""The work of RANSAC is fixed. OpenCV's MAGSAC can take most of a minute when the camera stands."""
+"""RANSAC has a fixed budget, because OpenCV's MAGSAC can take almost a minute for a stationary camera."""
 _MIN_DEPTH_RATIO = np.float32(0.3)
-"""No point gets nearer than this fraction of its depth between two images. It keeps all ends finite."""
+"""Minimum ratio of a point's depth in image 2 to its depth in image 1. It keeps all endpoints finite."""
 
 Matrix = Float[np.ndarray, "3 3"]
 
 
 class MovingCamera(NamedTuple):
-    """A camera that translates. A static pixel ends at `far + parallax * epipole`, in homogeneous pixels.
+    """A translating camera. A static pixel moves to `far + parallax * epipole` in homogeneous coordinates.
 
     Parallax is inverse depth up to a factor, so on a plane it is linear in x and y.
     """
 
     far: Float32[np.ndarray, "3 _ _"]
-    """Where each pixel would end if it were infinitely far away."""
+    """The endpoint that each pixel would have at infinite depth."""
     epipole: Float32[np.ndarray, " 3"]
     looks_ahead: bool
     """Whether the camera moves along its optical axis, forward or back, and not sideways."""
@@ -49,23 +49,23 @@ class MovingCamera(NamedTuple):
     """Whether much of the scene lies off its largest plane."""
 
     def ends(self, parallax: Map) -> Positions:
-        """Return the ends of static pixels of this parallax."""
+        """Compute the endpoints in image 2 of static pixels with the given parallax."""
         return _to_pixels(self.far + parallax * self.epipole[:, None, None])
 
     def parallax(self, ends: Positions) -> tuple[Map, Map]:
-        """Return the parallax that comes nearest to `ends`, and the flow that one unit of it causes."""
+        """Return the parallax that best explains the endpoints `ends`, and the flow per unit of parallax."""
         along = ends * self.epipole[2] - self.epipole[:2, None, None]
         offset = self.far[:2] - ends * self.far[2]
         px_per_unit = length(along) + np.float32(1e-3)
         return (along[0] * offset[0] + along[1] * offset[1]) / px_per_unit**2, px_per_unit
 
     def subsampled(self, step: int) -> "MovingCamera":
-        """Return the camera for every `step`-th row and column."""
+        """Return a copy of the camera that is subsampled to every `step`-th row and column."""
         return self._replace(far=np.ascontiguousarray(self.far[:, ::step, ::step]))
 
 
 class StandingCamera(NamedTuple):
-    """A camera that at most rotates, so that the flow of the static scene does not depend on depth."""
+    """A stationary or purely rotating camera, for which the static scene's flow is independent of depth."""
 
     ends: Positions
 
@@ -125,7 +125,7 @@ def _fit_fundamental(
     matrices = _with_rank_two(np.linalg.svd(samples)[2][:, -1])
     some = np.s_[:, :: max(1, len(equations) // 400)]
     distances, _ = _sampson_distances(matrices, first[some], second[some])
-    # Several hypotheses are refined, because the best one of eight noisy points may lie in a local minimum.
+    # Several hypotheses are refined, because the best fit to eight noisy points may lead to a local minimum.
     matrices = matrices[np.argsort(np.minimum(distances, 2 * tolerance).sum(axis=1), kind="stable")[:4]]
     for _ in range(10):
         distances, norms = _sampson_distances(matrices, first, second)
@@ -145,7 +145,7 @@ def _with_rank_two(entries: Float[np.ndarray, "M 9"]) -> Float[np.ndarray, "M 3 
 def _sampson_distances(
     matrices: Float[np.ndarray, "M 3 3"], first: Float[np.ndarray, "3 N"], second: Float[np.ndarray, "3 N"]
 ) -> tuple[Float[np.ndarray, "M N"], Float[np.ndarray, "M N"]]:
-    """Return the Sampson distance of each match from each matrix, and the norm that it was divided by."""
+    """Compute the Sampson distance of each match for each fundamental matrix, and its normalizing factor."""
     lines2, lines1 = matrices @ first, matrices.transpose(0, 2, 1) @ second
     norms = np.sqrt((lines2[:, :2] ** 2).sum(axis=1) + (lines1[:, :2] ** 2).sum(axis=1) + 1e-30)
     return np.abs((lines2 * second).sum(axis=1)) / norms, norms

@@ -1,4 +1,4 @@
-"""Flow edges that follow the edges of the image."""
+"""Alignment of motion boundaries with the edges of the image."""
 
 import cv2
 import numpy as np
@@ -10,16 +10,16 @@ from semraft.sample import Flow, Image
 
 RADIUS_PX = 10
 COLOR_LEVELS = 8.0
-"""The mean color difference at which a neighbor counts 1/e."""
+"""The mean color difference at which a neighbor's weight falls to 1/e."""
 BAND_PX = 9
 """The width of the band around a flow edge in which the flow may change."""
 
 
 def sharpen_edges(image: Image, flow: Flow, where: Region) -> Flow:
-    """Move the flow's edges to those of the image with a color-weighted median (Sun et al., CVPR 2010).
+    """Align flow edges with image edges using a color-weighted median (Sun et al., CVPR 2010).
 
-    Matching compares neighborhoods, so a near object, above all a thin pole, spreads its flow over a few
-    pixels of the background on each side. Only the pixels in `where` are changed.
+    Matching compares neighborhoods, so a foreground object, especially a thin pole, spreads its flow over a
+    few pixels of the background on each side. Only the pixels in `where` are changed.
     """
     speed = length(flow.transpose(2, 0, 1))
     small, large = (np.ones((side, side), np.uint8) for side in (3, 2 * RADIUS_PX + 1))

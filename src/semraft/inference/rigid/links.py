@@ -1,7 +1,7 @@
-"""Links between neighboring pixels, and the filling of holes along them.
+"""Affinities between neighboring pixels, called links, and edge-aware interpolation based on them.
 
-Dense steps run on every second row and column, the half grid. A link, 0 to 1, says how likely two neighbors
-of that grid belong to one surface.
+Dense steps run on every second row and column, which is called the half grid. A link is a weight from 0 to 1
+that estimates whether two neighbors on that grid belong to the same surface.
 """
 
 from typing import NamedTuple
@@ -14,27 +14,27 @@ from semraft.inference.rigid.matching import Map, Positions, Region, feature_dis
 from semraft.kernels.cpu import scene_numba
 
 HALF = np.s_[::2, ::2]
-"""The half grid of an image."""
+"""The index of the half grid, which is every second row and column of an image."""
 
 REACH_PX = 40.0
 """The distance at which the influence of a pixel has fallen to 1/e in a region of one color."""
 EDGE_LEVELS = 40.0
 """The color difference that weakens a link to 1/e."""
 OUTLINE_LINK = 3e-4
-"""The factor of a link across the outline of an object. It is not 0, so that every pixel can be filled."""
+"""The factor for links that cross an object's outline. It is above 0, so that every pixel can be filled."""
 _RIDGE = 1.25
-"""Variance, in squared steps of the half grid, that flattens planes which are fitted to few pixels."""
+"""Regularizer of the slope of planes that are fitted to few pixels, in squared steps of the half grid."""
 
 
 class Links(NamedTuple):
-    """The link of each pixel of the half grid to the next one in its row and in its column."""
+    """The affinity of each pixel of the half grid to its right neighbor and to its lower neighbor."""
 
     rows: Map
     columns: Map
 
 
 def find_links(image: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndarray, "h w"] | None = None) -> Links:
-    """Link neighbors of similar color, and cut the links across the outlines of objects."""
+    """Compute the affinities of neighbors from their colors, and weaken them across object outlines."""
     colors = cv2.GaussianBlur(image, (0, 0), 1.0)[HALF].astype(np.float32) / 255
     links = []
     for one, other in ((np.s_[:, 1:], np.s_[:, :-1]), (np.s_[1:], np.s_[:-1])):
@@ -46,7 +46,7 @@ def find_links(image: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndarray, "
 
 
 def to_full_grid(values: Shaped[np.ndarray, "h w"], size: tuple[int, ...]) -> Shaped[np.ndarray, "_ _"]:
-    """Repeat each value of the half grid for the 2 x 2 pixels that it stands for."""
+    """Upsample values from the half grid to full resolution by repeating each one 2 x 2 times."""
     return values.repeat(2, 0).repeat(2, 1)[: size[0], : size[1]]
 
 
@@ -56,12 +56,12 @@ def _interpolate_to_full_grid(values: Map, size: tuple[int, ...]) -> Map:
 
 
 def fit_local_planes(values: Map, known: Region, px_per_unit: Map, links: Links) -> Map:
-    """Return, at each pixel, the value of a robust plane through the known values that are linked to it.
+    """Interpolate known values by fitting a robust, edge-aware local plane at each pixel.
 
     Args:
         values: The values on the full grid.
-        known: Where the values may be used.
-        px_per_unit: The flow that one unit of the value causes. A value counts half if it is 1 px off.
+        known: The mask of the values that may be used.
+        px_per_unit: The flow that one unit of the value causes. A residual of 1 px halves a value's weight.
         links: The links of the image.
     """
     half, usable, scale = (np.ascontiguousarray(array[HALF]) for array in (values, known, px_per_unit))
@@ -78,7 +78,7 @@ def fit_local_planes(values: Map, known: Region, px_per_unit: Map, links: Links)
 def correct_model(
     model: Positions, ends: Positions, trusted: Region, tolerance: Map, links: Links
 ) -> Positions:
-    """Add to a motion model the detail of the trusted flow that lies within `tolerance` pixels of it.
+    """Combine a motion model with the trusted flow that is within `tolerance` pixels of the model.
 
     Such flow is kept. All other pixels get the model plus the mean offset of the kept pixels that they are
     linked to.
@@ -102,7 +102,7 @@ def smooth_costs(
         links: The links of the image.
         step: The penalty for neighbors that differ by one level.
         cut_jump: The penalty for a larger difference between neighbors that are not linked.
-        linked_jump: The same between neighbors that are fully linked.
+        linked_jump: The penalty for a larger difference between neighbors that are fully linked.
     """
     jumps = ((cut_jump + (linked_jump - cut_jump) * link).astype(np.int16) for link in links)
     total = np.zeros(costs.shape, np.int16)

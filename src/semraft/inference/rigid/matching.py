@@ -11,28 +11,28 @@ from semraft.sample import Image
 Positions = Float32[np.ndarray, "2 _ _"]
 """The x and y coordinates of a grid of points, in pixels."""
 Map = Float32[np.ndarray, "_ _"]
-"""One number for each point of a grid."""
+"""A scalar value for each point of a grid."""
 Region = Bool[np.ndarray, "_ _"]
-"""One bool for each point of a grid."""
+"""A boolean mask over the points of a grid."""
 Features = Float32[np.ndarray, "_ _ 3"]
-"""Brightness relative to its neighborhood, and its slopes in x and y."""
+"""The locally normalized brightness and its gradients in x and y."""
 Box = tuple[slice, slice]
 """The rows and columns of a part of an image."""
 
 EVERYWHERE: Box = slice(None), slice(None)
 NEUTRAL_COST = 0.45
-"""The cost between a good match (about 0.2) and a random one (about 0.7).
+"""A cost between a good match (about 0.2) and a random one (about 0.7).
 
-It is the threshold for a good match, and the cost of a match that cannot be seen because it leaves the image.
+It is the threshold for a good match, and the cost of a match outside the image.
 """
 SLOPE_GAIN = 4
-"""The factor of the slopes in the features, which gives them about the range of the brightness."""
+"""The scale of the gradient features, which gives them about the same range as the brightness."""
 _NOISE = 4
 """Gray levels that are added to the local contrast, so that noise in flat regions is not amplified."""
 
 
 class ImagePair(NamedTuple):
-    """Two images with what is derived from them once."""
+    """An image pair with its precomputed matching features."""
 
     image1: Image
     grays: tuple[Map, Map]
@@ -46,7 +46,7 @@ class ImagePair(NamedTuple):
         return self.image1.shape[:2]
 
     def cost(self, ends: Positions, box: Box = EVERYWHERE) -> Map:
-        """Return the cost, 0 to 1, of matching each pixel in `box` with its end in image 2."""
+        """Compute the cost (0 to 1) of matching each pixel in `box` with its endpoint in image 2."""
         cost = feature_distance(self.features[0][box], sample(self.features[1], ends))
         cost[~is_inside(ends, self.size)] = NEUTRAL_COST
         return cost
@@ -67,7 +67,7 @@ def contrast_features(gray: Map, blur_px: float, window_px: int, step_px: int = 
         gray: Gray levels, 0 to 255.
         blur_px: Standard deviation of the blur that is applied first.
         window_px: Side of the neighborhood whose mean and contrast are removed.
-        step_px: The distance over which slopes are measured.
+        step_px: The distance over which gradients are measured.
     """
     window = window_px, window_px
     smooth = cv2.GaussianBlur(gray, (0, 0), blur_px)
@@ -88,7 +88,7 @@ def feature_distance(one: Features, other: Features) -> Map:
 
 
 def local_mean(values: Map, side_px: int) -> Map:
-    """Return the mean over a square around each pixel."""
+    """Apply a box filter, which averages over a square window around each pixel."""
     return np.asarray(cv2.blur(values, (side_px, side_px)))
 
 
@@ -115,5 +115,5 @@ def transform(matrix: Float[np.ndarray, "rows 3"], points: Float32[np.ndarray, "
 
 
 def dilate(region: Region, side_px: int) -> Region:
-    """Grow a region by a square."""
+    """Dilate a mask with a square structuring element."""
     return np.asarray(cv2.dilate(region.astype(np.uint8), np.ones((side_px, side_px), np.uint8)) > 0)

@@ -1,4 +1,4 @@
-"""Which pixels move on their own."""
+"""Detection of independently moving pixels."""
 
 import numpy as np
 
@@ -7,9 +7,9 @@ from semraft.inference.rigid.matching import Box, Map, Positions, Region, dilate
 from semraft.inference.rigid.objects import ObjectIds, object_masks
 
 MOVING_PX, MOVING_FRAC = 1.0, 0.03
-"""Flow is not static if it is this far, plus this fraction of its length, from every possible static flow."""
+"""Minimum distance of moving flow from any static flow: a constant, plus a fraction of the flow's length."""
 FOOT_FRAC = 0.2
-"""A static object has the parallax of the road that it stands on, up to this fraction."""
+"""Maximum relative difference between the parallax of a static object and of the road below it."""
 _MIN_REGION_PX = 7
 
 
@@ -20,10 +20,10 @@ def find_moving(
     road: Map | None,
     objects: ObjectIds,
 ) -> Region:
-    """Return the pixels whose flow no static point can have. A labeled object is marked as a whole.
+    """Find the pixels whose flow is inconsistent with a static scene. A labeled object is marked as a whole.
 
     Traffic that drives parallel to the camera stays on its epipolar lines and looks like a static object at
-    another distance. It is found only if it is labeled and is seen to stand on the road.
+    another distance. It is found only if it is labeled and its contact with the road is visible.
     """
     tolerance_px = MOVING_PX + MOVING_FRAC * length(ends - pixels)
     if isinstance(camera, StandingCamera):
@@ -45,12 +45,12 @@ def find_moving(
 def _is_off_the_road(
     box: Box, mask: Region, parallax: Map, px_per_unit: Map, road: Map, objects: ObjectIds
 ) -> bool:
-    """Return whether an object would float above the road or sink into it if it stood still."""
+    """Return whether an object would float above the road or sink into it if it were static."""
     rows, columns = box
     foot = mask & (np.arange(len(mask)) >= 0.75 * len(mask))[:, None]
     below = np.s_[rows.stop + 2 : rows.stop + 5, columns]
     if objects[below].size == 0 or (objects[below] > 0).mean() > 0.5 or not foot.any():
-        return False  # The image border or another object hides where it stands.
+        return False  # The image border or another object hides its contact with the road.
     expected = float(np.median(road[rows.stop - 1, columns]))
     if abs(np.median(parallax[below] - road[below])) > FOOT_FRAC * expected:
         return False  # Something other than the road is below it.

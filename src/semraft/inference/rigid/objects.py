@@ -20,14 +20,14 @@ from semraft.inference.rigid.matching import (
 )
 
 ObjectIds = Int32[np.ndarray, "_ _"]
-"""0 for the background and 1 to N for the objects."""
+"""An instance map with 0 for the background and 1 to N for the objects."""
 
 MIN_OBJECT_PIXELS = 150
-"""A smaller object has too few pixels for six parameters. It is treated like the background."""
+"""Minimum size of an object for fitting six parameters. Smaller objects are treated as background."""
 OWN_MOTION_MARGIN = 0.03
-"""An object gets its own motion if that lowers its mean cost by this much. A parked car stays static."""
+"""Minimum reduction in mean cost for an object to count as moving, so that parked cars stay static."""
 _SCALES = (3.0, 21), (1.0, 9)
-"""The blur and the window of the features that a motion is aligned to, from coarse to fine."""
+"""The blur and window size of the features at each level of the alignment, from coarse to fine."""
 _FIT_PX, _MIN_MATCHES, _MAX_POINTS = 2.0, 30, 2000
 
 
@@ -40,22 +40,23 @@ def move_objects(
     tolerance: Map,
     links: Links,
 ) -> tuple[Positions, Region]:
-    """Give each object an affine motion where that matches better than standing still.
+    """Assign an affine motion to each object for which it matches better than the static scene.
 
     Three initial motions are aligned to the images: a fit to the object's trusted flow, a fit to all its
-    flow, and a search that ignores the flow. The best one gets the detail of the trusted flow near it.
+    flow, and a search that ignores the flow. The best motion is combined with the trusted flow that is close
+    to it.
 
     Args:
         pair: The images.
         objects: The object of each pixel.
-        static: The ends of the static scene.
-        ends: The ends of the given flow.
+        static: The endpoints of the static scene.
+        ends: The endpoints of the given flow.
         trusted: Where the given flow matches well.
         tolerance: How far the trusted flow may be from the affine motion, in pixels.
         links: The links of image 1.
 
     Returns:
-        The ends of all pixels, and the pixels of the objects that got a motion of their own.
+        The endpoints of all pixels, and the mask of the objects that were assigned a motion.
     """
     first, second = ([contrast_features(gray, *scale) for scale in _SCALES] for gray in pair.grays)
     scales = list(zip(first, second, strict=True))

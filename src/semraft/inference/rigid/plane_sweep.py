@@ -22,22 +22,22 @@ from semraft.inference.rigid.matching import (
 from semraft.kernels.cpu import scene_numba
 
 NEAREST = 1.6
-"""The sweep reaches this multiple of the 99th percentile of the known parallax."""
+"""The upper end of the sweep, as a multiple of the 99th percentile of the known parallax."""
 MAX_LEVELS = 128
-"""Levels are 1 px of flow apart, unless that needs more levels than this."""
+"""Maximum number of parallax levels. Within this limit, levels are 1 px of flow apart."""
 STEP_COST, JUMP_COST = 0.5, 3.0
-"""The penalties for one level and for more between linked neighbors, in units of the matching cost."""
+"""Smoothness penalties for a change of one level and for a larger jump, in units of the matching cost."""
 PULL_COST, BELOW_ROAD_COST = 0.03, 0.2
-"""The penalties for leaving the trusted flow and for lying below the road."""
+"""The penalties for deviating from the trusted flow and for lying below the road."""
 SURFACE_PX = 3.0
-"""Two matches whose flow differs by more than this are of different surfaces."""
+"""Two matches whose flow differs by more than this belong to different surfaces."""
 MIN_PATCH = 50
-"""Smaller patches of the half grid are taken for false matches."""
+"""Minimum size of a consistent region on the half grid. Smaller regions are removed as false matches."""
 
 _CODE_SCALE = 24
 """Features are stored in 8 bits as 128 plus this multiple of their value."""
 _UNIT = 3 * _CODE_SCALE
-"""A matching cost of 1 in the integers of the cost volume."""
+"""The integer that represents a matching cost of 1 in the cost volume."""
 
 
 def sweep(
@@ -57,7 +57,7 @@ def sweep(
         parallax: The parallax of the given flow.
         px_per_unit: The flow that one unit of parallax causes.
         known: Where the given parallax is trusted. It sets the range of the sweep and breaks ties.
-        lowest: The least plausible parallax of each pixel.
+        lowest: The smallest plausible parallax of each pixel.
         links: The links of image 1.
 
     Returns:
@@ -113,10 +113,10 @@ def _to_codes(features: Features) -> UInt32[np.ndarray, "_ _"]:
 
 
 def _best_at_same_end(values: Map, ends: Positions, cost: Map, use: Region) -> Map:
-    """Return the value of the best match among those that end in the same place. The others are occluded."""
+    """Return the value of the best of all matches that share an endpoint. The other matches are occluded."""
     x, y = np.rint(ends[:, use] / 2).astype(np.int32)
     places, order = y * use.shape[1] + x, np.argsort((255 * cost[use]).astype(np.uint8), kind="stable")[::-1]
     winners, best = np.zeros(use.size, np.float32), values.copy()
-    winners[places[order]] = values[use][order]  # The last assignment stays, and it has the lowest cost.
+    winners[places[order]] = values[use][order]  # The last assignment wins, and has the lowest cost.
     best[use] = winners[places]
     return best

@@ -1,4 +1,4 @@
-"""The steps of the rigid-scene refinement, in order."""
+"""The rigid-scene refinement, which runs the steps of this package in order."""
 
 import math
 from typing import NamedTuple
@@ -32,29 +32,29 @@ from semraft.sample import Image
 AnyFlow = Float32[np.ndarray, "_ _ 2"]
 
 MAX_TRUSTED_COST = 0.7
-"""Flow is trusted if it ends in the image and its neighborhood matches better than this."""
+"""Flow is trusted if its endpoint is inside the image and its local matching cost is below this value."""
 OUTLINE_PX = 7
 """The width of the band along an object's outline in which flow mixes the object and its background."""
 MODEL_PX, MODEL_FRAC = 2.0, 0.05
-"""Trusted flow is kept if it is this near, plus this fraction of its length, to a motion model."""
+"""Maximum distance of kept flow from a motion model: a constant, plus a fraction of the flow's length."""
 MIN_RIGID_FRAC, MIN_DRIVE_FRAC = 0.7, 0.5
-"""The fraction of the trusted flow that must fit one camera: in any scene, and in a drive along a road."""
+"""Minimum fraction of the trusted flow that must fit the camera motion, in general and in driving scenes."""
 MAX_STANDING_PX = 3.0
-"""A camera without translation is on a standing vehicle if the background moves less. Otherwise it pans."""
+"""Background motion below which a non-translating camera counts as stationary rather than panning."""
 MAX_WORKING_PIXELS = 1_000_000
-"""Larger images are refined at a smaller size, for which the distances in pixels of all steps hold."""
+"""Larger images are downscaled for the refinement, because all pixel thresholds assume this size."""
 
 DRIVE_MARGIN, LABELED_MARGIN, CAUTIOUS_MARGIN = 0.05, 0.2, -0.03
-"""How much better than the static scene the given flow must match to be kept: on a drive, where the labels
-show no moving object, and in any other scene without labels."""
+"""The margins by which the given flow must match better than the static scene to be kept. They apply in a
+driving scene, where the labels show no moving object, and in any other scene without labels."""
 
 
 class Refinement(NamedTuple):
-    """A refined flow and what was found out about the scene."""
+    """The refined flow and the estimated properties of the scene."""
 
     flow: AnyFlow
     moving: Region
-    """The pixels that move on their own."""
+    """The mask of independently moving pixels."""
 
 
 def refine(
@@ -136,7 +136,7 @@ def _outlines(objects: ObjectIds) -> Region:
 def _refine_smaller(
     image1: Image, image2: Image, flow: AnyFlow, objects: ObjectIds | None, drive_only: bool, shrink: int
 ) -> Refinement | None:
-    """Refine at a fraction of the size, and keep the given flow wherever that changes it by little."""
+    """Refine the flow at a reduced resolution, and keep the given flow wherever the change is small."""
     size = flow.shape[1::-1]
     small = size[0] // shrink, size[1] // shrink
     growth = np.divide(size, small).astype(np.float32)

@@ -1,4 +1,4 @@
-"""The road as a plane of parallax, and the hood of the car that hides a part of it."""
+"""Detection of the road plane, and of the car's hood that may hide a part of the road."""
 
 import cv2
 import numpy as np
@@ -7,29 +7,29 @@ from jaxtyping import Bool, Float
 from semraft.inference.rigid.matching import Map, Positions, Region, dilate, transform
 
 LOWER_FRAC = 0.4
-"""The road is searched in this lower part of the image."""
+"""The lower fraction of the image in which the road plane is estimated."""
 MIN_ROAD_FRAC = 0.35
-"""The fraction of the usable pixels there that must lie on the road."""
+"""Minimum fraction of the usable pixels in the search region that must lie on the road."""
 CAMBER_FRAC = 0.02
 """A real road may differ from a plane by 1 px plus this fraction of its parallax."""
 MAX_ROLL = 0.2
 """The largest slope of the horizon in the image."""
 HOOD_PX, DRIVING_PX = 0.5, 3.0
-"""The hood moves by less than the first value, while most of the rest moves by more than the second."""
+"""The maximum flow of the hood, and the minimum flow that most other pixels must have."""
 _STEP_PX, _MIN_POINTS, _HYPOTHESES = 6, 50, 200
 
 
 def find_hood(speed_px: Map) -> Region:
     """Return the region at the lower border that stays in place while the scene moves, as in a dashcam image.
 
-    It moves with the camera, so it would be taken for a road at infinite distance.
+    This region moves with the camera, so it would be mistaken for a road at infinite distance.
     """
     lower = np.s_[round((1 - LOWER_FRAC) * len(speed_px)) :]
     hood = np.zeros(speed_px.shape, bool)
     _, parts = cv2.connectedComponents((speed_px[lower] < HOOD_PX).astype(np.uint8))
     hood[lower] = np.isin(parts, parts[-1][parts[-1] > 0])
     others = speed_px[lower][::4, ::4][~hood[lower][::4, ::4]]
-    # From a standing car, the road itself stays in place, and it reaches up to the horizon.
+    # If the car is stationary, the road does not move either, but it extends up to the horizon.
     is_driving = len(others) > 0.3 * speed_px[lower].size / 16 and np.median(others) > DRIVING_PX
     reaches_up = hood[lower][0].mean() > 0.1
     return dilate(hood, 9) if is_driving and not reaches_up else np.zeros_like(hood)

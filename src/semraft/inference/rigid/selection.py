@@ -1,4 +1,4 @@
-"""The choice between two flows, region by region."""
+"""Selection of the better of two flows in each region of the image."""
 
 import cv2
 import numpy as np
@@ -16,16 +16,16 @@ from semraft.inference.rigid.matching import (
 )
 
 CUT_COST, LINKED_COST = 0.6, 3.6
-"""The penalty for a change of flow between neighbors that are not linked, and that are fully linked."""
+"""The penalties for switching flows between unlinked neighbors and between fully linked neighbors."""
 CLEAR_MATCH_COST = 0.35
-"""A match below this cost is beyond doubt. A static pixel that such a match covers is charged no more."""
+"""The cost below which a match is confident. It also caps the cost of static pixels that it occludes."""
 DIFFERENT_PX = 3.0
-"""Two flows that differ by more are different motions."""
+"""Minimum difference at which two flows count as different motions."""
 _UNIT = 100
 
 
 def choose_regions(gain: Map, links: Links) -> Region:
-    """Return the regions in which `gain` is positive on the whole. Their borders prefer weak links."""
+    """Find the regions in which the total `gain` is positive, preferring borders at image edges."""
     half_size = links.columns.shape[1], links.rows.shape[0]
     half = cv2.resize(gain, half_size, interpolation=cv2.INTER_AREA) * _UNIT
     costs = np.rint(np.dstack([half, -half]).clip(0, 255)).astype(np.uint8)
@@ -34,7 +34,7 @@ def choose_regions(gain: Map, links: Links) -> Region:
 
 
 def reached_in_image2(ends: Positions, region: Region, gap_px: int) -> Region:
-    """Return where pixels of `region` arrive on the half grid of image 2. Gaps up to `gap_px` are closed."""
+    """Warp the mask `region` forward to the half grid of image 2, and close gaps of up to `gap_px`."""
     use = (region & is_inside(ends, region.shape))[HALF]
     x, y = (ends[:, ::2, ::2][:, use] / 2).astype(np.int32)
     reached = np.zeros(use.shape, bool)
@@ -48,7 +48,7 @@ def choose_non_static(
     """Return the regions in which another flow matches better than the static scene by `margin`.
 
     Background that a moving object covers in image 2 has no match at all, and a wrong flow often looks
-    better there than the right one. Its static cost is therefore limited.
+    better there than the correct flow. The static cost of such pixels is therefore capped.
     """
     static_cost, other_cost = pair.cost(static), pair.cost(other)
     static_mean, other_mean = local_mean(static_cost, 7), local_mean(other_cost, 7)

@@ -1,4 +1,4 @@
-"""The flow that each pixel would have if it stood still."""
+"""Estimation of the flow that each pixel would have if it were static."""
 
 from typing import NamedTuple
 
@@ -11,13 +11,13 @@ from semraft.inference.rigid.plane_sweep import sweep
 from semraft.inference.rigid.road import find_road
 
 LINE_PX, LINE_FRAC = 1.0, 0.02
-"""Flow is static if it ends within this distance, plus this fraction of its length, of its epipolar line."""
+"""Maximum distance of static flow from its epipolar line: a constant, plus a fraction of its length."""
 BELOW_ROAD_FRAC = 0.05
 """A static point may lie below the road by 1 px plus this fraction of the road's parallax."""
 SAME_PX = 1.0
 """The given flow is kept where the sweep agrees within this distance, because it has more detail."""
 OBJECT_RELIEF_PX = 2.0
-"""A match on an object that is farther than this from the local plane is taken for a reflection."""
+"""A match on an object that is farther than this from the local plane is treated as a reflection."""
 LEAVING_FRAC = 0.7
 """A pixel whose given flow leaves the image keeps at least this fraction of its parallax.
 
@@ -27,13 +27,13 @@ MIN_KNOWN_PIXELS = 200
 
 
 class Depth(NamedTuple):
-    """What the given flow says about the depth of the static scene."""
+    """The depth of the static scene, as estimated from the given flow."""
 
     parallax: Map
     px_per_unit: Map
     """The flow that one unit of parallax causes."""
     known: Region
-    """Where the flow is trusted and lies on its epipolar line."""
+    """The mask of pixels whose flow is trusted and lies on its epipolar line."""
     road: Map | None
     """The parallax of the road's plane, if a road was found."""
 
@@ -63,14 +63,15 @@ def solve_static_scene(
     Args:
         pair: The images.
         camera: The camera's motion.
-        depth: The depth that the given flow shows.
-        ends: The ends of the given flow.
-        background: The pixels of no labeled object.
+        depth: The depth that was estimated from the given flow.
+        ends: The endpoints of the given flow.
+        background: The pixels outside all labeled objects.
         off_outlines: The pixels that are not next to an object's outline, where matches mix two surfaces.
         links: The links of image 1.
 
     Returns:
-        The end of each pixel if it stood still, or None if hardly any trusted flow fits the camera.
+        The endpoint that each pixel would have if it were static, or None if hardly any trusted flow fits the
+        camera.
     """
     given, px_per_unit, known, road = depth
     floor = np.full_like(given, -1e3)

@@ -1,7 +1,8 @@
-"""Moving objects that have no label and that the given flow may have missed.
+"""Detection of moving objects that have no label and that the given flow may have missed.
 
-Flow methods lose small, fast objects, such as a car that crosses. Such an object is unexplained by the static
-scene in both images. Patches are matched between these regions, and matches that agree propose a motion.
+Flow methods often miss small, fast objects, such as a crossing car. Such an object is unexplained by the
+static scene in both images. Patches are matched between these regions, and matches that agree propose a
+motion.
 """
 
 from collections.abc import Iterator
@@ -29,15 +30,15 @@ from semraft.inference.rigid.selection import choose_regions, reached_in_image2
 
 MIN_CORRELATION = 0.7
 MIN_MATCHES = 6
-"""The number of agreeing matches that propose a motion."""
+"""Minimum number of consistent matches for a motion proposal."""
 MAX_PROPOSALS = 12
 AGREE_PX, MAX_STRAIN = 3.0, 0.2
-"""Matches of one object differ in flow by this much at most, plus this fraction of their distance."""
+"""Maximum flow difference between matches of one object: a constant, plus a fraction of their distance."""
 NEIGHBOR_PX = 80
 MAX_CROSSING_SLOPE = 0.25
 HULL_BONUS, OUTSIDE_MARGIN = 0.1, 0.05
-"""A proposal is preferred between its matches, because reflections on a car spoil the cost of single pixels.
-Around them, it must match better by the margin."""
+"""A proposal is favored inside the convex hull of its matches, because reflections on a car make per-pixel
+costs unreliable. Outside the hull, it must match better by the margin."""
 
 _PATCH, _CORNERS, _CANDIDATES = 9, 800, 6000
 """The side of a patch on the half grid, and the number of patches of image 1 and of image 2."""
@@ -50,14 +51,14 @@ def add_unlabeled_objects(
 
     Args:
         pair: The images.
-        ends: The ends of the given flow.
-        scene: The ends of the static scene and of the labeled objects.
+        ends: The endpoints of the given flow.
+        scene: The endpoints of the static scene and of the labeled objects.
         free: The pixels that may belong to an unlabeled object.
         crossing_only: Propose only large, horizontal motions. Without a road,
             nothing else indicates that a moving region is a compact, rigid vehicle.
 
     Returns:
-        The new ends, and the cores of the objects that were found.
+        The new endpoints, and the cores of the objects that were found.
     """
     scene_cost = pair.cost(scene)
     unexplained1 = local_mean(scene_cost, 11) > NEUTRAL_COST + 1e-3
@@ -80,7 +81,7 @@ def add_unlabeled_objects(
         bonus = np.where(hull, np.float32(HULL_BONUS), np.float32(-OUTSIDE_MARGIN))
         taken = choose_regions(cost[box] - proposed_cost + bonus, find_links(pair.image1[box])) & free[box]
         cores[box] |= taken & hull & (length(proposed - scene[:, *box]) > AGREE_PX)
-        taken &= length(proposed - ends[:, *box]) > AGREE_PX  # Flow that is near has more detail.
+        taken &= length(proposed - ends[:, *box]) > AGREE_PX  # Where they agree, the given flow is finer.
         np.copyto(ends[:, *box], proposed, where=taken)
         np.copyto(cost[box], proposed_cost, where=taken)
     return ends, cores
@@ -91,7 +92,8 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[P
     halves = (np.ascontiguousarray(cv2.GaussianBlur(gray, (0, 0), 1.0)[HALF]) for gray in pair.grays)
     image1, image2 = (np.ascontiguousarray(contrast_features(half, 0.3, 15)[..., 0]) for half in halves)
     corners = cv2.goodFeaturesToTrack(image1, _CORNERS, 1e-3, 2, mask=region1.astype(np.uint8))
-    # Image 2 offers all its textured pixels, because a corner detector does not select the same points twice.
+    # All textured pixels of image 2 are candidates, because a corner detector does not select the same points
+    # twice.
     texture = (cv2.cornerMinEigenVal(image2, 3) * region2).ravel()
     places = np.flatnonzero(texture > 1e-4)
     if corners is None or len(places) == 0:
@@ -144,7 +146,7 @@ def _propose_motions(starts: Points, ends: Points) -> Iterator[tuple[Affine, Poi
 
 
 def _least_squares(starts: Points, flow: Points) -> Affine:
-    """Fit an affine motion that tends to a shift in a direction in which the matches span few pixels."""
+    """Fit an affine motion, regularized toward a translation where the matches span only a few pixels."""
     center = starts.mean(axis=1)
     centered = (starts - center[:, None]).astype(np.float64)
     gradient = np.linalg.solve(centered @ centered.T + 50 * np.eye(2), centered @ flow.T).T
