@@ -122,7 +122,7 @@ def _extend_path(before, least, step, jump, costs, after, total):
 @njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
 @no_type_check
 def best_levels(total, best):
-    """Write the level of least cost, between levels by a parabola through its neighbors."""
+    """Write the level with the lowest cost, refined to sublevel precision by fitting a parabola."""
     count = total.shape[2]
     for y in range(total.shape[0]):
         for x in range(total.shape[1]):
@@ -139,7 +139,7 @@ def best_levels(total, best):
 def spread_along_links(values, row_links, column_links):
     """Filter `values` (`h w C`) in place with the domain transform (Gastal and Oliveira, SIGGRAPH 2011).
 
-    A link is the fraction, 0 to 1, that a pixel takes over from the next one in its row or column.
+    A link is the weight, from 0 to 1, with which a pixel is blended with the next one in its row or column.
     """
     height, width, channels = values.shape
     for turn in range(4):
@@ -173,7 +173,7 @@ def weighted_moments(values, weights, moments):
 @njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
 @no_type_check
 def planes_of_moments(moments, ridge, fit):
-    """Write, at each pixel, the value of the least-squares plane that its sums of moments describe."""
+    """Solve for each pixel's least-squares plane from its moment sums, and write the plane's value there."""
     for y in range(fit.shape[0]):
         for x in range(fit.shape[1]):
             sums = moments[y, x]

@@ -8,7 +8,7 @@ from semraft.kernels.compiled import njit
 @njit(cache=True, nogil=True)
 @no_type_check
 def first_pixels(ids, ignore, first):
-    """For each pixel, write the row-major index of its segment's first pixel. Ignored pixels get their own.
+    """Write the row-major index of the first pixel of each pixel's segment. Ignored pixels stay separate.
 
     This is union-find (Galler and Fischer, 1964) in which parents precede their children, so a single pass
     replaces every parent with its root.

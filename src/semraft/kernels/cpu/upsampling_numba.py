@@ -87,7 +87,7 @@ def _combine(start, stop, weights, neighbours, pixels):
 @njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
 @no_type_check
 def _combine_backward(start, stop, weights, neighbours, gradient, of_mask, of_neighbours):
-    """Compute the gradients. A logit's is its weight times (the weight's gradient - their weighted mean)."""
+    """Compute the gradients. For a logit, this is weight * (weight gradient - weighted mean gradient)."""
     _, height, width, _, channels = neighbours.shape
     own, mean = np.empty((channels, 64), np.float32), np.empty(64, np.float32)
     for line in range(start, stop):
