@@ -27,7 +27,7 @@ Reference = Callable[[list[Tensor], Tensor, int], Tensor]
 
 _choice: KernelChoice = "auto"
 _passed: set[tuple[torch.device, int, int, int]] = set()
-"""The trials that the kernels have passed. Triton compiles them anew for other levels, radii and channels."""
+"""The trials that the kernels have passed. Triton recompiles them for other levels, radii and channels."""
 _rejected: set[torch.device] = set()
 
 
