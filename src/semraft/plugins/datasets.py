@@ -1,4 +1,4 @@
-"""Checks around the datasets of plugins, and their transfer to loader workers."""
+"""Wrappers that validate the datasets of plugins and make them usable in loader workers."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace

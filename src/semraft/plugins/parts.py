@@ -1,4 +1,4 @@
-"""Checks around the loss terms and architectures of plugins, so that a mistake is reported with its line."""
+"""Wrappers that validate the loss terms and architectures of plugins, and report errors with their line."""
 
 import functools
 from collections.abc import Callable
