@@ -1,4 +1,4 @@
-"""The run directory, which training writes and reports read. It is their only interface."""
+"""The run directory, which is the only interface between training and reports."""
 
 import filecmp
 import json
