@@ -25,7 +25,7 @@ def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
         with errors_with_path(path), open(path, "wb") as file:
             yield file
         return
-    # Without locks, each writer needs a temporary file of its own.
+    # Without locks, each writer needs a separate temporary file.
     partial = path.with_name(f".{path.name}{'' if locks.HAS_LOCKS else f'.{uuid.uuid4().hex}'}.partial")
     with errors_with_path(path), _open_alone(partial) if locks.HAS_LOCKS else open(partial, "xb") as file:
         try:

@@ -88,7 +88,7 @@ def _readable(path: Path) -> Iterator[None]:
         *(TypeError, OverflowError, struct.error, SyntaxError, tokenize.TokenError),
     ) as error:
         if isinstance(error, OSError) and error.filename is not None:
-            raise  # The file cannot be opened, which says nothing about its content.
+            raise  # The file cannot be opened, so its content may still be valid.
         raise DamagedFile(path, f"its arrays can't be read: {error}") from error
 
 

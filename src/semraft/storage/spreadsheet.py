@@ -1,4 +1,4 @@
-"""Text files that pass through a spreadsheet: their encodings, and cells that must not become formulas."""
+"""Support for spreadsheets: decoding of text files, and escaping of cells that look like formulas."""
 
 import codecs
 import csv
@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 Cell = str | int | float
 _FORMULA = re.compile(r"'*[=+\-@\t\r]")
-"""Matches text that a spreadsheet takes for a formula, also if it has been escaped already."""
+"""Matches text that a spreadsheet would interpret as a formula, even if it is already escaped."""
 _BYTE_ORDER_MARKS = {
     codecs.BOM_UTF32_LE: "utf-32",  # It begins with the mark of UTF-16, so it has to come first.
     codecs.BOM_UTF32_BE: "utf-32",

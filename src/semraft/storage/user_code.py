@@ -34,7 +34,7 @@ def describe_missing(kind: str, name: str, recorded: Sequence[PluginRecord], kno
     """Return the message for an unknown part, with the option that provides it if a record names one."""
     for plugin in reversed(recorded):
         if f"{kind} {name}" in plugin["parts"]:
-            # A stranger may have written the record: keep it on one line and free of terminal codes.
+            # The record is untrusted input: keep it on one line and free of terminal codes.
             option = shell_command("--plugin", _printable(plugin["name"]))
             return (
                 f"{kind} {name!r} comes from a plugin, which is imported only on request: pass {option} "
@@ -87,7 +87,7 @@ def report_errors(
         where: The definition of the code that is called. It is reported if the traceback has no better line.
         what: The subject of the message, for example "loss term 'mine'".
         passes: Exception types that the caller handles. They are not converted.
-        plugin_file: A second file of the user's whose lines may be reported.
+        plugin_file: A second user file whose lines may be reported.
     """
     try:
         yield
