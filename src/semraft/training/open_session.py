@@ -150,7 +150,7 @@ def _prepare(
         record["warnings"] += _weights_warnings(config, validation) + skipped_checks(state)
         if state.plugins:
             record["plugins"] = state.plugins
-    # From here on a signal must stop the session in order, because there are loader workers to shut down.
+    # From here on a signal must stop the session cleanly, because there are loader workers to shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
     place = processes.rank, processes.count, device
     source = open_batches(training, weights, data, seed, config.optim, state.step, *place)

@@ -1,4 +1,4 @@
-"""What training adds for the parts of plugins: a trial before the first step, and seeded random numbers."""
+"""Checks of plugins in training: a trial pass before the first step, and changes since the run started."""
 
 import json
 import sys
@@ -62,7 +62,7 @@ def _require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> No
 
 
 def skipped_checks(state: TrainingState) -> list[str]:
-    """Return a warning that names the monitor's checks that a custom network has no data for."""
+    """Return a warning that lists the monitor's checks that are skipped for a custom network."""
     if not isinstance(state.model, CustomNetwork):
         return []
     return [

@@ -1,4 +1,4 @@
-"""Reactions to a run that goes wrong: stopping, or rolling back to the last healthy checkpoint."""
+"""Recovery from a failing run, by stopping it or rolling it back to the last healthy checkpoint."""
 
 import sys
 from dataclasses import asdict
