@@ -34,7 +34,8 @@ _HOMES = {
     "warp": "semraft.ops.user_arrays",
     "write_flow": "semraft.data.files.formats",
 }
-"""Public name -> module. Looked up on first use: importing torch takes seconds, `semraft --help` must not."""
+"""The module of each public name. Names are imported on first use, because importing torch takes seconds and
+`semraft --help` must be fast."""
 
 __all__ = ["__version__", *_HOMES]
 

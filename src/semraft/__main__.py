@@ -1,4 +1,4 @@
-"""`python -m semraft`: the same as the command `semraft`."""
+"""The entry point of `python -m semraft`, which is equivalent to the command `semraft`."""
 
 from semraft.cli.main import main
 

@@ -139,7 +139,7 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
 
 
 def _recorded_config(run: Path, wanted: RunConfig) -> RunConfig:
-    """Return the configuration of a run that is resumed, after checking that it is the wanted one."""
+    """Return the configuration of a resumed run, after checking that it matches the requested one."""
     recorded = load_config(run / CONFIG)
     asked, found = settings_of(wanted), settings_of(recorded)
     for name in [*differing_fields(asked, found), "seed"]:

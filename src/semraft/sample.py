@@ -72,7 +72,7 @@ AnyTable = LabelTable | OwnTable
 IGNORE_LABEL = 255
 """The label of pixels that losses and metrics ignore."""
 MAX_FLOW_PX = 400.0
-"""Ground truth of at least this length is not trained on, as in RAFT."""
+"""Ground-truth flow of at least this magnitude is excluded from training, as in RAFT."""
 
 Item = TypeVar("Item")
 
@@ -324,7 +324,7 @@ class Estimate:
     labels1: Labels | None = None
     labels2: Labels | None = None
     moving1: Mask | None = None
-    """The pixels of frame 1 that move on their own. It is None unless the geometry refined the flow."""
+    """The independently moving pixels of frame 1. It is None unless the geometry refined the flow."""
 
 
 class Problem(NamedTuple):
@@ -402,7 +402,7 @@ class FlowDataset:
     read_window: Callable[[Pair, Choose], tuple[FlowSample, tuple[int, int]]] | None = None
     """An optional implementation of `read_part` that avoids reading the whole pair."""
     hide: Callable[[FlowSample], FlowSample] | None = None
-    """An optional function that removes from an augmented sample what training must not see."""
+    """An optional function that removes withheld ground truth from an augmented sample."""
     origin: Callable[[Pair], Origin] | None = None
     """For a packed dataset, the function that identifies a pair's original files."""
     label_table: AnyTable | None = None
