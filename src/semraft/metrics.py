@@ -381,7 +381,9 @@ def split_metric_name(name: str) -> tuple[str, str]:
     for metric in sorted(METRICS, key=len, reverse=True):
         if f"{name}_".startswith(f"{metric}_"):
             return metric, name[len(metric) + 1 :] or ALL
-    raise ValueError(f"{name!r} is not a metric: expected one of {', '.join(METRICS)}, and maybe _STRATUM")
+    raise ValueError(
+        f"{name!r} is not a metric: expected NAME or NAME_STRATUM, with NAME one of {', '.join(METRICS)}"
+    )
 
 
 def _at(flow: Flow, valid: Mask) -> Float64[np.ndarray, "N 2"]:

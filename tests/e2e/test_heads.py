@@ -81,5 +81,5 @@ def test_a_network_conditioned_on_labels(tmp_path: Path) -> None:
     images = str(tmp_path / "a.png"), str(tmp_path / "b.png")
     refused = semraft("predict", checkpoint, *images, "--out", str(tmp_path / "flow"), check=False)
     assert (refused.returncode, refused.stderr.count("Traceback")) == (2, 0)
-    assert "conditioned on true labels" in refused.stderr
+    assert "conditioned on ground-truth labels" in refused.stderr
     assert not (tmp_path / "flow").exists()

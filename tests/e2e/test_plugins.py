@@ -241,7 +241,7 @@ def test_a_dataset_reaches_loader_workers(call):
     options = f"{SHORT} --model.arch mynet --data.train shifted --data.validation shifted --optim.steps 2"
     for workers in (0, 1):
         command = f"train world-base {options} --optim.ema 0.5 --loss.terms --data.workers {workers}"
-        assert "trained on too" not in call(f"{command} --output run{workers} --plugin mine.py")
+        assert "also training pairs" not in call(f"{command} --output run{workers} --plugin mine.py")
     assert_same_weights("run0", "run1")
     # Its `read` is a closure in a module that a spawned process has not imported.
     dataset = semraft.open_dataset("shifted", plugins=[Path("mine.py")])

@@ -254,7 +254,7 @@ def apart(one: Path, other: Path, part: str = "") -> float:
         (["train", "world-base", "--loss.terms", "semantic:0.5"], 2, "semantic-v1"),
         (["train", "world-base", "--loss.terms", "smoothness:1,order=3"], 2, "choose from 1, 2"),
         (["train", "world-base", "--loss.terms", "matching:1,where=things"], 2, "has no option where"),
-        (["train", "world-base", "--loss.terms", "segmentation:1"], 2, "the network does not give"),
+        (["train", "world-base", "--loss.terms", "segmentation:1"], 2, "the network does not return"),
         (["train", "world-base", "--device", "cuda:99"], 2, "no GPU"),
         (["train", "world-base", "--precision", "float16", "--device", "cpu"], 2, "float16"),
         (["evaluate", "nowhere.pt", "--dataset", "world"], 2, "nowhere.pt"),

@@ -79,7 +79,7 @@ def refuse_extended(run: Run) -> None:
     if extensions := run.environment.get("extensions"):
         raise ValueError(
             f"{run.path} was extended from {extensions[0]['after_step']} to {run.steps} steps and is no "
-            f"longer a run of its study: `semraft report RUN ...` compares runs that were extended alike"
+            f"longer a run of its study: `semraft report RUN ...` compares runs with the same extension"
         )
 
 
@@ -97,7 +97,7 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
             # A run records the value that `auto` was resolved to.
             if field in run.config and expected != "auto" and run.config[field] != expected:
                 raise ValueError(
-                    f"{run.path} has another protocol: {field} is {run.config[field]}, expected {expected}"
+                    f"{run.path} has a different protocol: {field} is {run.config[field]}, not {expected}"
                 )
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         if not comparable(runs, split):

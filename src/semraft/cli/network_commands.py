@@ -102,7 +102,7 @@ def evaluate(
         if path not in ("", "-"):
             require_writable(Path(path), *checkpoints)
     if json and json == per_sample:
-        raise ValueError(f"--json and --per-sample both name {json}: give two names")
+        raise ValueError(f"--json and --per-sample both write to {json}: use different files")
     evaluations = evaluate_command.score(
         checkpoints,
         dataset,
@@ -170,10 +170,10 @@ def predict(
             order of the frames. A weights file or a run folder may come first.
         out: The folder to write to. It is optional with --overlay.
         formats: The files to write. flo and kitti: the flow. color: the flow as an image. sheet: a contact
-            sheet of the frames, objects, flow and doubtful pixels, which doubles the time. moving: a mask of
-            the objects that move on their own. backward: the backward flow. untrusted: a mask of the doubtful
-            pixels. labels: the classes from the network's decoder. Default: flo, kitti and color; for a
-            single pair also sheet.
+            sheet of the frames, objects, flow and unreliable pixels, which doubles the time. moving: a mask
+            of the independently moving objects. backward: the backward flow. untrusted: a mask of the
+            unreliable pixels. labels: the classes from the network's decoder. Default: flo, kitti and color;
+            for a single pair also sheet.
         overlay: For a video: write a video (.mp4, .webm or .avi) that shows the flow over the frames.
         start: The initial flow. coarse starts from the flow of the frames at half their size, which helps
             with fast motion. previous starts from the preceding pair (RAFT's warm start). Default: the value

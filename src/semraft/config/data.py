@@ -206,7 +206,7 @@ class DataConfig:
 
     def __post_init__(self) -> None:
         fits = all(side % 8 == 0 and side >= 64 for side in self.crop)
-        require(fits, "data.crop", self.crop, "two multiples of 8, 64 at least")
+        require(fits, "data.crop", self.crop, "two multiples of 8, each at least 64")
         require_range(self, "data.", 0, 1, "truth_frac")
         require_range(self, "data.", 0, math.inf, "draw_seed")
         right = self.workers == "auto" or self.workers >= 0
@@ -231,7 +231,7 @@ def parse_mixture(text: str) -> tuple[tuple[str, float], ...]:
         if not name:
             raise ValueError(f"data mixture {text!r}: a name is empty; {form}")
         if name in mixture:
-            raise ValueError(f"data mixture {text!r}: {name} is there twice; write it once, with one weight")
+            raise ValueError(f"data mixture {text!r}: {name} appears twice; list it only once")
         if bool(colon) != (":" in text):
             raise ValueError(f"data mixture {text!r}: {name} has no weight but others have; {form}")
         try:
@@ -270,7 +270,7 @@ def by_name(text: str, names: Sequence[str] | None, option: str) -> dict[str, st
         if match is not found[0] and not is_part:
             last, start = match[1], match.end()
             if last in values:
-                raise ValueError(f"--{option} {text!r}: {last} is there twice; keep one")
+                raise ValueError(f"--{option} {text!r}: {last} appears twice; list it only once")
         values[last] = text[start:end].strip()
     if empty := [name for name, value in values.items() if not value]:
         raise ValueError(f"--{option} {text!r}: {empty[0]} has no value, expected NAME=VALUE,NAME=VALUE,...")

@@ -74,7 +74,7 @@ class ModelConfig:
         if self.arch == "auto" and not self.weights:
             object.__setattr__(self, "arch", "large")
         both = {"decoder", "decoder-down"} <= set(self.heads) or len(set(self.heads)) < len(self.heads)
-        require(not both, "model.heads", " ".join(self.heads), "each head once, and one decoder at most")
+        require(not both, "model.heads", " ".join(self.heads), "distinct heads, with at most one decoder")
         decodes = self.conditioning != "decoder" or bool({"decoder", "decoder-down"} & set(self.heads))
         require(decodes, "model.conditioning", self.conditioning, "a decoder among --model.heads")
 
@@ -153,7 +153,9 @@ class OptimConfig:
         require(0 <= self.ema < 1, "optim.ema", self.ema, "0 or more, below 1")
         rises = all(cycle.begin < cycle.end and 0 < cycle.peak < math.inf for cycle in self.cycles)
         told = " ".join(f"{step} {peak:g}" for step, peak in self.restarts)
-        require(rises, "optim.restarts", told, f"rising steps below {self.steps}, each with a rate above 0")
+        require(
+            rises, "optim.restarts", told, f"increasing steps below {self.steps}, each with a positive rate"
+        )
 
     @property
     def cycles(self) -> tuple[Cycle, ...]:

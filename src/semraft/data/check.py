@@ -268,7 +268,7 @@ def as_text(report: Report) -> str:
 
 def _lines(report: Report) -> Iterator[str]:
     kinds = Counter(problem.kind for problem in report.problems)
-    yield f"{report.dataset} {report.split}: {report.pairs} pairs found, {report.pairs_read} read and sound"
+    yield f"{report.dataset} {report.split}: {report.pairs} pairs found, {report.pairs_read} read and valid"
     nothing_else = "flow only" if report.has_flow_files else "frames only"
     yield f"provides: {', '.join(report.provides) or nothing_else}"
     yield "sizes: " + (", ".join(f"{size} ({count})" for size, count in report.image_sizes.items()) or "none")

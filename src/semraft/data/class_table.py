@@ -61,7 +61,7 @@ def read_classes(path: Path, label_files: Sequence[Path] = ()) -> AnyTable:
         entry = SourceClass(_read_id(row) if has_ids else IDS[number], name, color, common)
         for key in (entry.name, entry.id if has_ids else color):
             if key in seen:
-                raise row.fault(f"{key} appears already in {seen[key]}: each class has one row")
+                raise row.fault(f"{key} already appears in {seen[key]}: each class must have one row")
             seen[key] = row.place
         classes.append(entry)
         is_thing = row.flag("thing")

@@ -141,7 +141,7 @@ def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str,
 def _require_no_entry_above(titles: Iterable[_Entry], names: _Names) -> None:
     for place, text in titles:
         if names.find(text):
-            raise ValueError(f"{place}: {text!r} stands above the header of the list: move it below")
+            raise ValueError(f"{place}: {text!r} is above the header of the list: move it below the header")
 
 
 def _entries_without_header(path: Path, lines: Sequence[str], names: _Names) -> list[_Entry]:

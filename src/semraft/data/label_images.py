@@ -192,7 +192,7 @@ def _classes_of_ids(counts: IdCounts, series: str, table: IdTable | None) -> Cla
         return ClassGuess(LABEL_TABLES[table], False, TABLE_NAMES[table], "sure", "the table was stated")
     if table := recognize_table(counts):
         *others, last = landmarks(counts, table)
-        why = f"{', '.join(others)} and {last} lie where a street has them, and no other table matches"
+        why = f"{', '.join(others)} and {last} are at their usual positions, and no other table matches"
         sure: Sure = "sure" if "sky" in others else "likely"
         return ClassGuess(LABEL_TABLES[table], False, TABLE_NAMES[table], sure, why)
     letters = "".join(filter(str.isalnum, series.lower()))

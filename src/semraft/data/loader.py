@@ -284,7 +284,7 @@ def validation_draw(dataset: FlowDataset, pairs: int, draw_seed: int) -> tuple[i
         ValueError: `pairs` is below 1.
     """
     if pairs < 1:
-        raise ValueError(f"pairs to draw from {dataset.name}: expected 1 or more, got {pairs}")
+        raise ValueError(f"the validation subset of {dataset.name} needs at least 1 pair, got {pairs}")
     ids = [pair.id for pair in dataset.pairs]
     lots = [hashlib.sha256(f"{draw_seed} {name}".encode()).digest() for name in ids]
     drawn = sorted(range(len(ids)), key=lots.__getitem__)[:pairs]

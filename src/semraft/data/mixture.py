@@ -51,7 +51,7 @@ def block_shares(weights: tuple[float, ...]) -> tuple[int, ...]:
     if shares.min() < 1:
         weight = weights[int(shares.argmin())]
         raise ValueError(
-            f"weight {weight} of weights {weights}: below one sample in {BLOCK}; raise or drop it"
+            f"the weight {weight} in {weights} gives less than one sample in {BLOCK}: increase or remove it"
         )
     return tuple(shares.tolist())
 

@@ -52,7 +52,7 @@ def require_labels(conditioning: Conditioning, datasets: Iterable[FlowDataset]) 
         missing = [name for name in ("labels1", "labels2") if name not in dataset.provides]
         if conditioning == "truth" and missing:
             raise ValueError(
-                f"a network conditioned on true labels needs {' and '.join(missing)}, which dataset "
+                f"a network conditioned on ground-truth labels needs {' and '.join(missing)}, which dataset "
                 f"{dataset.name!r} ({dataset.split}) does not have: leave it out, or train with "
                 f"--model.conditioning decoder"
             )

@@ -58,7 +58,7 @@ def best_constant(samples: Iterable[FlowSample]) -> Float32[np.ndarray, " 2"]:
         [np.zeros((0, 2)), *(sample.flow[sample.valid][::_CONSTANT_STEP] for sample in samples)]
     )
     if len(vectors) == 0:
-        raise ValueError("no valid ground truth to find the best constant flow from")
+        raise ValueError("the constant baseline needs valid ground truth, but the dataset has none")
     center = np.median(vectors, axis=0)
     for _ in range(1000):
         weight = 1 / np.sqrt(np.square(vectors - center).sum(1) + 0.01**2)

@@ -115,7 +115,7 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
     if layout == "semraft":
         return state
     parts = [f"the head {head}" for head in model.heads]
-    parts += [] if model.conditioning == "none" else [f"conditioning on classes of {model.conditioning}"]
+    parts += [] if model.conditioning == "none" else [f"label conditioning ({model.conditioning})"]
     parts += ["RAFT tiny"] if model.arch == "tiny" else []
     parts += [f"the custom network {model.arch}"] if isinstance(model, CustomNetwork) else []
     if parts:

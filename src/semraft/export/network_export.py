@@ -58,7 +58,7 @@ def export_network(model: FlowNetwork, out: Path, kind: ExportFormat, num_update
         )
     if model.conditioning == "truth":
         raise ValueError(
-            "the network is conditioned on true labels, but an exported network has no input for them"
+            "the network is conditioned on ground-truth labels, but an exported network has no label input"
         )
     # The coarsest correlation level needs at least two rows and columns, because torch specializes size 1.
     fewest = 2**model.levels

@@ -154,7 +154,7 @@ def _begin(folder: Path, call: list[Any]) -> None:
         return
     if folder.exists() and any(folder.iterdir()):
         raise ValueError(
-            f"{folder} holds flow of other weights, options or frames: delete it, or give another --out"
+            f"{folder} holds flow from different weights, options or frames: delete it, or change --out"
         )
     folder.mkdir(parents=True, exist_ok=True)
     write_text(record, text)

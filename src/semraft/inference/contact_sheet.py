@@ -48,7 +48,7 @@ def contact_sheet(
     inconsistent = doubtful & ~leaves
     first, first_caption = pair.image1, "frame 1"
     if moving is not None:
-        first, first_caption = _tint(first, moving, _ORANGE), f"{first_caption}; orange: moves on its own"
+        first, first_caption = _tint(first, moving, _ORANGE), f"{first_caption}; orange: moving objects"
     if objects is not None:
         outlines = (
             cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0

@@ -64,7 +64,7 @@ def require_image_array(name: str, image: object) -> Image:
     """Return `image`, or raise a ValueError that names the argument if it is not a uint8 array (H, W, 3)."""
     if not isinstance(image, np.ndarray) or image.dtype != np.uint8 or image.shape[2:] != (3,):
         found = f"{image.dtype} of shape {image.shape}" if isinstance(image, np.ndarray) else type(image)
-        raise ValueError(f"{name}: expected a uint8 array H W 3 of RGB values 0..255, got {found}")
+        raise ValueError(f"{name}: expected a uint8 array (H, W, 3) of RGB values 0..255, got {found}")
     return image
 
 

@@ -90,7 +90,7 @@ def resolve_finish(finish: Finish, default: Finish, needs_geometry: str = "") ->
         return default if finish == "as-validated" else finish
     if finish not in ("as-validated", "rigid"):
         raise ValueError(
-            f"{needs_geometry} needs the finish rigid, not {finish}: omit one of the two options"
+            f"{needs_geometry} requires finish 'rigid', but got {finish!r}: omit one of the two options"
         )
     return "rigid"
 

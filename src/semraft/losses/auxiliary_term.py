@@ -186,7 +186,7 @@ def check_options(term: Term, config: TermConfig) -> None:
 
 
 def _no_such_option(term: Term, name: str, option: str) -> ValueError:
-    known = ", ".join(option.replace("_", "-") for option in term.options) or "none of its own"
+    known = ", ".join(option.replace("_", "-") for option in term.options) or "no term-specific options"
     return ValueError(f"loss term {name!r} has no option {option.replace('_', '-')}; it has {known}")
 
 

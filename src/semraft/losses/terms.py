@@ -75,6 +75,6 @@ def check_terms(
         lacking = [need for need in term.needed_heads(chosen) if need not in heads | PASSES]
         if lacking:
             raise ValueError(
-                f"loss term {chosen.name!r} needs {' and '.join(lacking)}, which the network does not give: "
-                f"remove the term, or add the head with --model.heads"
+                f"loss term {chosen.name!r} needs {' and '.join(lacking)}, which the network does not "
+                "return: remove the term, or add the head with --model.heads"
             )

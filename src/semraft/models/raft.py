@@ -241,8 +241,8 @@ class RAFT(FlowNetwork):
             return [classes_of_logits(logits) for logits in decoded if logits is not None]
         if labels1 is None or labels2 is None:
             raise ValueError(
-                "the network is conditioned on true labels (--model.conditioning truth) and needs them for "
-                "both frames: use data with labels, or train with --model.conditioning decoder"
+                "the network is conditioned on ground-truth labels (--model.conditioning truth) and needs "
+                "them for both frames: use data with labels, or train with --model.conditioning decoder"
             )
         return [classes_of_labels(labels1), classes_of_labels(labels2)]
 
@@ -310,7 +310,7 @@ def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Te
         )
     if min(height, width) < MIN_SIZE_PX:
         raise ValueError(
-            f"images are {height} x {width} px, the smallest is {MIN_SIZE_PX} x {MIN_SIZE_PX}: enlarge them"
+            f"images are {height} x {width} px, but the minimum is {MIN_SIZE_PX} x {MIN_SIZE_PX}: resize them"
         )
     if num_updates < 1:
         raise ValueError(f"num_updates is {num_updates}, but at least one iteration is needed")

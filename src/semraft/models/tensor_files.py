@@ -27,7 +27,7 @@ def read_tensors(path: Path | str) -> Any:
     """
     if Path(path).is_dir():
         inside = sorted(str(file) for file in Path(path).rglob("*.pt"))
-        raise ValueError(f"{path} is a folder, give a file of weights: {', '.join(inside) or 'it has none'}")
+        raise ValueError(f"{path} is a folder; pass a weights file: {', '.join(inside) or 'it has none'}")
     if Path(path).suffix == ".safetensors":
         return _check_version(path, _read_safetensors(Path(path)))
     try:
@@ -35,7 +35,7 @@ def read_tensors(path: Path | str) -> Any:
             with zipfile.ZipFile(path) as archive:
                 deflated = any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist())
             if deflated:  # A few compressed bytes could expand to gigabytes.
-                raise DamagedFile(path, "not a file of tensors: it is compressed, unlike torch's files")
+                raise DamagedFile(path, "is not a valid weights file: it is compressed, unlike torch's files")
         # torchvision's training script stores its arguments in the checkpoint.
         with torch.serialization.safe_globals([argparse.Namespace]):
             return _check_version(path, torch.load(path, map_location="cpu", weights_only=True))
@@ -48,7 +48,7 @@ def read_tensors(path: Path | str) -> Any:
         reason = next(iter(str(error).splitlines()), "it is empty")
         if isinstance(error, pickle.UnpicklingError):  # torch's message recommends an unsafe load.
             reason = "it is corrupt, or it holds objects that could run code"
-        raise DamagedFile(path, f"not a file of tensors: {reason}") from error
+        raise DamagedFile(path, f"is not a valid weights file: {reason}") from error
 
 
 def _check_version(path: Path | str, content: Any) -> Any:
@@ -64,7 +64,7 @@ def _read_safetensors(path: Path) -> dict[str, Any]:
         with safetensors.safe_open(path, framework="pt") as file:
             notes, tensors = file.metadata() or {}, {name: file.get_tensor(name) for name in file.keys()}  # noqa: SIM118
     except safetensors.SafetensorError as error:
-        raise DamagedFile(path, f"not a file of tensors: {error}") from error
+        raise DamagedFile(path, f"is not a valid weights file: {error}") from error
     if "semraft" not in notes:
         return tensors
     values = {name: int(text) if text.isdecimal() else text for name, text in notes.items()}

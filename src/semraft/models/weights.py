@@ -143,7 +143,7 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
             )
         if model.conditioning not in ("none", config.conditioning):
             raise ValueError(
-                f"{config.weights} is conditioned on classes of {model.conditioning}: give "
+                f"{config.weights} is conditioned on labels ({model.conditioning}): pass "
                 f"--model.conditioning {model.conditioning}, or use other weights"
             )
     else:
@@ -295,7 +295,7 @@ def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
     found = {(name, value.shape) for name, value in state.items()}
     layout, arch = max(CANDIDATES, key=lambda pair: len(found & expected_shapes(*pair).items()))
     if not found & expected_shapes(layout, arch).items():
-        raise ValueError(f"not the weights of a RAFT that semraft knows: its tensors are {shorten(state)}")
+        raise ValueError(f"the weights match no known RAFT architecture: the tensors are {shorten(state)}")
     check(state, layout, arch)
     known = names(layout, arch, extras_of(state) if layout == "semraft" else PLAIN)
     return arch, {ours: state[theirs] for ours, theirs in known.items()}
@@ -360,7 +360,7 @@ def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
             faults.append(f"{name} is {state[name].dtype}, {state[name].layout}, {state[name].device}")
     for alias, name in aliases(layout, arch).items():
         if not faults and not torch.equal(state[alias], state[name]):
-            faults.append(f"{alias} and {name} are one tensor of the network but differ")
+            faults.append(f"{alias} and {name} refer to the same tensor but have different values")
     if faults:
         raise ValueError(f"weights of RAFT {arch} in the {layout} layout: " + "; ".join(faults))
 

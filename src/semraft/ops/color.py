@@ -26,7 +26,7 @@ def flow_to_color(
         ValueError: `max_px` is not positive.
     """
     if max_px is not None and not max_px > 0:
-        raise ValueError(f"max_px: {max_px}, expected more than 0")
+        raise ValueError(f"max_px must be positive, got {max_px}")
     seen = np.isfinite(flow[..., 0]) & np.isfinite(flow[..., 1])
     if valid is not None:
         seen &= valid
@@ -62,5 +62,5 @@ def labels_to_color(
         ValueError: A label has no row in the palette.
     """
     if labels.size and labels.max() >= len(palette):
-        raise ValueError(f"labels: {labels.max()} found, but the palette has only {len(palette)} colors")
+        raise ValueError(f"labels go up to {labels.max()}, but the palette has only {len(palette)} colors")
     return palette.take(labels, axis=0)

@@ -63,7 +63,7 @@ def weights_file(named: str) -> Path:
     known = ", ".join([*shipped_names(), *public.NAMED])
     if named in SHA256:
         raise ValueError(
-            f"{named} is a public file that does not come with semraft: get it from {PRINCETON}, or give one "
+            f"{named} is a public file that semraft does not include: get it from {PRINCETON}, or pass one "
             f"of the names {known}"
         )
     raise ValueError(

@@ -41,7 +41,7 @@ def require_size(path: Path, height: int, width: int, most: int = MAX_PIXELS) ->
         limits = f"an image must have 1 to {MAX_PIXELS:,} pixels"
         raise DamagedFile(path, f"says {width}x{height} (width x height): {limits}")
     if height * width > most:
-        raise DamagedFile(path, f"says {width}x{height} (width x height), which it is too short for")
+        raise DamagedFile(path, f"is too short for its declared size of {width}x{height} (width x height)")
 
 
 def npz_keys(path: Path) -> list[str]:
@@ -58,7 +58,7 @@ def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] =
     with _readable(path), zipfile.ZipFile(io.BytesIO(read_bytes(path))) as archive:
         names = {name.removesuffix(".npy") for name in archive.namelist()}
         if absent := layout.keys() - names - set(may_lack):
-            raise DamagedFile(path, f"has the arrays {sorted(names)}, it lacks {sorted(absent)}")
+            raise DamagedFile(path, f"has the arrays {sorted(names)}, but lacks {sorted(absent)}")
         for name in [name for name in layout if name in names]:
             entry = archive.getinfo(f"{name}.npy")
             if entry.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
@@ -116,7 +116,9 @@ def _array(
         raise DamagedFile(path, f"{name} is {found}, expected {kind or 'numbers'} of shape ({known})")
     count = math.prod(shape)
     if count > 3 * MAX_PIXELS:
-        raise DamagedFile(path, f"{name} says {shape}: up to {3 * MAX_PIXELS:,} values are read")
+        raise DamagedFile(
+            path, f"{name} declares the shape {shape}, but the limit is {3 * MAX_PIXELS:,} values"
+        )
     if dtype.itemsize > (MAX_TEXT_BYTES if dtype.kind == "U" else 8):
         raise DamagedFile(path, f"{name} has values of {dtype.itemsize} bytes each")
     if size != member.tell() + count * dtype.itemsize:

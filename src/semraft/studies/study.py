@@ -69,7 +69,9 @@ class Study:
         object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))
         for name in (self.name, *self.variants):
             if not re.fullmatch(VARIANT, name):
-                raise ValueError(f"study or variant {name!r}: expected letters, digits, - _ . + in a name")
+                raise ValueError(
+                    f"invalid study or variant name {name!r}: use only letters, digits and - _ . +"
+                )
         if self.metric != DEFAULT_METRIC:
             from semraft.analysis.metric_names import require_deciding_metric  # It imports NumPy.
 
@@ -89,7 +91,7 @@ class Study:
                 f"study {self.name}: model.weights must be {START!r} if and only if there is a start"
             )
         if not self.seeds or len(set(self.seeds)) != len(self.seeds):
-            raise ValueError(f"study {self.name}: seeds {self.seeds}: expected one or more, each once")
+            raise ValueError(f"study {self.name}: expected one or more distinct seeds, got {self.seeds}")
         tables = {variant: settings_of(config) for variant, config in self.variants.items()}
         groups = tuple(f"{group}." for group in self.may_differ)
         for one, two in combinations(tables, 2):

@@ -88,7 +88,7 @@ class Profile:
             for part, seconds in (*self.parts.items(), ("step", self.step_s))
         ]
         values = self.to_json()
-        head = f"{self.clock} of a step, medians of {STEPS} after {WARM_UP_STEPS} to warm up"
+        head = f"{self.clock} per step (median of {STEPS} steps, after {WARM_UP_STEPS} warm-up steps)"
         base = (
             f"base step ({', '.join(BASE)}): {1000 * self.base_s:.1f} ms; terms add "
             f"{values['terms_of_base_pct']:.1f} % to it, with passes and heads "

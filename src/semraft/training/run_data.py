@@ -202,8 +202,8 @@ def data_record(
                 if dataset.problems
             ),
             *(
-                f"{split}: {count} of {len(validation[split][1])} validation pairs are trained on too, so "
-                "its scores include training errors (--data.split holds out pairs)"
+                f"{split}: {count} of {len(validation[split][1])} validation pairs are also training pairs, "
+                "so its scores include training errors (--data.split holds out pairs)"
                 for split, count in trained_on.items()
                 if count and not split.endswith(TRAIN_SUFFIX)
             ),
@@ -241,10 +241,10 @@ def require_same_data(
         digest, were = known.get(name, (None, 0))  # Earlier versions recorded less.
         if dataset.name in MADE or digest in (None, fingerprint(dataset)):
             continue
-        change = f"{pairs} pairs, {were} when the run began" if pairs != were else "other files than before"
+        change = f"{pairs} pairs, but had {were} when the run began" if pairs != were else "changed files"
         if damaged == "refuse":
             raise ValueError(
-                f"{name} has {change}: put its files back, or start a new run from the last weights"
+                f"{name} has {change}: restore its files, or start a new run from the last weights"
             )
         print(f"! {name} has {change}", file=sys.stderr)
 

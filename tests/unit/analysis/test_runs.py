@@ -116,7 +116,7 @@ def test_a_pair_round_trips_and_optional_arrays_may_lack(tmp_path: Path) -> None
     assert load_pair(path).labels1 is None
     del arrays["flow_gt"]
     np.savez_compressed(path, **arrays)
-    with pytest.raises(ValueError, match=r"000011\.npz: .* it lacks \['flow_gt'\]"):
+    with pytest.raises(ValueError, match=r"000011\.npz: .* but lacks \['flow_gt'\]"):
         load_pair(path)
 
 

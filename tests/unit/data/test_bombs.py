@@ -80,7 +80,7 @@ BOMBS: dict[str, tuple[str, bytes, Callable[[Path], object], str]] = {
         "67,108,864 pixels",
     ),
     "tiff": ("a.png", b"II*\0" + bytes(99), read_image, "not PNG, JPEG"),
-    "npz": ("a.npz", npz_of((768000, 1024), 9, zipfile.ZIP_DEFLATED), read_flow, "values are read"),
+    "npz": ("a.npz", npz_of((768000, 1024), 9, zipfile.ZIP_DEFLATED), read_flow, "but the limit is"),
     "npz of more": (
         "a.npz",
         npz_of((3, 4), 9999, zipfile.ZIP_DEFLATED),

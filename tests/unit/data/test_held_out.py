@@ -120,7 +120,9 @@ def test_validation_on_training_pairs_is_recorded_and_said(tmp_path: Path) -> No
     validation, left_out = validation_data(config)
     record = data_record(training, validation, left_out)
     assert record["data"]["validation"]["kitti"]["trained_on"] == 4
-    assert any("kitti: 4 of 4 validation pairs are trained on too" in line for line in record["warnings"])
+    assert any(
+        "kitti: 4 of 4 validation pairs are also training pairs" in line for line in record["warnings"]
+    )
 
 
 def test_missing_files_are_skipped_or_refused(tmp_path: Path) -> None:

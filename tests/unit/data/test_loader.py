@@ -147,7 +147,7 @@ def test_roots_may_hold_what_else_parts_an_option(
 
 @pytest.mark.parametrize(
     ("text", "says"),
-    [("viper=,kitti=/b", "viper has no value"), ("viper=/a,viper=/b", "viper is there twice")],
+    [("viper=,kitti=/b", "viper has no value"), ("viper=/a,viper=/b", "viper appears twice")],
 )
 def test_wrong_roots_are_named(text: str, says: str) -> None:
     with pytest.raises(ValueError, match=f"--data.root .*{says}"):

@@ -321,7 +321,7 @@ def test_the_best_constant_is_the_geometric_median(samples: list[FlowSample]) ->
         1 + np.array([0, 1]) + 10 * (1 - 1 / math.sqrt(3)) / 2, abs=0.1
     )
     nothing = [dataclasses.replace(s, valid=np.zeros_like(s.valid)) for s in samples]
-    with pytest.raises(ValueError, match="no valid ground truth"):
+    with pytest.raises(ValueError, match="needs valid ground truth"):
         best_constant(nothing)
 
 

@@ -89,7 +89,7 @@ def test_all_that_a_layout_does_not_keep_is_named(tmp_path: Path, capsys: pytest
     [
         ({"heads": ("occlusion",), "arch": "small"}, "no names for the head occlusion"),
         ({"arch": "tiny"}, "no names for RAFT tiny"),
-        ({"arch": "small", "conditioning": "truth"}, "no names for conditioning on classes of truth"),
+        ({"arch": "small", "conditioning": "truth"}, "no names for label conditioning"),
     ],
 )
 def test_parts_that_only_semraft_has(

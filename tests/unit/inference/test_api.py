@@ -141,7 +141,7 @@ def test_half_precision_weights_of_a_safetensors_file_are_loaded(tmp_path: Path)
         assert tensor.dtype == torch.float32
         torch.testing.assert_close(tensor, half[name].float(), rtol=0, atol=0)
     (tmp_path / "tiny.safetensors").write_bytes(b"no tensors")
-    with pytest.raises(DamagedFile, match="not a file of tensors"):
+    with pytest.raises(DamagedFile, match="not a valid weights file"):
         semraft.load(tmp_path / "tiny.safetensors")
 
 

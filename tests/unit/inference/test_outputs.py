@@ -195,8 +195,8 @@ def test_the_command_fails_where_nothing_is_written(
         write_image(frames / name, np.zeros((64, 64, 3), np.uint8))
     assert run("predict", weights, frames, "--out", tmp_path / "out") == 1
     said = capsys.readouterr()
-    assert "000000_10.png: no partner" in said.err
-    assert "000001_10.png: no partner" in said.err
+    assert "000000_10.png: not in any pair" in said.err
+    assert "000001_10.png: not in any pair" in said.err
     assert "0 of 0 pairs, 2 frames" in said.out
 
 

@@ -118,7 +118,7 @@ def test_needs_follow_the_options() -> None:
             with pytest.raises(ValueError, match=f"needs {field}, which dataset 'some' does not have"):
                 check_terms(config, {"some": EVERYTHING - {field}}, HEADS)
         for head in set(heads) - PASSES:
-            with pytest.raises(ValueError, match=f"needs {head}, which the network does not give"):
+            with pytest.raises(ValueError, match=f"needs {head}, which the network does not return"):
                 check_terms(config, {"some": EVERYTHING}, HEADS - {head})
 
 
@@ -130,12 +130,15 @@ def test_needs_follow_the_options() -> None:
         ("smoothness:1,order=3", "'smoothness': order is '3': choose from 1, 2"),
         ("label-distance:1,radius-px=far", "'label-distance': radius-px is 'far': expected a whole number"),
         ("boundary-weight:1,gain=high", "'boundary-weight': gain is 'high': expected a number"),
-        ("matching:1,where=things", "'matching' has no option where; it has none of its own"),
+        ("matching:1,where=things", "'matching' has no option where; it has no term-specific options"),
         ("census:1,where=cars", "class cars"),
         ("occlusion:1,mask=predicted", "does not support mask=predicted"),
         ("smoothness:1,labels=decoder,boundary=instance", "labels=decoder has no instances"),
         ("segmentation:1,labels=decoder", "'segmentation' has no option labels"),
-        ("zero-forcing:1,where=things", "'zero-forcing' has no option where; it has none of its own"),
+        (
+            "zero-forcing:1,where=things",
+            "'zero-forcing' has no option where; it has no term-specific options",
+        ),
     ],
 )
 def test_options_that_make_no_sense_are_refused(text: str, complaint: str) -> None:

@@ -137,7 +137,7 @@ def test_weights_tell_their_conditioning(
     torch.save(state, tmp_path / "conditioned.pth")
     again = replace(TINY, weights=str(tmp_path / "conditioned.pth"), heads=heads, conditioning=conditioning)
     assert all(torch.equal(value, state[name]) for name, value in build_model(again, 9).state_dict().items())
-    with pytest.raises(ValueError, match=f"is conditioned on classes of {conditioning}: give"):
+    with pytest.raises(ValueError, match=f"pass --model.conditioning {conditioning}"):
         build_model(replace(again, conditioning="none"), 9)
     torch.save(tiny("none", seed=1).state_dict(), tmp_path / "plain.pth")
     added = build_model(replace(again, weights=str(tmp_path / "plain.pth")), 9)

@@ -88,7 +88,7 @@ def test_the_two_names_of_a_shortcut_norm_must_agree() -> None:
     assert len(aliases("princeton", "large")) == 10
     state["cnet.layer2.0.norm3.bias"] = state["cnet.layer2.0.norm3.bias"] + 1
     with pytest.raises(
-        ValueError, match=r"norm3\.bias and cnet\.layer2\.0\.downsample\.1\.bias are one tensor"
+        ValueError, match=r"norm3\.bias and cnet\.layer2\.0\.downsample\.1\.bias refer to the same"
     ):
         convert(state)
 
@@ -96,9 +96,9 @@ def test_the_two_names_of_a_shortcut_norm_must_agree() -> None:
 @pytest.mark.parametrize(
     ("state", "message"),
     [
-        ({"conv1.weight": torch.zeros(64, 3, 7, 7)}, "not the weights of a RAFT .* conv1.weight$"),
-        ({}, "not the weights of a RAFT"),
-        ({"model": {0: torch.zeros(2)}}, "not the weights of a RAFT .* tensors are 0$"),
+        ({"conv1.weight": torch.zeros(64, 3, 7, 7)}, "no known RAFT .* conv1.weight$"),
+        ({}, "no known RAFT"),
+        ({"model": {0: torch.zeros(2)}}, "no known RAFT .* tensors are 0$"),
         ({"weights": {}, "epoch": 3}, "its keys are epoch, weights$"),
         ({"semraft": 2, "arch": "tiny", "model": {}}, "format version 2"),
     ],
@@ -150,18 +150,18 @@ def test_files(tmp_path: Path) -> None:
     whole = (tmp_path / "last.pt").read_bytes()
     for name, content in (("empty", b""), ("half", whole[: len(whole) // 2]), ("text", b"not weights\n")):
         (tmp_path / name).write_bytes(content)
-        with pytest.raises(DamagedFile, match=f"{name}: not a file of tensors"):
+        with pytest.raises(DamagedFile, match=f"{name}: is not a valid weights file"):
             load_state(tmp_path / name)
     with pytest.raises(FileNotFoundError):
         load_state(tmp_path / "absent.pth")
-    with pytest.raises(ValueError, match=r"is a folder, give a file of weights: \S+last\.pt"):
+    with pytest.raises(ValueError, match=r"is a folder; pass a weights file: \S+last\.pt"):
         load_state(tmp_path)
 
 
 def test_nobody_is_advised_to_run_what_a_file_holds(tmp_path: Path) -> None:
     """Red when: the reason is torch's own: to load the file without its safeguard "will likely succeed"."""
     torch.save({"semraft": 1, "model": tmp_path}, tmp_path / "odd.pt")
-    with pytest.raises(DamagedFile, match=r"odd\.pt: not a file of tensors: .* objects") as refused:
+    with pytest.raises(DamagedFile, match=r"odd\.pt: is not a valid weights file: .* objects") as refused:
         load_state(tmp_path / "odd.pt")
     assert "weights_only" not in str(refused.value)
 

@@ -90,5 +90,5 @@ def test_labels_are_painted_by_row() -> None:
     picture = labels_to_color(np.array([[0, 1, 1], [1, 0, 0]], np.uint8), palette)
     assert picture[0].tolist() == [[1, 2, 3], [9, 8, 7], [9, 8, 7]]
     assert picture.shape == (2, 3, 3)
-    with pytest.raises(ValueError, match="labels: 2 found, the palette has 2 colours"):
+    with pytest.raises(ValueError, match=r"labels go up to 2.* only 2 colors"):
         labels_to_color(np.array([[0, 2]], np.uint8), palette)

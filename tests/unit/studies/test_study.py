@@ -40,10 +40,10 @@ def test_variants_differ_in_what_the_study_is_about() -> None:
     [
         ({"base": "v2"}, "base, v1"),
         ({"against": {"v1": "other"}}, "names 'other'"),
-        ({"seeds": (0, 1, 0)}, "each once"),
+        ({"seeds": (0, 1, 0)}, "distinct seeds"),
         ({"seeds": ()}, "one or more"),
-        ({"name": "../elsewhere"}, "in a name"),
-        ({"variants": {"base": BASE, "v/1": V1}}, "in a name"),
+        ({"name": "../elsewhere"}, "invalid study or variant name"),
+        ({"variants": {"base": BASE, "v/1": V1}}, "invalid study or variant name"),
         ({"start": replace(STUDY, variants={"base": BASE})}, "model.weights"),
         ({"start": STUDY}, "its start"),
         ({"start": replace(STUDY, variants={"base": BASE}, seeds=(0, 7))}, "its start"),

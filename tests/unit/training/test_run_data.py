@@ -132,7 +132,9 @@ def test_a_run_is_resumed_on_the_data_it_began_with(
         require_same_data(less, training, drawn, "refuse")  # Of a version that recorded less.
     next(tmp_path.glob("viper/val/flow/*/*.npz")).unlink()
     fewer = validation_data(config)[0]
-    with pytest.raises(ValueError, match="validation set viper-val has 1 pairs, 2 when the run began: put"):
+    with pytest.raises(
+        ValueError, match="validation set viper-val has 1 pairs, but had 2 when the run began: "
+    ):
         require_same_data(record, training, fewer, "refuse")
     assert capsys.readouterr().err == ""
     require_same_data(record, training, fewer, "skip")
@@ -153,7 +155,7 @@ def test_resuming_asks_for_the_same_data(
     assert main.run([*command, "--output", run]) == 0
     next(tmp_path.glob("viper/val/flow/*/*.npz")).unlink()
     assert main.run(["train", "--resume", run, "--extend", "1"]) == 2
-    assert "validation set viper-val has 1 pairs, 2 when the run began" in capsys.readouterr().err
+    assert "validation set viper-val has 1 pairs, but had 2 when the run began" in capsys.readouterr().err
 
 
 def test_a_set_gives_its_pictures_only_and_the_other_keeps_its_labels(folders: Path) -> None:

@@ -74,7 +74,7 @@ def read_pair_table(path: Path) -> dict[str, PairRow]:
         pair = paths["image1"], paths["image2"]
         files = tuple(os.path.normpath(os.path.join(root, name)) for name in pair)
         if files in seen:
-            raise row.fault(f"the pair {' '.join(pair)} appears already in {seen[files]}")
+            raise row.fault(f"the pair {' '.join(pair)} already appears in {seen[files]}")
         if files[0] == files[1]:
             raise row.fault(f"image1 and image2 are the same file, {pair[0]}")
         seen[files] = row.place

@@ -234,7 +234,7 @@ def _guess_of_frames(series: _Series, bits: int | None, stated: Stated) -> Guess
     found += f" and {len(frames) - 3} more series" if len(frames) > 3 else ""
     why = frames[0][0].why + (f"; 16-bit files that use {bits} bits" if bits else "")
     if bits and bits < 16 and not stated.bits:
-        return Guess("frames", found, "likely", f"{why}, judging by their largest value (--bits states it)")
+        return Guess("frames", found, "likely", f"{why}, judging by their largest value (set it with --bits)")
     return Guess("frames", found, "sure", why)
 
 
@@ -270,7 +270,7 @@ def _guess_of_flow(fit: Fit, fits: bool, sparse: bool, stated: Stated) -> Guess:
     if not fits:
         sure, why = "guess", f"{why}, but they do not explain the frames: check --encoding and --flow-scale"
     elif stated.units is None and units.encoding != kind.encoding:
-        sure, why = "likely", f"{why}; this encoding explains the frames best (--encoding states another)"
+        sure, why = "likely", f"{why}; this encoding explains the frames best (override with --encoding)"
     return Guess("flow", found, sure, why)
 
 

@@ -181,7 +181,7 @@ def _choose_mask(folder: Path, families: Sequence[Family], role: Role, fit: Fit 
     ranks = {family: (len(family.files), len(family.words & flow_words)) for family in named}
     best = [family for family in named if ranks[family] == max(ranks.values())]
     if len(best) == 1:
-        return Choice(best[0], "likely", f"{best[0].kind.why}; the name says {role}")
+        return Choice(best[0], "likely", f"{best[0].kind.why}; the name suggests {role}")
     if role == "occlusion" and fit and not named:
         for family in masks:
             if family.words - flow_words <= {"mask", "masks"} and _marks_leaving_pixels(folder, family, fit):

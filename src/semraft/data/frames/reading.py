@@ -212,7 +212,7 @@ def _folder_pairs(folder: Path) -> FramePairs:
     paired = {path for pair in pairs for path in pair}
     reasons = "no frame of its sequence directly follows or precedes it", "its name has no frame number"
     found.left_out += [
-        f"{path.relative_to(folder)}: no partner, {reasons[path in unnumbered]}"
+        f"{path.relative_to(folder)}: not in any pair, because {reasons[path in unnumbered]}"
         for path in images
         if path not in paired
     ]
@@ -297,7 +297,7 @@ def _read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], found: FramePairs)
 def _describe_sizes(path: Path, *frames: Frame) -> str:
     """Return the message for two consecutive frames of different sizes."""
     sizes = " and ".join(f"{name} {image.shape[0]} x {image.shape[1]}" for name, image in frames)
-    return f"{path}: no partner of the same size, {sizes} px"
+    return f"{path}: not paired, because the frame sizes differ: {sizes} px"
 
 
 def _count_selected(index: VideoIndex, cut: Cut, needed: int) -> int:

@@ -164,7 +164,7 @@ def _truth(
 def _begin(seed: int, index: int, split: Split) -> tuple[random.Random, str, str]:
     """Return a scene's random generator, its condition and its id. The condition is always sampled first."""
     if seed < 0 or index < 0:
-        raise ValueError(f"seed and index: expected numbers from 0 up, got {seed} and {index}")
+        raise ValueError(f"seed and index: expected non-negative integers, got {seed} and {index}")
     rng = random.Random(f"{split}/{seed}/{index}")
     condition = rng.choices(CONDITIONS, _CONDITION_SHARES)[0]
     return rng, condition, f"{split}/{condition}-{index:05d}"

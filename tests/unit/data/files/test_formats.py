@@ -376,7 +376,7 @@ def test_flow_png_must_be_16_bit_rgb(tmp_path: Path, shape: tuple[int, ...], dty
 @pytest.mark.parametrize(
     ("arrays", "reason"),
     [
-        ({"u": np.ones((3, 4), np.float16)}, r"it lacks \['v'\]"),
+        ({"u": np.ones((3, 4), np.float16)}, r"but lacks \['v'\]"),
         (
             {"u": np.ones((3, 4)), "v": np.ones((4, 3))},
             r"v is float64\(4, 3\), expected .* \(3 4\)",

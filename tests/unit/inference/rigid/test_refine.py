@@ -145,7 +145,7 @@ def test_the_finish_rigid_is_the_default_and_objects_imply_it():
     model.validation_finish = "none"
     labeled = semraft.predict(model, *images, 3, objects=scene.objects)
     assert scene.errors(labeled).mean() < scene.errors(rigid).mean() < 0.7 * scene.errors(fused).mean()
-    with pytest.raises(ValueError, match="objects needs the finish rigid"):
+    with pytest.raises(ValueError, match="objects requires finish 'rigid'"):
         semraft.predict(model, *images, finish="fused", objects=scene.objects)
 
 
