@@ -258,7 +258,7 @@ def _format_change(comparison: dict[str, Any], difference: float) -> str:
 
 def _unit(metric: str) -> str:
     known = definition(metric)
-    return {"px": " px", "per cent": " %", "percent": " %"}.get(known.unit if known else "", "")
+    return {"px": " px", "per cent": " %"}.get(known.unit if known else "", "")
 
 
 def counted(number: int, noun: str) -> str:

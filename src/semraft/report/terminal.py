@@ -4,7 +4,7 @@ import textwrap
 from collections.abc import Sequence
 from typing import Any
 
-from semraft.analysis.conclusion import OUTCOMES
+from semraft.analysis.conclusion import OUTCOMES, counted
 from semraft.analysis.runs import Run
 from semraft.report.caveats import caveats
 from semraft.report.tables import Table, tables
@@ -55,7 +55,7 @@ def _format_table(table: Table, with_runs: bool) -> str:
         "  ".join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]).rstrip()
         for line in cells
     ]
-    title = f"{table.split}, {table.pairs} pairs" if table.pairs else table.split
+    title = f"{table.split}, {counted(table.pairs, 'pair')}" if table.pairs else table.split
     if any(metric in row.best for row in table.rows for metric in table.key_metrics):
         title += " (* marks the best mean, whether or not the difference is significant)"
     return "\n".join([title, *lines])

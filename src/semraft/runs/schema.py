@@ -58,7 +58,17 @@ class TermFields(TypedDict, total=False):
 
 RunFields = TypedDict(
     "RunFields",
-    {"recipe": str, "seed": int, "optim.steps": Count, "loss.terms": NotRequired[list[TermFields]]},
+    {
+        "recipe": str,
+        "seed": int,
+        "optim.steps": Count,
+        "loss.terms": NotRequired[list[TermFields]],
+        "model.weights": NotRequired[str],
+        "data.train": NotRequired[str],
+        "data.truth_frac": NotRequired[float],
+        "data.no_truth_in": NotRequired[list[str]],
+        "data.pictures_only": NotRequired[list[str]],
+    },
 )
 """The fields of a flattened configuration that are accessed by name."""
 
