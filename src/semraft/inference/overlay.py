@@ -83,8 +83,8 @@ class Overlay:
         rate = Fraction(self.frames_per_s).limit_denominator(1001)
         stream = self._container.add_stream(codec, rate, dict(ENCODER_OPTIONS[codec]))
         assert isinstance(stream, av.VideoStream)
-        stream.height, stream.width = height, width
-        stream.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
+        stream.codec_context.height, stream.codec_context.width = height, width
+        stream.codec_context.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
         # FFmpeg converts RGB with the BT.601 matrix. Without this tag, browsers assume BT.709 for HD video.
         stream.codec_context.colorspace = BT601
         self._open_files.push(self._finish)
