@@ -1,4 +1,4 @@
-"""Import paths of earlier releases, mapped to the modules that hold the same code today.
+"""Import paths of earlier releases, mapped to the modules that hold the same code in this version.
 
 An old path gives the same module object as the new one, so classes compare equal and a patched attribute is
 seen under both names. Nothing is imported until an old path is requested.

@@ -56,7 +56,12 @@ class TermConfig:
         require(self.share is None or self.share > 0, f"{option} share", self.share, "above 0")
         for name, default in (("weight", 1), ("modulation", "none")):
             value = getattr(self, name)
-            require(self.share is None or value == default, f"{option} {name}", value, "none beside a share")
+            require(
+                self.share is None or value == default,
+                f"{option} {name}",
+                value,
+                "the default if share is set",
+            )
         require(math.isfinite(self.weight), f"{option} weight", self.weight, "a number")
         require_range(self, f"{option} ", 0, math.inf, "measure_after", "measure_again", "ramp")
 

@@ -77,7 +77,7 @@ class Evaluation:
     finish: str | None = None
     """The post-processing of the network's last flow, such as `fused`, or None as for `precision`."""
     unlike_validation: str = ""
-    """A warning if the settings differ from those of the checkpoint's validation. It is empty otherwise."""
+    """A warning if the settings differ from the checkpoint's validation settings, or else empty."""
     training_overlap: str = ""
     """A warning if the weights were trained on the scored data. Empty if no overlap is known."""
     derived: tuple[str, ...]

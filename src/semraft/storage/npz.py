@@ -39,7 +39,7 @@ def require_size(path: Path, height: int, width: int, most: int = MAX_PIXELS) ->
     hold."""
     if min(height, width) < 1 or height * width > MAX_PIXELS:
         limits = f"an image must have 1 to {MAX_PIXELS:,} pixels"
-        raise DamagedFile(path, f"says {width}x{height} (width x height): {limits}")
+        raise DamagedFile(path, f"declares {width}x{height} (width x height): {limits}")
     if height * width > most:
         raise DamagedFile(path, f"is too short for its declared size of {width}x{height} (width x height)")
 

@@ -151,7 +151,7 @@ def differing_fields(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[str
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
     """Return a copy of a study with `change` applied to every variant, including the variant of its start."""
     variants = {variant: change(config) for variant, config in study.variants.items()}
-    if study.start:  # Other initial weights replace those of the start, from which the variants continue.
+    if study.start:  # Other initial weights replace the start's weights, from which the variants continue.
         variants = {name: changed(config, model={"weights": START}) for name, config in variants.items()}
     for variant, config in study.variants.items():
         for field in NAMES:
@@ -202,7 +202,7 @@ def settle(folder: Path, study: Study) -> None:
             was, now = settings_of(load_config(job)), settings_of(study.variants[variant])
             for field in differing_fields(was, now):
                 raise ValueError(
-                    f"{folder} holds runs with another protocol ({variant} had {field} {was[field]}, now "
+                    f"{folder} holds runs with a different protocol ({variant} had {field} {was[field]}, now "
                     f"{now[field]}): choose another --out"
                 )
         if old["name"] != study.name or old["base"] != study.base:

@@ -10,7 +10,7 @@ import torch.distributed
 
 from semraft.distributed import process_count
 
-_STEPS = 5  # Separates these random numbers from those of the loader and of the auxiliary passes.
+_STEPS = 5  # Separates this random stream from the streams of the loader and the auxiliary passes.
 
 
 @contextmanager

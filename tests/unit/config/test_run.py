@@ -143,7 +143,7 @@ def test_a_term_is_written_as_it_is_read(text: str, tmp_path: Path) -> None:
         ("smoothness:1,name=x", "'name=x' is not OPTION=VALUE"),
         ("smoothness:1,ramp=3,ramp=4", "given twice"),
         ("smoothness:1,order=1,order=2", "given twice"),
-        ("smoothness:2,share=0.4", "none beside a share"),
+        ("smoothness:2,share=0.4", "if share is set"),
         ("smoothness:share=0", "above 0"),
         ("smoothness:1,ramp=-1", "0 or more"),
         ("smoothness:nan", "weight is nan: expected a number"),

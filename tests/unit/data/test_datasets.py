@@ -87,7 +87,7 @@ def test_nothing_usable_names_the_files(tmp_path: Path) -> None:
         open_dataset("kitti", tmp_path, "val", WorldConfig())
     for kind in ("image_2", "flow_occ"):
         (tmp_path / "training" / kind / "000003_10.png").unlink()
-    with pytest.raises(ValueError, match="hold no file with the name"):
+    with pytest.raises(ValueError, match="no file is named like"):
         open_dataset("kitti", tmp_path, "val", WorldConfig())
 
 

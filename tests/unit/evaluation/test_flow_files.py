@@ -47,7 +47,7 @@ def test_a_pixel_without_flow_is_wrong(tmp_path: Path, kitti: FlowDataset) -> No
     assert found.metrics["1px"] == pytest.approx(1 - unknown.sum() / sample.valid.sum())
     said = table({"flow": found, "small": replace(found, finish="fused")})
     assert f"flow: {unknown.sum()} valid pixels have no finite flow" in said
-    assert "small: the network's flow is fused with a classical one" in said
+    assert "small: the network's flow is fused with a classical flow" in said
 
 
 def test_a_pair_without_a_file_or_of_another_size_is_named(

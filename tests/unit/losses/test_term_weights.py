@@ -214,7 +214,5 @@ def test_a_term_whose_share_is_known_too_late_is_named() -> None:
 
 def test_a_share_is_not_modulated() -> None:
     """Its weight would drift from the share that was asked for."""
-    with pytest.raises(
-        ValueError, match="smoothness modulation is uncertainty: expected none beside a share"
-    ):
+    with pytest.raises(ValueError, match="smoothness modulation is uncertainty: expected the default"):
         parse_term("smoothness:share=0.3,modulation=uncertainty")

@@ -69,7 +69,7 @@ def test_a_symptom_that_was_not_validated_over_such_runs_is_only_printed(
     said = capsys.readouterr().err.splitlines()
     (of_spike,) = [number for number, line in enumerate(said) if line.startswith("! spike since step 62")]
     assert said[of_spike + 1].startswith("! --when-worse stop does not act on spike: ")
-    assert "runs of up to 180 steps" in said[of_spike + 1]
+    assert "up to 180 steps" in said[of_spike + 1]
 
 
 def test_it_stops_where_that_was_asked_for(run: Path, state: TrainingState) -> None:

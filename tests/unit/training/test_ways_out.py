@@ -286,9 +286,7 @@ def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
     assert process.stdout is not None
     assert process.stdout.readline() == "held\n"
     (tmp_path / "config.json").write_text(to_json(CONFIG))
-    with pytest.raises(
-        ValueError, match=f"is being trained by process {process.pid} on .*: wait for its end"
-    ):
+    with pytest.raises(ValueError, match=f"is being trained by process {process.pid} on .*: wait for it"):
         loop.train(CONFIG, tmp_path)
     process.kill()
     process.communicate(timeout=PATIENCE_S)

@@ -227,5 +227,5 @@ def test_an_absurd_size_is_damaged(tmp_path: Path) -> None:
         data[16:24] = struct.pack(">II", side, side)
         data[29:33] = struct.pack(">I", zlib.crc32(data[12:29]))
         (tmp_path / "a.png").write_bytes(data)
-        with pytest.raises(DamagedFile, match=f"says {side}x{side}"):
+        with pytest.raises(DamagedFile, match=f"declares {side}x{side}"):
             read_ids(tmp_path / "a.png")

@@ -135,7 +135,7 @@ def test_a_header_without_pixels_is_damage() -> None:
     header = png.Header(0, 3, 8, png.RGB, 0, 0, 0)
     data = png.join_png([(b"IHDR", bytes(header)), (b"IDAT", zlib.compress(b"\0\0\0")), (b"IEND", b"")])
     assert struct.unpack(">II", data[16:24]) == (0, 3)
-    with pytest.raises(DamagedFile, match="says 0x3"):
+    with pytest.raises(DamagedFile, match="declares 0x3"):
         pictures.decode_image(HERE, data, lambda size: Window(0, 0, 3, 0))
 
 
