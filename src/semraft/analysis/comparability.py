@@ -20,7 +20,7 @@ FINGERPRINTS = {
 
 
 class DuplicateSeed(NamedTuple):
-    """A run that is not a replicate, because it shares the fingerprints `same` with the earlier seed `of`."""
+    """A run that duplicates an earlier seed. `of` is that seed, and `same` lists the equal fingerprints."""
 
     variant: str
     seed: int
@@ -37,7 +37,7 @@ class UnpairedRun(NamedTuple):
 
 
 def find_duplicate_seeds(groups: Mapping[str, Sequence[Run]]) -> Iterator[DuplicateSeed]:
-    """Yield the seeds of each variant that fully or partly repeat an earlier seed.
+    """Yield the runs of each variant that fully or partly duplicate a run with an earlier seed.
 
     Initial weights that are loaded from a file are the same for every seed and do not indicate a duplicate.
     """
@@ -110,7 +110,7 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
 
 
 def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
-    """Return the fingerprints found for each training dataset, each with the first run that has it."""
+    """Return the distinct fingerprints of each training dataset, with the first run that has each one."""
     found: dict[str, dict[str, str]] = {}
     for run in runs:
         for entry in run.environment.get("data", {}).get("train", []):
@@ -139,7 +139,7 @@ def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
 
 
 def _unshared(run: Run, partner: Run) -> Iterator[str]:
-    """Yield the fingerprints that differ although all settings that they depend on are equal."""
+    """Yield the fingerprints that differ between two runs although the relevant settings are equal."""
     fields = (
         {*run.config, *partner.config} - SAME_VARIANT_FIELDS - {"data.validation", "data.validation_pairs"}
     )

@@ -18,10 +18,11 @@ METRIC = DEFAULT_METRIC
 """The overall error. It is reported beside the deciding metric, and decides where that metric is missing."""
 
 MIN_SEEDS = 3
-"""With fewer seeds there is no verdict, whatever the interval."""
+"""Minimum number of seeds for a verdict, regardless of the interval."""
 
 MAX_LISTED = 3
-"""The one-sentence answer names up to this many variants per outcome, and counts them if there are more."""
+"""Maximum number of variants that the summary sentence names per outcome. If there are more, it counts
+them."""
 
 Reason = Literal[
     "too-few-seeds", "no-scene-scores", "too-few-scenes", "no-variation", "not-significant", "one-scene"
@@ -41,7 +42,7 @@ OUTCOMES = {
 """The short label of each outcome of a comparison: its state if it is decided, otherwise its reason."""
 
 SIDE_EFFECTS = ("fl", *(metric_name(METRIC, region) for pair in COMPLEMENTS.items() for region in pair))
-"""The metrics that are searched for what a variant makes worse."""
+"""The metrics that are checked for adverse side effects of a variant."""
 
 
 def reason_of(comparison: dict[str, Any]) -> Reason | None:
@@ -73,7 +74,7 @@ def state_of(comparison: dict[str, Any]) -> str:
 
 
 def deciding_interval(comparison: dict[str, Any], tests: int) -> dict[str, Any] | None:
-    """Return the interval that a comparison's state rests on, or None if there is too little data for one.
+    """Return the confidence interval behind a comparison's verdict, or None if there is too little data.
 
     This is usually the 95 % interval over seeds and scenes (`basis` is `all`). That interval can exclude zero
     in an undecided comparison, in two cases. If Holm's correction removed the significance, the result is the

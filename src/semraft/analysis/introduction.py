@@ -1,4 +1,4 @@
-"""The two sentences that a report opens with: the question and the setup.
+"""The introduction of a report, which states the question and the setup in one sentence each.
 
 The setup is derived from the configurations of the runs. Unlike a text written by hand, it stays true when
 options on the command line change a study.
@@ -19,7 +19,7 @@ _SETTINGS = {"loss": "the loss", "model": "the network", "data": "the data", "op
 
 
 def default_question(about: str, references: Mapping[str, str]) -> str:
-    """Return a question for a comparison that states none, or an empty string if nothing is compared.
+    """Generate a default question for a comparison. Return an empty string if nothing is compared.
 
     Args:
         about: The description of the study. If it begins with a question, that question is returned.

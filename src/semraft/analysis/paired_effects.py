@@ -115,7 +115,7 @@ def _over_scenes(
 def _over_training(
     pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
 ) -> Iterator[dict[str, Any]]:
-    """Yield `first_credible` and `area` of each metric, over the steps at which all runs were validated."""
+    """Yield each metric's learning curve statistics (`first_credible`, `area`) over the common steps."""
     logged = [[run.logged[split] for run in pair] for pair in pairs]
     shared = set.intersection(*({*rows} for pair in logged for rows in pair))
     steps = sorted(shared - {0})  # At step 0, all runs from the same weights are identical.

@@ -95,7 +95,7 @@ class Run:
         return np.array(steps, dtype=np.float64), np.array(values, dtype=np.float64)
 
     def validation(self, split: str) -> dict[str, Any]:
-        """Return the record of which pairs a split was validated on: their `ids` and their `fingerprint`."""
+        """Return the `ids` and the `fingerprint` of the pairs that a split was validated on."""
         draw = self.environment.get("data", {}).get("validation", {}).get(split, {})
         # `trained_on` describes the run, not the validation set.
         return {name: value for name, value in draw.items() if name != "trained_on"}
@@ -180,7 +180,7 @@ class Health(NamedTuple):
 
 
 def health_of(run: Run) -> Health:
-    """Return the health recorded in verdict.json, or else whether the run finished with finite losses."""
+    """Return the run's health from verdict.json, or infer it from the final step and the losses."""
     if run.verdict:
         found = run.verdict.get("causes") or ()
         causes = [Cause(cause["name"].replace("-", " "), cause.get("evidence", "")) for cause in found]

@@ -22,7 +22,7 @@ EACH_PAIR = "each pair"
 
 
 class SceneSums(NamedTuple):
-    """The sums of each run, scene and part of a metric. `parts` is 1 where a part belongs to a metric.
+    """Metric sums by run, scene and part. `parts` is 1 where a part belongs to a metric.
 
     A mean over classes has one part per class. Every other metric has a single part.
     """

@@ -16,10 +16,10 @@ CONFIDENCE = 0.95
 """The confidence level of the intervals."""
 
 POWER = 0.8
-"""The probability of detecting an effect that `seeds_needed` and `smallest_visible` require."""
+"""The statistical power that `seeds_needed` and `smallest_visible` require."""
 
 MIN_SCENES = 8
-"""With fewer scenes there is no interval over scenes, because its coverage would be below 95 %."""
+"""Minimum number of scenes for an interval over scenes. With fewer, its coverage would be below 95 %."""
 
 DRAWS = 4000
 """The number of bootstrap samples. With this many, the ends of an interval vary by about 1 % of its width."""

@@ -33,7 +33,7 @@ from semraft.storage.atomic import json_ready, write_text
 SUMMARY = "summary.json"
 
 Counted = Mapping[str, Mapping[int, Run]]
-"""The runs that enter the statistics, by variant and seed."""
+"""The runs that are included in the statistics, by variant and seed."""
 
 
 def finished_runs(study: Path) -> list[Run]:

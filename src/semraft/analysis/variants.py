@@ -100,6 +100,6 @@ def format_value(metric: str, value: float, signed: bool = False) -> str:
 
 
 def _folder_name(run: Run) -> str:
-    """Return NAME for a run directory called NAME-seedK, and an empty string for any other."""
+    """Extract the variant name from a directory called NAME-seedK, or return an empty string."""
     name, _, rest = run.name.rpartition(f"-seed{run.seed}")
     return "" if rest else name
