@@ -73,7 +73,7 @@ def selects_kernels(command: Callable[Arguments, Result]) -> Callable[Arguments,
 
 
 def require_writable(path: Path, *read: str) -> None:
-    """Check an output file before any work is done for it.
+    """Check that an output file can be written, before the work starts.
 
     Raises:
         ValueError: The file cannot be written, or is one of the inputs in `read`. Entries of `read` that are

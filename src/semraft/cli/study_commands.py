@@ -68,7 +68,7 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
-    """Run a study, preceded by its start study, and return the error message of each failed run."""
+    """Run a study and any study that it starts from, and return the error message of each failed run."""
     from semraft.studies import runner
 
     study = override(study, _with_architecture)
@@ -95,7 +95,7 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
 
 
 def _with_architecture(config: RunConfig) -> RunConfig:
-    """Read `auto` from the weights, which also downloads them once for all runs and checks that they load."""
+    """Resolve the architecture from the weights. This also downloads and validates them once for all runs."""
     if config.model.arch != "auto" or config.model.weights == START:
         return config
     from semraft.models.weights import resolve_arch
