@@ -1,4 +1,4 @@
-"""The module `semraft.recipes` of the first release, whose `RECIPES` also held the altered recipes."""
+"""The module `semraft.recipes` of the first release, whose `RECIPES` includes the fault injection recipes."""
 
 from semraft.config import recipes
 from semraft.config.recipes import Recipe
