@@ -25,7 +25,7 @@ FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "rela
 """Names of the encodings of flow files. `semraft.data.files.flow_units` converts them to pixels."""
 
 CORES = "SEMRAFT_CORES"
-"""The environment variable through which a study tells a run how many cores it may use."""
+"""The environment variable with the number of cores that a study assigns to a run."""
 
 
 def require(ok: bool, option: str, value: object, expected: str) -> None:

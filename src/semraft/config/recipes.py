@@ -46,7 +46,7 @@ STUDY = RunConfig(
     loss=LossConfig(gamma=0.85),
     optim=OptimConfig(steps=100_000, batch=6, learning_rate=1e-4, weight_decay=1e-5),
 )
-"""The protocol that all scenarios of the original study share, as used in its runs that got worse."""
+"""The training protocol of the original study, as it was used in the runs that diverged."""
 
 WORLD = RunConfig(
     data=DataConfig(
@@ -93,7 +93,7 @@ def _on_the_world(
 
 
 _RAMPED = "measure-after=50,ramp=150"
-"""From scratch, a term starts once the flow is more than noise. The warm-up takes 25 of the 500 steps."""
+"""When training from scratch, a term starts once the flow is meaningful. The warm-up is 25 of 500 steps."""
 
 
 def along_the_flow(signed_distance: float, census: float, options: str) -> tuple[str, str]:
