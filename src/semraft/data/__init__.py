@@ -68,7 +68,7 @@ MADE = ("world", "shapes")
 
 
 def needs_root(name: str) -> bool:
-    """Return whether a dataset cannot be opened without a folder. A plugin's dataset may not need one."""
+    """Return whether a dataset requires a root folder. A plugin's dataset may not need one."""
     return name not in MADE and getattr(DATASETS.get(name), "needs_root", True)
 
 

@@ -29,22 +29,22 @@ MIN_MOVING_FRAC = 0.01
 MIN_IN_FRAME_FRAC = 0.5
 """Minimum fraction of the flow that must end inside frame 2. Otherwise it does not belong to the frames."""
 MAX_ERROR_RATIO = 0.9
-"""Flow that fits has at most this fraction of the error of zero flow."""
+"""Maximum ratio of the error of aligned flow to the error of zero flow."""
 CLEARLY_BETTER_RATIO = 0.95
-"""Another reading is better if it has less than this fraction of the color error of the flow as read."""
+"""Ratio of color errors below which an alternative interpretation of the flow counts as better."""
 TEXTURE_CONFIRMS_RATIO = 0.99
-"""A reading that is better in color must also have less than this fraction of the texture error."""
+"""Ratio of texture errors that an interpretation with a better color error must also stay below."""
 TEXTURE_DECIDES_RATIO = 0.7
-"""A reading with less than this fraction of the texture error is better, whatever its color error."""
+"""Ratio of texture errors below which an interpretation counts as better, regardless of its color error."""
 ESTIMATE_BETTER_RATIO = 0.75
-"""Estimated motion is better if it has less than this fraction of the color error of the flow as read.
+"""Ratio of color errors below which motion estimated from the frames counts as better than the given flow.
 
 The bound is stricter than for other readings, because estimated motion also follows shadows and reflections.
 """
 ESTIMATE_CONFIRMS_RATIO = 0.9
-"""Estimated motion that is better in color must also have less than this fraction of the texture error."""
+"""Ratio of texture errors that estimated motion with a better color error must also stay below."""
 ESTIMATE_EXPLAINS_RATIO = 0.85
-"""Estimated motion is reported instead of the best misreading below this fraction of its error."""
+"""Ratio of errors below which estimated motion is reported instead of the best alternative interpretation."""
 MAX_LABEL_RATIO = 1.1
 """Labels belong to other frames if their mismatch along the flow is this multiple of the zero-flow
 mismatch."""
@@ -97,7 +97,7 @@ class Alignment:
 
     @property
     def contradictions(self) -> tuple[str, ...]:
-        """One message for each of flow, labels and occlusion that does not fit the frames."""
+        """One message for each annotation (flow, labels, occlusion) that does not match the frames."""
         found = {
             f"flow not aligned: {self.reason}": self.verdict,
             f"labels not aligned: {self.labels_reason}": self.labels_verdict,
@@ -149,7 +149,7 @@ def _named(sums: Sums, kind: str) -> Sums:
 
 
 def misfit(sums: Sums) -> str:
-    """Return why the flow of a single pair does not fit its frames, or an empty string if in doubt."""
+    """Explain why the flow of one pair does not match its frames. Return an empty string if unsure."""
     found = judge(sums)
     if found is None or found.verdict != "not aligned":
         return ""
@@ -228,7 +228,7 @@ def _verdict(
 
 
 def _labels_verdict(differ: dict[str, float], moving_frac: float) -> tuple[Verdict | None, str]:
-    """Check the labels: they must agree along the flow better than with zero flow or other readings."""
+    """Check that the labels agree better along the flow than with zero flow or another interpretation."""
     if AS_READ not in differ or ZERO_FLOW not in differ:
         return None, ""
     own, zero = differ[AS_READ], differ[ZERO_FLOW]

@@ -1,4 +1,4 @@
-"""Measure how well the flow of one pair, and its usual misreadings, explain the frames.
+"""Measure how well the flow of a pair explains its frames, compared with common misinterpretations.
 
 Frame 2 is warped along each candidate flow and compared with frame 1, in color and in texture. Color alone
 would flag correct flow wherever haze, fog or rain move differently from the scene.
@@ -33,7 +33,8 @@ ZERO_FLOW = "zero flow"
 FLIPPED = "both signs flipped"
 ESTIMATED = "motion estimated from the frames"
 MOVING_PX = 1.0
-"""Readings are compared on pixels whose flow is at least this long. Elsewhere they hardly differ."""
+"""Minimum flow magnitude of the pixels on which interpretations are compared. Elsewhere they hardly
+differ."""
 MIN_ESTIMATE_SIDE_PX = 64
 """Motion is not estimated for frames with a shorter side than this."""
 
@@ -154,7 +155,7 @@ def _estimate_motion(image1: Image, image2: Image) -> Flow:
 
 
 def _label_differences(sample: FlowSample, seen: Mask, beside: Neighbours) -> Sums:
-    """For each way to read the labels, count the pixels compared along the flow and those that differ."""
+    """For each interpretation of the labels, count the compared pixels and the mismatches along the flow."""
     if sample.labels1 is None or sample.labels2 is None:
         return {}
     counts: Sums = {}

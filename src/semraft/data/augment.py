@@ -18,7 +18,7 @@ from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import IGNORE_LABEL, FlowSample, Window, required
 
 BLEND_TOLERANCE_PX = 0.5
-"""Flow is interpolated only where the result is within this many frame pixels of the nearest neighbor.
+"""Maximum difference, in frame pixels, between interpolated and nearest-neighbor flow for interpolation.
 
 On an analytic road with a moving box, enlarged by 1.15, the mean errors inside a motion and next to a motion
 boundary are 0.055 and 0.051 px for nearest-neighbor sampling, 0.0005 and 0.63 px for bilinear interpolation,
@@ -221,7 +221,7 @@ def _draw_boxes(
 def _blend(
     flow: Float32[np.ndarray, "h w 2"], valid: Bool[np.ndarray, "h w"], nearest: Float32[np.ndarray, "H W 2"]
 ) -> Float32[np.ndarray, "H W 2"]:
-    """Use bilinear flow where all source pixels are valid and it is close to `nearest`, else `nearest`."""
+    """Interpolate flow bilinearly where all sources are valid and consistent, and use `nearest` elsewhere."""
     crop = nearest.shape[:2]
     blend = _resize(flow, crop, cv2.INTER_LINEAR)
     invalid_share = _resize((~valid).astype(np.float32), crop, cv2.INTER_LINEAR)

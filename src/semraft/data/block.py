@@ -1,4 +1,4 @@
-"""A batch as one block of bytes, for the transfer from a loader worker through pinned memory to the device.
+"""Packing of a batch into one buffer, for the transfer from a loader worker to the device.
 
 The fields keep the compact types of the samples during the transfer, because float32 and int64 would take 2.5
 times as many bytes. They share one block, because every tensor from another process costs the receiver a

@@ -60,7 +60,7 @@ class Report:
     image_sizes: dict[str, int]
     class_frac: dict[str, float] | None
     source_class_frac: dict[str, float] | None
-    """Pixel fraction of each class in the label table. None for a pack, which has common classes."""
+    """Pixel fraction of each class in the label table. None for a packed dataset, whose labels are mapped."""
     label_table: AnyTable | None
     """The table that was used to read the label files."""
     doubtful_table: str
@@ -72,7 +72,8 @@ class Report:
     split_overlaps: tuple[str, ...] = ()
     """Warnings about scenes and ground truth that occur in both splits. They do not fail the check."""
     scene_changes: tuple[str, ...] = ()
-    """Ids of the pairs without ground truth whose frames appear to show different scenes; a warning."""
+    """Ids of pairs without ground truth whose frames seem to show different scenes. They only cause a
+    warning."""
 
     @property
     def sound(self) -> bool:

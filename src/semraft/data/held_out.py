@@ -24,7 +24,7 @@ from semraft.storage.spreadsheet import unescape_formula
 LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "sequence", "drive", "name", "held_out")
 """Titles of the column that holds the names in a held-out list with a header, in the order of preference."""
 _Entry = tuple[str, str]
-"""A name in a held-out list, preceded by its place for error messages."""
+"""The location of an entry in a held-out list, for error messages, and the name in that entry."""
 
 
 def part_of_split(
@@ -71,7 +71,7 @@ def _held_out(dataset: FlowDataset, rule: str, draw_seed: int) -> set[str]:
 
 
 class _Names:
-    """Looks up the pairs that a name in a held-out list stands for."""
+    """Resolves the names in a held-out list to pairs."""
 
     def __init__(self, dataset: FlowDataset) -> None:
         self.exact: dict[str, set[str]] = defaultdict(set)
@@ -98,7 +98,7 @@ class _Names:
         return found or (is_image and self.ids.get(stem)) or set()
 
     def closest(self, name: str) -> str:
-        """Return the known name that `name` may be a misspelling of, or an empty string."""
+        """Return the known name that is most similar to `name`, or an empty string if none is close."""
         return "".join(difflib.get_close_matches(fold_name(name), [*self.scenes, *self.ids], n=1, cutoff=0.8))
 
 
@@ -118,7 +118,7 @@ def _read_list(dataset: FlowDataset, path: Path) -> set[str]:
 
 
 def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str, list[_Entry]]:
-    """Return the title of the column with the names, which is empty without a header, and its entries."""
+    """Return the title and the entries of the column of names. The title is empty if there is no header."""
     plain = [(f"{path} line {number}", line.strip()) for number, line in enumerate(lines, 1) if line.strip()]
     if all(names.find(name) for _, name in plain):  # A name may contain a delimiter, or equal a column title.
         return "", plain

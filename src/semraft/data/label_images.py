@@ -1,4 +1,4 @@
-"""Label images of unknown origin: how they store their classes, and which label table they use.
+"""Detection of the encoding and the label table of label images of unknown origin.
 
 A label image stores ids (grayscale, palette indices or one color channel) or colors. A public table is
 reported only on strong evidence. Otherwise the ids or colors are listed for the user to name.
@@ -39,7 +39,7 @@ NAME_THEM = "fill in the name and the common class of each in classes.csv, or pa
 MIN_KNOWN_FRAC = 0.999
 """Minimum fraction of the pixels whose colors a matching table must have."""
 MIN_COLORS, MIN_DISTINCTIVE_COLORS = 3, 2
-"""Minimum number of colors, black aside, that must match a table, and how many must be distinctive."""
+"""Minimum number of non-black colors that must match a table, and of distinctive colors among them."""
 MAX_CHANNEL_ID = 63
 """Largest class id, apart from 255, that the red channel of a panoptic image is expected to hold."""
 _GENERIC_LEVELS = {0, 64, 128, 192, 255}
@@ -258,7 +258,7 @@ def _classes_of_palette(
 
 
 def _match_colors(colors: ColorCounts, table: IdTable | None, needs_evidence: bool) -> ClassGuess | None:
-    """Return the stated table, or else the first public table, if it has nearly all the colors."""
+    """Return the specified table, or else the first public table that contains nearly all the colors."""
     total = max(1, sum(int(pixels[0]) for pixels in colors.values()))
     candidates: Iterable[LabelTable] = (table,) if table else LABEL_TABLES
     for name in candidates:

@@ -81,7 +81,7 @@ def matches_table(counts: IdCounts, table: IdTable) -> bool:
 
 
 def allows_table(counts: IdCounts, table: IdTable) -> bool:
-    """Return whether the table has all the ids and puts no class where a street scene cannot have it."""
+    """Return whether the table contains all the ids, and all classes are at plausible image positions."""
     classes, total = LABEL_TABLES[table], max(1, counts.whole.sum())
     if 1 - counts.whole[[entry.id for entry in classes]].sum() / total > MAX_FOREIGN_FRAC:
         return False
@@ -91,7 +91,7 @@ def allows_table(counts: IdCounts, table: IdTable) -> bool:
 
 
 def misplaced_classes(counts: IdCounts, classes: Sequence[SourceClass]) -> list[str]:
-    """Return the common classes that cover more of a part of the images than they do in a street scene."""
+    """Return the common classes that cover an implausibly large part of the images for a street scene."""
     names = {entry.id: entry.name for entry in CLASSES} | {IGNORE_LABEL: "ignored"}
     misplaced = []
     for common, name in names.items():

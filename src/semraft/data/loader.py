@@ -186,7 +186,7 @@ def usable_workers(datasets: Sequence[FlowDataset], config: DataConfig, samples:
 
 
 def _common_fields(datasets: Sequence[FlowDataset]) -> tuple[str, ...]:
-    """Return the optional fields that all datasets have: a loss must not depend on a batch's samples."""
+    """Return the optional fields that all datasets have, so that every batch supports the same losses."""
     return tuple(name for name in OPTIONAL_FIELDS if all(name in dataset.provides for dataset in datasets))
 
 

@@ -1,4 +1,4 @@
-"""The order of the training samples: which dataset of a mixture and which of its pairs each one uses.
+"""The sampling order, which assigns a dataset of the mixture and a pair to each training sample.
 
 Sample n depends only on the run's seed and on n, so samples can be computed in any order.
 """

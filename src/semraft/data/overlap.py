@@ -81,14 +81,14 @@ def appearance(path: Path) -> Float32[np.ndarray, " N"]:
     except (DamagedFile, OSError):
         return np.zeros(np.prod(THUMBNAIL_SIZE), np.float32)
     thumbnail = cv2.resize(gray, THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA)
-    # All streets have a bright sky above a dark road, so only the details tell them apart.
+    # All streets have a bright sky above a dark road, so only the details distinguish them.
     details = (thumbnail - cv2.blur(thumbnail, (5, 5))).ravel()
     unit: Float32[np.ndarray, " N"] = details / np.float32(max(1.0, float(np.linalg.norm(details))))
     return unit
 
 
 def flow_varies(flow: Float32[np.ndarray, "H W 2"], valid: Bool[np.ndarray, "H W"]) -> bool:
-    """Return whether the valid flow differs between pixels. Uniform flow is identical by chance too."""
+    """Return whether the valid flow is not uniform. Unrelated pairs may share a uniform flow by chance."""
     return bool(valid.any() and np.ptp(flow[valid], axis=0).any())
 
 

@@ -1,4 +1,4 @@
-"""Checks of a run's data: usable files, the right label table, and the labels that the network needs."""
+"""Checks that a run's data has usable files, the correct label table, and the required labels."""
 
 from collections.abc import Iterable
 

@@ -102,7 +102,7 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
 
 
 def _label_table(root: Path, name: LabelTable | None, label_files: Sequence[Path]) -> AnyTable:
-    """Return the table of `classes.csv`, or the named table adapted to how the files store their classes."""
+    """Return the label table from `classes.csv`, or the named table adapted to the encoding of the files."""
     if name is None:
         if not (root / CLASSES_FILE).is_file():
             raise ValueError(

@@ -26,7 +26,7 @@ _ENCODINGS = {keyword(name): name for name in FLOW_ENCODINGS}
 
 
 class Storage(NamedTuple):
-    """How the files of a pair store their values."""
+    """The encodings of the files of a pair."""
 
     units: FlowUnits
     sparse: bool | None
@@ -35,7 +35,7 @@ class Storage(NamedTuple):
     """Number of bits that 16-bit frames use."""
 
     def stated(self) -> list[str]:
-        """Return the settings that the table states. They are part of the dataset's fingerprint."""
+        """Return the settings that the table specifies. They are part of the dataset's fingerprint."""
         settings = (
             self.units.encoding,
             {True: "yes", False: "no", None: None}[self.sparse],
@@ -47,7 +47,7 @@ class Storage(NamedTuple):
 
 
 class PairRow(NamedTuple):
-    """A checked row of the table."""
+    """A validated row of the table."""
 
     paths: dict[str, str]
     """The path of the file of each role, relative to the table."""

@@ -1,4 +1,4 @@
-"""Code that all datasets share: find the usable pairs in folder listings, and read a pair's files.
+"""Functions shared by all datasets, which find the usable pairs and read their files.
 
 Each dataset's module knows the names of its folders and files. Indexing opens no file, so that 13,000 pairs
 take only seconds.
@@ -29,7 +29,7 @@ Listing = Callable[[Path], Mapping[str, int]]
 Readers = Mapping[str, Callable[..., np.ndarray]]
 """The reader for each role of a file. A reader takes the path and the keyword `part`."""
 Fields = tuple[dict[str, Any], FramePart]
-"""The fields of a `FlowSample` for a window of a pair, and the part of the frame that the window covers."""
+"""The fields of a `FlowSample` that is cropped to a window, and the position of that window in the frame."""
 SamplePart = tuple[FlowSample, tuple[int, int]]
 """A window of a pair, and the height and width of the whole frame."""
 
@@ -206,5 +206,5 @@ def _read_window(
 
 
 def read_whole(read_window: Callable[[Pair, Choose], SamplePart], pair: Pair) -> FlowSample:
-    """Read a whole pair with a function that reads windows."""
+    """Read an entire pair, given a function that reads a window of it."""
     return read_window(pair, whole)[0]

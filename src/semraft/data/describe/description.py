@@ -30,7 +30,7 @@ class Guess(NamedTuple):
 
 @dataclass(kw_only=True)
 class Description:
-    """A first version of a folder's table of pairs and its class table."""
+    """A draft of the table of pairs and the class table for a folder."""
 
     folder: Path
     files: int
@@ -89,7 +89,7 @@ def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
 
 
 def _next_steps(description: Description, out: Path) -> Iterator[str]:
-    """Yield the commands that run on these tables, after what the user has to edit first."""
+    """Yield the next steps: the edits that the tables need, and the commands that use them."""
     root = f"./{out}" if str(out).startswith("-") else out
     splits = {row["split"] for row in description.rows}
     columns = {name for row in description.rows for name in row}

@@ -38,7 +38,7 @@ _Series = list[tuple[Kind, list[Path]]]
 
 
 def describe(folder: Path, stated: Stated | None = None) -> Description:
-    """Describe a folder from the names of its files, the content of a few of them, and what the user states.
+    """Describe a folder based on its file names, a sample of its files, and the user's options.
 
     Raises:
         ValueError: If the folder has no pair of frames, or a stated role does not fit its files.
@@ -174,7 +174,7 @@ def _unused_series(series: _Series, paired: set[Path]) -> Iterator[str]:
 
 
 def _scene_changes(folder: Path, pairs: Pairs, bits: int) -> list[Guess]:
-    """Return a finding if some of a sample of pairs show two different scenes."""
+    """Check a sample of pairs, and return a finding if the frames of any pair show different scenes."""
     sample, changes = spread(pairs, FRAMES_LOOKED_AT), []
     for pair, _ in sample:
         with suppress(DamagedFile, OSError):

@@ -62,9 +62,9 @@ class Kind(NamedTuple):
     why: str
     encoding: Encoding | None = None
     hint: Hint = ""
-    """What the name of the files suggests."""
+    """The kind that the file names suggest."""
     stated: tuple[Role, ...] = ()
-    """The roles that are known without guessing."""
+    """The roles that the user specified or that are otherwise certain."""
     has_16_bits: bool = False
     """Whether frames have 16 bits per channel."""
     holds_occlusion: bool = False
@@ -90,7 +90,7 @@ def kind_of(paths: Sequence[Path], name: Path | None = None, stated: tuple[Role,
 
 
 def name_hint(name: Path) -> Hint:
-    """Return what a path suggests about the content of its file. The part closest to the file decides."""
+    """Guess the kind of a file from its path. Components closer to the file name take precedence."""
     stem, *folders = (_hint_of(part) for part in reversed(name.with_suffix("").parts))
     # Ground truth is often named after its frame, as in `labels/frame_0001.png`.
     hints = (*folders, stem) if stem == "frames" else (stem, *folders)

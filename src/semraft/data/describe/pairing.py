@@ -32,7 +32,7 @@ from semraft.sample import DamagedFile, spread
 TRIED = 4
 """Number of flow files, spread evenly, whose fit is measured."""
 MAX_ERROR_RATIO = 0.9
-"""Flow fits if it leaves at most this fraction of the difference between the frames."""
+"""Maximum ratio of the photometric error with the flow to the error with zero flow for a good fit."""
 ALIKE_RATIO = 1.05
 """Two interpretations fit equally well if their errors differ by less than this factor."""
 MAX_RESCALED_RATIO = 0.7
@@ -48,11 +48,11 @@ class Family:
     files: dict[Path, list[Path]] = field(default_factory=dict)
     """The frames that each file may belong to."""
     words: frozenset[str] = frozenset()
-    """The words that the paths of the files have and the paths of their frames lack."""
+    """The words that occur in the paths of the files but not in the paths of their frames."""
 
     @property
     def name(self) -> str:
-        """The names of the first series in the family."""
+        """The names of the first series in this group."""
         series = sorted({series_name(path) for path in self.files})
         return ", ".join(series[:2]) + (f" and {len(series) - 2} more" if len(series) > 2 else "")
 
@@ -75,12 +75,12 @@ Pairs = Sequence[tuple[Candidate, Path | None]]
 
 
 class Fit(NamedTuple):
-    """An interpretation of a family of flow files, and how well it explains the second frames."""
+    """An interpretation of a group of flow files, with its photometric error."""
 
     family: Family
     how: str
     camera: tuple[str, ...]
-    """The words in the path of the first frame that other frames with the same number lack."""
+    """The words that distinguish the first frame's path from other frames with the same number."""
     error: float
     """Mean absolute difference between the frames along the flow, from 0 to 255."""
     zero_error: float
@@ -91,7 +91,7 @@ class Fit(NamedTuple):
 
 
 def families_of(kinds: dict[Path, Kind], frames: Sequence[Path]) -> tuple[list[Family], list[Path]]:
-    """Group ground-truth files into families. Also return the files that belong to no frame."""
+    """Group ground-truth files by kind and naming scheme. Also return the files that match no frame."""
     names, found, alone = FrameNames(frames), dict[object, Family](), []
     for path, kind in kinds.items():
         owners = names.of(path)
@@ -112,7 +112,7 @@ def pair_up(
     units: FlowUnits | None = None,
     bits: int = 16,
 ) -> tuple[list[tuple[Candidate, Path | None]], Fit | None]:
-    """Return the pairs that the flow fits best, each with its flow file, and the fit.
+    """Find the frame pairs that the flow explains best, and return them with their flow files and the fit.
 
     If no flow has the size of the frames, the pairs are consecutive frames, of the left camera if there are
     two. `units` is the stated encoding of the flow, and `bits` is the number of bits that 16-bit frames use.
@@ -171,7 +171,7 @@ def _across(frames: Sequence[Path]) -> Iterator[Candidate]:
 
 
 def _camera(frame: Path, frames: Sequence[Path]) -> tuple[str, ...]:
-    """Return the words and numbers in a frame's path that other frames with the same number lack."""
+    """Return the words and numbers that distinguish a frame's path from other frames with the same number."""
     shared = reduce(and_, map(words, frames))
     return tuple(sorted((words(frame) - shared).elements()))
 
@@ -192,7 +192,7 @@ def _best(fits: Sequence[Fit]) -> Fit:
 
 
 def _units_to_try(folder: Path, family: Family, stated: FlowUnits | None) -> list[FlowUnits]:
-    """Return the stated units, or else the units that the file format suggests and their alternatives."""
+    """Return the flow units that the user specified, or else the candidate units for the file format."""
     kind, first = family.kind, next(iter(family.files))
     if stated is not None:
         units = stated._replace(encoding=stated.encoding or kind.encoding)

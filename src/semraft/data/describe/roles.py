@@ -30,12 +30,12 @@ _MASK_WORDS: dict[Role, str] = {
 }
 """The words in a file name that indicate each role of a mask."""
 _OTHER_MEANINGS = {"no", "non", "not", "depth", "disp", "disparity", "bw", "bwd", "backward", "backwards"}
-"""Words that negate the name of a mask, or attach it to something other than the forward flow."""
+"""Words in a mask's name that invert its meaning, or show that it does not belong to the forward flow."""
 _MASK_OPTIONS = "--valid, --invalid, --occlusion, --labels or --instances"
 
 
 class Choice(NamedTuple):
-    """The family that was chosen for a role, and the evidence for the choice."""
+    """The group of files that was chosen for a role, and the evidence for the choice."""
 
     family: Family
     sure: Sure
@@ -44,14 +44,14 @@ class Choice(NamedTuple):
 
 @dataclass
 class Roles:
-    """The chosen families, and what is known about their content."""
+    """The groups of files that were chosen, and what is known about their content."""
 
     chosen: dict[Role, Choice] = field(default_factory=dict)
     classes: ClassGuess | None = None
     instance_channels: Channels = ()
 
     def reason_not_used(self, family: Family) -> str:
-        """Return why a family is not used and how to use it. The result is empty for a chosen family."""
+        """Explain why a group of files is unused and how to use it. The result is empty if it is used."""
         if any(choice.family is family for choice in self.chosen.values()):
             return ""
         match family.kind.name:
@@ -96,7 +96,7 @@ def _coverage(family: Family, frames: set[Path]) -> int:
 def _choose_labels(
     folder: Path, families: Sequence[Family], frames: set[Path], stated: Stated
 ) -> tuple[Choice, ClassGuess] | None:
-    """Prefer labels that cover more frames, then a known table, then a fitting name, then ids over colors."""
+    """Choose the label files, ranked by frames covered, known label table, file name, and ids over colors."""
     ranked = []
     for family in families:
         kind = family.kind
@@ -142,7 +142,7 @@ def _choose_instances(families: Sequence[Family], frames: set[Path]) -> Choice |
 
 
 def _instance_channels(folder: Path, family: Family) -> Channels:
-    """Return the fewest channels that distinguish the instances, or none for plain ids and colors."""
+    """Return the smallest set of channels that encodes the instances, which is empty for ids and colors."""
     paths, images = _sample(folder, family), {}
     if shared_palette(paths) is None:
         return CHANNELS[:3]

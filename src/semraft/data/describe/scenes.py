@@ -35,7 +35,7 @@ _Sequences = dict[str, list[tuple[Candidate, Path | None]]]
 
 
 def group_scenes(folder: Path, pairs: Pairs, fit: Fit | None) -> dict[str, str]:
-    """Return the scene of each sequence, whose name is `Candidate.scene`.
+    """Assign each sequence, identified by `Candidate.scene`, to a scene.
 
     Sequences share a scene if their paths differ only in words for cameras and weather, if their first frames
     show the same view, or if their first flow files are identical.
@@ -95,7 +95,7 @@ def _is_named_train(pair: Candidate) -> bool:
 
 
 def _split_by_time(pairs: Sequence[Candidate]) -> Iterator[tuple[Candidate, str]]:
-    """Hold out the end of a sequence. The pair that shares a frame with it is left out as `test`."""
+    """Hold out the end of a sequence. The pair that shares a frame with both parts gets the split `test`."""
     first = max(1, len(pairs) - max(1, round(HELD_OUT_FRAC * len(pairs))))
     shares_frame = first > 1 and pairs[first - 1].image2 == pairs[first].image1
     for number, pair in enumerate(pairs):

@@ -1,4 +1,4 @@
-"""What the user states about a folder, so that `semraft data describe` does not have to guess it."""
+"""Options with which the user overrides the guesses of `semraft data describe`."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,7 @@ from semraft.data.files.channels import Channels
 from semraft.data.files.flow_units import FlowUnits
 
 Role = Literal["frames", "flow", "labels", "instances", "occlusion", "valid", "invalid", "ignore"]
-"""What a file is used for. Each role has an option of the same name."""
+"""The role of a file. Each role has a command-line option of the same name."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,11 +29,11 @@ class Stated:
     bits: int | None = None
 
     def has(self, role: Role) -> bool:
-        """Return whether the files of a role are stated. No other file gets such a role."""
+        """Return whether the user specified the files of a role. If so, no other file gets that role."""
         return bool(self.patterns.get(role))
 
     def roles_of(self, folder: Path, paths: Sequence[Path]) -> dict[Path, tuple[Role, ...]]:
-        """Return the stated roles of each file that a pattern selects. `ignore` overrides all other roles.
+        """Return the roles that the user's patterns assign to each file. `ignore` overrides all other roles.
 
         Raises:
             ValueError: If a pattern selects no file, or a file gets two roles that exclude each other.

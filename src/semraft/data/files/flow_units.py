@@ -22,7 +22,7 @@ RELATIVE_ENCODINGS = tuple(name for name in FLOW_ENCODINGS if name not in PNG_EN
 
 
 class FlowUnits(NamedTuple):
-    """How to turn the values of a flow file into pixels, with u to the right and v down."""
+    """The conversion of a flow file's values to pixels, with u to the right and v down."""
 
     encoding: FlowEncoding | None = None
     scale: tuple[float, float] = (1.0, 1.0)

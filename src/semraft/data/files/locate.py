@@ -14,7 +14,7 @@ def fold_name(text: str) -> str:
 
 
 def protect_path(text: str) -> str:
-    """Put `./` before a path that would look like a formula or a comment, or lose a leading space."""
+    """Prefix a path with `./` if it would look like a formula or a comment, or starts with a space."""
     return f"./{text}" if _needs_protection(text) else text
 
 
@@ -63,7 +63,7 @@ class FileLocator:
             return frozenset()
 
     def _fold(self, folder: str) -> dict[str, str]:
-        """Map each folded name to the actual name, or to an empty string if several names fold alike."""
+        """Map each normalized name to the actual name, or to an empty string if it is ambiguous."""
         found: dict[str, str] = {}
         for name in self._names(folder):
             found[fold_name(name)] = "" if fold_name(name) in found else name

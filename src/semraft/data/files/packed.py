@@ -278,7 +278,7 @@ def _pack_pair(
 
 
 def _place(pair: Pair, role: str, root: Path, provides: frozenset[str]) -> Path:
-    """Return the path of a frame, or of a pair's flow and masks, in the pack. It extends the source path."""
+    """Return the path of a frame, or of a pair's flow and masks, in the pack, based on its source path."""
     source = pair.files.get(role, pair.files["image1"])  # A pair without flow has this file too.
     path = Path(os.path.relpath(source, root))
     if ".." in path.parts:

@@ -53,7 +53,7 @@ class Header(TypedDict):
 
 Array = Shaped[np.ndarray, "H W *channels"]
 Stored = Array | bytes
-"""An array, or the bytes of an image file that replace it."""
+"""An array, or an encoded image file that is stored in its place."""
 
 _MAGIC = b"semraft pack 1\n"
 _BAND_ROWS = 32

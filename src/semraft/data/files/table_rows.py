@@ -27,7 +27,7 @@ _SYNONYMS = {"colour": "color", "r": "red", "g": "green", "b": "blue"}
 
 
 class Row(NamedTuple):
-    """A row of a table: its place for error messages, and the text of each cell that is not empty."""
+    """A table row, with its location for error messages and the text of its non-empty cells."""
 
     place: str
     values: dict[str, str]
@@ -91,7 +91,7 @@ def keyword(text: str) -> str:
 
 @functools.cache
 def notify_once(message: str) -> None:
-    """Print a notice about a table once, although each split of a dataset reads the table again."""
+    """Print a notice about a table only once, even though the table is read again for each split."""
     print(f"note: {message}", file=sys.stderr)
 
 
@@ -203,7 +203,7 @@ def read_records(
 
 
 def _are_rows(lines: Sequence[str], delimiter: str, width: int) -> bool:
-    """Return whether each of the lines has as many cells as the header. Commas of prose do not count."""
+    """Return whether every line has as many cells as the header. Commas in running text are ignored."""
     return width > 1 and all(len(re.findall(rf"[{delimiter}](?! )", line)) == width - 1 for line in lines)
 
 

@@ -53,7 +53,7 @@ class NumberedFrame(NamedTuple):
 
 
 def consecutive(pictures: Sequence[Path]) -> list[list[tuple[Path, Path]]]:
-    """Return the pairs of consecutive frames of each sequence. No pair spans a gap.
+    """Return the pairs of consecutive frames in each sequence. No pair spans a gap.
 
     Frame numbers must advance by a regular step. Time stamps may jitter, and their rate may be uneven.
     """
@@ -162,7 +162,7 @@ def _split_into_sequences(group: dict[Path, str]) -> list[list[NumberedFrame]]:
 
 
 def _times_as_numbers(stems: list[str]) -> list[str]:
-    """Rewrite a time that all stems have as a single integer that grows in proportion to time."""
+    """Replace the time stamp in each file stem by a single integer that is proportional to the time."""
     decimals = [SECONDS.fullmatch(stem) for stem in stems]
     if len({len(match[2]) if match else 0 for match in decimals}) == 1 and all(decimals):
         return [f"{match[1]}{match[2]:0<9}" for match in decimals if match]
@@ -185,7 +185,7 @@ def _clock_as_number(clock: re.Match[str]) -> str:
 
 
 def _regular_step(steps: list[int], timed: bool) -> int:
-    """Return the longest regular step between consecutive frames, or 0 if the steps follow no rule.
+    """Return the longest regular step between consecutive frames, or 0 if the steps are irregular.
 
     Args:
         steps: The positive differences between neighboring numbers, in ascending order.

@@ -191,7 +191,7 @@ def _frame_rate(stream: av.VideoStream, frames: int, span_s: float) -> float:
 def _has_lost_packets(
     container: InputContainer, stream: av.VideoStream, packets: int, last_s: float, error_sources: set[str]
 ) -> bool:
-    """Return whether the container has evidence that some of its packets were not read."""
+    """Return whether the container indicates that some of its packets could not be read."""
     kind = container.format.name
     if "matroska" in kind:  # The header has no count, and the demuxer reports errors only in the log.
         return kind in error_sources
@@ -210,7 +210,7 @@ def _decode(
     first_error: dict[int, int] = {}  # The position of the first corrupt packet of each group.
 
     def flush(before: int) -> Iterator[None]:
-        """Report the packets of earlier groups that gave no frame. Without an error, they never held one."""
+        """Report packets of earlier groups that produced no frame. Only those with an error count as lost."""
         for position in [position for position, its_group in waiting.items() if its_group < before]:
             if waiting.pop(position) in first_error:
                 yield None
