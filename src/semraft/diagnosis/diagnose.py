@@ -106,7 +106,7 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
 
 
 def _learning_notes(record: Record, verdict: Verdict) -> Iterator[str]:
-    """Yield the limits of a verdict that found no symptom."""
+    """Yield the caveats that apply to a verdict without symptoms."""
     if verdict.state != "healthy":
         return
     if record.lacks_ground_truth:
@@ -127,7 +127,7 @@ TAKEN = {
 
 
 def _read(run: Path) -> tuple[Record, list[str]]:
-    """Read the record of a run, and list what it lacks. metrics.jsonl replaces a missing pulse.jsonl."""
+    """Read a run's logs, and list the missing ones. Fall back to metrics.jsonl if pulse.jsonl is missing."""
     record = read_record(run)
     lacks = []
     if not len(record.pulse.steps):

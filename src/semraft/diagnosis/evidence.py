@@ -31,7 +31,7 @@ NEAR_RANGE_FRAC = 0.25
 HEAVY_SHARE_PCT = 45.0
 """Percentage of the gradient above which a term has as much influence as the flow loss."""
 EARLY_FRAC, LATE_FRAC = 0.5, 0.2
-"""Fractions of the peak rate. Above the first the rate may be too high, and below the second it is not."""
+"""The fraction of the peak learning rate above which it may be too high, and below which it cannot be."""
 COSINE = 0.05
 """Minimum absolute cosine that counts as evidence. Below it, two gradients are nearly orthogonal."""
 
@@ -44,7 +44,7 @@ class Fact(NamedTuple):
 
 
 def around(series: Series, name: str, onset: int | None) -> tuple[float, float] | None:
-    """Return the medians of a statistic before and from the step `onset`, or None if either is unknown.
+    """Return a statistic's median before step `onset` and its median afterward, or None if one is unknown.
 
     Step 1 is left out, because its learning rate is small and its weights are untrained.
     """
@@ -83,7 +83,7 @@ def stable_validations(record: Record) -> Iterator[Fact]:
 
 
 def stable_iterations(record: Record) -> Iterator[Fact]:
-    """Report that the last iteration of the latest validation is about as good as its best iteration."""
+    """Report that the last iteration is about as accurate as the best iteration in the latest validation."""
     errors = [refinement_errors(found)[1] for found in record.validation.values()]
     if errors and all(len(px) and px[-1, -1] <= (1 + UNDONE_FRAC) * px[-1].min() for px in errors):
         yield Fact(f"in validation, the last iteration is within {UNDONE_FRAC:.0%} of the best one", False)

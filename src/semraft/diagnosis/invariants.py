@@ -21,18 +21,22 @@ SWAPPED_FRACS, SWAPPED_ALARM = (1e-4, 0.01), 5.0
 """The fraction of samples that align better with u and v swapped, in a healthy and in a faulty run, and the
 log-likelihood ratio (in nats) that raises an alarm."""
 SCALED_FRACS, SCALED_ALARM = (0.01, 0.12), 12.0
-"""The same values for samples that align better with rescaled flow. Healthy runs reach 0.011."""
+"""The healthy rate, faulty rate and alarm level for samples that align better with rescaled flow. Healthy
+runs reach 0.011."""
 STANDING_FRACS, STANDING_ALARM = (0.03, 0.3), 12.0
-"""The same values for samples whose static pixels align worse. Static cameras reach 0.03."""
+"""The healthy rate, faulty rate and alarm level for samples whose static pixels align worse. Static cameras
+reach 0.03."""
 BETWEEN_FRAC = 0.06
-"""In valid labels, up to 0.023 of the boundary pixels have an intermediate id. Interpolation gives 0.1."""
+"""Maximum fraction of boundary pixels with an intermediate id. Valid labels reach 0.023, and interpolated
+labels 0.1."""
 NORMALIZATION_FRAC = 0.01
-"""The loss and the mean distance use the same pixels, so they differ only by rounding."""
+"""Tolerance between the loss and the mean distance, which use the same pixels and differ only by rounding."""
 HALF_RANGE = 65504.0
 SKIPPED_LINES, SKIPPED_FRAC = 20, 0.5
-"""A gradient scaler normally skips a few steps at the start, and one step in 2000 later."""
+"""The window and limit for skipped steps. A gradient scaler normally skips a few at first, then one in
+2000."""
 EMPTY_LINES, EMPTY_AT_FIRST = 20, 5
-"""Number of consecutive lines without ground truth that count as a fault, later and at the start."""
+"""Number of consecutive log lines without ground truth that count as a fault, mid-run and at the start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,7 +225,7 @@ PULLING_SHARE_PCT = 12.0
 PULL = 1.25
 """A term's value on the ground truth must exceed its value on the prediction by this factor to count."""
 RULED = 0.05
-"""If a term falls below this fraction of its value on the ground truth, it determines the flow."""
+"""A term dominates the flow if it falls below this fraction of its value on the ground truth."""
 LINES_PER_PULL, MAX_PULLS = 10, 10
 """A long run has more batches that look biased by chance. A bias therefore requires one such batch per
 LINES_PER_PULL lines of the planned run, at most MAX_PULLS, within twice that number of lines."""
@@ -254,7 +258,7 @@ def heavy_term(record: Record) -> Iterator[Finding]:
 def _lasting_pull(
     record: Record, steps: Int64[np.ndarray, " N"], pulls: Bool[np.ndarray, " N"]
 ) -> int | None:
-    """Return the first line from which more batches look biased than chance explains."""
+    """Return the first log line from which more batches appear biased than is expected by chance."""
     for at in np.flatnonzero(pulls):
         # Use the end of the cycle, not of the run, so that an extension cannot change an earlier verdict.
         _, end, _ = record.config.optim.cycle_at(int(steps[at]) - 1)
@@ -265,14 +269,14 @@ def _lasting_pull(
 
 
 def _weight_since(record: Record, term: str, seen: int) -> int:
-    """Return the last step up to `seen` at which the weight of a term jumped, or `seen` if it never did."""
+    """Return the last step up to `seen` at which a term's weight changed abruptly, or else `seen`."""
     steps, weight = record.pulse.between(0, seen).known(f"weight_{term}")
     jumps = np.flatnonzero((weight[1:] > 2 * weight[:-1]) & (weight[:-1] > 0))  # Ignore the term's start.
     return int(steps[jumps[-1] + 1]) if len(jumps) else seen
 
 
 def alarm(hits: Values, seen: Values, fracs: tuple[float, float], height: float) -> int | None:
-    """Find the line at which the rate of hits rises to the alarming rate, with a cumulative sum.
+    """Find the log line at which the hit rate rises to the alarm level, with a CUSUM test.
 
     Args:
         hits: The number of hits in each line.
@@ -310,7 +314,7 @@ def _check(
     passed: Callable[[], str],
     is_conclusive: bool = True,
 ) -> Check | None:
-    """Build the result of a check that fails from index `at` on, or passes. Return None without lines."""
+    """Build the result of a check that passes or first fails at index `at`. Return None without data."""
     if not len(steps):
         return None
     return Check(passed(), is_conclusive=is_conclusive) if at is None else Check(breach(at), int(steps[at]))

@@ -102,7 +102,7 @@ def _invariants(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fa
 
 
 def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:
-    """Check whether the first symptom appeared together with a cause or long before it."""
+    """Check whether the first symptom appeared at the same time as a cause or much earlier."""
     if not verdict.symptoms:
         return Fact("the errors show no symptom so far", False)
     first = verdict.symptoms[0]
@@ -114,7 +114,7 @@ def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:
 
 
 def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], str, bool]]:
-    """Collect, for each loss term, the evidence that it is too heavy, biased or without effect."""
+    """Collect the evidence that a loss term is weighted too heavily, is biased, or has no effect."""
     about: dict[str, dict[str, Finding]] = {term.name: {} for term in record.config.loss.terms}
     for found in (*verdict.causes, *verdict.symptoms):
         if found.term:
@@ -174,7 +174,7 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
 def _rate_too_high(
     record: Record, verdict: Verdict, unstable: list[Finding], poor: list[Finding]
 ) -> list[Fact]:
-    """Collect the evidence on the learning rate. Only a run that has learned can rule a high rate out.
+    """Collect the evidence on the learning rate. A high rate is ruled out only if the run has learned.
 
     Args:
         unstable: The symptoms that point to a high rate directly.
@@ -230,7 +230,7 @@ def _differs(record: Record, worse: list[Finding]) -> Iterator[Fact]:
 
 
 def _split_of(symptom: Finding) -> str:
-    """Return the name of the validation set with which the evidence of a validation symptom starts."""
+    """Return the name of the validation set that a validation symptom refers to."""
     return symptom.evidence.partition(":")[0]
 
 

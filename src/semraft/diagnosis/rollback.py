@@ -14,7 +14,7 @@ GOES_BACK = ("lower-rate", "drop-term")
 """The values of `when_worse` that need earlier checkpoints to roll back to."""
 LOWER_RATE_FRAC = 0.5
 MAX_ROLLBACKS = 3
-"""A run that fails more often than this is stopped, because rollbacks evidently do not help."""
+"""Maximum number of rollbacks. A run that fails again after that is stopped."""
 VALIDATED_STEPS = 180
 """Longest run in which `when_worse` acts on statistical symptoms (docs/reference/diagnosis.md)."""
 OF_ANY_LENGTH = (
@@ -28,7 +28,7 @@ OF_ANY_LENGTH = (
     "batch-norm",
     "normalization",
 )
-"""Causes that compare values of one step, so their false-positive rate does not grow in long runs."""
+"""Causes that are detected within a single step, so their false-positive rate does not grow in long runs."""
 NOT_VALIDATED = ("worse-than-start", "refinements-undone", "inactive-context", "no-better-than-zero-flow")
 """Symptoms that `when_worse` ignores, because they were not measured on enough runs."""
 
@@ -70,7 +70,7 @@ def acted_on(config: RunConfig, verdict: Verdict) -> Finding | None:
 
 
 def plan(config: RunConfig, cause: Finding, seen_at: int, sound: Iterable[int]) -> Rollback | None:
-    """Plan a rollback to the last of the `sound` steps before the cause, or return None if there is none."""
+    """Plan a rollback to the last healthy step in `sound` before the cause. Return None if there is none."""
     before = [step for step in sound if step < cause.first_step]
     if not before:
         return None

@@ -17,7 +17,7 @@ from semraft.diagnosis.record import Record, Values, with_truth
 FALSE_ALARM = 1e-5
 """False-positive rate of a statistical test on the noise of a healthy run, per tested position."""
 AGAIN = 3
-"""A value that can occur once by chance must appear in this many of five consecutive lines."""
+"""Number of five consecutive log lines that must show a value, so that a single outlier is ignored."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,7 +226,7 @@ def change_point(values: Values, at_least: int, rise: float) -> tuple[int, float
 
 
 def cumulative_sum_alarm(gains: Values, height: float) -> slice | None:
-    """Find the first consecutive lines whose gains add up to more than `height` (CUSUM, Page 1954)."""
+    """Find the first run of log lines whose cumulative sum exceeds `height` (CUSUM, Page 1954)."""
     total, start = 0.0, 0
     for place, gain in enumerate(gains):
         total += gain
@@ -260,7 +260,7 @@ def first(found: Bool[np.ndarray, " N"]) -> int | None:
 
 
 def again(found: Bool[np.ndarray, " N"], count: int = AGAIN, of: int = 5) -> int | None:
-    """Return the first true index at which `count` of the next `of` values are true, or None."""
+    """Return the index of the first true value that starts a window of `of` values with `count` true ones."""
     return next((int(at) for at in np.flatnonzero(found) if found[at : at + of].sum() >= count), None)
 
 

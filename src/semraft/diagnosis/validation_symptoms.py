@@ -22,7 +22,7 @@ MAX_AVERAGED, MAX_LUCK = 8, 3.0
 WORSE_THAN_START_FRAC = 0.1
 UNDONE_FRAC = 0.15
 MIN_RISE_PX = 0.1
-"""A smaller rise of the error is not a symptom, even if it is large relative to the error."""
+"""Minimum absolute increase of the error that counts as a symptom, regardless of its relative size."""
 LOW, HIGH = SPEED_EDGES_PX
 SPEED_WORDS = dict(
     zip(SPEEDS, (f"below {LOW} px", f"of {LOW} to {HIGH} px", f"above {HIGH} px"), strict=True)
@@ -134,7 +134,7 @@ def _best_level(epe_px: Values) -> float:
 
 
 def lasting_since(wrong: Bool[np.ndarray, " N"], record: Record) -> int | None:
-    """Return the index at which the final streak of `wrong` validations begins, or None.
+    """Return the index at which the final sequence of flagged (`wrong`) validations begins, or None.
 
     A single validation counts only at the end of the run, because the error may be high in early steps.
     """

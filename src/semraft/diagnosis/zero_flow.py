@@ -14,7 +14,8 @@ from semraft.runs.scores import EPE, error_text, zero_flow_name
 FAIR_STEPS = 200
 """Number of steps after which a run must beat zero flow, unless its warm-up is longer."""
 FAR_TIMES, FAR_ABOVE, FAR_STEPS = 5.0, 2.0, 50
-"""An error above FAR_TIMES the zero-flow error, and FAR_ABOVE higher than it, counts from FAR_STEPS on."""
+"""From step FAR_STEPS on, an error is flagged if it exceeds zero flow's by the factor FAR_TIMES and by the
+margin FAR_ABOVE."""
 OVERSIZED_FROM_SCRATCH, OVERSIZED_PRETRAINED = 0.5, 0.15
 """Limits of a weight update, relative to the norm of the weights. The largest update of a recipe is 0.12."""
 TRAINING = "training batches"
