@@ -73,16 +73,16 @@ class Evaluation:
     precision: str | None = None
     """The precision of the network, or None if the predictor is not a network or it was not recorded."""
     num_updates: int | None = None
-    """The number of iterations of the network, or None as for `precision`."""
+    """The number of iterations, or None if the predictor is not a network or it was not recorded."""
     finish: str | None = None
-    """The post-processing of the network's last flow, such as `fused`, or None as for `precision`."""
+    """The post-processing of the network's last flow, such as `fused`, or None if it is unknown."""
     unlike_validation: str = ""
     """A warning if the settings differ from the checkpoint's validation settings, or else empty."""
     training_overlap: str = ""
     """A warning if the weights were trained on the scored data. Empty if no overlap is known."""
     derived: tuple[str, ...]
-    """The strata that the dataset lacks and that were derived by a forward-backward check of its ground
-    truth."""
+    """The strata that were derived by a forward-backward check of the ground truth, as the dataset lacks
+    them."""
     zero_flow_epe: float = math.nan
     """EPE of a flow that is zero everywhere, on the same pixels, in px; NaN without ground truth."""
     photometric_errors: tuple[float, float] | None = None
@@ -232,7 +232,7 @@ def _label(dataset: FlowDataset) -> str:
 
 
 def sample_masks(sample: FlowSample) -> dict[str, Bool[np.ndarray, "H W"]]:
-    """Return the masks of the strata that a sample's fields define, named as in `semraft.metrics.STRATA`."""
+    """Return the masks of the strata that a sample supports, named as in `semraft.metrics.STRATA`."""
     masks = place_masks(sample.labels1, sample.moving1)
     occluded = derive_occlusion(sample) if sample.occluded1 is None else sample.occluded1
     if occluded is not None:
