@@ -15,8 +15,7 @@ _EIGHT = tuple(range(8))
 
 
 def _from_start(recipe: str) -> RunConfig:
-    """Start a recipe from its seed's checkpoint. `fixed-draws` is removed because it makes all seeds
-    equal."""
+    """Start a recipe from its seed's checkpoint, without `fixed-draws`, which makes all seeds identical."""
     config = (RECIPES | ALTERED_RECIPES)[recipe].config
     altered = tuple(name for name in config.altered if name != "fixed-draws")
     return changed(config, model={"weights": START}, altered=altered)
@@ -33,7 +32,7 @@ _BASES = {
     "base-gamma-1": changed(_BASE, loss={"gamma": 1.0}),
     "base-updates-8": changed(_BASE, num_updates=8, validation_updates=8),
 }
-"""The variants without V1. Each variant with V1 is compared with the base that matches it otherwise."""
+"""The variants without V1. Each variant with V1 is compared with the otherwise identical base."""
 _V1 = {
     # Each of these has one bug of the original code.
     "v1-grey-labels": ("base", "0.5", "grey-labels"),

@@ -105,7 +105,7 @@ def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunCo
 
 
 def _through_half(module: nn.Module, inputs: tuple[Any, ...]) -> tuple[Any, ...]:
-    """Scale the correlations, the first input, so that the largest overflow, and round them to float16."""
+    """Scale the correlations (the first input) until the largest values overflow, and round to float16."""
     correlation, *rest = inputs
     factor = 2 * torch.finfo(torch.float16).max / correlation.detach().abs().amax().clamp(min=1e-6)
     return (correlation * factor).half().to(correlation.dtype), *rest

@@ -100,7 +100,7 @@ def v1_values(
 def _blended(
     flow: Float[np.ndarray, "h w 2"], valid: Bool[np.ndarray, "h w"], crop: tuple[int, int], nothing_px: float
 ) -> tuple[Float[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
-    """Resize flow bilinearly with unknown flow set to `nothing_px`. Any known source makes a pixel valid."""
+    """Resize flow bilinearly, filling unknown flow with `nothing_px`. A pixel is valid if any source is."""
     filled = np.where(valid[..., None], flow, np.float32(nothing_px))
     known = bilinear(valid.astype(np.float32), crop) > 0
     factors = np.array([crop[1] / valid.shape[1], crop[0] / valid.shape[0]], np.float32)
