@@ -20,7 +20,7 @@ from semraft.ops.warp import in_frame
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 
 EARLY_UPDATES = 6
-"""The number of iterations at each coarse size, and the iteration whose flow starts the fusion's DIS.
+"""The number of iterations per coarse scale, and the iteration whose flow initializes DIS in the fusion.
 
 Both steps amplify small differences in a flow that has nearly converged. Fixing them at this iteration keeps
 further iterations from raising the error on real pairs.

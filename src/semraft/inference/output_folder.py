@@ -28,7 +28,7 @@ class OutputFolder:
         self.path, self.own = path, written_before(path) if own is None else own
 
     def claim(self, file: str) -> Path:
-        """Record that a file is about to be written, and return its path.
+        """Register a file that is about to be written, and return its path.
 
         Raises:
             ValueError: The file exists and is the user's, for example ground truth of the same name.

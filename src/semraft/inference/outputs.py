@@ -1,4 +1,4 @@
-"""Prediction of many pairs: the loop, the checks that need no ground truth, and the output files."""
+"""Predict the flow of many pairs, check it without ground truth, and write the output files."""
 
 import sys
 import warnings
@@ -33,9 +33,9 @@ Format = Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrus
 BOTH_WAYS: set[Format] = {"sheet", "backward", "untrusted"}
 """The formats that need the flow from frame 2 to frame 1 too."""
 UNDONE_RESIDUAL = 1.05
-"""An earlier iteration is reported as better only if the last one's residual is larger by this factor."""
+"""Minimum ratio of the last iteration's residual to an earlier residual for a warning."""
 UNDONE_PX = 0.5
-"""An earlier iteration is reported as better only if the flow has since changed by this much on average."""
+"""Minimum mean change of the flow since the better, earlier iteration for a warning."""
 _BLUR_PX = 15
 """The side of the neighborhood whose mean gray level is removed, because the exposure may change."""
 

@@ -35,7 +35,7 @@ MIN_PATCH = 50
 """Minimum size of a consistent region on the half grid. Smaller regions are removed as false matches."""
 
 _CODE_SCALE = 24
-"""Features are stored in 8 bits as 128 plus this multiple of their value."""
+"""The quantization scale of the features, which are stored in 8 bits with an offset of 128."""
 _UNIT = 3 * _CODE_SCALE
 """The integer that represents a matching cost of 1 in the cost volume."""
 

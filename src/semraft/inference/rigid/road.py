@@ -11,7 +11,7 @@ LOWER_FRAC = 0.4
 MIN_ROAD_FRAC = 0.35
 """Minimum fraction of the usable pixels in the search region that must lie on the road."""
 CAMBER_FRAC = 0.02
-"""A real road may differ from a plane by 1 px plus this fraction of its parallax."""
+"""Allowed deviation of the road from a plane, as a fraction of its parallax. 1 px is added to it."""
 MAX_ROLL = 0.2
 """The largest slope of the horizon in the image."""
 HOOD_PX, DRIVING_PX = 0.5, 3.0

@@ -13,7 +13,7 @@ from semraft.inference.rigid.road import find_road
 LINE_PX, LINE_FRAC = 1.0, 0.02
 """Maximum distance of static flow from its epipolar line: a constant, plus a fraction of its length."""
 BELOW_ROAD_FRAC = 0.05
-"""A static point may lie below the road by 1 px plus this fraction of the road's parallax."""
+"""How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
 SAME_PX = 1.0
 """The given flow is kept where the sweep agrees within this distance, because it has more detail."""
 OBJECT_RELIEF_PX = 2.0

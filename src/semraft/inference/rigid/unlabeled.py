@@ -41,7 +41,7 @@ HULL_BONUS, OUTSIDE_MARGIN = 0.1, 0.05
 costs unreliable. Outside the hull, it must match better by the margin."""
 
 _PATCH, _CORNERS, _CANDIDATES = 9, 800, 6000
-"""The side of a patch on the half grid, and the number of patches of image 1 and of image 2."""
+"""The patch size on the half grid, and the numbers of patches that are sampled in image 1 and image 2."""
 
 
 def add_unlabeled_objects(
@@ -111,7 +111,7 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[P
 
 
 def _patches(image: Map, points: np.ndarray) -> Float32[np.ndarray, "N pixels"]:
-    """Return the patch around each point with mean 0 and length 1, so that a product is a correlation."""
+    """Extract a zero-mean, unit-norm patch around each point, so that dot products are correlations."""
     windows = np.lib.stride_tricks.sliding_window_view(np.pad(image, _PATCH // 2, "edge"), (_PATCH, _PATCH))
     patches = windows[points[1], points[0]].reshape(-1, _PATCH**2)
     patches = patches - patches.mean(axis=1, keepdims=True)
