@@ -63,7 +63,7 @@ def require_triton_cache() -> None:
 
 
 def _own_temporary_folder() -> Path:
-    """Return a folder that nobody else can write, because compiled code in it is loaded and run."""
+    """Return a folder that only this user can write to, because compiled code is loaded from it."""
     if not hasattr(os, "getuid"):  # Windows
         return Path(tempfile.mkdtemp(prefix="semraft-"))
     folder = Path(tempfile.gettempdir(), f"semraft-{os.getuid()}")

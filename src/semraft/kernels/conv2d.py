@@ -172,7 +172,7 @@ def prepare_all(module: nn.Module, like: Float[Tensor, "B _ H W"]) -> dict[nn.Mo
 
 
 def in_parts(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D H W"]:
-    """Split `x` into half-precision channels that keep its precision. In full precision, return `x`.
+    """Split `x` into rounded value and remainder for half precision. In full precision, return it as is.
 
     The result has three times the channels: the rounded value, the remainder, and the rounded value again.
     With weights from `for_parts`, a convolution computes x w = near_x w + rest_x w + near_x rest_w and omits
