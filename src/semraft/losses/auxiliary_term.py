@@ -21,9 +21,9 @@ DECODED = ("segmentation1", "segmentation2")
 PASSES = frozenset({"backward_flow", "still", "viewed"})
 """The fields of a prediction that an additional forward pass fills (`training.auxiliary_passes`)."""
 PLACE = ("where", "mask", "labels")
-"""The shared options of a term that acts on selected pixels."""
+"""The options shared by all terms that act on selected pixels."""
 SEGMENTS = (*PLACE, "boundary")
-"""The shared options of a term that acts inside segments."""
+"""The options shared by all terms that act inside segments."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -98,7 +98,7 @@ class Term:
     place: tuple[str, ...] = ()
     """The shared options that the term supports: PLACE, SEGMENTS or a subset of them."""
     mask: str = "none"
-    """The method that `mask=auto` stands for."""
+    """The occlusion method that `mask=auto` selects."""
     refused_masks: tuple[str, ...] = ()
     """The values of the option `mask` that the term rejects."""
     acts_on: Literal["flow", "features", "heads", "further pass"] = "flow"

@@ -25,7 +25,7 @@ def measure_shares(
     step: int,
     loss_scale: float,
 ) -> dict[str, float]:
-    """Measure the gradient norms of the terms that are due at `step`. The autograd graph is retained.
+    """Measure the gradient norms of the terms that are scheduled for `step`. The autograd graph is retained.
 
     The weight is share * sum |flow gradient| / sum |term gradient| over MEASURED_STEPS batches. The gradients
     are averaged over all processes, and the norms cover the parameters that both losses depend on.
@@ -60,7 +60,7 @@ def measure_shares(
 
 
 def never_acting(config: LossConfig, steps: int) -> list[str]:
-    """Return the terms that never get a weight, because the run ends before their share is measured."""
+    """Return the terms that never get a weight, because the run ends before their `share` is measured."""
     shares = (chosen for chosen in config.terms if chosen.share is not None)
     return [chosen.name for chosen in shares if steps <= chosen.measure_after + MEASURED_STEPS]
 
