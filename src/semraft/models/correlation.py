@@ -169,7 +169,7 @@ def choose(
 
 @dataclass
 class Read:
-    """A function of fixed tensors and varying points, whose calls share one gradient for the tensors.
+    """A lookup in fixed tensors at varying points, whose calls accumulate into one shared gradient.
 
     Every iteration reads the correlation volume. If each read returned its own volume-sized gradient, that
     would cost more than the lookups. Instead, `_share` derives a dummy scalar from the tensors and every
@@ -179,9 +179,9 @@ class Read:
 
     tensors: Tensors
     forward: Callable[[Tensors, Tensor], Tensor]
-    """Computes one read from the tensors and the points."""
+    """The function that computes one lookup from the tensors and the points."""
     backward: Callable[[Tensor, Tensors, Tensor, Tensors], None]
-    """Takes the output gradient, the tensors and the points, and adds to the sums in its last argument."""
+    """The backward function of a lookup, which accumulates the gradients in its last argument."""
     sums: Tensors = ()
     """The gradients accumulated so far during the backward pass."""
 

@@ -20,14 +20,14 @@ from semraft.config import KernelChoice
 TOLERANCE = 1e-4
 """Largest error of a kernel relative to the largest reference value. Rounding causes less than 1e-5."""
 TRIAL_SHAPE = (2, 9, 11)
-"""Batch size, height and width of the trial's feature maps. The odd sizes leave the last block incomplete."""
+"""Batch size, height and width of the test features. The odd sizes leave the last block incomplete."""
 
 Reference = Callable[[list[Tensor], Tensor, int], Tensor]
 """The plain lookup, `semraft.models.correlation.lookup`."""
 
 _choice: KernelChoice = "auto"
 _passed: set[tuple[torch.device, int, int, int]] = set()
-"""The trials that the kernels have passed. Triton recompiles them for other levels, radii and channels."""
+"""The configurations in which the kernels were verified. Triton compiles each configuration separately."""
 _rejected: set[torch.device] = set()
 
 
@@ -98,7 +98,7 @@ def describe_error(error: Exception, compiler_output: str = "") -> str:
 
 @contextmanager
 def _standard_error_to(file: IO[bytes]) -> Iterator[None]:
-    """Redirect the descriptor of standard error, which the C compiler that Triton starts inherits."""
+    """Redirect the stderr file descriptor, to capture the output of the C compiler that Triton runs."""
     sys.stderr.flush()
     saved = os.dup(2)
     os.dup2(file.fileno(), 2)

@@ -1,4 +1,4 @@
-"""Activation memory: how much a device has free, and what to recompute when it is not enough."""
+"""Estimation of free device memory, and selection of the activations to recompute if it is insufficient."""
 
 from collections.abc import Callable
 from contextlib import nullcontext
@@ -21,7 +21,7 @@ KEPT_FRAC = 1 / 2
 VOLUME_FRAC = 1 / 4
 """Fraction of the free memory for a stored correlation volume and its gradient."""
 DETERMINISTIC_FRAC = 3 / 4
-"""Fraction of the total memory that counts as free with deterministic algorithms, whatever is in use."""
+"""Fraction of the total memory that is assumed to be free when deterministic algorithms are enabled."""
 KEPT_BYTES_PX: dict[RecomputeMode, dict[str, tuple[int, int]]] = {
     "nothing": {"large": (3450, 290), "small": (1490, 95), "tiny": (450, 95)},
     "ends": {"large": (90, 230), "small": (65, 95), "tiny": (55, 55)},

@@ -51,7 +51,7 @@ C = TypeVar("C")
 
 
 class Extras(NamedTuple):
-    """The optional parts that a network has in addition to RAFT's."""
+    """The optional components that a network adds to RAFT: heads and class conditioning."""
 
     heads: tuple[Head, ...] = ()
     conditioning: Conditioning = "none"
