@@ -20,7 +20,7 @@ Plugins = PluginSource | Sequence[PluginSource]
 """One plugin or several."""
 
 KINDS = {"TERMS": "loss term", "DATASETS": "dataset", "ARCHITECTURES": "architecture"}
-"""The dicts that a plugin may define, and what their entries are called in messages."""
+"""The dicts that a plugin may define, with the display name of their entries for messages."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,7 +33,7 @@ class Plugin:
     """Digest of its file, or of all Python files of a package."""
     module: ModuleType
     parts: dict[str, dict[Any, Any]]
-    """The entries of each dict of KINDS, not yet checked."""
+    """The loss terms, datasets and architectures that the plugin defines, before validation."""
 
     @property
     def file(self) -> str:
@@ -106,7 +106,7 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
 
 
 def registries() -> dict[str, dict[str, Any]]:
-    """Return semraft's dict of built-in parts for each of KINDS."""
+    """Return the registries of the built-in loss terms, datasets and architectures."""
     from semraft.data import DATASETS
     from semraft.losses.terms import TERMS
     from semraft.models.raft import ARCHITECTURES
@@ -115,7 +115,7 @@ def registries() -> dict[str, dict[str, Any]]:
 
 
 def _undo_additions(before: dict[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
-    """Restore semraft's dicts, and return the entries that a plugin wrote into them directly."""
+    """Restore the built-in registries, and return the entries that a plugin added to them directly."""
     added = {}
     for kind, registry in registries().items():
         added[kind] = {name: part for name, part in registry.items() if before[kind].get(name) is not part}
