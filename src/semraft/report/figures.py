@@ -42,7 +42,7 @@ class Mark(NamedTuple):
 
 
 class Chart(NamedTuple):
-    """The curves of one metric over steps or iterations. A point is the mean of `stretch` logged values."""
+    """The curves of one metric over steps or iterations. Each point averages `stretch` logged values."""
 
     title: str
     unit: str

@@ -10,7 +10,7 @@ from semraft.analysis.variants import lower_is_better
 from semraft.metrics import ALL, OF_HEADS, split_metric_name
 
 FOREST_METRICS = ("epe", "fl", "1px", "epe_moving", "epe_static", "epe_occluded", "epe_boundary", *OF_HEADS)
-"""The metrics of the forest plot, which follow the deciding metric."""
+"""The metrics that the forest plot shows after the deciding metric."""
 
 MAP_METRICS = ("epe", "fl", "1px", "iou_pct", "occlusion_f1_pct")
 """The metrics that get a map by region."""

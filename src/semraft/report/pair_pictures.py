@@ -38,7 +38,7 @@ AGAINST = "Change in error"
 """The caption of the image that shows a variant's error minus the error of its reference."""
 
 Shown = tuple[Run, int, str, SavedPair]
-"""A run, the index and name of its variant, and the pair as that run saved it."""
+"""A run, the index and name of its variant, and the validation pair that the run saved."""
 
 
 class Picture(NamedTuple):
@@ -157,13 +157,13 @@ def shrink(image: UInt8[np.ndarray, "H W 3"], nearest: bool = False) -> UInt8[np
 
 
 def flow_scale_px(pair: SavedPair) -> float:
-    """Return the flow magnitude that gets full color: a round number above 99 % of the ground truth."""
+    """Return the flow magnitude for full saturation: the ground truth's 99th percentile, rounded up."""
     length = np.linalg.norm(pair.flow_gt[pair.valid].astype(np.float32), axis=-1)
     return _round_scale(length, 0.99)
 
 
 def error_scale_px(pairs: Sequence[SavedPair]) -> float:
-    """Return the error that gets the brightest color: a round number above 98 % of all runs' errors."""
+    """Return the error for the brightest color: the 98th percentile of all runs' errors, rounded up."""
     errors = np.concatenate([_error_px(pair)[pair.valid] for pair in pairs])
     return _round_scale(errors[np.isfinite(errors)], 0.98)
 

@@ -88,7 +88,7 @@ class Pages:
             return (Path(place) / "page.html").read_bytes()
 
     def _reported_folder(self) -> Path:
-        """Return the folder to report on. Until a study has a finished base run, that is its runs folder."""
+        """Return the folder to report on, which is a study's runs folder until a base run has finished."""
         if not (self.folder / STUDY).is_file():
             return self.folder
         study = read_study(self.folder)
