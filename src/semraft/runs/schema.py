@@ -12,7 +12,7 @@ from semraft.storage.records import Count
 from semraft.storage.user_code import PluginRecord
 
 TRAIN_SUFFIX = "-train"
-"""The end of the name of a validation split that consists of training pairs on purpose."""
+"""The name suffix of a validation split that intentionally consists of training pairs."""
 PAIR_LAYOUT = {
     "id": ("str", ""),
     "image1": ("uint8", "H W 3"),

@@ -25,7 +25,8 @@ class ValidationScore:
     error: float
     """The value of the metric. It is infinite if the prediction was not finite."""
     zero_flow_error: float
-    """The same metric for a flow of zero. It is NaN in runs of release 0.1.0, which did not record it."""
+    """The value of the same metric for zero flow. It is NaN in runs of release 0.1.0, which did not record
+    it."""
     fl_pct: float
 
 
@@ -69,7 +70,7 @@ def deciding_score(scores: Sequence[ValidationScore]) -> ValidationScore:
 
 
 def best_score(validations: Iterable[Sequence[ValidationScore]]) -> ValidationScore | None:
-    """Return the lowest finite deciding score of several validations, the earliest one if there is a tie."""
+    """Return the best finite score of several validations. In a tie, the earliest validation wins."""
     finite = (score for score in map(deciding_score, validations) if math.isfinite(score.error))
     return min(finite, key=lambda score: score.error, default=None)
 
