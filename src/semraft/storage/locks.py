@@ -6,7 +6,7 @@ from types import ModuleType
 from typing import IO, Any
 
 NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
-"""Error numbers where locks are not available: Windows, NFS without lockd, Lustre without -o flock."""
+"""Error codes that indicate a lack of lock support (Windows, NFS without lockd, Lustre without -o flock)."""
 
 
 def _import_fcntl() -> ModuleType | None:

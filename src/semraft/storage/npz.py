@@ -31,12 +31,11 @@ Layout = tuple[str, str]
 """An array's dtype (a prefix of `numpy.dtype.name`) and shape, such as ("float16", "H W 2"). A letter must
 have the same value in all arrays of a file."""
 ANY_SHAPE = "..."
-"""The dimensions of a layout that accepts every shape. The caller checks the shape."""
+"""A placeholder for the dimensions that accepts any shape, for callers that check the shape themselves."""
 
 
 def require_size(path: Path, height: int, width: int, most: int = MAX_PIXELS) -> None:
-    """Raise `DamagedFile` if an image is empty, exceeds `MAX_PIXELS`, or exceeds the `most` its file can
-    hold."""
+    """Raise `DamagedFile` if an image is empty, or has more than `MAX_PIXELS` or `most` pixels."""
     if min(height, width) < 1 or height * width > MAX_PIXELS:
         limits = f"an image must have 1 to {MAX_PIXELS:,} pixels"
         raise DamagedFile(path, f"declares {width}x{height} (width x height): {limits}")

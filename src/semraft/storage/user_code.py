@@ -1,4 +1,4 @@
-"""Messages about code that a user wrote: errors with their line, and missing or changed plugins."""
+"""Error reporting for user code: exceptions with their source line, and missing or changed plugins."""
 
 import inspect
 import os
@@ -31,7 +31,7 @@ def plugin_options(plugins: Sequence[PluginRecord]) -> list[str]:
 
 
 def describe_missing(kind: str, name: str, recorded: Sequence[PluginRecord], known: Sequence[str]) -> str:
-    """Return the message for an unknown part, with the option that provides it if a record names one."""
+    """Return the error message for an unknown component, naming the recorded `--plugin` if there is one."""
     for plugin in reversed(recorded):
         if f"{kind} {name}" in plugin["parts"]:
             # The record is untrusted input: keep it on one line and free of terminal codes.
@@ -44,7 +44,7 @@ def describe_missing(kind: str, name: str, recorded: Sequence[PluginRecord], kno
 
 
 def describe_change(plugin: PluginRecord, recorded: Sequence[PluginRecord]) -> str:
-    """Return a line if a plugin differs from the last one recorded for its parts, or else an empty string."""
+    """Return a warning if a plugin differs from its last recorded version, or else an empty string."""
     earlier = [other["sha256"] for other in recorded if set(other["parts"]) & set(plugin["parts"])]
     if not earlier or earlier[-1] == plugin["sha256"]:
         return ""
