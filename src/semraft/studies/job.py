@@ -28,8 +28,8 @@ from semraft.studies.study import JOBS
 STOPPED = -signal.SIGTERM
 """The exit code of a job that did not start because the study was stopped."""
 GRACE_S = 40.0
-"""Time for a run to finish its step and save. It exceeds the 30 s after which torchrun kills its workers,
-because they would otherwise outlive torchrun."""
+"""Time that a run gets to finish its step and save a checkpoint. It exceeds the 30 s after which torchrun
+kills its workers, because they would otherwise outlive torchrun."""
 LAUNCHED = (
     *("RANK", "WORLD_SIZE", "LOCAL_RANK"),
     *("SLURM_NTASKS", "SLURM_STEP_NUM_TASKS", "SLURM_PROCID", "SLURM_LOCALID"),

@@ -21,7 +21,7 @@ START = "start"
 """The subfolder of the study that is run first. As a value of `model.weights`, it stands for that study's
 checkpoint with the same seed."""
 NAMES = ("recipe", "seed", "output")
-"""The fields that identify a run. The study sets them for each job."""
+"""The configuration fields that identify a run. The study sets them for each job."""
 PLACES = ("data.root", "data.workers", "tracker", "clearml_project")
 """The fields that do not affect the result, and may differ between the machines of a study. Fingerprints
 verify that the data is the same."""
@@ -176,7 +176,7 @@ def load_study(path: Path) -> Study:
 
 
 def _with_plugins_of_file(study: Study, folder: Path, own: list[str]) -> Study:
-    """Add the study file's `own` plugin, and look for the other plugins in the file's folder first."""
+    """Add the study file itself (`own`) as a plugin, and resolve other plugins relative to its folder."""
     others = [folder / name if (folder / name).is_file() else name for name in study.plugins]
     start = study.start and _with_plugins_of_file(study.start, folder, own)
     return replace(study, plugins=(*own, *others), start=start)

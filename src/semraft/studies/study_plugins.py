@@ -11,7 +11,7 @@ from semraft.studies.study import START, Study
 
 
 def resolve_plugins(study: Study, folder: Path) -> Study:
-    """Return the study with the active plugins added to its own, under names that work in any process.
+    """Add the active plugins to a study's plugins, under names that any process can import.
 
     A warning is printed for each plugin that has changed since a run in `folder` started.
 
