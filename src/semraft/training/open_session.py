@@ -78,7 +78,7 @@ def open_session(
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Prepared:
-    """A run that has passed every check. Nothing of it has been written yet."""
+    """A run that has passed all checks but has not written any files yet."""
 
     config: RunConfig
     state: TrainingState

@@ -56,7 +56,7 @@ class Profile:
 
     @property
     def base_s(self) -> float:
-        """The seconds spent in the parts that a run without terms and heads also has."""
+        """The seconds spent in the base step, without auxiliary loss terms and heads."""
         return sum(self.parts[part] for part in BASE)
 
     @property

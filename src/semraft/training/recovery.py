@@ -74,7 +74,7 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
 
 
 def _link_best(run: Path, checkpoints: dict[int, Path]) -> None:
-    """Link best.pt to the checkpoint with the best validation score, if any of them was validated."""
+    """Link best.pt to the checkpoint with the best validation score, if any checkpoint was validated."""
     if best := best_score(scores for step, scores in read_scores(run).items() if step in checkpoints):
         link_checkpoint(checkpoints[best.step], "best.pt")
 
@@ -86,7 +86,7 @@ def keep_start(state: TrainingState, run: Path, config: RunConfig) -> None:
 
 
 def keep_sound(run: Path, step: int, config: RunConfig) -> None:
-    """Keep last.pt under a name with its step number, if the run may be rolled back."""
+    """Keep a copy of last.pt that is named after its step, if rollbacks are enabled."""
     if config.when_worse not in GOES_BACK:
         return
     link_checkpoint(run / directory.CHECKPOINTS / "last.pt", f"sound-{step:06d}.pt")

@@ -31,7 +31,7 @@ from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import add_step, window_metrics
 
 MAX_IDLE_STEPS = 100
-"""Consecutive steps with a zero gradient that end a run. A few are normal with sparse ground truth."""
+"""Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
 OpenBatches = Callable[..., Generator[TrainingBatch, None, None]]
 """`data.loader.training_batches`, or a function with the same arguments."""
 
@@ -81,7 +81,7 @@ class Session:
         return StopReason.LATE if self.is_late() else StopReason.ASKED if self.is_asked() else StopReason.NONE
 
     def validate_start(self) -> None:
-        """Validate the weights that the session starts from, if that is due and has not been done.
+        """Validate the session's initial weights, if a validation is scheduled and has not been done yet.
 
         Given weights are validated before the first step, because training may make them worse. A resumed run
         repeats a validation that was interrupted.
@@ -135,7 +135,7 @@ class Session:
                 self.progress.set_postfix_str(progress_text(values))
 
     def _count_idle(self) -> None:
-        """Count the steps of the logging window if their gradient was zero.
+        """Update the count of consecutive steps with a zero gradient.
 
         Raises:
             TrainingFailed: Too many consecutive steps had a zero gradient.

@@ -95,7 +95,7 @@ def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Predic
 
 
 def measure_due_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
-    """Measure the gradient-norm ratios of the terms that are due at this step (see `measure_shares`).
+    """Measure the gradient-norm ratios of the terms that are scheduled for this step (see `measure_shares`).
 
     Raises:
         NoShare: A term has no gradient to measure.
@@ -118,7 +118,7 @@ def backward(
     config: RunConfig,
     separate_terms: bool,
 ) -> StepGradients:
-    """Compute and clip the gradients of all trainable parameters, and return their known components."""
+    """Compute and clip the gradients of all trainable parameters, and return the per-loss components."""
     trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
     scale, device = state.scaler.scale, losses.total.device
     is_plain, started = not config.loss.has_surgery, _now(device) if separate_terms else 0.0
@@ -170,7 +170,7 @@ def _with_strides_of(parameter: Tensor, gradient: Tensor) -> Tensor:
 
 
 def zero_gradient_for_idle_heads(model: FlowNetwork) -> Float[Tensor, ""]:
-    """Return a zero that gives every trainable head a gradient of zero.
+    """Return a zero-valued loss that depends on every trainable head, so that each head gets a gradient.
 
     A head whose terms have weight 0 would otherwise have no gradient, and distributed training would wait for
     it. A single process needs this too: AdamW skips a parameter without a gradient but decays one with a zero

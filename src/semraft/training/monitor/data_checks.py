@@ -115,7 +115,7 @@ def _lengths(device: torch.device) -> Float[Tensor, " N"]:
 @njit(cache=True, nogil=True)
 @no_type_check
 def _sum_misfits(pictures1, pictures2, flows, trusted, lengths, sums, stride):
-    """Accumulate the arguments of `_readings` in `sums`, in that order, with one row per sample."""
+    """Accumulate point counts and errors in `sums`, one row per sample, in the order of `_readings`."""
     count, height, width = pictures1.shape
     for b in range(count):
         mean1, deviation1 = _moments(pictures1[b])
