@@ -115,7 +115,7 @@ _WAUC_THRESHOLDS_PX = np.maximum(_WAUC_LEVELS / 20, (_WAUC_LEVELS / 20).astype(n
 
 
 class Sums(NamedTuple):
-    """Sums over a pair's pixels from which all metrics follow. All except `error_px` are exact integers."""
+    """Per-pair sums from which all metrics are computed. All except `error_px` are exact integers."""
 
     valid: int
     non_finite: int
@@ -223,7 +223,7 @@ def measure(
     labels: Labels | None = None,
     class_names: Sequence[str] = (),
 ) -> Record:
-    """Compute the sums of one pair for all pixels, each speed, each mask and its complement, and each class.
+    """Compute a pair's error sums overall, per speed range, per mask and its complement, and per class.
 
     The stratum `out_of_frame` is always added. `masks` are named as in STRATA. `labels` are indices into
     `class_names`, and a larger label belongs to no class.
@@ -366,7 +366,7 @@ def metric_name(metric: str, stratum: str) -> str:
 
 
 def pixels_name(name: str) -> str:
-    """Return the column of per_sample.csv that holds the denominator by which a head's score is pooled."""
+    """Return the column of per_sample.csv that holds the denominator for pooling a head's score."""
     return f"pixels_{name}"
 
 

@@ -37,7 +37,7 @@ KEPT_KERNELS = 128
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 """Parameters of mallopt(3), as defined in malloc.h."""
 _LARGEST_THRESHOLD = 32 << 20
-"""The largest threshold in bytes that glibc accepts. Larger blocks are better returned to the system."""
+"""The largest threshold in bytes that glibc accepts. Larger blocks should be returned to the system."""
 
 
 def keep_freed_memory() -> None:
@@ -142,7 +142,7 @@ def _local_rank() -> int:
 
 
 def describe_device(device: torch.device, precision: str, processes: Processes, workers: int) -> str:
-    """Describe what a training run computes on, in one line."""
+    """Describe the hardware of a training run in one line."""
     details = [precision, f"loader workers: {workers}"]
     if device.type == "cpu":
         details.insert(1, f"threads: {torch.get_num_threads()}")
@@ -170,7 +170,7 @@ def deterministic_algorithms(enabled: bool) -> Iterator[None]:
 
 
 def misfit(device: torch.device) -> str:
-    """Explain why a device cannot train a network as the CPU does, or return "" if it can.
+    """Test a device against the CPU, and return a description of any failure, or "" if it passes.
 
     The smallest RAFT runs forward and backward on a pair of random images, on the device and on the CPU.
     """

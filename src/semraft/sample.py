@@ -353,7 +353,7 @@ class Pair:
     scene: str
     files: dict[str, Path]
     indexed_sizes: dict[Path, int] = dataclasses.field(default_factory=dict, compare=False, repr=False)
-    """File sizes in bytes that the dataset's index found. They save a second `stat` call per file."""
+    """The file sizes in bytes, cached during indexing to avoid a second `stat` call per file."""
 
     def sizes(self) -> dict[str, int]:
         """Return the size in bytes of the file of each role."""
@@ -379,7 +379,7 @@ def unreadable_is_damaged(pair: Pair) -> Iterator[None]:
 
 
 class Origin(NamedTuple):
-    """The identity of a pair's original files."""
+    """The information that identifies the original files of a pair."""
 
     sizes: dict[str, int]
     """The size in bytes of the file of each role."""
