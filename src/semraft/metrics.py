@@ -201,8 +201,8 @@ def endpoint_error(flow: Flow, flow_gt: Flow, valid: Mask) -> Float64[np.ndarray
             raise ValueError(f"{name}: expected a numpy array of {expected}, got {found}")
     if valid.ndim != 2 or flow.shape != flow_gt.shape or flow.shape != (*valid.shape, 2):
         raise ValueError(
-            f"flow {flow.shape}, flow_gt {flow_gt.shape} and valid {valid.shape} do not fit: expected H W 2, "
-            "H W 2 and H W of one image"
+            f"flow {flow.shape}, flow_gt {flow_gt.shape} and valid {valid.shape} do not match: "
+            "expected H W 2, H W 2 and H W of one image"
         )
     truth = _at(flow_gt, valid)
     if not np.isfinite(truth).all():

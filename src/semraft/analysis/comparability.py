@@ -97,7 +97,8 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
             # A run records the value that `auto` was resolved to.
             if field in run.config and expected != "auto" and run.config[field] != expected:
                 raise ValueError(
-                    f"{run.path} has a different protocol: {field} is {run.config[field]}, not {expected}"
+                    f"{run.path} has a different protocol: "
+                    f"{field} is {run.config[field]}, expected {expected}"
                 )
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         if not comparable(runs, split):

@@ -36,7 +36,7 @@ def diagnose(
     runs = find_runs(run)
     if runs != [run]:
         if out is not None:
-            raise ValueError(f"--out names one page, but {run} is a folder of runs: pass a single run")
+            raise ValueError(f"--out writes a single page, but {run} is a folder of runs: pass a single run")
         return _diagnose_all(run, runs, against, json, checks)
     if out is not None:
         require_writable(out)

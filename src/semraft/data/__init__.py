@@ -102,7 +102,7 @@ def open_dataset(
         return index(world if name == "world" else shapes or ShapesConfig(), split)
     root = None if root is None else Path(root).expanduser()
     if root is None and needs_root(name):
-        raise ValueError(f"{name}: no root given: pass the folder that the dataset was unpacked into")
+        raise ValueError(f"{name}: no root was given: pass the folder that the dataset was unpacked into")
     if root is not None and not root.is_dir():
         raise ValueError(f"{name}: the root {root} is not a folder")
     if root is not None and packed.is_pack(root):

@@ -85,7 +85,7 @@ def _read_channel(rows: Sequence[Row]) -> str:
         channel = row.choice("channel", {name: name for name in CHANNELS})
         if channel and found and channel != found:
             raise row.fault(
-                f"channel is {channel}, but {found} in the rows above: all ids lie in one channel"
+                f"channel is {channel}, but {found} in the rows above: all ids must be in one channel"
             )
         found = channel or found
     return found

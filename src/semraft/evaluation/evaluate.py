@@ -306,7 +306,9 @@ def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
     sample, found = predicted
     flows = found.flows
     if (shapes := {flow.shape for flow in flows}) != {sample.flow.shape}:
-        raise ValueError(f"{sample.id}: predicted flow {sorted(shapes)}, expected {sample.flow.shape}")
+        raise ValueError(
+            f"{sample.id}: predicted flow has shape {sorted(shapes)}, expected {sample.flow.shape}"
+        )
     masks = sample_masks(sample)
     record = measure(
         flows[-1], sample.flow, sample.valid, masks=masks, labels=sample.labels1, class_names=_CLASS_NAMES

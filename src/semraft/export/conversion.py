@@ -36,7 +36,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     state, others = model.state_dict(), other.state_dict()
     if model.arch != other.arch or state.keys() != others.keys():
         raise ValueError(
-            f"only weights of one architecture can be mixed: these are RAFT {model.arch} and {other.arch}"
+            f"only weights of the same architecture can be mixed, but got RAFT {model.arch} and {other.arch}"
             f"{', with different heads' if model.arch == other.arch else ''}"
         )
     model = copy.deepcopy(model)

@@ -101,7 +101,7 @@ def write_graph(program: torch.export.ExportedProgram, out: Path, kind: ExportFo
     try:
         import onnxscript  # noqa: F401
     except ImportError as error:
-        raise ValueError("ONNX needs the extra: pip install 'semraft[export]'") from error
+        raise ValueError("ONNX export needs the `export` extra: pip install 'semraft[export]'") from error
     exported = torch.onnx.export(
         program, input_names=["image1", "image2"], output_names=["flow"], dynamo=True, verbose=False
     )

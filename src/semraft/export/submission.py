@@ -80,7 +80,9 @@ def write_submission(
     benchmark = identify_benchmark(benchmark, root)
     is_kitti = benchmark in KITTI_PAIRS
     if (out.suffix == ".zip") != is_kitti:
-        raise ValueError(f"{out}: a submission to {benchmark} is {'a .zip file' if is_kitti else 'a folder'}")
+        raise ValueError(
+            f"{out}: a submission to {benchmark} must be {'a .zip file' if is_kitti else 'a folder'}"
+        )
     wanted = _find_test_pairs(benchmark, root, partial)
     if num_updates is None and benchmark == "sintel" and not model.has_validation_updates:
         num_updates = SINTEL_UPDATES
@@ -91,7 +93,7 @@ def write_submission(
         if before.image2 == after.image1 and Path(before.file).parent == Path(after.file).parent
     }
     if start == "previous" and not followed:
-        raise ValueError(f"--start previous: no pair of {benchmark}'s test frames follows another")
+        raise ValueError(f"--start previous: the test set of {benchmark} has no consecutive pairs")
     folder = out.with_suffix(".files") if is_kitti else out
     finish = resolve_finish(finish, model.validation_finish, "--objects" if objects else "")
     call = [benchmark, str(root.resolve()), digest_of(model.state_dict()), num_updates, start]

@@ -180,7 +180,9 @@ def check_options(term: Term, config: TermConfig) -> None:
     nothing = torch.zeros(1, 1, 1, dtype=torch.int64)
     region(config.where, nothing, nothing == 0)  # Raises an error for an unknown class.
     if config.labels == "decoder" and config.boundary == "instance":
-        raise ValueError(f"loss term {config.name!r}: labels=decoder has no instances: choose boundary=class")
+        raise ValueError(
+            f"loss term {config.name!r}: labels=decoder provides no instances, so use boundary=class"
+        )
     if config.mask in term.refused_masks:
         raise ValueError(f"loss term {config.name!r} does not support mask={config.mask}: use exact")
 

@@ -42,7 +42,7 @@ def matching(
     batch, channels, rows, columns = features1.shape
     if flow_gt.shape[-2:] != (8 * rows, 8 * columns):
         raise ValueError(
-            f"matching needs images of 8 x the features' size {rows} x {columns}, got "
+            f"matching needs images 8 times the feature size {rows} x {columns}, got "
             f"{tuple(flow_gt.shape[-2:])}: choose a crop that is a multiple of 8"
         )
     mask = mask[:, 4::8, 4::8]

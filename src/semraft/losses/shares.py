@@ -70,14 +70,14 @@ def _completed(chosen: TermConfig, step: int, known: Float[Tensor, "4"]) -> Floa
     flow_norm, term_norm, batches, _ = known.tolist()
     if batches and not flow_norm:
         raise NoGradient(
-            f"loss term {chosen.name!r} has no share of the gradient: a share is relative to the flow loss, "
+            f"loss term {chosen.name!r} cannot be weighted by share: a share is relative to the flow loss, "
             f"and the {int(batches)} batches up to step {step} had no ground-truth flow. Give the term a "
             "fixed weight, or use the recipe files-unsupervised (frames and labels) or files-frames (frames "
             "only)"
         )
     if not batches or not term_norm:
         raise NoGradient(
-            f"loss term {chosen.name!r} has no share of the gradient: its gradient norm is {term_norm:g} and "
+            f"loss term {chosen.name!r} cannot be weighted by share: its gradient norm is {term_norm:g} and "
             f"the flow loss's is {flow_norm:g} over {int(batches)} batches up to step {step}; give it a "
             f"fixed weight, or measure later (measure-after=N)"
         )

@@ -317,7 +317,7 @@ def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Te
     cells = (image1.shape[0], 2, -(-height // STRIDE), -(-width // STRIDE))
     if flow_init is not None and flow_init.shape != cells:
         raise ValueError(
-            f"flow_init is {tuple(flow_init.shape)}, expected {cells}: 1/8 of the size, rounded up"
+            f"flow_init is {tuple(flow_init.shape)}, expected {cells} (1/8 of the image size, rounded up)"
         )
 
 

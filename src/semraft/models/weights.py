@@ -291,7 +291,7 @@ def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
         ValueError: See `load_state`.
     """
     if not all(isinstance(value, Tensor) for value in state.values()):
-        raise ValueError(f"expected a dictionary of tensors, its keys are {shorten(state)}")
+        raise ValueError(f"expected a dictionary of tensors, but its keys are {shorten(state)}")
     found = {(name, value.shape) for name, value in state.items()}
     layout, arch = max(CANDIDATES, key=lambda pair: len(found & expected_shapes(*pair).items()))
     if not found & expected_shapes(layout, arch).items():

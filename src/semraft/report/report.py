@@ -65,7 +65,7 @@ def write_report(
             run has a validation set in `without_pictures`.
     """
     if not paths:
-        raise ValueError("a report needs at least one run directory, got none")
+        raise ValueError("a report needs at least one run directory")
     if len(paths) == 1 and (paths[0] / STUDY).is_file():
         if metric:
             raise ValueError(
@@ -90,7 +90,7 @@ def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
     known = {split for run in runs for split in (*run.splits, *run.pair_files)}
     if unknown := set(splits) - known:  # A typo must not cause the images to be published.
         there = ", ".join(sorted(known)) or "none"
-        raise ValueError(f"--without-pictures: no run has the split {min(unknown)!r}; they have {there}")
+        raise ValueError(f"--without-pictures: no run has the split {min(unknown)!r}; the splits are {there}")
     return [
         replace(run, pair_files={name: files for name, files in run.pair_files.items() if name not in splits})
         for run in runs

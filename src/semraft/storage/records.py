@@ -134,7 +134,7 @@ def validate_schema(path: Path, value: Any, shape: type[T], where: str = "") -> 
 
 def _whole_number(text: str) -> int:
     if not -(2**63) <= (number := int(text)) < 2**63:
-        raise ValueError(f"a number of more than 64 bits: {text[:30]}")
+        raise ValueError(f"the integer {text[:30]} needs more than 64 bits")
     return number
 
 

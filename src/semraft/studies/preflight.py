@@ -67,7 +67,7 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
     for duplicate in find_duplicate_seeds(groups):
         raise StudyStopped(
             f"{duplicate.variant}: seeds {duplicate.of} and {duplicate.seed} have the same "
-            f"{' and '.join(duplicate.same)}: copies of a run cannot count as different seeds"
+            f"{' and '.join(duplicate.same)}: duplicate runs cannot count as different seeds"
         )
     for name in [base, *groups]:
         for unpaired in find_unpaired_runs(groups, {other: name for other in groups if other != name}):

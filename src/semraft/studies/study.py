@@ -84,11 +84,11 @@ class Study:
             has_seeds = len(self.start.seeds) == 1 or set(self.seeds) <= set(self.start.seeds)
             if len(self.start.variants) > 1 or not has_seeds:
                 raise ValueError(
-                    f"study {self.name}: its start must have one variant, and one seed or all of its seeds"
+                    f"study {self.name}: its start study must have one variant, and one seed or all seeds"
                 )
         if any((config.model.weights == START) != bool(self.start) for config in self.variants.values()):
             raise ValueError(
-                f"study {self.name}: model.weights must be {START!r} if and only if there is a start"
+                f"study {self.name}: model.weights must be {START!r} if and only if `start` is set"
             )
         if not self.seeds or len(set(self.seeds)) != len(self.seeds):
             raise ValueError(f"study {self.name}: expected one or more distinct seeds, got {self.seeds}")

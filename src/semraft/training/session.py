@@ -145,7 +145,7 @@ class Session:
             self.idle_steps = 0
         if self.idle_steps >= min(MAX_IDLE_STEPS, self.config.optim.steps):
             raise TrainingFailed(
-                f"there is nothing to learn from: the gradient of {self.idle_steps} steps up to step "
+                f"there is no training signal: the gradient of {self.idle_steps} steps up to step "
                 f"{self.state.step} is 0. No pixel has ground-truth flow shorter than --loss.max-flow-px "
                 f"{self.config.loss.max_flow_px:g} (`semraft data check` counts them), and no loss term has "
                 "a gradient. For frames without ground truth, use files-frames or files-unsupervised"

@@ -254,7 +254,7 @@ def test_single_pairs_have_no_flow_before(
         "--partial",
     ]
     assert run([*command, "--start", "previous"]) == 2
-    assert "no pair of kitti's test frames follows another" in capsys.readouterr().err
+    assert "kitti has no consecutive pairs" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

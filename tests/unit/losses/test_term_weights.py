@@ -147,7 +147,7 @@ def test_a_term_without_a_gradient_has_no_share() -> None:
     idle = Objective(total=flow, values={"flow_loss": flow[None], "label_warp_loss": 0 * flow[None]})
     for step in range(1, 8):
         measure_shares(weights, idle, [shared], config, step, 1.0)
-    with pytest.raises(NoGradient, match=r"'label-warp' has no share .* over 8 batches up to step 8"):
+    with pytest.raises(NoGradient, match=r"'label-warp' cannot be weighted .* over 8 batches up to step 8"):
         measure_shares(weights, idle, [shared], config, 8, 1.0)
     weights = TermWeights()
     for step in range(1, 9):

@@ -133,7 +133,7 @@ def test_needs_follow_the_options() -> None:
         ("matching:1,where=things", "'matching' has no option where; it has no term-specific options"),
         ("census:1,where=cars", "class cars"),
         ("occlusion:1,mask=predicted", "does not support mask=predicted"),
-        ("smoothness:1,labels=decoder,boundary=instance", "labels=decoder has no instances"),
+        ("smoothness:1,labels=decoder,boundary=instance", "labels=decoder provides no instances"),
         ("segmentation:1,labels=decoder", "'segmentation' has no option labels"),
         (
             "zero-forcing:1,where=things",

@@ -286,5 +286,5 @@ def test_a_page_without_the_pictures_of_a_split_is_that_of_runs_that_saved_none(
     assert out.read_text().count("data:image") > before.count("data:image")
     write_report(runs, out, without_pictures=["kitti"])
     assert out.read_text() == before
-    with pytest.raises(ValueError, match="no run has the split 'kiti'; they have kitti, world-val"):
+    with pytest.raises(ValueError, match="no run has the split 'kiti'; the splits are kitti, world-val"):
         write_report(runs, out, without_pictures=["kiti"])

@@ -70,7 +70,7 @@ def test_a_share_of_nothing_stops_the_run(tmp_path: Path) -> None:
     """No flow truth is trusted. Red when: the weight is infinite, or 0 for the rest of the run."""
     config = config_of("label-warp:share=0.3", steps=STEPS)
     untrusted = replace(config, loss=replace(config.loss, max_flow_px=1e-9))
-    with pytest.raises(TrainingStopped, match="has no share of the gradient"):
+    with pytest.raises(TrainingStopped, match="cannot be weighted by share"):
         loop.train(untrusted, tmp_path / "run")
 
 

@@ -314,9 +314,7 @@ def test_a_training_with_nothing_to_learn_from_ends_with_a_line(tmp_path: Path) 
     """No valid pixel is shorter than the limit. Red when: it ends as if all were well."""
     config = replace(CONFIG, log_every=1, loss=replace(CONFIG.loss, max_flow_px=1e-6))
     seen: list[StepResult] = []
-    with pytest.raises(
-        TrainingFailed, match="nothing to learn from: the gradient of 4 steps up to step 4 is 0"
-    ):
+    with pytest.raises(TrainingFailed, match="no training signal: the gradient of 4 steps up to step 4 is 0"):
         loop.train(
             config, tmp_path / "run", step=lambda *given: seen.append(step.training_step(*given)) or seen[-1]
         )

@@ -40,7 +40,9 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
     """
     folder = pairs.find_folder("viper", root / split / "flow", root / "flow").parent
     if folder == root and root.name in {"train", "val", "test"} - {split}:
-        raise ValueError(f"viper: asked for {split}, but {root} holds {root.name}: give the folder above it")
+        raise ValueError(
+            f"viper: {split} was requested, but {root} holds {root.name}: pass its parent folder"
+        )
     listing, candidates = pairs.new_listing(), []
     frames = [
         (flows, frame)

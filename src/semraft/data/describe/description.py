@@ -49,7 +49,7 @@ def refuse_tables(out: Path) -> None:
     for name in (*TABLES, CLASSES_FILE):
         if (out / name).exists():
             raise ValueError(
-                f"{out / name} exists, and nothing is overwritten: delete it, or pass --out FOLDER"
+                f"{out / name} already exists and will not be overwritten: delete it, or pass --out FOLDER"
             )
 
 

@@ -47,7 +47,9 @@ class Stated:
             if "ignore" in stated:
                 roles[path] = ("ignore",)
             elif len(stated) > 1 and set(stated) != {"labels", "instances"}:
-                raise ValueError(f"--{stated[0]} and --{stated[1]} both select {path}: a file has one role")
+                raise ValueError(
+                    f"--{stated[0]} and --{stated[1]} both select {path}: a file can have only one role"
+                )
         return roles
 
 

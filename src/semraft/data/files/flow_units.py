@@ -34,7 +34,7 @@ class FlowUnits(NamedTuple):
         if is_png and self.encoding not in PNG_ENCODINGS:
             return f"the flow {path} is a PNG file: its encoding must be kitti, virtual-kitti or dsec"
         if not is_png and self.encoding == "dsec":
-            return f"the encoding dsec is for PNG files, but the flow is {path}"
+            return f"the encoding dsec requires a PNG file, but the flow file is {path}"
         return ""
 
     def read(

@@ -199,7 +199,9 @@ def write_pfm(path: Path | str, values: Float[np.ndarray, "H W ..."]) -> None:
 def _read_flo(path: Path) -> Float32[np.ndarray, "H W 2"]:
     data = read_bytes(path)
     if data[:4] != b"PIEH" or len(data) < 12:
-        raise DamagedFile(path, f"starts with {data[:12]!r}, expected b'PIEH', width and height")
+        raise DamagedFile(
+            path, f"starts with {data[:12]!r}, but a .flo file starts with b'PIEH' and its size"
+        )
     width, height = struct.unpack("<ii", data[4:12])
     _check_size(path, width, height, len(data), 12 + 8 * width * height)
     return np.frombuffer(data, "<f4", offset=12).reshape(height, width, 2)

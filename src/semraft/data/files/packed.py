@@ -209,7 +209,7 @@ def _read_part(name: str, sparse: frozenset[str], pair: Pair, choose: Choose) ->
         frame = PackedFile(pair.files[f"image{number}"])
         if frame.frame != own.frame:
             raise DamagedFile(
-                frame.path, f"has the size {frame.frame}, but its pair has {own.frame}: pack the data again"
+                frame.path, f"has size {frame.frame}, but its pair has size {own.frame}: pack the data again"
             )
         arrays |= {kind + number: array for kind, array in frame.read(window).items()}
     is_sparse = pair.id in sparse
@@ -224,7 +224,7 @@ def _begin(out: Path, begun: dict[str, Any]) -> None:
     if (out / UNFINISHED).exists():
         if (out / UNFINISHED).read_text() != text:
             raise ValueError(
-                f"{out} is an unfinished pack of other data or options: delete it or choose a new folder"
+                f"{out} is an unfinished pack with different data or options: delete it or use a new folder"
             )
     elif out.exists() and (not out.is_dir() or any(out.iterdir())):
         raise ValueError(f"{out} is not empty and is not overwritten: choose a new folder")

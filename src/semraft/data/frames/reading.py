@@ -307,7 +307,7 @@ def _count_selected(index: VideoIndex, cut: Cut, needed: int) -> int:
     if cut != WHOLE and count < needed:
         required = "two are needed" if needed == 2 else "one is needed"
         raise ValueError(
-            f"{index.path} has {index.frames} frames: --frames and --every leave {count}, {required}"
+            f"{index.path} has {index.frames} frames: --frames and --every select {count}, but {required}"
         )
     return count
 

@@ -54,7 +54,7 @@ def scene(shapes: ShapesConfig, index: int, split: str = "train") -> FlowSample:
         DamagedFile: A texture image cannot be read.
     """
     if index < 0:
-        raise ValueError(f"index: expected 0 or more, got {index}")
+        raise ValueError(f"index must be non-negative, got {index}")
     rng = random.Random(f"shapes/{split}/{shapes.seed}/{index}")
     bank_seed = (shapes.seed, _SPLITS.index(split))
     outlines, textures = outline_bank(bank_seed), texture_bank(bank_seed, shapes.textures)

@@ -78,9 +78,7 @@ def synthesize(
         ValueError: `root` is not empty, no pairs are requested, or the frames are smaller than 64 px.
     """
     if train < 0 or val < 0 or train + val == 0:
-        raise ValueError(
-            f"train, val: expected 0 or more, and at least one pair in all, got {train} and {val}"
-        )
+        raise ValueError(f"train and val must be non-negative and not both 0, got {train} and {val}")
     is_there = root.exists()
     if is_there and (not root.is_dir() or any(path.name != LOST_AND_FOUND for path in root.iterdir())):
         raise ValueError(f"{root} is not empty and will not be overwritten: choose a new folder")

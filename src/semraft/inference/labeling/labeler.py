@@ -54,7 +54,7 @@ class Labeler:
         useful = THINGS if self.pretrained.task == "detection" else range(IGNORE_LABEL)
         if not np.isin(self.lookup, useful).any():
             raise ValueError(
-                f"no class name of {model} is known ({', '.join(unknown[:4])}, ...): `id2label` in "
+                f"{model} has no known class name ({', '.join(unknown[:4])}, ...): `id2label` in "
                 "its config.json must use names such as road, person and car"
             )
         self.notice = ""

@@ -301,7 +301,7 @@ def test_a_pack_does_not_go_on_after_a_correction(tmp_path: Path, drive: Sequenc
         packed.pack(source, root, tmp_path / "pack", ["train"], progress=stop)
     text = (root / "classes.csv").read_text()
     (root / "classes.csv").write_text(text.replace("building,building", "building,barrier"))
-    with pytest.raises(ValueError, match="unfinished pack of other data or options"):
+    with pytest.raises(ValueError, match="unfinished pack with different data or options"):
         packed.pack(source, root, tmp_path / "pack", ["train"])
 
 

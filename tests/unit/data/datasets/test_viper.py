@@ -169,7 +169,7 @@ def test_files_that_are_not_frames_are_ignored(root: Path) -> None:
 
 def test_root_may_be_the_folder_of_the_split(root: Path) -> None:
     assert viper.index(root / "val", "val").pairs == viper.index(root, "val").pairs
-    with pytest.raises(ValueError, match=r"asked for val, but .*train holds train"):
+    with pytest.raises(ValueError, match=r"val was requested, but .*train holds train"):
         viper.index(root / "train", "val")
     with pytest.raises(ValueError, match="nowhere/train/flow"):
         viper.index(root / "nowhere", "train")

@@ -162,7 +162,7 @@ def test_an_interrupted_pack_says_so_and_goes_on(trees: dict[str, Path], tmp_pat
         packed.pack(source, root, out, ("train",), workers=1, progress=stop)
     with pytest.raises(ValueError, match=r"interrupted.*`semraft data pack`"):
         index("virtual-kitti", out)
-    with pytest.raises(ValueError, match="unfinished pack of other data"):
+    with pytest.raises(ValueError, match="unfinished pack with different data"):
         make_pack("kitti", trees["kitti"], out)
     before = {path: path.stat().st_mtime_ns for path in out.rglob("*.pack")}
     assert before

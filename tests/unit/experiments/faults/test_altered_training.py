@@ -176,5 +176,5 @@ def test_blended_labels_are_no_classes_to_learn(tmp_path: Path) -> None:
         replace(config, loss=learning),
         replace(config, model=replace(config.model, conditioning="truth")),
     ):
-        with pytest.raises(ValueError, match="learns no classes"):
+        with pytest.raises(ValueError, match="does not learn classes"):
             train(learns, tmp_path / "run")
