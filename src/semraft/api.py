@@ -68,7 +68,7 @@ def train(
         ValueError: An option is unknown or invalid, or the configuration, data and folder do not fit.
         TrainingStopped: The training was interrupted, ran out of time or diverged.
 
-    Example:
+    Examples:
         >>> run = semraft.train(
         ...     "world-base",
         ...     "runs/first",
@@ -177,7 +177,7 @@ def open_dataset(
     Raises:
         ValueError: The name or split is unknown, or `root` holds no usable pair.
 
-    Example:
+    Examples:
         >>> dataset = semraft.open_dataset("world", split="val", size=(64, 96))
         >>> batch = next(iter(torch.utils.data.DataLoader(dataset, batch_size=2)))
         >>> batch.image1.shape, batch.labels1.shape
@@ -245,7 +245,7 @@ def evaluate(
         ValueError: An argument is invalid, or no pair could be scored.
         DamagedFile: A pair cannot be read and `damaged` is "refuse".
 
-    Example:
+    Examples:
         >>> dataset = semraft.open_dataset("world", split="val", size=(64, 96))
         >>> result = semraft.evaluate(semraft.load(), dataset, pairs=2, num_updates=4, finish="none")
         >>> len(result.per_sample), result.metrics["epe"] < 3

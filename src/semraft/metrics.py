@@ -156,7 +156,7 @@ def evaluate_flow(
     Raises:
         ValueError: The shapes or types do not match, or the ground truth is not finite at a valid pixel.
 
-    Example:
+    Examples:
         >>> flow_gt = torch.tensor([3.0, 4.0]).view(2, 1, 1).expand(2, 4, 6)
         >>> semraft.evaluate_flow(torch.zeros(2, 4, 6), flow_gt, torch.ones(4, 6))["epe"]
         5.0

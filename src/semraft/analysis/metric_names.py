@@ -38,7 +38,7 @@ _REGION_LABELS = {
 def metric_label(metric: str) -> str:
     """Return the name of a metric as it is written in a sentence.
 
-    Example:
+    Examples:
         >>> metric_label("epe_moving"), metric_label("fl"), metric_label("epe_traffic_sign")
         ('EPE on moving objects', 'Fl', 'EPE on traffic sign pixels')
     """

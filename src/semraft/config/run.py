@@ -276,7 +276,7 @@ def changed(config: Part, **fields: Any) -> Part:
     """Return a copy of a configuration with some fields replaced. A dictionary updates a nested
     configuration.
 
-    Example:
+    Examples:
         >>> changed(RunConfig(), seed=3, data={"crop": (64, 96), "world": {"seed": 7}}).data.world.seed
         7
     """
@@ -291,7 +291,7 @@ def changed(config: Part, **fields: Any) -> Part:
 def with_terms(config: RunConfig, *terms: str) -> RunConfig:
     """Return a copy of a configuration with more loss terms, given in the syntax of `parse_term`.
 
-    Example:
+    Examples:
         >>> [term.name for term in with_terms(RunConfig(), "census:0.5").loss.terms]
         ['census']
     """

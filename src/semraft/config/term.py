@@ -74,7 +74,7 @@ def parse_term(text: str) -> TermConfig:
     Raises:
         ValueError: The text is malformed, repeats an option, or gives a common option an invalid value.
 
-    Example:
+    Examples:
         >>> parse_term("census:0.5,where=things").where
         'things'
     """
@@ -104,7 +104,7 @@ def parse_term(text: str) -> TermConfig:
 def term_text(term: TermConfig) -> str:
     """Format a term in the syntax of `parse_term`, omitting the options that have their default value.
 
-    Example:
+    Examples:
         >>> term_text(TermConfig(name="census", weight=0.5, ramp=100))
         'census:0.5,ramp=100'
     """

@@ -26,7 +26,7 @@ def collate(samples: Sequence[FlowSample]) -> FlowBatch:
     Raises:
         ValueError: There is no sample, a sample is invalid, or the samples differ in size.
 
-    Example:
+    Examples:
         >>> dataset = semraft.open_dataset("world", size=(64, 96))
         >>> semraft.collate([dataset[0], dataset[1]]).flow.shape
         torch.Size([2, 2, 64, 96])
@@ -56,7 +56,7 @@ class Augment:
     Flow, masks and labels are transformed consistently with the images. As in torchvision, the random numbers
     come from PyTorch's global generator, which a DataLoader seeds for each worker and epoch.
 
-    Example:
+    Examples:
         >>> dataset = semraft.open_dataset("world", size=(96, 128), transform=semraft.Augment((64, 96)))
         >>> dataset[0].image1.shape
         (64, 96, 3)

@@ -72,7 +72,7 @@ def load(
     Raises:
         ValueError: The weights do not exist, belong to an unknown network, or do not match `arch`.
 
-    Example:
+    Examples:
         >>> semraft.load().arch
         'small'
     """
@@ -128,7 +128,7 @@ def predict(
         ValueError: The images have a wrong type, differ in size or are smaller than 64 x 64 pixels, or an
             option has an unknown value.
 
-    Example:
+    Examples:
         >>> images = torch.zeros(2, 3, 64, 96, dtype=torch.uint8)
         >>> semraft.predict(semraft.raft_tiny(), images, images, num_updates=2).shape
         torch.Size([2, 2, 64, 96])
@@ -189,7 +189,7 @@ def refine_flow(
         ValueError: An argument has a wrong type or size, the flow holds NaN or Inf, or the images are smaller
             than 64 x 64 pixels.
 
-    Example:
+    Examples:
         >>> sample = semraft.open_dataset("world", split="val", size=(160, 320))[0]
         >>> flow = semraft.predict(semraft.load(), sample.image1, sample.image2, finish="none")
         >>> semraft.refine_flow(sample.image1, sample.image2, flow, sample.instances1).shape

@@ -42,7 +42,7 @@ def boundary_weight(
         falloff_px: The distance over which the additional weight falls to 1/e.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
 
-    Example:
+    Examples:
         >>> segments = torch.tensor([[[0, 1], [0, 1]]])  # Every pixel is at the boundary.
         >>> flow, flow_gt = torch.ones(1, 2, 2, 2), torch.zeros(1, 2, 2, 2)
         >>> semraft.losses.boundary_weight(flow, flow_gt, segments, torch.ones(1, 2, 2)).item()

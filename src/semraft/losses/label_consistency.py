@@ -39,7 +39,7 @@ def label_warp(
         mask: The pixels that count, usually those that are not occluded.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
 
-    Example:
+    Examples:
         >>> labels1, labels2 = ((torch.arange(8) >= edge).long().expand(1, 6, 8) for edge in (3, 5))
         >>> semraft.losses.label_warp(torch.zeros(1, 2, 6, 8), labels1, labels2, torch.ones(1, 6, 8)).item()
         0.25
@@ -62,7 +62,7 @@ def label_distance(
     `label_warp`, the loss has a gradient up to `radius_px` away from the label. The other arguments and the
     pixels that count are as for `label_warp`.
 
-    Example:
+    Examples:
         >>> labels1, labels2 = ((torch.arange(8) >= edge).long().expand(1, 6, 8) for edge in (3, 5))
         >>> flow, mask = torch.zeros(1, 2, 6, 8), torch.ones(1, 6, 8)
         >>> semraft.losses.label_distance(flow, labels1, labels2, mask, radius_px=4).item()  # (2 + 1) / 4 / 8
@@ -86,7 +86,7 @@ def signed_distance(
     loss ranges from 0 to 2. The loss acts inside an object as well as at its boundary. The other arguments
     and the pixels that count are as for `label_warp`.
 
-    Example:
+    Examples:
         >>> labels1, labels2 = ((torch.arange(8) >= edge).long().expand(1, 6, 8) for edge in (3, 5))
         >>> flow = torch.tensor([2.0, 0.0]).view(1, 2, 1, 1).expand(1, 2, 6, 8)  # The true motion.
         >>> semraft.losses.signed_distance(flow, labels1, labels2, torch.ones(1, 6, 8)).item()

@@ -33,7 +33,7 @@ def matching(
     Raises:
         ValueError: The flow is not exactly eight times as large as the feature maps.
 
-    Example:
+    Examples:
         >>> features, flow_gt = torch.zeros(1, 8, 2, 2), torch.zeros(1, 2, 16, 16)
         >>> loss = semraft.losses.matching(features, features, flow_gt, torch.ones(1, 16, 16))
         >>> round(loss.item(), 3)  # log(4)

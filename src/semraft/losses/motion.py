@@ -51,7 +51,7 @@ def motion_model(
         ridge: The regularization of the least-squares fit.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
 
-    Example:
+    Examples:
         >>> cars, mask = torch.full((1, 16, 16), 10), torch.ones(1, 16, 16)
         >>> affine = torch.arange(16.0).expand(1, 2, 16, 16) / 4
         >>> semraft.losses.motion_model(affine, cars, mask).item() < 0.01

@@ -69,7 +69,7 @@ def sequence_loss(
         normalize: Divide by the number of valid pixels, or by the number of all pixels.
         max_flow_px: Ground truth that is at least this long, or not finite, is ignored.
 
-    Example:
+    Examples:
         >>> flow_gt, valid = torch.ones(1, 2, 4, 6), torch.ones(1, 4, 6)
         >>> flows = [torch.zeros(1, 2, 4, 6), flow_gt / 2]
         >>> semraft.losses.sequence_loss(flows, flow_gt, valid, gamma=0.5).item()  # 0.5 * 2 + 1

@@ -34,7 +34,7 @@ def occlusion(
         mask: The pixels that count.
         prior: The cost of predicting a pixel as occluded, in nats.
 
-    Example:
+    Examples:
         >>> logits, ones = torch.zeros(1, 4, 6), torch.ones(1, 4, 6)
         >>> round(semraft.losses.occlusion(logits, ones, ones).item(), 3)  # log(2) + 0.05 / 2
         0.718

@@ -34,7 +34,7 @@ def census(
     Raises:
         ValueError: An image seems to be normalized to -1..1 or 0..1.
 
-    Example:
+    Examples:
         >>> image1 = torch.randint(256, (1, 3, 16, 24), dtype=torch.uint8)
         >>> flow = torch.tensor([2.0, 0.0]).view(1, 2, 1, 1).expand(1, 2, 16, 24)
         >>> semraft.losses.census(flow, image1, image1.roll(2, dims=3), torch.ones(1, 16, 24)).item() < 1e-4

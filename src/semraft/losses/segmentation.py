@@ -32,7 +32,7 @@ def segmentation(
 
     Pixels with the label 255 are ignored.
 
-    Example:
+    Examples:
         >>> logits, labels = torch.zeros(1, 12, 4, 6), torch.zeros(1, 4, 6, dtype=torch.int64)
         >>> round(semraft.losses.segmentation(logits, logits, labels, labels).item(), 3)  # log(12)
         2.485
@@ -65,7 +65,7 @@ def temporal_consistency(
         gradient: Whether the segmentation, the flow or both receive gradients.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
 
-    Example:
+    Examples:
         >>> logits, flow, mask = torch.randn(1, 12, 4, 6), torch.zeros(1, 2, 4, 6), torch.ones(1, 4, 6)
         >>> semraft.losses.temporal_consistency(flow, logits, logits, mask).item() < 1e-6
         True

@@ -38,7 +38,7 @@ def zero_forcing(
         occlusion: The occlusion logits (B, H, W) for that pair, if the network has an occlusion head.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
 
-    Example:
+    Examples:
         >>> semraft.losses.zero_forcing(torch.full((1, 2, 4, 6), 0.5)).item()
         1.0
     """
@@ -65,7 +65,7 @@ def transform_consistency(
         mask: The pixels of the transformed flow that count.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
 
-    Example:
+    Examples:
         >>> flow = torch.ones(1, 2, 4, 6)
         >>> semraft.losses.transform_consistency(flow, 2 * flow, torch.ones(1, 4, 6)).item()
         2.0

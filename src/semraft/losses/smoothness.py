@@ -43,7 +43,7 @@ def smoothness(
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
         penalty: The function that is applied to each difference.
 
-    Example:
+    Examples:
         >>> flow = torch.arange(8.0).expand(1, 2, 6, 8)  # A linear ramp.
         >>> segments, mask = torch.zeros(1, 6, 8, dtype=torch.int64), torch.ones(1, 6, 8)
         >>> [semraft.losses.smoothness(flow, segments, mask, order).item() for order in (1, 2)]
@@ -73,7 +73,7 @@ def semantic_smoothness_v1(
         valid: The pixels that have ground truth.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
 
-    Example:
+    Examples:
         >>> labels = (torch.arange(8) // 4).expand(1, 6, 8)
         >>> flow = 5.0 * labels.expand(1, 2, 6, 8)  # The flow jumps only at the class boundary.
         >>> semraft.losses.semantic_smoothness_v1(flow, labels, labels, torch.ones(1, 6, 8)).item()
@@ -102,7 +102,7 @@ def gradient_matching(
         valid: The pixels that have finite ground truth.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
 
-    Example:
+    Examples:
         >>> flow_gt = torch.arange(8.0).expand(1, 2, 6, 8)
         >>> segments, valid = torch.zeros(1, 6, 8, dtype=torch.int64), torch.ones(1, 6, 8)
         >>> semraft.losses.gradient_matching(flow_gt + 3, flow_gt, segments, valid).item()

@@ -38,7 +38,7 @@ def use_kernels(choice: KernelChoice) -> Iterator[None]:
     Args:
         choice: "auto" uses a device's kernels if they work. "plain" uses only PyTorch operations.
 
-    Example:
+    Examples:
         >>> with use_kernels("plain"):
         ...     prefers_plain(torch.device("cpu"))
         True

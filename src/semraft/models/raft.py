@@ -332,7 +332,7 @@ def cell_positions(features: Float[Tensor, "B C h w"]) -> Float[Tensor, "B 2 h w
 def raft_large(correlation: CorrelationKind = "auto") -> RAFT:
     """Build RAFT as published, with 5.3 million parameters and random weights.
 
-    Example:
+    Examples:
         >>> sum(parameter.numel() for parameter in semraft.raft_large().parameters())
         5257536
     """
@@ -359,7 +359,7 @@ def raft_large(correlation: CorrelationKind = "auto") -> RAFT:
 def raft_small(correlation: CorrelationKind = "auto") -> RAFT:
     """Build RAFT small as published, with 1.0 million parameters and random weights.
 
-    Example:
+    Examples:
         >>> sum(parameter.numel() for parameter in semraft.raft_small().parameters())
         990162
     """
@@ -389,7 +389,7 @@ def raft_tiny(correlation: CorrelationKind = "auto") -> RAFT:
     It has no batch norm. Only the stem runs at half resolution, where the published networks spend most of
     their time. This halves the time of a step at the same error.
 
-    Example:
+    Examples:
         >>> images = 255 * torch.rand(2, 1, 3, 64, 96)
         >>> semraft.raft_tiny()(*images, num_updates=3).flow.shape
         torch.Size([1, 2, 64, 96])

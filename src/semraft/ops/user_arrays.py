@@ -28,7 +28,7 @@ def flow_to_image(
     Raises:
         ValueError: An argument has a wrong shape, or `max_px` is not positive.
 
-    Example:
+    Examples:
         >>> flow = torch.tensor([4.0, 0.0]).view(2, 1, 1).expand(2, 48, 64)  # To the right.
         >>> semraft.flow_to_image(flow)[:, 0, 0].tolist()
         [255, 0, 0]
@@ -64,7 +64,7 @@ def warp(image: np.ndarray | Tensor, flow: np.ndarray | Tensor) -> tuple[Any, An
     Raises:
         ValueError: An argument has a wrong shape, or the two differ in size.
 
-    Example:
+    Examples:
         >>> image = torch.arange(4.0).view(1, 1, 4)
         >>> flow = torch.tensor([1.0, 0.0]).view(2, 1, 1).expand(2, 1, 4)
         >>> warped, inside = semraft.warp(image, flow)

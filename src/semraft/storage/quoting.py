@@ -7,7 +7,7 @@ import shlex
 def shell_command(*words: str | int | float | os.PathLike[str]) -> str:
     """Join words into a command line that a POSIX shell splits into the same words.
 
-    Example:
+    Examples:
         >>> print(shell_command("semraft", "train", "--resume", "my runs/a; b", "--extend", 500))
         semraft train --resume 'my runs/a; b' --extend 500
     """

@@ -24,7 +24,7 @@ _ACCURACIES = ("1px", "3px", "5px")
 def plot_title(scalar: str) -> str:
     """Return the title of the plot that shows a scalar. Within the plot, the series keeps the scalar's name.
 
-    Example:
+    Examples:
         >>> [plot_title(name) for name in ("flow_loss", "viper-val-3px", "viper-val-epe_road", "kitti-f1")]
         ['train loss', 'viper-val accuracy', 'viper-val details', 'kitti-f1']
     """

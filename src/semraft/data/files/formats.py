@@ -57,7 +57,7 @@ def read_flow(
         ValueError: If the suffix is unknown, a PNG file has no encoding, or h5py is needed but missing.
         DamagedFile: If the file is truncated, has a wrong header, or does not hold flow.
 
-    Example:
+    Examples:
         >>> _ = semraft.write_flow("flow.png", np.full((4, 6, 2), 1.5, np.float32), encoding="kitti")
         >>> flow, valid = semraft.read_flow("flow.png", "kitti")
         >>> flow[0, 0].tolist(), bool(valid.all())
@@ -125,7 +125,7 @@ def write_flow(
         ValueError: If a shape is wrong, the suffix is unknown, a PNG file has no encoding, h5py is needed
             but missing, or a valid pixel is not finite.
 
-    Example:
+    Examples:
         >>> semraft.write_flow("flow.flo", np.zeros((4, 6, 2), np.float32))
         24
     """

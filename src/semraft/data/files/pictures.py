@@ -47,7 +47,7 @@ def read_image(
         WrongSize: If the image does not have the size that `part` requires.
         DamagedFile: If the file is corrupt, has an unsupported format, or has more than `MAX_PIXELS` pixels.
 
-    Example:
+    Examples:
         >>> import cv2
         >>> _ = cv2.imwrite("frame.png", np.full((4, 6), 7, np.uint8))
         >>> semraft.read_image("frame.png")[0, 0].tolist()
