@@ -77,7 +77,7 @@ def _numbers(found: Estimate | Interval, column: int | tuple[()], *names: str) -
 def _over_scenes(
     pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
 ) -> Iterator[dict[str, Any]]:
-    """Yield the statistics over scenes of each metric. They are None if there are no per-scene scores."""
+    """Yield each metric's scene-level statistics, which are None if there are no per-scene scores."""
     names = ("scenes", "crossed", "smallest_visible", "without_best_scene", "probability")
     unknown: dict[str, Any] = dict.fromkeys(names)
     found = scene_sums([run for pair in pairs for run in pair], split, metrics)

@@ -169,7 +169,7 @@ class OptimConfig:
         return next(cycle for cycle in reversed(self.cycles) if cycle.begin <= step)
 
     def ends_cycle(self, step: int) -> bool:
-        """Return whether a cycle ends after `step` steps, where a network is usually at its best."""
+        """Return whether a learning rate cycle ends at `step`. The network is usually most accurate there."""
         return any(cycle.end == step for cycle in self.cycles)
 
     def rate_at(self, step: int) -> float:

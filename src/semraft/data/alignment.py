@@ -49,7 +49,7 @@ MAX_LABEL_RATIO = 1.1
 """Labels belong to other frames if their mismatch along the flow is this multiple of the zero-flow
 mismatch."""
 LABELS_BETTER_RATIO = 0.7
-"""Another reading of the labels is better if it has less than this fraction of the mismatched pixels."""
+"""Ratio of mismatched pixels below which an alternative interpretation of the labels counts as better."""
 MIN_OCCLUDED_FRAC = 0.005
 """Minimum fraction of occluded pixels inside the frame for the occlusion mask to be checked."""
 MIN_OCCLUDED_RATIO = 0.5

@@ -18,8 +18,8 @@ from semraft.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumul
 
 RATE_RATIO = 1.5
 SWAPPED_FRACS, SWAPPED_ALARM = (1e-4, 0.01), 5.0
-"""The fraction of samples that align better with u and v swapped, in a healthy and in a faulty run, and the
-log-likelihood ratio (in nats) that raises an alarm."""
+"""Parameters of the test for swapped u and v: the fraction of samples that align better when swapped, in a
+healthy and in a faulty run, and the alarm threshold as a log-likelihood ratio in nats."""
 SCALED_FRACS, SCALED_ALARM = (0.01, 0.12), 12.0
 """The healthy rate, faulty rate and alarm level for samples that align better with rescaled flow. Healthy
 runs reach 0.011."""

@@ -63,7 +63,7 @@ def spike(record: Record) -> Iterator[Finding]:
 
 
 MIN_LINES = 15
-"""Minimum number of lines on each side of a change point."""
+"""Minimum number of log lines on each side of a change point."""
 WORSE_FRAC = 0.05
 COLLAPSED_FRAC = 0.03
 

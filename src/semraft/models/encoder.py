@@ -113,7 +113,7 @@ class ResidualBlock(nn.Module):
 
 
 class BottleneckBlock(nn.Module):
-    """The block of RAFT small: 1x1, 3x3 and 1x1 convolutions through a quarter of the channels."""
+    """The bottleneck block of RAFT small: 1x1, 3x3 and 1x1 convolutions at a quarter of the channels."""
 
     def __init__(self, in_channels: int, out_channels: int, stride: int, norm: Norm) -> None:
         super().__init__()

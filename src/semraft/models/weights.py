@@ -253,7 +253,7 @@ def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, T
         return convert(unwrap_state_dict(source))
     checkpoint = checked_checkpoint("the checkpoint", source, Checkpoint)
     if checkpoint["arch"] not in ARCHITECTURES:
-        raise ValueError(f"the checkpoint is of the custom architecture {checkpoint['arch']!r}, not of RAFT")
+        raise ValueError(f"the checkpoint has the custom architecture {checkpoint['arch']!r}, not RAFT")
     check(checkpoint["model"], "semraft", checkpoint["arch"])
     return checkpoint["arch"], dict(checkpoint["model"])
 

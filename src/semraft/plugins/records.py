@@ -29,7 +29,7 @@ def parts_of(config: RunConfig) -> list[tuple[str, str]]:
 
 
 def used_plugins(config: RunConfig) -> list[PluginRecord]:
-    """Return the records of the active plugins that define a part of a configuration."""
+    """Return the records of the active plugins whose terms, datasets or networks a configuration uses."""
     records = []
     for plugin in active_plugins():
         if parts := [

@@ -38,7 +38,7 @@ TASK = "task.txt"
 PROBE_S = 3.0
 """Time limit for the first request. `Task.init` would retry an unreachable server for hours."""
 ABORT_S = 120.0
-"""Time that a run has to save after it was aborted in the web interface. Then ClearML kills the process."""
+"""Grace period for saving a checkpoint after an abort in the web interface, before ClearML kills the run."""
 FILES = (CONFIG, ENVIRONMENT, METRICS, PER_SAMPLE, VERDICT)
 """The files of a run that are uploaded as artifacts, if they exist."""
 NOT_CONNECTED = (

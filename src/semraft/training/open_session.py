@@ -263,7 +263,7 @@ def _require_finished_extension(run: Path, config: RunConfig, step: int) -> None
     planned, recorded = known.optim.steps, read_json(run / directory.ENVIRONMENT, Environment)
     if step < planned and any(entry["steps"] <= planned for entry in recorded.get("extensions", [])):
         raise ValueError(
-            f"{run} is at step {step} of an extension to {planned}: finish that first, with "
+            f"{run} is at step {step} of an extension to {planned}: finish it first with "
             f"`{shell_command('semraft', 'train', '--resume', run)}`"
         )
 

@@ -74,7 +74,7 @@ def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.Cap
     assert main.run([*extend, "2", "--max-minutes", "0"]) == main.OUT_OF_TIME
     assert "is extended from 1 to 3 steps" in capsys.readouterr().err
     assert main.run([*extend, "2"]) == 2
-    assert f"at step 2 of an extension to 3: finish that first, with `semraft train --resume {run}`" in (
+    assert f"at step 2 of an extension to 3: finish it first with `semraft train --resume {run}`" in (
         capsys.readouterr().err
     )
     assert main.run(["train", "--resume", str(run)]) == 0

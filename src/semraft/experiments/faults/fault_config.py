@@ -55,7 +55,7 @@ class FaultConfig:
 
 
 SOUND = FaultConfig()
-"""The absence of a fault."""
+"""The default value, which injects no fault."""
 
 
 def fault_of(altered: Sequence[str]) -> FaultConfig:
