@@ -204,11 +204,13 @@ def refuse_strangers(operation: Any, leaves: list[Any]) -> None:
 def refuse_unequal_strides(operation: Any, args: Any) -> None:
     """Raise if a fused optimizer gets a gradient or a moment with other strides than its parameter.
 
-    CUDA's fused kernels walk through all these tensors by address (ForeachUtils.h).
+    CUDA's fused kernels walk through all these tensors by address. Like them, this ignores axes of size 1
+    (ForeachUtils.h).
     """
     if operation._schema.name.startswith("aten::_fused_adam"):
         for parameter, *others in zip(*args[:4], strict=True):
-            if any(other.stride() != parameter.stride() for other in others):
+            axes = [axis for axis, size in enumerate(parameter.shape) if size != 1]
+            if any(other.stride(axis) != parameter.stride(axis) for other in others for axis in axes):
                 raise RuntimeError(
                     "params, grads, exp_avgs, and exp_avg_sqs must have same dtype, device, and layout"
                 )

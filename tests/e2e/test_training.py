@@ -260,7 +260,7 @@ def apart(one: Path, other: Path, part: str = "") -> float:
         (["evaluate", "nowhere.pt", "--dataset", "world"], 2, "nowhere.pt"),
         (["evaluate", "zero", "--dataset", "wrold"], 2, "world"),
         (["report", "nowhere", "--out", "x.html"], 2, "nowhere"),
-        (["teleport"], 2, "no command"),
+        (["teleport"], 2, "teleport"),
     ],
 )
 def test_what_a_user_gets_wrong_is_one_clear_line(

@@ -294,7 +294,7 @@ def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     assert main.run(["study", "run", "smoke", "--only", "base,v2", *arguments]) == 2
 
 
-@pytest.mark.parametrize(("only", "said"), [("*", "give --data.root kitti=FOLDER"), ("v2", "--only v2")])
+@pytest.mark.parametrize(("only", "said"), [("*", "--data.root kitti=FOLDER"), ("v2", "--only v2")])
 def test_a_wrong_call_is_refused_before_the_start_trains(
     only: str, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

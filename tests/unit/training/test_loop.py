@@ -200,7 +200,7 @@ def test_a_run_in_sittings_of_a_step_is_the_run_in_one(tmp_path: Path) -> None:
     whole, sittings = tmp_path / "whole", tmp_path / "sittings"
     loop.train(config, whole)
     for step_number in (1, 2):
-        with pytest.raises(OutOfTime, match=rf"after step {step_number}, .*--resume {sittings}`$"):
+        with pytest.raises(OutOfTime, match=rf"after step {step_number} .*--resume {sittings}`$"):
             loop.train(config, sittings, resume=step_number > 1, max_minutes=0.0)
         assert last(sittings)["step"] == step_number
     loop.train(config, sittings, resume=True, max_minutes=0.0)

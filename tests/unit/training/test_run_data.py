@@ -84,7 +84,7 @@ def test_damaged_files_are_refused_or_skipped_and_missing_ones_reported(
     training, _ = training_data(config)
     assert len(training[0]) == 2
     (warning,) = data_record(training, {}, [])["warnings"]
-    assert "1 files can't be used" in warning
+    assert "1 files cannot be used" in warning
     assert images[0].name in warning
     images[1].write_bytes(b"")
     with pytest.raises(DamagedFile, match=images[1].name) as refusal:
