@@ -33,13 +33,13 @@ def diagnose(
     from semraft.report.diagnosis_section import as_text
     from semraft.runs.find import find_runs
 
+    if out is not None:
+        require_writable(out)
     runs = find_runs(run)
     if runs != [run]:
         if out is not None:
             raise ValueError(f"--out writes a single page, but {run} is a folder of runs: pass a single run")
         return _diagnose_all(run, runs, against, json, checks)
-    if out is not None:
-        require_writable(out)
     found, page = _diagnose_one(run, against, out)
     print(
         dumps(_as_json(found, page), indent=2)
