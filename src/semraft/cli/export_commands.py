@@ -7,7 +7,7 @@ from typing import Literal
 
 from tyro.conf import Positional
 
-from semraft.cli.frame_options import LabelModel, MaskModel, Objects, model_or_none
+from semraft.cli.frame_options import LabelModel, MaskModel, Objects, model_or_none, require_detection
 from semraft.cli.options import (
     Device,
     Finish,
@@ -129,6 +129,7 @@ def submit(
     from semraft.export.submission import packing_command, write_submission
     from semraft.inference.object_sources import open_object_source
 
+    require_detection(objects, model, mask_model)
     if out.suffix == ".zip":
         require_writable(out)
     where = runtime.choose_device(device)

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 from tyro.conf import arg
 
+from semraft.config.label_models import DETECTOR, MASK_MODEL
+
 if TYPE_CHECKING:
     from semraft.data.frames import Cut
 
@@ -53,6 +55,15 @@ MaskModel = Annotated[
 def model_or_none(name: str) -> str | None:
     """Convert the value of `--mask-model` to the argument of `Labeler`."""
     return None if name == "none" else name
+
+
+def require_detection(objects: str, model: str, mask_model: str) -> None:
+    """Raise a ValueError if a labeling model is named but would not be used."""
+    if objects != "detect" and (model, mask_model) != (DETECTOR, MASK_MODEL):
+        raise ValueError(
+            "--model and --mask-model name the models of --objects detect, not the weights of the flow "
+            "network: add --objects detect, or omit them"
+        )
 
 
 def video_cut(frames: tuple[int, int] | None, every: int) -> "Cut":

@@ -36,7 +36,7 @@ def label(
 
     Args:
         inputs: Image files, one folder, or one video.
-        out: The folder to write to.
+        out: The folder to write to. To train on a folder of frames, pass that folder itself.
     """
     with fast_imports():
         from semraft import runtime

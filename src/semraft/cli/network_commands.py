@@ -18,6 +18,7 @@ from semraft.cli.frame_options import (
     Objects,
     model_or_none,
     print_left_out,
+    require_detection,
     video_cut,
 )
 from semraft.cli.options import (
@@ -98,6 +99,7 @@ def evaluate(
 
     if not checkpoints and not flow:
         raise ValueError("pass a checkpoint, a baseline (zero, constant, farneback, dis), or --flow FOLDER")
+    require_detection(objects, model, mask_model)
     for path in (json, per_sample):
         if path not in ("", "-"):
             require_writable(Path(path), *checkpoints)
@@ -187,6 +189,7 @@ def predict(
         if weights:
             raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
         weights, inputs = str(inputs[0]), inputs[1:]
+    require_detection(objects, model, mask_model)
     cut = video_cut(frames, every)
     if overlay is not None:
         require_writable(overlay)

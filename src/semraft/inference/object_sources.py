@@ -10,11 +10,13 @@ import torch
 
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL
-from semraft.data.describe.names import FrameNames, files_in
+from semraft.data.describe.names import files_in
 from semraft.data.files.pictures import holds_ids, read_ids
 from semraft.data.label_images import identify_classes
 from semraft.data.taxonomy import CITYSCAPES_CLASSES, read_labels
+from semraft.inference.label_files import LabelFiles
 from semraft.inference.labeling.labeler import Labeler, instances_of_classes
+from semraft.inference.output_folder import written_before
 from semraft.inference.rigid.objects import ObjectIds
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample, Image, spread
@@ -25,6 +27,7 @@ MIN_BACKGROUND_FRAC = 0.5
 """Images of no known table are read as object numbers if so many of their pixels are 0."""
 _CITYSCAPES_THINGS = [entry.id for entry in CITYSCAPES_CLASSES if entry.common in THINGS]
 _CITYSCAPES_ROAD = 7
+_NUMBERS = read_ids, "object numbers (0 is the background)"
 
 
 class ObjectSource(NamedTuple):
@@ -109,8 +112,14 @@ def open_object_source(
     files = [file for file in files if file.suffix.lower() == ".png"]
     if not files:
         raise ValueError(f"--objects {path}: expected label images in PNG format, but found none")
-    read, encoding = _choose_reader(spread(files, 8), label_table)
-    file_of = (lambda _: path) if path.is_file() else _match_by_name(folder, files)
+    # Cityscapes keeps three label images of each frame in one folder.
+    files = [file for file in files if file.stem.endswith("_instanceIds")] or files
+    relative = [file.relative_to(folder) for file in files]
+    is_from_label = folder.name == INSTANCES_FOLDER and (
+        f"{INSTANCES_FOLDER}/{relative[0]}" in written_before(folder.parent)
+    )
+    read, encoding = _NUMBERS if is_from_label else _choose_reader(spread(files, 8), label_table)
+    file_of = (lambda _: path) if path.is_file() else LabelFiles(folder, relative, is_from_label).of
 
     def objects_of(name: str, image: Image) -> ObjectIds:
         file = file_of(name)
@@ -119,51 +128,37 @@ def open_object_source(
     return ObjectSource(objects_of, f"{folder}, read as {encoding}")
 
 
-def _match_by_name(folder: Path, files: Sequence[Path]) -> Callable[[str], Path]:
-    """Return a function that finds the label image of a frame: by the same name, or by the numbers in it."""
-    relative = [file.relative_to(folder) for file in files]
-    by_name, by_numbers = {file.with_suffix("").parts: file for file in relative}, FrameNames(relative)
-
-    def file_of(name: str) -> Path:
-        parts = Path(name).parts
-        exact = [by_name[parts[start:]] for start in range(len(parts)) if parts[start:] in by_name]
-        found = exact[:1] or by_numbers.of(Path(f"{name}.png"))
-        if len(found) > 1:
-            raise ValueError(
-                f"--objects {folder}: both {found[0]} and {found[1]} fit the frame {name}; pass a folder "
-                "with one label image for each frame"
-            )
-        if not found:
-            raise ValueError(f"--objects {folder}: no label image for the frame {name}; add {parts[-1]}.png")
-        return folder / found[0]
-
-    return file_of
-
-
 def _choose_reader(files: Sequence[Path], table: IdTable | None) -> tuple[Callable[[Path], np.ndarray], str]:
     """Decide from some label images how they encode objects. Return a reader and a description of it."""
     images = [read_ids(file) for file in files if holds_ids(file)]
     values = np.unique(np.concatenate([np.unique(image) for image in images])) if images else np.zeros(0)
     has_16_bits = any(image.dtype != np.uint8 for image in images)
-    if has_16_bits and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
+    has_background = (
+        bool(images) and np.mean([(image == 0).mean() for image in images]) >= MIN_BACKGROUND_FRAC
+    )
+    if has_16_bits and not has_background and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
         return lambda file: _things_only(read_ids(file), 256), "KITTI's instances (256 x class + number)"
-    if has_16_bits and _CITYSCAPES_ROAD in values and _is_cityscapes(values, images):
+    may_be_classes = not has_16_bits or (values.max() <= 255 and not has_background)
+    guess = identify_classes(files, files[0].name, table) if may_be_classes else None
+    if (
+        has_16_bits
+        and not (table and guess)
+        and _CITYSCAPES_ROAD in values
+        and _is_cityscapes(values, images)
+    ):
         return lambda file: _things_only(read_ids(file), 1000), "Cityscapes' instanceIds"
-    if not has_16_bits:
-        guess = identify_classes(files, files[0].name, table)
-        if guess.sure != "guess":
-            return lambda file: instances_of_classes(
-                read_labels(file, guess.table)
-            ), f"classes ({guess.found})"
-        if not images or np.mean([(image == 0).mean() for image in images]) < MIN_BACKGROUND_FRAC:
-            raise ValueError(
-                f"--objects {files[0]}: cannot recognize the classes ({guess.found}). Name their table with "
-                f"--label-table ({', '.join(ID_TABLES)}), or save object numbers as a 16-bit PNG with 0 for "
-                "the background"
-            )
-        if values.tolist() in ([0, 1], [0, 255]):
-            return lambda file: read_ids(file) > 0, "a mask of objects"
-    return read_ids, "object numbers (0 is the background)"
+    if guess and guess.sure != "guess":
+        classes = guess.table
+        return lambda file: instances_of_classes(read_labels(file, classes)), f"classes ({guess.found})"
+    if not has_16_bits and values.tolist() in ([0, 1], [0, 255]):
+        return lambda file: read_ids(file) > 0, "a mask of objects"
+    if guess and not has_16_bits and not has_background:
+        raise ValueError(
+            f"--objects {files[0]}: cannot recognize the classes ({guess.found}). Name their table with "
+            f"--label-table ({', '.join(ID_TABLES)}), or save object numbers as a 16-bit PNG with 0 for "
+            "the background"
+        )
+    return _NUMBERS
 
 
 def _is_cityscapes(values: np.ndarray, images: Sequence[np.ndarray]) -> bool:

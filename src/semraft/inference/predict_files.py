@@ -106,13 +106,18 @@ def predict_files(
     )
     source = None
     if objects:
-        source = open_object_source(
+        by_path = open_object_source(
             os.fspath(objects),
             reference_tensor(network).device,
             label_table=label_table,
             model=label_model,
             mask_model=mask_model,
             many_frames=found.count > 1,
+        )
+        # The folder of the frames tells which sequence of the label images they belong to.
+        folder = Path(os.path.abspath(paths[0] if paths[0].is_dir() else paths[0].parent))
+        source = by_path._replace(
+            objects_of=lambda name, image: by_path.objects_of(str(folder / name), image)
         )
     predict = partial(
         estimate,

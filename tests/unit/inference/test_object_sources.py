@@ -13,6 +13,7 @@ import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_mask, write_ids, write_image, write_palette
 from semraft.data.taxonomy import CITYSCAPES_CLASSES, PALETTE
+from semraft.inference.label_files import LabelFiles
 from semraft.inference.object_sources import number_objects, open_object_source
 from tests.unit.inference.rigid.street import HEIGHT, WIDTH, degraded, street
 
@@ -20,10 +21,12 @@ CPU = torch.device("cpu")
 SCENE = street(car_m=(1.5, 0.0, 0.0))
 CARS = SCENE.objects > 0
 CITYSCAPES = np.select([CARS, SCENE.road, SCENE.depth_m < 20], [26, 7, 11], 23).astype(np.uint8)
+TRAIN_IDS = np.select([CARS, SCENE.road, SCENE.depth_m < 20], [13, 0, 2], 10)
 COMMON = np.where(CARS, 10, 255).astype(np.uint8)
 COLORS = np.array([entry.color for entry in CITYSCAPES_CLASSES], np.uint8)
 ENCODINGS = {
     "label ids": lambda path: write_ids(path, CITYSCAPES),
+    "train ids in 16 bits": lambda path: write_ids(path, TRAIN_IDS),
     "colors": lambda path: write_image(path, COLORS[CITYSCAPES]),
     "kitti instances": lambda path: write_ids(path, 256 * CITYSCAPES.astype(int) + SCENE.objects),
     "cityscapes instances": lambda path: write_ids(path, np.where(CARS, 26000 + SCENE.objects, CITYSCAPES)),
@@ -37,7 +40,8 @@ ENCODINGS = {
 @pytest.mark.parametrize("encoding", ENCODINGS)
 def test_every_encoding_gives_the_two_cars(encoding, tmp_path):
     ENCODINGS[encoding](tmp_path / "labels.png")
-    source = open_object_source(str(tmp_path / "labels.png"), CPU, many_frames=False)
+    table = "train-ids" if "train ids" in encoding else None
+    source = open_object_source(str(tmp_path / "labels.png"), CPU, label_table=table, many_frames=False)
     objects = source.objects_of("frame", SCENE.image1)
     np.testing.assert_array_equal(objects > 0, CARS)
     assert sorted(np.unique(objects[SCENE.objects == number]).tolist() for number in (1, 2)) == [[1], [2]]
@@ -56,6 +60,54 @@ def test_label_images_are_matched_to_frames_by_name(tmp_path):
     np.testing.assert_array_equal(objects_of("aachen_000002_leftImg8bit", SCENE.image1), SCENE.objects == 2)
     with pytest.raises(ValueError, match="no label image for the frame aachen_000003"):
         objects_of("aachen_000003", SCENE.image1)
+
+
+@pytest.mark.parametrize(
+    ("files", "frame", "expected"),
+    [
+        (["a/0001", "b/0001"], "/data/b/0001", "b/0001"),
+        (["a/0001", "b/0002"], "/data/b/0001", None),
+        (["aachen_1_19_gtFine", "bonn_2_19_gtFine"], "bonn_1_19_leftImg8bit", None),
+        (["Camera_0/classgt_00001", "Camera_1/classgt_00001"], "/0/Camera_1/rgb_1", "Camera_1/classgt_00001"),
+        (["000010", "000020"], "000020_10", "000020"),
+        (["000010", "000030"], "000020_10", None),
+        (["seg_1", "seg_2", "legend"], "frame_0002", "seg_2"),
+    ],
+)
+def test_a_frame_never_gets_the_labels_of_another(files, frame, expected):
+    labels = LabelFiles(Path(), [Path(f"{file}.png") for file in files], same_names=False)
+    if expected:
+        assert labels.of(frame) == Path(f"{expected}.png")
+    else:
+        with pytest.raises(ValueError, match="no label image"):
+            labels.of(frame)
+
+
+def test_two_sequences_share_labels_only_if_their_folders_have_one_name():
+    flat, nested = (LabelFiles(Path(), [Path(file)], same_names=False) for file in ("1.png", "cave/1.png"))
+    assert nested.of("clean/cave/1") == nested.of("final/cave/1")
+    assert flat.of("cave/1") == flat.of("cave/1")
+    with pytest.raises(ValueError, match="cave/1 and alley/1"):
+        flat.of("alley/1")
+
+
+def test_the_folder_of_cityscapes_gives_its_instances(tmp_path):
+    for kind, encoding in (
+        ("color", "colors"),
+        ("instanceIds", "cityscapes instances"),
+        ("labelIds", "label ids"),
+    ):
+        ENCODINGS[encoding](tmp_path / f"ulm_000001_000019_gtFine_{kind}.png")
+    objects_of = open_object_source(str(tmp_path), CPU).objects_of
+    np.testing.assert_array_equal(objects_of("ulm_000001_000019_leftImg8bit", SCENE.image1), SCENE.objects)
+
+
+@pytest.mark.parametrize("kind", ["large mask", "many numbers"])
+def test_unusual_objects_are_not_taken_for_classes(kind, tmp_path):
+    ids = (~CARS).astype(np.uint8) if kind == "large mask" else np.where(CARS, 7 * 256, 0)
+    write_ids(tmp_path / "labels.png", ids)
+    objects_of = open_object_source(str(tmp_path / "labels.png"), CPU, many_frames=False).objects_of
+    np.testing.assert_array_equal(objects_of("frame", SCENE.image1) > 0, ids > 0)
 
 
 def test_any_number_of_objects():
@@ -84,6 +136,17 @@ def test_predict_uses_the_objects_and_writes_the_moving_ones(pair, capsys):
     assert (first_tile != SCENE.image1).any(axis=2)[SCENE.objects == 1].all()
 
 
+def test_two_frames_get_the_labels_of_their_own_sequence(pair):
+    for folder in ("b", "labels/a", "labels/b"):
+        Path(folder).mkdir(parents=True)
+    Path("1.png").rename("b/1.png")
+    write_ids("labels/a/1.png", SCENE.objects[80:])
+    write_ids("labels/b/1.png", SCENE.objects)
+    options = ["--out", "out", "--fast", "--objects", "labels", "--formats", "moving"]
+    assert run(["predict", "b/1.png", "2.png", *options]) == 0
+    np.testing.assert_array_equal(read_mask("out/1_moving.png"), SCENE.objects == 1)
+
+
 @pytest.mark.parametrize(
     ("options", "named"),
     [
@@ -91,6 +154,7 @@ def test_predict_uses_the_objects_and_writes_the_moving_ones(pair, capsys):
         (["--objects", "nowhere"], "nowhere"),
         (["--objects", "dataset"], "semraft evaluate"),
         (["--objects", "objects.png", "--finish", "fused"], "--objects"),
+        (["--model", "raft-small.pth"], "--objects detect"),
         (["--formats", "moving", "--finish", "none"], "--formats moving"),
     ],
 )

@@ -69,21 +69,23 @@ class FrameNames:
             for part in _parts(numbers(frame.as_posix())):
                 self.by_folder[part].append(frame)
 
+    def candidates(self, path: Path) -> list[Path]:
+        """Return all frames whose numbers match those of a file."""
+        own = numbers(path.stem)
+        if not own:
+            return self.by_folder.get(numbers(path.parent.as_posix()), [])
+        found = self.whole.get(own) or self.parts.get(own)
+        return found or [frame for part in _parts(own) for frame in self.whole.get(part, ())]
+
     def of(self, path: Path) -> list[Path]:
         """Return the frames that a file may belong to.
 
         If several frames of one series match equally well, only the first of them is returned.
         """
-        own = numbers(path.stem)
-        if own:
-            found = self.whole.get(own) or self.parts.get(own)
-            found = found or [frame for part in _parts(own) for frame in self.whole.get(part, ())]
-        else:
-            found = self.by_folder.get(numbers(path.parent.as_posix()))
         mine = words(path)
         scores = {
             frame: ((mine & (words(frame) - self.common)).total(), _mirrors(path, frame))
-            for frame in found or ()
+            for frame in self.candidates(path)
         }
         top = max(scores.values(), default=None)
         best = [frame for frame, score in scores.items() if score == top]

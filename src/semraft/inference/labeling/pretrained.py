@@ -1,6 +1,7 @@
 """Loading of `transformers` models from the Hugging Face Hub or from a folder."""
 
 import logging
+import pickle
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 import torch
+from safetensors import SafetensorError
 
 Task = Literal["detection", "semantic", "panoptic", "masks"]
 TASKS: dict[str, Task] = {
@@ -61,11 +63,19 @@ def load_pretrained(name: str, device: torch.device) -> Pretrained:
             "labeling images needs the extra `labels`: install it with `pip install '.[labels]'` in "
             "semraft's source folder, or with `pip install transformers pillow`"
         )
+    if Path(name).is_file():
+        raise ValueError(
+            f"the model {name} is a file: pass the folder that holds its config.json and weights"
+        )
     with _without_broken_torchvision(), _quiet_transformers() as transformers:
         try:
             return _load(transformers, name, device)
         except ImportError as error:
             raise ValueError(f"the model {name} needs another package: {_first_sentence(error)}") from error
+        except (SafetensorError, pickle.UnpicklingError) as error:
+            raise ValueError(
+                f"the weights of the model {name} are corrupt: download them again ({_first_sentence(error)})"
+            ) from error
         except OSError as error:
             advice = (
                 "the folder must hold config.json, preprocessor_config.json and the weights"
@@ -96,10 +106,17 @@ def _load(transformers: Any, name: str, device: torch.device) -> Pretrained:
         config.backbone_config = transformers.ResNetConfig(out_indices=[1, 2, 3, 4])
         keys = _TIMM_RESNET_KEYS
     model, report = getattr(transformers, class_name).from_pretrained(
-        name, config=config, key_mapping=keys, dtype=torch.float32, output_loading_info=True
+        name,
+        config=config,
+        key_mapping=keys,
+        dtype=torch.float32,
+        output_loading_info=True,
+        ignore_mismatched_sizes=True,
     )
     if missing := sorted(report["missing_keys"]):  # Missing weights would stay random.
         raise ValueError(f"the model {name} lacks {len(missing)} weights, such as {missing[0]}")
+    if mismatched := sorted(key for key, *_ in report["mismatched_keys"]):
+        raise ValueError(f"the config.json of the model {name} does not fit its weight {mismatched[0]}")
     processor = transformers.AutoImageProcessor.from_pretrained(name, trust_remote_code=False)
     return Pretrained(model.to(device).eval(), processor, task)
 

@@ -1,6 +1,7 @@
 """`semraft label`, with tiny models of random weights, and with the default models where they download."""
 
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from semraft.inference.labeling import pretrained
 from semraft.inference.labeling.box_masks import _embed_without_padding
 from semraft.inference.labeling.class_names import class_lookup
 from semraft.inference.labeling.labeler import Labeler
+from semraft.inference.object_sources import open_object_source
 from tests.helpers import PATIENCE_S, REAL_DATA
 from tests.unit.inference.labeling.tiny_models import save_tiny_models
 from tests.unit.inference.rigid.street import street
@@ -106,6 +108,28 @@ def test_a_model_that_cannot_be_used_gets_one_line(case, models, tmp_path, monke
     (line,) = capsys.readouterr().err.splitlines()
     assert named in line
     assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.parametrize("named", ["corrupt", "does not fit", "is a file"])
+def test_a_broken_model_folder_is_named(named, models, tmp_path):
+    folder = shutil.copytree(models / "detector", tmp_path / "model")
+    weights, config = folder / "model.safetensors", folder / "config.json"
+    if named == "corrupt":
+        weights.write_bytes(weights.read_bytes()[:5000])
+    config.write_text(config.read_text().replace('"num_queries": 1', '"num_queries": 2'))
+    with pytest.raises(ValueError, match=named):
+        Labeler(str(config if named == "is a file" else folder), None)
+
+
+def test_a_labeled_folder_of_frames_is_a_dataset_and_serves_no_other_frames(models, tmp_path):
+    for number, image in enumerate([*street()[:2]] * 2):
+        write_image(tmp_path / f"left_{number}.png", image)
+    model = ["--model", str(models / "detector"), "--mask-model", "none"]
+    assert run(["label", str(tmp_path), "--out", str(tmp_path), *model]) == 0
+    assert run(["data", "describe", str(tmp_path)]) == 0
+    assert semraft.open_dataset("files", tmp_path)[0].instances1.sum() == 80 * 96
+    with pytest.raises(ValueError, match="no label image"):
+        open_object_source(str(tmp_path), torch.device("cpu")).objects_of("right_0", street().image1)
 
 
 @pytest.mark.slow

@@ -1,0 +1,72 @@
+"""The label image of each frame, in a folder of label images."""
+
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+from semraft.data.describe.names import FrameNames, numbers, words
+
+
+class LabelFiles:
+    """Finds the label image of a frame, by the same name or else by the numbers in the names.
+
+    Wrong objects make the flow worse without any sign, so a doubtful match is an error.
+
+    Args:
+        folder: The folder of the label images.
+        files: Their paths, relative to the folder.
+        same_names: Whether the label images are known to have exactly the names of their frames.
+    """
+
+    def __init__(self, folder: Path, files: Sequence[Path], same_names: bool) -> None:
+        self.folder = folder
+        self.by_name = {file.with_suffix("").parts: file for file in files}
+        numbered = [] if same_names else [file for file in files if numbers(file.as_posix())]
+        self.by_numbers = FrameNames(numbered)
+        self.frame_of: dict[Path, str] = {}
+
+    def of(self, frame: str) -> Path:
+        """Return the label image of a frame, which is given by its path without the extension.
+
+        Raises:
+            ValueError: No label image or several fit the frame, or the one that fits serves another frame.
+        """
+        parts = Path(frame).parts
+        tails = [parts[-count:] for count in range(1, len(parts) + 1)]
+        exact = [self.by_name[tail] for tail in tails if tail in self.by_name]
+        found = exact[-1:] or self._with_same_numbers([Path(*tail[:-1], f"{tail[-1]}.png") for tail in tails])
+        if not found:
+            raise ValueError(
+                f"--objects {self.folder}: no label image for the frame {frame}; add {parts[-1]}.png, in a "
+                "subfolder with the name of the frame's folder if there are several sequences"
+            )
+        if len(found) > 1:
+            raise ValueError(
+                f"--objects {self.folder}: both {found[0]} and {found[1]} fit the frame {frame}; pass a "
+                "folder with one label image for each frame"
+            )
+        # A file that also has the name of the frame's folder may be shared, as by Sintel's two passes.
+        names_sequence = bool(exact) and len(found[0].parts) > 1
+        if not names_sequence and (other := self.frame_of.setdefault(found[0], frame)) != frame:
+            raise ValueError(
+                f"--objects {self.folder}: {found[0]} fits both frames {other} and {frame}; give the label "
+                "images the names and subfolders of their frames"
+            )
+        return self.folder / found[0]
+
+    def _with_same_numbers(self, tails: Sequence[Path]) -> list[Path]:
+        """Return the files that have the frame's numbers and name no other sequence or camera.
+
+        Args:
+            tails: The frame's file name, and then the same with more and more of its folders.
+        """
+        marks = {}
+        for file in self.by_numbers.candidates(tails[-1]):
+            marks[file] = words(file) - self.by_numbers.common
+            if numbers(file.stem) == numbers(tails[0].stem):  # They may differ in their leading zeros.
+                in_name = words(Path(file.name))
+                marks[file] -= Counter({word: in_name[word] for word in in_name if word.isdigit()})
+        for tail in tails:
+            if fitting := {file: own.total() for file, own in marks.items() if own <= words(tail)}:
+                return [file for file, count in fitting.items() if count == max(fitting.values())]
+        return []
