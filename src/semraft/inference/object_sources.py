@@ -24,17 +24,17 @@ from semraft.sample import FlowSample, Image, spread
 INSTANCES_FOLDER = "instances"
 """The folder in which `semraft label` writes the instance images."""
 MIN_BACKGROUND_FRAC = 0.5
-"""Images of no known table are read as object numbers if so many of their pixels are 0."""
+"""Images with an unknown label table are read as instance ids if this fraction of their pixels is 0."""
 _CITYSCAPES_THINGS = [entry.id for entry in CITYSCAPES_CLASSES if entry.common in THINGS]
 _CITYSCAPES_ROAD = 7
 _NUMBERS = read_ids, "object numbers (0 is the background)"
 
 
 class ObjectSource(NamedTuple):
-    """A way to get the objects of a frame."""
+    """A source that provides the object instances of each frame."""
 
     objects_of: Callable[[str, Image], ObjectIds]
-    """Takes the frame's name (its path without the extension) and its image."""
+    """A function of the frame's name (its path without the extension) and its image."""
     description: str
 
 
@@ -88,7 +88,7 @@ def open_object_source(
         label_table: The table of the class ids in the label images. By default it is recognized.
         model: The model of "detect", as for `Labeler`.
         mask_model: The mask model of "detect", as for `Labeler`.
-        many_frames: Whether more than one frame needs objects, so that a single file cannot serve.
+        many_frames: Whether more than one frame needs objects, in which case a single file is an error.
 
     Raises:
         ValueError: The path holds no label images, their encoding is not recognized, or a model is missing.
@@ -162,13 +162,13 @@ def _choose_reader(files: Sequence[Path], table: IdTable | None) -> tuple[Callab
 
 
 def _is_cityscapes(values: np.ndarray, images: Sequence[np.ndarray]) -> bool:
-    """Return whether values are class ids, or 1000 x class id + number. There, hardly any pixel is 0."""
+    """Return whether values are class ids or 1000 * class id + instance. Such images have almost no zeros."""
     is_instance = np.isin(values // 1000, _CITYSCAPES_THINGS)
     mostly_labeled = np.mean([(image == 0).mean() for image in images]) < 0.1
     return bool((is_instance | (values < 34)).all() and (is_instance.any() or mostly_labeled))
 
 
 def _things_only(values: np.ndarray, per_class: int) -> np.ndarray:
-    """Keep the people and vehicles of an image of `per_class` x Cityscapes id + number, or of the bare id."""
+    """Extract people and vehicles from an image of Cityscapes ids, or of `per_class` * id + instance."""
     classes = np.where(values < per_class, values, values // per_class)
     return np.where(np.isin(classes, _CITYSCAPES_THINGS), values, 0)

@@ -1,4 +1,4 @@
-"""Flow for two images, a folder of frames or a video, written to files: the work of `semraft predict`."""
+"""The implementation of `semraft predict`, which writes the flow of two images, a folder or a video."""
 
 import os
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ PathName = str | os.PathLike[str]
 
 
 class PredictedFiles(NamedTuple):
-    """What `predict_files` has done."""
+    """The result of `predict_files`."""
 
     written: int
     """The number of pairs that were predicted."""
@@ -74,7 +74,8 @@ def predict_files(
         mask_model: The model that turns a detector's boxes into masks, or None to use the boxes.
 
     Raises:
-        ValueError: The input or an option is invalid, or a file of the user's would be overwritten.
+        ValueError: The input or an option is invalid, or a file that semraft did not write would be
+            overwritten.
 
     Example:
         >>> import cv2
@@ -159,5 +160,5 @@ def _require_formats(network: FlowNetwork, formats: Sequence[Format], fast: bool
     if "labels" in formats and (fast or not {"decoder", "decoder-down"} & set(network.heads)):
         raise ValueError(
             "--formats labels needs a network with a decoder (--model.heads decoder in training), and does "
-            "not work with --fast: `semraft label` labels any frames"
+            "not work with --fast: use `semraft label` instead"
         )

@@ -50,7 +50,7 @@ class FrameNames:
 
     A file belongs to the frame whose file name has the same numbers. If there is none, the numbers of either
     name may be a run of the numbers of the other. A file without a number in its name is matched by the
-    numbers of its folders. Among several frames, those win that share the most words and numbers with the
+    numbers of its folders. Among several frames, the best matches share the most words and numbers with the
     file's path, not counting the words that all frames have.
     """
 
