@@ -12,8 +12,8 @@ from semraft.config.data import ID_TABLES, IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.data.describe.names import files_in
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.label_images import identify_classes
-from semraft.data.taxonomy import CITYSCAPES_CLASSES, read_labels
+from semraft.data.label_images import count_colors, identify_classes, is_panoptic
+from semraft.data.taxonomy import CITYSCAPES_CLASSES, VIPER_CLASSES, common_ids, read_labels, viper_instances
 from semraft.inference.label_files import LabelFiles
 from semraft.inference.labeling.labeler import Labeler, instances_of_classes
 from semraft.inference.output_folder import written_before
@@ -131,6 +131,12 @@ def open_object_source(
 def _choose_reader(files: Sequence[Path], table: IdTable | None) -> tuple[Callable[[Path], np.ndarray], str]:
     """Decide from some label images how they encode objects. Return a reader and a description of it."""
     images = [read_ids(file) for file in files if holds_ids(file)]
+    if (
+        not images
+        and (table == "viper-ids" or "inst" in files[0].parts)
+        and is_panoptic(count_colors(files[:2]))
+    ):
+        return _viper_things, "VIPER's instances"
     values = np.unique(np.concatenate([np.unique(image) for image in images])) if images else np.zeros(0)
     has_16_bits = any(image.dtype != np.uint8 for image in images)
     has_background = (
@@ -166,6 +172,12 @@ def _is_cityscapes(values: np.ndarray, images: Sequence[np.ndarray]) -> bool:
     is_instance = np.isin(values // 1000, _CITYSCAPES_THINGS)
     mostly_labeled = np.mean([(image == 0).mean() for image in images]) < 0.1
     return bool((is_instance | (values < 34)).all() and (is_instance.any() or mostly_labeled))
+
+
+def _viper_things(file: Path) -> np.ndarray:
+    """Extract people and vehicles from an instance image of VIPER, which also numbers signs and lights."""
+    instances = viper_instances(file)
+    return np.where(np.isin(common_ids(VIPER_CLASSES)[instances >> 16], THINGS), instances, 0)
 
 
 def _things_only(values: np.ndarray, per_class: int) -> np.ndarray:

@@ -47,6 +47,15 @@ def test_every_encoding_gives_the_two_cars(encoding, tmp_path):
     assert sorted(np.unique(objects[SCENE.objects == number]).tolist() for number in (1, 2)) == [[1], [2]]
 
 
+def test_instances_of_viper_give_the_cars_and_no_signs(tmp_path):
+    colors = np.dstack([24 * CARS, 0 * CARS, SCENE.objects]).astype(np.uint8)
+    colors[:20, :20] = 14, 1, 7
+    (tmp_path / "inst").mkdir()
+    write_image(tmp_path / "inst" / "001_00010.png", colors)
+    objects = open_object_source(str(tmp_path / "inst"), CPU).objects_of("001_00010", SCENE.image1)
+    np.testing.assert_array_equal(objects, SCENE.objects)
+
+
 def test_unknown_class_ids_are_not_guessed(tmp_path):
     write_ids(tmp_path / "labels.png", CITYSCAPES + np.uint8(100))
     with pytest.raises(ValueError, match="--label-table"):

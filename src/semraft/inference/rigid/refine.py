@@ -45,8 +45,8 @@ MAX_WORKING_PIXELS = 1_000_000
 """Larger images are downscaled for the refinement, because all pixel thresholds assume this size."""
 
 DRIVE_MARGIN, LABELED_MARGIN, CAUTIOUS_MARGIN = 0.05, 0.2, -0.03
-"""The margins by which the given flow must match better than the static scene to be kept. They apply in a
-driving scene, where the labels show no moving object, and in any other scene without labels."""
+"""The margins by which the given flow must match better than the static scene to be kept. They apply to a
+driving scene without labels, to any scene with labels, and to all other scenes."""
 
 
 class Refinement(NamedTuple):
@@ -115,7 +115,7 @@ def _refine_pair(
     margin = np.full(pair.size, DRIVE_MARGIN if drives_ahead else CAUTIOUS_MARGIN, np.float32)
     if not background.all():
         scene, has_own_motion = move_objects(pair, objects, scene, ends, trusted, tolerance, links)
-        margin = np.where(has_own_motion, np.float32(DRIVE_MARGIN), np.float32(LABELED_MARGIN))
+        margin[:] = LABELED_MARGIN
     if shows_traffic:
         ends, cores = add_unlabeled_objects(
             pair, ends, scene, ~has_own_motion & ~hood, crossing_only=road is None
