@@ -77,7 +77,7 @@ def predict_files(
         ValueError: The input or an option is invalid, or a file that semraft did not write would be
             overwritten.
 
-    Example:
+    Examples:
         >>> import cv2
         >>> sample = semraft.open_dataset("world", split="val", size=(64, 96))[0]
         >>> cv2.imwrite("1.png", sample.image1) and cv2.imwrite("2.png", sample.image2)

@@ -41,7 +41,7 @@ def ray_engine(address: str, cores: int, gpu: bool) -> Iterator[Submit]:
     try:
         gpus = 1 if gpu and ray.cluster_resources().get("GPU") else 0
         cores = available_cores(cores, gpus, [node["Resources"] for node in ray.nodes() if node["Alive"]])
-        task = ray.remote(num_cpus=cores, num_gpus=gpus, max_retries=RETRIES)(run_job)
+        task = ray.remote(num_cpus=cores, num_gpus=gpus, max_retries=RETRIES)(_run_interruptible)
         environment = {"OMP_NUM_THREADS": str(cores), CORES: str(cores)}
 
         def submit(job: Job) -> Future[int]:
@@ -58,6 +58,15 @@ def ray_engine(address: str, cores: int, gpu: bool) -> Iterator[Submit]:
         if started:
             ray.wait(started, num_returns=len(started), timeout=GRACE_S + KNOCK_S)
         ray.shutdown()
+
+
+def _run_interruptible(job: Job, environment: Mapping[str, str], directory: Path) -> int:
+    """Run a job in a Ray worker, such that `ray.cancel` interrupts it.
+
+    Ray cancels by simulating Ctrl-C, which a worker ignores if a script started its node in the background.
+    """
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    return run_job(job, environment=environment, directory=directory)
 
 
 def available_cores(wanted: int, gpus: int, nodes: Sequence[Mapping[str, float]]) -> int:
