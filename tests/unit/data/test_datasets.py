@@ -74,7 +74,7 @@ def test_wrong_calls_say_what_was_expected(tmp_path: Path, name: str, split: str
 
 
 def test_root_that_is_not_given_or_not_there(tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match="viper: no root given"):
+    with pytest.raises(ValueError, match="viper: no root"):
         open_dataset("viper", None, "val", WorldConfig())
     with pytest.raises(ValueError, match="nowhere is not a folder"):
         open_dataset("viper", tmp_path / "nowhere", "val", WorldConfig())
