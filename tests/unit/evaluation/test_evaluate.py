@@ -163,7 +163,7 @@ def test_a_damaged_pair_is_refused_or_named_and_left_out(samples: list[FlowSampl
 
 def test_a_wrong_prediction_is_refused_by_pair(samples: list[FlowSample]) -> None:
     for wrong in (lambda s: [s.flow[:-1]], lambda s: []):
-        with pytest.raises(ValueError, match=r"^000: predicted flow \[.*\], expected \(37, 53, 2\)"):
+        with pytest.raises(ValueError, match=r"^000: predicted flow .*\[.*\], expected \(37, 53, 2\)"):
             evaluate(wrong, make_dataset(samples))
 
 
