@@ -52,6 +52,8 @@ def export_network(model: FlowNetwork, out: Path, kind: ExportFormat, num_update
         ValueError: If the network is not RAFT or is conditioned on ground-truth labels, or if ONNX is
             requested without the `export` extra.
     """
+    if torch.torch_version.TorchVersion(torch.__version__) < "2.8":  # It cannot trace a dynamic frame size.
+        raise ValueError(f"torch {torch.__version__} cannot export the network: upgrade torch")
     if not isinstance(model, RAFT):
         raise ValueError(
             f"only RAFT can be exported, not the custom network {model.arch!r}: use torch.export"

@@ -44,7 +44,7 @@ def opened(roots: dict[str, Path], layout: str, split: str) -> FlowDataset:
      ("viper", {"size": (60, 200)})],
 )  # fmt: skip
 def test_a_wrong_call_writes_nothing(tmp_path: Path, layout: str, change: dict[str, object]) -> None:
-    with pytest.raises(ValueError, match="expected|train and val"):
+    with pytest.raises(ValueError, match=r"expected|train and val"):
         write(tmp_path / "new", **{"layout": layout, **change})
     assert list(tmp_path.iterdir()) == []
 
