@@ -28,7 +28,7 @@ from benchmarks.gpu_check.table import as_markdown
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Part:
-    """A part of the check, and its largest share of the time."""
+    """A part of the check, with the largest fraction of the total time that it may use."""
 
     module: str
     share: float
@@ -36,29 +36,43 @@ class Part:
 
 
 PARTS = {
-    "facts": Part(module="facts", share=0.08, about="The device, and whether it computes."),
-    "tests": Part(module="marked_tests", share=0.15, about="Tests marked `gpu`."),
+    "facts": Part(module="facts", share=0.08, about="Describes the device and checks its arithmetic."),
+    "tests": Part(module="marked_tests", share=0.15, about="Runs the tests marked `gpu`."),
     "agreement": Part(
-        module="agreement", share=0.15, about="The network on the CPU in float32, and on the device."
+        module="agreement",
+        share=0.15,
+        about="Compares the flow on the device with the flow on the CPU in float32.",
     ),
     "lookups": Part(
         module="lookups",
         share=0.2,
-        about="The correlation lookup: right, against other ways, against its bound.",
+        about="Checks the correlation lookup, and times it against alternatives and hardware limits.",
     ),
     "speed": Part(
         module="speed",
         share=0.25,
-        about="Networks in turn with the same weights; flow loss alone in training.",
+        about="Times semraft and torchvision with the same weights. Training uses only the flow loss.",
     ),
-    "steps": Part(module="steps", share=0.25, about="Whole training steps, and what each loss term adds."),
-    "resume": Part(module="resuming", share=0.15, about="A run killed and resumed, against one left alone."),
-    "feeding": Part(module="feeding", share=0.15, about="1080p files through the loader into training."),
-    "compiled": Part(module="compiled", share=1.0, about="As `speed`, with torchvision under torch.compile."),
+    "steps": Part(
+        module="steps", share=0.25, about="Times complete training steps and the cost of each loss term."
+    ),
+    "resume": Part(
+        module="resuming", share=0.15, about="Compares a killed and resumed run with an uninterrupted run."
+    ),
+    "feeding": Part(
+        module="feeding",
+        share=0.15,
+        about="Measures the throughput of the loader and of training on 1080p files.",
+    ),
+    "compiled": Part(
+        module="compiled",
+        share=1.0,
+        about="Repeats the first two cases of `speed` with torchvision under torch.compile.",
+    ),
 }
-"""In order of value: time may run out."""
+"""The parts in order of importance, because the time may run out."""
 SHORTEST_S = 5.0
-"""A part that has less time left is not begun."""
+"""A part is skipped if less time than this remains."""
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -67,10 +81,13 @@ def main(arguments: Sequence[str]) -> int:
         run_part(options)
         return 0
     if options.device.startswith("cuda") and not has_cuda():
-        print("no CUDA device: nothing to check (--device cpu --small shows that it runs)", file=sys.stderr)
+        print(
+            "no CUDA device was found; pass --device cpu --small to try the check on the CPU", file=sys.stderr
+        )
         return 1
     options.out.mkdir(parents=True, exist_ok=True)
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # The part at work ends too.
+    # Exiting this way also ends the running part.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     began, limit_s = time.monotonic(), 60 * options.minutes
     results: dict[str, Any] = {
         "command": f"python -m benchmarks.gpu_check {' '.join(arguments)}",
@@ -90,7 +107,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def has_cuda() -> bool:
-    import torch  # Here alone: it takes seconds, and the parts import it themselves.
+    import torch  # Imported here because it takes seconds, and the parts import it themselves.
 
     return torch.cuda.is_available()
 
@@ -115,7 +132,7 @@ def parsed(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def outcome(name: str, limit_s: float, options: argparse.Namespace) -> dict[str, Any]:
-    """Runs a part in a process group of its own, and says how it ended with the rows that it got to."""
+    """Run a part in a separate process group, and return its final state and the rows that it wrote."""
     about = {"about": PARTS[name].about}
     if limit_s < SHORTEST_S:
         return {**about, "state": "skipped", "why": "time is up", "seconds": 0.0, "rows": []}
@@ -136,20 +153,20 @@ def outcome(name: str, limit_s: float, options: argparse.Namespace) -> dict[str,
             timed_out = True
         finally:
             with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # Whatever it had started, too.
+                os.killpg(process.pid, signal.SIGKILL)  # This also kills the part's child processes.
     code = process.wait()
     file = rows_file(options.out, name)
     rows = [json.loads(line) for line in file.read_text().splitlines()] if file.exists() else []
     state, why = "done", ""
     if timed_out:
-        state, why = "cut", f"after {limit_s:.0f} s"
+        state, why = "cut", f"timed out after {limit_s:.0f} s"
     elif code != 0:
         state, why = (
             "failed",
             (log.read_text(errors="replace").strip().splitlines() or [f"exit code {code}"])[-1],
         )
     elif any("error" in row for row in rows):
-        state, why = "failed", "rows with an error"
+        state, why = "failed", "at least one row has an error"
     elif rows and all("skipped" in row for row in rows):
         state, why = "skipped", rows[0]["skipped"]
     return {**about, "state": state, "why": why, "seconds": time.monotonic() - began, "rows": rows}
@@ -165,19 +182,22 @@ def command_of(name: str, limit_s: float, options: argparse.Namespace) -> list[s
 
 
 def environment_of(device: str) -> dict[str, str]:
-    """Triton's kernels run in its interpreter where there is no GPU; it chooses when it is imported."""
+    """Return the environment of a part, which enables Triton's interpreter if there is no GPU.
+
+    Triton reads the variable when it is imported.
+    """
     return {**os.environ} | ({"TRITON_INTERPRET": "1"} if device in ("cpu", "standin") else {})
 
 
 def run_part(options: argparse.Namespace) -> None:
-    """Measures one part, and writes each of its rows as soon as it is there."""
+    """Measure one part, and write each row as soon as it is available."""
     with contextlib.ExitStack() as stack:
         if options.device == "standin":
             from tests import stand_in
 
             from semraft.kernels.cpu import correlation_numba
 
-            # Quicker than Triton's interpreter, which `lookups` uses itself.
+            # The Numba kernels are faster than Triton's interpreter, which `lookups` selects itself.
             stack.enter_context(stand_in.pretended(correlation_numba))
         from benchmarks.gpu_check.setting import Setting
 
@@ -193,7 +213,7 @@ def rows_file(out: Path, name: str) -> Path:
 
 
 def write(path: Path, text: str) -> None:
-    """Whole or not at all: a check may be cut at any time."""
+    """Write a file atomically, because the check may be killed at any time."""
     partial = path.with_suffix(path.suffix + ".partial")
     partial.write_text(text)
     partial.replace(path)

@@ -16,17 +16,20 @@ from semraft.models.weights import load_model
 from semraft.sample import Estimate, FlowDataset, FlowSample
 
 Flows = dict[str, np.ndarray]
-"""Pair -> flow, H W 2."""
+"""The flow (H, W, 2) of each pair, by the pair's id."""
 
 
 def measure(setting: Setting) -> Iterator[Row]:
-    """Endpoint errors over all pixels and by speed; what genuine weights and real pairs make meaningful."""
+    """Yield the endpoint errors over all pixels and by speed, on the CPU and on the device.
+
+    The errors are meaningful only with trained weights and real pairs.
+    """
     full_float32()
     dataset, pairs = dataset_of(setting)
     updates = 2 if setting.small else 24
     model = network(setting)
     scored, reference = score(model, dataset, pairs, updates, "float32")
-    what = f"{dataset.name}, {pairs} pairs, {'genuine' if setting.weights else 'random'} weights"
+    what = f"{dataset.name}, {pairs} pairs, {'trained' if setting.weights else 'random'} weights"
     yield {"where": "CPU", "precision": "float32", "pairs": what, **errors(scored)}
     model = model.to(setting.device)
     for precision in precisions(setting):
@@ -35,7 +38,7 @@ def measure(setting: Setting) -> Iterator[Row]:
         def compared(precision: str = precision, where: Row = where) -> Iterator[Row]:
             found, flows = score(model, dataset, pairs, updates, precision)
             changes = {
-                f"{name}, % of the CPU's": 100 * (value / before - 1)
+                f"{name}, change from the CPU, %": 100 * (value / before - 1)
                 for name, value in errors(found).items()
                 if (before := errors(scored).get(name))
             }
@@ -46,7 +49,7 @@ def measure(setting: Setting) -> Iterator[Row]:
                 | errors(found)
                 | changes
                 | {
-                    "mean distance, px": float(away.mean()),
+                    "mean distance from the CPU, px": float(away.mean()),
                     "99.9th percentile, px": float(np.quantile(away, 0.999)),
                 }
             )
@@ -84,6 +87,6 @@ def score(
 
 
 def errors(scored: Evaluation) -> dict[str, float]:
-    """EPE in pixels of all pixels, then by the length of the true flow."""
+    """Return the EPE in pixels, over all pixels and by the magnitude of the ground-truth flow."""
     names = {"EPE": "epe"} | {f"EPE {speed}": f"epe_{speed}" for speed in SPEEDS}
     return {shown: scored.metrics[name] for shown, name in names.items() if name in scored.metrics}

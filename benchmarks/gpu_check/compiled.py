@@ -8,6 +8,6 @@ from benchmarks.gpu_check.setting import Row, Setting
 
 def measure(setting: Setting) -> Iterator[Row]:
     if setting.device.type not in ("cuda", "cpu"):
-        yield {"work": "torchvision compiled", "skipped": f"torch.compile knows no device {setting.device}"}
+        yield {"work": "torchvision compiled", "skipped": f"torch.compile does not support {setting.device}"}
         return
     yield from speed.compare(setting, compiled=True)

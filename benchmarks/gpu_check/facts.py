@@ -20,19 +20,19 @@ def measure(setting: Setting) -> Iterator[Row]:
         yield {"fact": "memory, GB (10^9 bytes)", "value": properties.total_memory / 1e9}
         yield {"fact": "multiprocessors", "value": properties.multi_processor_count}
         yield {"fact": "compute capability", "value": f"{properties.major}.{properties.minor}"}
-        yield {"fact": "CUDA of torch", "value": torch.version.cuda}
+        yield {"fact": "CUDA version of torch", "value": torch.version.cuda}
         yield {"fact": "cuDNN", "value": torch.backends.cudnn.version()}
-    yield {"fact": "processor cores", "value": runtime.own_cores()}
+    yield {"fact": "CPU cores", "value": runtime.own_cores()}
     yield {"fact": "Python", "value": platform.python_version()}
     for package in PACKAGES:
         yield {"fact": package, "value": found(package)}
     yield {
-        "fact": "what a small network finds wrong with it",
-        "value": runtime.misfit(setting.device) or "nothing",
+        "fact": "problems found by running a small network",
+        "value": runtime.misfit(setting.device) or "none",
     }
     lookup: Row = {"fact": "correlation lookup", "value": "the device's kernels"}
-    if prefers_plain(setting.device):  # The small network has tried the kernels.
-        lookup |= {"value": "plain PyTorch", "error": "the kernels failed their trial: see facts.log"}
+    if prefers_plain(setting.device):  # The small network above has already tested the kernels.
+        lookup |= {"value": "plain PyTorch", "error": "the kernels failed their self-test; see facts.log"}
     yield lookup
     yield from self_check(setting)
 
@@ -49,10 +49,12 @@ def found(package: str) -> str:
 
 
 def self_check(setting: Setting) -> Iterator[Row]:
-    """A convolution, a product and their gradients against float64; the rates of copies and products.
+    """Check a convolution, a matrix product and their gradients against float64.
+
+    On CUDA, also measure the throughput of copies and matrix products.
 
     Raises:
-        RuntimeError: The device is wrong by more than float32 rounds.
+        RuntimeError: The device's error is larger than float32 rounding explains.
     """
     generator = torch.Generator().manual_seed(0)
     image, kernel = (
@@ -70,7 +72,7 @@ def self_check(setting: Setting) -> Iterator[Row]:
 
     pairs = zip(results(torch.float32, setting.device), results(torch.float64, "cpu"), strict=True)
     error = max(float((here - there).norm() / there.norm()) for here, there in pairs)
-    yield {"fact": "relative error of a convolution, a product and gradients, float32", "value": error}
+    yield {"fact": "relative error of a convolution, a matrix product and gradients, float32", "value": error}
     if not error < 1e-4:
         raise RuntimeError(f"{setting.device} computes float32 with a relative error of {error:.1e}")
     if setting.is_cuda:
@@ -81,4 +83,4 @@ def self_check(setting: Setting) -> Iterator[Row]:
             {"copy": lambda: target.copy_(source), "product": lambda: one @ other}, setting, 5, at_once=10
         )
         yield {"fact": "copy, GB/s read and written", "value": 2 * source.numel() / times["copy"] / 1e9}
-        yield {"fact": "bfloat16 product, TFLOP/s", "value": 2 * 8192**3 / times["product"] / 1e12}
+        yield {"fact": "bfloat16 matrix product, TFLOP/s", "value": 2 * 8192**3 / times["product"] / 1e12}

@@ -16,7 +16,7 @@ from semraft.training.state import initial_state
 from semraft.training.step import training_step
 
 PAIRS = 2
-"""1080p pairs on disk, in VIPER's layout: made in seconds, and read again and again from the disk cache."""
+"""The number of 1080p pairs, in VIPER's layout. They take seconds to write and stay in the disk cache."""
 
 
 def measure(setting: Setting) -> Iterator[Row]:
@@ -35,13 +35,17 @@ def measure(setting: Setting) -> Iterator[Row]:
     yield {"what": f"loader, {config.data.workers} workers", "samples/s": loaded}
     step = steps.step_of(config, next(batches_of(config, 1, setting)), setting)
     taken = config.optim.batch / in_turn({"step": step}, setting, turns=6, at_once=2)["step"]
-    yield {"what": "steps on one batch", "samples/s": taken, "loader / steps": loaded / taken}
+    yield {"what": "steps on a fixed batch", "samples/s": taken, "relative to a fixed batch": loaded / taken}
     trained = samples_per_s(training(config, 3 if setting.small else 60, setting), setting, config)
-    yield {"what": "both together", "samples/s": trained, "loader / steps": trained / taken}
+    yield {
+        "what": "training with the loader",
+        "samples/s": trained,
+        "relative to a fixed batch": trained / taken,
+    }
 
 
 def batches_of(config: RunConfig, count: int, setting: Setting) -> Iterator[FlowBatch]:
-    """`count` batches on the device, and before them those that `samples_per_s` does not count."""
+    """Yield `count` batches on the device, after the initial batches that `samples_per_s` does not count."""
     datasets, weights = run_data.training_data(config.data)
     optim = replace(config.optim, steps=ahead(setting) + count)
     loader = training_batches(datasets, weights, config.data, config.seed, optim, device=setting.device)
@@ -58,7 +62,7 @@ def training(config: RunConfig, count: int, setting: Setting) -> Iterator[object
 
 
 def ahead(setting: Setting) -> int:
-    """Batches that workers have ready before the first is asked for: they say nothing of the rate."""
+    """Return the number of batches that the workers prefetch. Counting them would inflate the rate."""
     return max(2, 2 * setting.workers)
 
 

@@ -28,7 +28,7 @@ Call = Callable[[], object]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Shape:
-    """A lookup of RAFT large (256 channels, radius 4) or small (128, 3), four levels."""
+    """The shape of a lookup: RAFT large has 256 channels and radius 4, RAFT small 128 and radius 3."""
 
     name: str
     batch: int
@@ -45,14 +45,14 @@ SHAPES = (
     Shape(name="large, 1080p", batch=1, height=135, width=240, channels=256, radius=4),
 )
 BLOCKS = ((2, 2, 16), (2, 4, 32), (4, 4, 16), (4, 4, 32), (4, 8, 32), (8, 8, 16), (16, 8, 16))
-"""Cells and warps a program, and channels at a time, beside those that are used."""
+"""Alternative block sizes to time: (locations per program, warps per program, channels at a time)."""
 SMALL_SHAPE = Shape(name="tiny", batch=1, height=4, width=6, channels=20, radius=3, levels=2)
-"""For the interpreter, which takes a second for a dozen cells."""
+"""A shape for Triton's interpreter, which takes a second for a dozen feature-map locations."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Cost:
-    """Bytes and operations of one call; as rates, those of a device in a second."""
+    """The bytes and operations of one call, or the bytes and operations that a device handles per second."""
 
     dram_bytes: float
     l1_bytes: float
@@ -67,11 +67,11 @@ class Cost:
 
 
 def costs(shape: Shape) -> dict[str, Cost]:
-    """Of each function, in float32."""
+    """Return the cost of each kernel in float32."""
     side, cells = 2 * shape.radius + 2, shape.batch * shape.height * shape.width
     maps = [(shape.height >> level, shape.width >> level) for level in range(shape.levels)]
     samples = cells * shape.levels * (2 * shape.radius + 1) ** 2 * 4
-    # A row of a window begins anywhere in a sector of 32 bytes, so it touches 28 bytes more on average.
+    # A window's row can start anywhere in a 32-byte sector, so it touches 28 more bytes on average.
     rows = [min(side, h) * (min(side, w) * 4 + SECTOR_BYTES - 4) for h, w in maps]
     places = cells * sum(min(side, h) * min(side, w) for h, w in maps)
     features = (cells + shape.batch * sum(h * w for h, w in maps)) * shape.channels * 4
@@ -97,15 +97,23 @@ def measure(setting: Setting) -> Iterator[Row]:
         return
     full_float32()
     correlation.kernels_work = lambda *_: True  # A fallback would hide the faults that this part looks for.
-    if not setting.is_cuda:  # In Triton's interpreter: the kernels run, if slowly.
+    if not setting.is_cuda:  # Triton's interpreter runs the kernels, although slowly.
         from semraft.kernels.gpu import correlation_triton
 
         setting = replace(setting, device=torch.device("cpu"))
         correlation.correlation_kernels = lambda features: correlation_triton
     rates = measure_rates(setting) if setting.is_cuda else None
     if rates is not None:
-        yield {"shape": "device", "call": "DRAM by a copy", "GB/s": rates.dram_bytes / 1e9}
-        yield {"shape": "device", "call": "L1 by its clock", "GB/s": rates.l1_bytes / 1e9}
+        yield {
+            "shape": "device",
+            "call": "DRAM bandwidth, measured with a copy",
+            "GB/s": rates.dram_bytes / 1e9,
+        }
+        yield {
+            "shape": "device",
+            "call": "L1 bandwidth, computed from the clock",
+            "GB/s": rates.l1_bytes / 1e9,
+        }
     for shape in [SMALL_SHAPE] if setting.small else SHAPES:
         if setting.seconds_left < 3:
             yield {"shape": shape.name, "skipped": "time is up"}
@@ -114,7 +122,11 @@ def measure(setting: Setting) -> Iterator[Row]:
 
 
 def measure_rates(setting: Setting) -> Cost:
-    """DRAM by a copy of 2 GiB; the rest by the device's multiprocessors and highest clock."""
+    """Return the device's peak rates.
+
+    The DRAM rate is measured by copying 2 GiB. The L1 and arithmetic rates are computed from the number of
+    multiprocessors and their maximum clock.
+    """
     source = torch.empty(2**31, dtype=torch.uint8, device=setting.device)
     target = torch.empty_like(source)
     copy_s = median_s({"copy": lambda: target.copy_(source)}, setting)["copy"]
@@ -123,7 +135,7 @@ def measure_rates(setting: Setting) -> Cost:
 
 
 def clock_hz() -> float:
-    """The highest clock of the first GPU's multiprocessors; a Hopper's where its driver does not say."""
+    """Return the first GPU's maximum multiprocessor clock, or a Hopper GPU's clock if the query fails."""
     query = ["nvidia-smi", "--query-gpu=clocks.max.sm", "--format=csv,noheader,nounits"]
     try:
         return float(subprocess.check_output(query, text=True).split()[0]) * 1e6
@@ -132,12 +144,15 @@ def clock_hz() -> float:
 
 
 def median_s(calls: dict[str, Call], setting: Setting, turns: int = 20) -> dict[str, float]:
-    """Median seconds of each call, in turn, each from a cold L2 cache, by the device's own clock."""
+    """Time the calls in turn and return their median seconds.
+
+    On CUDA, each call starts with a cold L2 cache and is timed with the device's clock.
+    """
     if not setting.is_cuda:
         return in_turn(calls, setting, turns)
     flush = torch.empty(2**28, dtype=torch.uint8, device=setting.device)
     times: dict[str, list[float]] = {name: [] for name in calls}
-    for _ in range(turns + 2):  # The first two compile and warm.
+    for _ in range(turns + 2):  # The first two turns compile the kernels and warm up.
         for name, call in calls.items():
             flush.zero_()
             start, end = (torch.cuda.Event(enable_timing=True) for _ in range(2))
@@ -154,7 +169,7 @@ def of_shape(shape: Shape, setting: Setting, rates: Cost | None) -> Iterator[Row
     size = (2, shape.batch, shape.channels, shape.height, shape.width)
     features1, features2 = torch.randn(size, generator=generator).to(setting.device).unbind()
     points = smooth_points(shape, generator).to(setting.device)
-    if shape.height * shape.width < 10_000:  # The definition stores volumes in float64.
+    if shape.height * shape.width < 10_000:  # The reference implementation stores volumes in float64.
         yield from correctness(shape, features1[:1], features2[:1], points[:1])
     yield from whole(shape, features1, features2, points, setting)
     yield from kernels_alone(shape, features1, features2, points, setting, rates)
@@ -163,7 +178,10 @@ def of_shape(shape: Shape, setting: Setting, rates: Cost | None) -> Iterator[Row
 
 
 def smooth_points(shape: Shape, generator: torch.Generator) -> Tensor:
-    """Cells displaced by a smooth flow of some 10 cells, as a trained network's: B 2 h w."""
+    """Return lookup coordinates (B, 2, h, w) that resemble a trained network's.
+
+    They are the feature-map grid, displaced by a smooth flow of about 10 locations.
+    """
     coarse = 10 * torch.randn(shape.batch, 2, 5, 9, generator=generator)
     y, x = torch.meshgrid(torch.arange(shape.height), torch.arange(shape.width), indexing="ij")
     flow = F.interpolate(coarse, (shape.height, shape.width), mode="bilinear")
@@ -172,11 +190,11 @@ def smooth_points(shape: Shape, generator: torch.Generator) -> Tensor:
 
 Windows = Callable[[Tensor], Tensor]
 Make = Callable[[Tensor, Tensor], Windows]
-"""From the features of both frames to what looks up windows around points."""
+"""A function that takes the features of both frames and returns a lookup of windows around points."""
 
 
 def contestants(shape: Shape) -> dict[str, Make]:
-    """Ways to the same windows, ours first."""
+    """Return the implementations of the lookup by name, with semraft's first."""
 
     def ours(kind: CorrelationKind) -> Make:
         return lambda one, two: make_lookup(one, two, shape.levels, shape.radius, REFINEMENTS, kind)
@@ -197,10 +215,10 @@ def contestants(shape: Shape) -> dict[str, Make]:
 
 
 def correctness(shape: Shape, features1: Tensor, features2: Tensor, points: Tensor) -> Iterator[Row]:
-    """Windows and the features' gradients against the definition in float64, of one pair.
+    """Compare the windows and feature gradients of one pair with the reference implementation in float64.
 
     Raises:
-        RuntimeError: Our kernels are wrong.
+        RuntimeError: semraft's kernels return wrong values.
     """
     weight = torch.randn(1, shape.levels * (2 * shape.radius + 1) ** 2, shape.height, shape.width)
     weight = weight.to(points)
@@ -220,7 +238,9 @@ def correctness(shape: Shape, features1: Tensor, features2: Tensor, points: Tens
             values, *gradients = [float((one.double() - two).norm() / two.norm()) for one, two in found]
             yield what | {"relative error": values, "of gradients": max(gradients)}
             if not name.startswith("localcorr") and not max(values, *gradients) < 1e-4:
-                raise RuntimeError(f"{name} is wrong: {values:.1e}, gradients {max(gradients):.1e}")
+                raise RuntimeError(
+                    f"{name} is wrong: relative error {values:.1e}, in gradients {max(gradients):.1e}"
+                )
 
         yield from guarded(what, compared)
 
@@ -228,10 +248,13 @@ def correctness(shape: Shape, features1: Tensor, features2: Tensor, points: Tens
 def whole(
     shape: Shape, features1: Tensor, features2: Tensor, points: Tensor, setting: Setting
 ) -> Iterator[Row]:
-    """The cost for a network: from features to the windows of all refinements, and back. It decides."""
+    """Time the lookups of all iterations, starting from the features, without and with the backward pass.
+
+    This is the cost that a network sees, so it decides which implementation is faster.
+    """
     count = 1 if setting.small else REFINEMENTS
     for trains in (False, True):
-        what = f"{count} refinements, {'forward and backward' if trains else 'forward'}"
+        what = f"{count} iterations, {'forward and backward' if trains else 'forward'}"
 
         def run(make: Make, trains: bool = trains) -> None:
             features = [values.detach().requires_grad_(trains) for values in (features1, features2)]
@@ -245,7 +268,7 @@ def whole(
             calls: dict[str, Call] = {}
             for name, make in contestants(shape).items():
                 if name == "grid_sample" and shape.height * shape.width > 10_000:
-                    continue  # A gradient as large as the volumes for every refinement.
+                    continue  # It allocates a gradient as large as the volumes in every iteration.
                 calls[name] = lambda make=make: run(make)
             calls, broken = that_run(calls, lambda name: {"shape": shape.name, "call": f"{what}: {name}"})
             yield from broken
@@ -253,7 +276,7 @@ def whole(
             ours = min(found for name, found in seconds.items() if name in ("all-pairs", "on-demand"))
             for name, found in seconds.items():
                 row: Row = {"shape": shape.name, "call": f"{what}: {name}", "ms": 1e3 * found}
-                yield row | {"over our faster": found / ours, "peak MB": peak_mb(calls[name], setting)}
+                yield row | {"time / semraft's best": found / ours, "peak MB": peak_mb(calls[name], setting)}
 
         yield from guarded({"shape": shape.name, "call": what}, timed)
 
@@ -266,7 +289,10 @@ def kernels_alone(
     setting: Setting,
     rates: Cost | None,
 ) -> Iterator[Row]:
-    """Our four kernels against their bounds; the features in bfloat16 too, where half the bytes are read."""
+    """Time semraft's four kernels and compare each time with its bound.
+
+    `correlate` is also timed with bfloat16 features, for which it reads half as many bytes.
+    """
     calls = kernel_calls(shape, features1, features2, points)
     cost_of = costs(shape)
     for name, found in median_s(calls, setting).items():
@@ -284,7 +310,7 @@ def kernels_alone(
 def other_blocks(
     shape: Shape, features1: Tensor, features2: Tensor, points: Tensor, setting: Setting
 ) -> Iterator[Row]:
-    """The kernels with other numbers of cells and warps a program, and channels at a time."""
+    """Time the kernels with the alternative block sizes in BLOCKS."""
     from semraft.kernels.gpu import correlation_triton as kernels
 
     calls = kernel_calls(shape, features1, features2, points)
@@ -298,7 +324,7 @@ def other_blocks(
             if setting.seconds_left < 5 and not setting.small:
                 return
             for name, found in median_s(calls, setting, turns=10).items():
-                what = f"{name}: {cells} cells, {warps} warps, {channels} channels"
+                what = f"{name}: {cells} locations, {warps} warps, {channels} channels"
                 yield {"shape": shape.name, "call": what, "ms": 1e3 * found}
 
 

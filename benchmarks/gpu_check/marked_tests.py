@@ -14,16 +14,18 @@ NEEDED = ("pytest", "beartype", "jaxtyping")
 
 
 def measure(setting: Setting) -> Iterator[Row]:
-    """Only the files that hold such tests: others may need packages that are not there."""
+    """Run the GPU tests. Only their files are collected, because other files may need missing packages."""
     missing = [package for package in NEEDED if importlib.util.find_spec(package) is None]
     files = [path for path in sorted((ROOT / "tests").rglob("test_*.py")) if "mark.gpu" in path.read_text()]
     if missing or not setting.is_cuda:
         why = (
-            f"{', '.join(missing)} not installed" if missing else f"they need CUDA, this is {setting.device}"
+            f"{', '.join(missing)} not installed"
+            if missing
+            else f"the tests need CUDA, but the device is {setting.device}"
         )
         yield {"tests": f"{len(files)} files", "skipped": f"{why}; the part `lookups` checks the kernels"}
         return
-    # Not the project's own options: they turn warnings of other versions of packages into errors.
+    # Override the project's options, which would turn warnings of other package versions into errors.
     command = [sys.executable, "-m", "pytest", "-m", "gpu", "-q", "-o", "addopts=", "-o", "filterwarnings="]
     done = subprocess.run([*command, *map(str, files)], cwd=ROOT, capture_output=True, text=True)
     print(done.stdout, done.stderr, flush=True)

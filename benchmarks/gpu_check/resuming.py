@@ -26,7 +26,7 @@ RUNS = {
     "semantic-v1": ("world-semantic-v1",),
     "census, signed-distance": ("world-base", "--loss.terms", "census:0.1", "signed-distance:0.1"),
 }
-"""Loss terms -> the command's arguments. The second samples frames along the flow."""
+"""The command's arguments for each set of loss terms. The second set samples frames along the flow."""
 
 
 def measure(setting: Setting) -> Iterator[Row]:
@@ -41,7 +41,7 @@ def measure(setting: Setting) -> Iterator[Row]:
 
 def of_run(terms: str, arguments: tuple[str, ...], setting: Setting) -> Iterator[Row]:
     place = setting.out / "runs" / re.sub(r"\W+", "-", terms)
-    shutil.rmtree(place, ignore_errors=True)  # Of an earlier check.
+    shutil.rmtree(place, ignore_errors=True)  # Remove the runs of an earlier check.
     folders = {name: place / name for name in ("alone", "again", "killed")}
     begin = ["train", *arguments, *options_of(setting)]
     running = {
@@ -52,7 +52,9 @@ def of_run(terms: str, arguments: tuple[str, ...], setting: Setting) -> Iterator
     running["killed"] = started(["train", "--resume", str(folders["killed"])], folders["killed"], setting)
     for name, process in running.items():
         if process.wait() != 0:
-            raise RuntimeError(f"{name} ended with {process.returncode}: {last_line(log_of(folders[name]))}")
+            raise RuntimeError(
+                f"run '{name}' exited with code {process.returncode}: {last_line(log_of(folders[name]))}"
+            )
     left_alone = weights(folders["alone"])
     yield {
         "terms": terms,
@@ -60,7 +62,7 @@ def of_run(terms: str, arguments: tuple[str, ...], setting: Setting) -> Iterator
         "killed after step": stopped_at,
         "repeated bit for bit": difference(left_alone, weights(folders["again"])),
         "resumed bit for bit": difference(left_alone, weights(folders["killed"])),
-        "not deterministic": ", ".join(sorted(without_deterministic(log_of(folders["alone"])))),
+        "nondeterministic operations": ", ".join(sorted(without_deterministic(log_of(folders["alone"])))),
     }
 
 
@@ -91,7 +93,7 @@ def log_of(folder: Path) -> Path:
 
 
 def started(arguments: list[str], folder: Path, setting: Setting) -> subprocess.Popen[bytes]:
-    """Start a command of semraft, with its output in a file beside the run."""
+    """Start a semraft command, and append its output to a log file next to the run folder."""
     folder.parent.mkdir(parents=True, exist_ok=True)
     launch = ["-c", ON_STAND_IN] if setting.device.type == "standin" else ["-m", "semraft"]
     with open(log_of(folder), "ab") as log:
@@ -99,15 +101,15 @@ def started(arguments: list[str], folder: Path, setting: Setting) -> subprocess.
 
 
 def kill_after(process: subprocess.Popen[bytes], folder: Path, step: int) -> int:
-    """Kills a run (SIGKILL) once its last checkpoint is of `step` or later, and says which it is.
+    """Kill a run with SIGKILL once its last checkpoint has reached `step`, and return the checkpoint's step.
 
     Raises:
-        RuntimeError: The run ended before.
+        RuntimeError: The run ended before it could be killed.
     """
     last = folder / "checkpoints" / "last.pt"
     while not (last.exists() and step_of(last) >= step):
         if process.poll() is not None:
-            raise RuntimeError(f"ended before it was killed: {last_line(log_of(folder))}")
+            raise RuntimeError(f"the run ended before it was killed: {last_line(log_of(folder))}")
         time.sleep(0.02)
     process.send_signal(signal.SIGKILL)
     process.wait()
@@ -126,17 +128,21 @@ def weights(run: Path) -> dict[str, torch.Tensor]:
 
 
 def difference(expected: dict[str, torch.Tensor], found: dict[str, torch.Tensor]) -> str:
-    """`yes`, or how many tensors differ and by how much at most."""
+    """Return `yes` if the weights are identical, or the number of differing tensors and the largest gap."""
     off = {
         name: float((found[name].double() - value.double()).abs().max())
         for name, value in expected.items()
         if not torch.equal(found[name], value)
     }
-    return f"no: {len(off)} of {len(expected)} tensors, by {max(off.values()):.1e} at most" if off else "yes"
+    return (
+        f"no: {len(off)} of {len(expected)} tensors differ, by up to {max(off.values()):.1e}"
+        if off
+        else "yes"
+    )
 
 
 def without_deterministic(log: Path) -> set[str]:
-    """The operations of which torch warned that they have no deterministic implementation."""
+    """Return the operations that have no deterministic implementation, according to torch's warnings."""
     return set(
         re.findall(r"(\w+) does not have a deterministic implementation", log.read_text(errors="replace"))
     )

@@ -13,24 +13,24 @@ import torch
 from semraft import runtime
 
 Row = dict[str, Any]
-"""One line of a part's table: column -> text, number or None."""
+"""One row of a part's table. It maps each column to a text, a number or None."""
 Work = Callable[[], object]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Setting:
-    """The setting of a part: device, sizes, time."""
+    """The device, inputs and deadline of a part."""
 
     device: torch.device
     small: bool
-    """Tiny sizes and few repetitions: shows that a part runs, not how fast."""
+    """Use tiny sizes and few repetitions, to check that a part runs without measuring its speed."""
     out: Path
     weights: Path | None
-    """RAFT weights; random ones without."""
+    """RAFT weights. If None, the weights are random."""
     pairs: Path | None
-    """Real pairs in KITTI 2015's layout; the procedural world without."""
+    """A folder of real pairs in KITTI 2015's layout. If None, synthetic scenes are used."""
     workers: int
-    """Loader processes to feed the device with."""
+    """The number of loader workers."""
     ends: float
     """The part's deadline on `time.monotonic`'s clock."""
 
@@ -55,26 +55,27 @@ class Setting:
         return self.ends - time.monotonic()
 
     def wait(self) -> None:
-        """Waits until the device has done all that it was given."""
+        """Wait until the device has finished all queued work."""
         runtime.synchronize(self.device)
 
 
 def precisions(setting: Setting) -> tuple[str, ...]:
-    """Of networks, the one that GPUs train in first."""
+    """Return the precisions to test on the device, starting with the one that GPUs train in."""
     return ("float32",) if setting.device.type == "cpu" else ("bfloat16", "float32")
 
 
 def full_float32() -> None:
-    """Makes float32 mean float32 for what is not semraft's own, too: no TF32 in products and convolutions."""
+    """Disable TF32 in matrix products and convolutions, so that other libraries also use full float32."""
     torch.backends.cuda.matmul.allow_tf32 = False
     torch.backends.cudnn.allow_tf32 = False
 
 
 def in_turn(works: Mapping[str, Work], setting: Setting, turns: int, at_once: int = 1) -> dict[str, float]:
-    """Median seconds of each work, taking turns (A B A B), so that a change of clock meets all of them.
+    """Time the workloads in turn (A B A B) and return their median seconds.
 
-    A turn is `at_once` repetitions between two waits for the device; one turn of each warms up. Fewer turns
-    are taken when the part's time is up.
+    Taking turns makes a change of clock speed affect all workloads equally. A turn is `at_once` repetitions
+    between two synchronizations, and each workload has one warm-up turn. Fewer turns are taken if the part
+    runs out of time.
     """
     turns, at_once = (1, 1) if setting.small else (turns, at_once)
     for work in () if setting.small else works.values():
@@ -95,7 +96,7 @@ def in_turn(works: Mapping[str, Work], setting: Setting, turns: int, at_once: in
 
 
 def peak_mb(work: Work, setting: Setting) -> float | None:
-    """Megabytes (10^6) that the work takes on the device above what was there; None where torch can't say."""
+    """Return a workload's additional peak device memory in MB (10^6 bytes), or None without CUDA."""
     if not setting.is_cuda:
         return None
     setting.wait()
@@ -108,9 +109,9 @@ def peak_mb(work: Work, setting: Setting) -> float | None:
 
 
 def guarded(what: Row, measured: Callable[[], Iterable[Row]]) -> Iterator[Row]:
-    """The rows, or a row that says why there is none: another row may still be measured.
+    """Yield the rows of a measurement, or an error row if it raises, so that later measurements still run.
 
-    Only what a row can recover from: a device that failed fails every row after it.
+    This helps only with recoverable errors. After a device failure, every later measurement fails too.
     """
     try:
         yield from measured()
@@ -121,7 +122,7 @@ def guarded(what: Row, measured: Callable[[], Iterable[Row]]) -> Iterator[Row]:
 
 
 def that_run(works: Mapping[str, Work], what: Callable[[str], Row]) -> tuple[dict[str, Work], list[Row]]:
-    """The works that can be done, and for each of the others a row that says why not."""
+    """Run each workload once, and return those that succeeded and an error row for each of the others."""
     found, rows = dict(works), list[Row]()
     for name, work in works.items():
 

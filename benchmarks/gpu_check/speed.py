@@ -30,7 +30,7 @@ Flows = Callable[[Tensor, Tensor], list[Tensor]]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Case:
-    """A timed work: a prediction, or a forward and a backward pass."""
+    """A workload to time: a prediction, or a forward and a backward pass."""
 
     does: Literal["inference", "training"]
     arch: str
@@ -40,7 +40,7 @@ class Case:
 
     def __str__(self) -> str:
         height, width = self.size
-        return f"{self.does} {self.arch}, {self.batch} x {height}x{width}, {self.num_updates} refinements"
+        return f"{self.does} {self.arch}, {self.batch} x {height}x{width}, {self.num_updates} iterations"
 
 
 CASES = (
@@ -61,10 +61,10 @@ def measure(setting: Setting) -> Iterator[Row]:
 
 
 def compare(setting: Setting, compiled: bool) -> Iterator[Row]:
-    """A row for each case, precision and contestant; `compiled` adds torchvision under torch.compile."""
+    """Yield a row per case, precision and network. `compiled` adds torchvision under torch.compile."""
     full_float32()
     if importlib.util.find_spec("torchvision") is None:
-        yield {"work": "torchvision", "skipped": "torchvision is not installed: semraft alone is timed"}
+        yield {"work": "torchvision", "skipped": "torchvision is not installed, so only semraft is timed"}
     kinds = precisions(setting)[:1] if compiled or setting.small else precisions(setting)
     cases = SMALL_CASES if setting.small else CASES[:2] if compiled else CASES
     for precision in kinds:
@@ -94,7 +94,10 @@ def contest(case: Case, what: Row, setting: Setting, compiled: bool) -> Iterator
 
 
 def contestants(case: Case, device: torch.device, compiled: bool) -> dict[str, Flows]:
-    """Networks with one set of random weights, by name: images (0..255) to the flow of each refinement."""
+    """Build the networks with the same random weights, and return them by name.
+
+    Each takes two images in the range 0 to 255 and returns the flows of its iterations.
+    """
     torch.manual_seed(0)
     ours = ARCHITECTURES[case.arch]().to(device).train(case.does == "training")
     keep: Literal["all", "last"] = "all" if case.does == "training" else "last"
@@ -128,7 +131,8 @@ def work_of(flows: Flows, case: Case, precision: str, images: tuple[Tensor, Tens
     def train() -> None:
         with autocast():
             predicted = flows(*images)
-        sequence_loss(predicted, truth, valid).backward()  # The same loss for all: networks are compared.
+        # All networks use the same loss, so that only the networks are compared.
+        sequence_loss(predicted, truth, valid).backward()
 
     def predict() -> None:
         with torch.inference_mode(), autocast():
@@ -138,7 +142,7 @@ def work_of(flows: Flows, case: Case, precision: str, images: tuple[Tensor, Tens
 
 
 def pair_of_images(case: Case, device: torch.device) -> tuple[Tensor, Tensor]:
-    """Smooth random images, 0..255, and the same moved by (5, 3) pixels."""
+    """Return two batches of smooth random images (0 to 255) that differ by a shift of (5, 3) pixels."""
     generator = torch.Generator().manual_seed(1)
     height, width = case.size
     coarse = torch.rand(case.batch, 3, height // 8 + 3, width // 8 + 3, generator=generator)

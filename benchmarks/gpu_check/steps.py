@@ -45,7 +45,7 @@ TERMS = (
     "transform-consistency:0.2",
 )
 HEADS = {"segmentation": ("decoder",), "temporal-consistency": ("decoder",), "occlusion": ("occlusion",)}
-"""Term -> the heads that it needs."""
+"""The heads that each term needs."""
 
 
 def measure(setting: Setting) -> Iterator[Row]:
@@ -68,7 +68,10 @@ def measure(setting: Setting) -> Iterator[Row]:
 
 
 def configuration(setting: Setting) -> RunConfig:
-    """The study's: large, 6 x 288x960, 12 refinements; on the procedural world, which has every label."""
+    """Return the original study's configuration: RAFT large, batches of 6 x 288x960, and 12 iterations.
+
+    It trains on synthetic scenes, which have every kind of label.
+    """
     size, batch = ((64, 64), 1) if setting.small else ((288, 960), 6)
     return resolve_config(
         RunConfig(
@@ -79,7 +82,7 @@ def configuration(setting: Setting) -> RunConfig:
             loss=LossConfig(gamma=0.85),
             optim=OptimConfig(steps=1000, batch=batch),
             num_updates=1 if setting.small else 12,
-            health_every=1000,  # Steps that are watched are not these.
+            health_every=1000,  # Keep health checks out of the timed steps.
             precision=precisions(setting)[0],
             device=str(setting.device),
         ),
@@ -89,13 +92,13 @@ def configuration(setting: Setting) -> RunConfig:
 
 def one_batch(config: RunConfig, setting: Setting) -> FlowBatch:
     datasets, weights = run_data.training_data(config.data)
-    optim = replace(config.optim, steps=1)  # No worker makes a batch that nobody reads.
+    optim = replace(config.optim, steps=1)  # Keep the workers from preparing unused batches.
     loader = training_batches(datasets, weights, config.data, config.seed, optim, device=setting.device)
     return next(loader).batch
 
 
 def step_of(config: RunConfig, batch: FlowBatch, setting: Setting) -> Work:
-    """One step of the configuration, as often as it is called: the schedule is longer than any part lasts."""
+    """Return a function that takes one training step per call. The schedule is longer than any part."""
     state = initial_state(config, setting.device)
     state.model.train()
 
@@ -112,12 +115,15 @@ def with_term(text: str, base: RunConfig, batch: FlowBatch, plain: Work, setting
     works = {"base": plain, f"+ {text}": step_of(config, batch, setting)}
     seconds = in_turn(works, setting, turns=3)
     yield line(f"+ {text}", works[f"+ {text}"], seconds[f"+ {text}"], setting) | {
-        "of the base step": seconds[f"+ {text}"] / seconds["base"]
+        "time / base step": seconds[f"+ {text}"] / seconds["base"]
     }
 
 
 def networks(config: RunConfig, batch: FlowBatch, setting: Setting) -> dict[str, Work]:
-    """semraft's step, and one with torchvision's network, AdamW and clipping as public code has them."""
+    """Return training steps of semraft and of torchvision's RAFT.
+
+    torchvision's step uses AdamW and gradient clipping, as public training code does.
+    """
     works = {f"semraft, {config.precision}": step_of(config, batch, setting)}
     if importlib.util.find_spec("torchvision") is None or config.model.arch == "tiny":
         return works
@@ -156,13 +162,13 @@ def line(name: str, work: Work, seconds: float, setting: Setting) -> Row:
         "operations": operations_of(work),
         "kernels": kernels,
         "device busy, ms": busy_s and 1e3 * busy_s,
-        "waits": waits if waits is None else sum(waits.values()),
-        "where it waits": waits and ", ".join(f"{place} ({count})" for place, count in waits.items()),
+        "synchronizations": waits if waits is None else sum(waits.values()),
+        "synchronized at": waits and ", ".join(f"{place} ({count})" for place, count in waits.items()),
     }
 
 
 class Operations(TorchDispatchMode):
-    """Counts operations that compute or copy; views and allocations are left out."""
+    """Counts the operations that compute or copy, excluding views and allocations."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -185,7 +191,7 @@ def operations_of(work: Work) -> int:
 
 
 def kernels_of(work: Work, setting: Setting) -> tuple[int, float]:
-    """Kernels, copies and fills that the device ran, and the seconds that they took together."""
+    """Return the number of kernels, copies and fills that the device ran, and their total seconds."""
     activities = [torch.profiler.ProfilerActivity.CPU, torch.profiler.ProfilerActivity.CUDA]
     with torch.profiler.profile(activities=activities) as profiled:
         work()
@@ -199,7 +205,7 @@ def kernels_of(work: Work, setting: Setting) -> tuple[int, float]:
 
 
 def waits_of(work: Work, setting: Setting) -> Counter[str] | None:
-    """File and line -> how often the work waited there for the device; None where torch can't tell."""
+    """Count the device synchronizations of a workload by file and line. Return None without CUDA."""
     if not setting.is_cuda:
         return None
     torch.cuda.set_sync_debug_mode("warn")

@@ -5,7 +5,7 @@ from typing import Any
 
 
 def as_markdown(results: Mapping[str, Any]) -> str:
-    """A section for each part: what it shows, how it ended, its rows."""
+    """Format one section per part, with its description, final state and rows."""
     lines = [f"`{results['command']}`, {results['minutes_taken']:.1f} minutes."]
     for name, part in results["parts"].items():
         ended = part["state"] + (f": {part['why']}" if part["why"] else "")
@@ -16,7 +16,7 @@ def as_markdown(results: Mapping[str, Any]) -> str:
 
 
 def table(rows: list[dict[str, Any]]) -> list[str]:
-    """Columns in the order in which rows name them first; those without any value are left out."""
+    """Format rows as a table. Columns are in order of first appearance, and empty columns are omitted."""
     columns = dict.fromkeys(column for row in rows for column, value in row.items() if value is not None)
     head = [f"| {' | '.join(columns)} |", f"|{' --- |' * len(columns)}"]
     return head + [f"| {' | '.join(shown(row.get(column)) for column in columns)} |" for row in rows]

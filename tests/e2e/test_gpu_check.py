@@ -129,7 +129,7 @@ def test_it_says_in_one_line_that_there_is_no_gpu(tmp_path: Path, capsys: pytest
     assert main(["--out", str(tmp_path)]) == 1
     said = capsys.readouterr()
     assert said.out == ""
-    assert said.err == "no CUDA device: nothing to check (--device cpu --small shows that it runs)\n"
+    assert said.err == "no CUDA device was found; pass --device cpu --small to try the check on the CPU\n"
 
 
 def test_the_interpreter_is_for_devices_without_triton() -> None:
