@@ -130,7 +130,7 @@ def table(summary: Mapping[str, Any], base: str) -> str:
 
 def _cell(entry: Mapping[str, Any]) -> str:
     low, high = entry["crossed"]["low"], entry["crossed"]["high"]
-    if low is None:  # Too few scenes: the interval over seeds.
+    if low is None:  # With too few scenes, use the interval over seeds.
         low, high = entry["low"], entry["high"]
     interval = "" if low is None else f" ({low:+.3f} to {high:+.3f})"
     return f"{entry['difference']:+.3f}{interval}, {entry['relative_pct'][0]:+.1f} %"

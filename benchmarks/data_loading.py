@@ -43,12 +43,12 @@ from semraft.sample import FlowDataset, Pair
 CROP = (288, 960)
 PAIRS = 16
 LISTED = 2000
-"""Pairs of the tree whose training is started: links to one pair, as only their number matters."""
+"""The number of pairs in the dataset for the startup times. All link to one pair: only the count matters."""
 CONFIG = AugmentConfig()
 
 
 def color_jitter() -> Callable[[Image.Image], Image.Image]:
-    """torchvision's ColorJitter."""
+    """Build torchvision's ColorJitter with the ranges of CONFIG."""
     from torchvision_here import torchvision
 
     changes = (CONFIG.brightness, CONFIG.contrast, CONFIG.saturation, CONFIG.hue_turns)
@@ -58,7 +58,7 @@ def color_jitter() -> Callable[[Image.Image], Image.Image]:
 def plain_sample(
     pair: Pair, jitter: Callable[[Image.Image], Image.Image], rng: np.random.Generator
 ) -> list[np.ndarray]:
-    """A sample as public training code makes it."""
+    """Load and augment a sample as public training code does."""
     files = {role: str(path) for role, path in pair.files.items()}
     images = [cv2.cvtColor(cv2.imread(files[f"image{k}"]), cv2.COLOR_BGR2RGB) for k in (1, 2)]
     with np.load(files["flow"]) as archive:
@@ -111,14 +111,14 @@ class Row:
     cpu_ms: float
     quartiles_ms: tuple[float, float]
     ratio: tuple[float, float, float] | None
-    """Quartiles, the median in the middle, of plain / this."""
+    """The lower quartile, median and upper quartile of the plain pipeline's time divided by this time."""
     mb_per_pair: float | None
 
 
 def compare(ways: dict[str, Callable[[int], object]], count: int, sizes: dict[str, float]) -> list[Row]:
-    """CPU times of several ways that take turns on one number after another; ratios to the first."""
+    """Time several loaders in turn on each sample, and return their CPU times and speedups over the first."""
     times: dict[str, list[float]] = {name: [] for name in ways}
-    for number in range(-2, count):  # The first two warm up.
+    for number in range(-2, count):  # The first two samples are a warm-up.
         for name, way in ways.items():
             started = time.process_time()
             way(max(number, 0))
@@ -140,7 +140,7 @@ def folder_mb(folder: Path) -> float:
 
 
 def make_data(folder: Path) -> None:
-    """VIPER-layout 1080p files with jpg and with png images, and packs of the first."""
+    """Write 1080p datasets in VIPER's layout with JPEG and with PNG images, and pack the JPEG dataset."""
     synthesize(folder / "jpg", "viper", train=PAIRS, val=1, size=(1080, 1920), seed=0)
     shutil.copytree(folder / "jpg", folder / "png")
     for path in (folder / "png").rglob("img/*/*.jpg"):
@@ -170,7 +170,7 @@ def open_viper(root: Path, split: str = "train") -> FlowDataset:
 
 
 def loading(folder: Path, samples: int) -> list[Row]:
-    """Plain pipeline, files and packs; then the same with png images."""
+    """Time the plain pipeline, files and packs with JPEG images, then the first two with PNG images."""
     jitter = color_jitter()
     config = DataConfig(crop=CROP, augment=CONFIG)
 
@@ -199,7 +199,7 @@ def loading(folder: Path, samples: int) -> list[Row]:
 
 
 def samples_per_s(folder: Path, workers: int, batches: int = 12, batch: int = 4) -> float:
-    """Samples a second that the training's own loader delivers, after its first batch."""
+    """Measure the samples per second of the training loader, excluding its first batch."""
     config = DataConfig(crop=CROP, augment=CONFIG, workers=workers)
     optim = OptimConfig(steps=batches + 1, batch=batch)
     loader = training_batches([open_viper(folder)], [1.0], config, 0, optim)
@@ -210,7 +210,7 @@ def samples_per_s(folder: Path, workers: int, batches: int = 12, batch: int = 4)
 
 
 def start_seconds(arguments: list[str], output: Path) -> tuple[float, float]:
-    """Wall and CPU seconds of a training until it has written the losses of its first step."""
+    """Measure the wall and CPU seconds until a training run has written the losses of its first step."""
     command = [sys.executable, "-m", "semraft", "train", *arguments, "--output", str(output)]
     metrics, began = output / "metrics.jsonl", time.perf_counter()
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -218,7 +218,7 @@ def start_seconds(arguments: list[str], output: Path) -> tuple[float, float]:
         time.sleep(0.01)
     wall_s = time.perf_counter() - began
     if process.returncode:
-        raise RuntimeError(f"{' '.join(command)} ended with {process.returncode} before its first step")
+        raise RuntimeError(f"{' '.join(command)} exited with code {process.returncode} before its first step")
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     process.kill()
     process.wait()
@@ -227,7 +227,7 @@ def start_seconds(arguments: list[str], output: Path) -> tuple[float, float]:
 
 
 def start_times(folder: Path, repeats: int = 3) -> dict[str, tuple[float, float]]:
-    """Medians of the seconds to the first step, wall and CPU, warm: after a start that does not count."""
+    """Return the median wall and CPU seconds to the first step of each recipe, after one warm-up run."""
     tiny = ["--log-every", "1", "--model.arch", "tiny", "--optim.batch", "1", "--num-updates", "1"]
     trainings = {
         "world-base": ["world-base", *tiny],
@@ -249,16 +249,16 @@ def start_times(folder: Path, repeats: int = 3) -> dict[str, tuple[float, float]
 def as_markdown(
     rows: list[Row], rates: dict[tuple[str, int], float], starts: dict[str, tuple[float, float]]
 ) -> str:
-    lines = ["| way | CPU ms a sample (quartiles) | plain / this (quartiles) | MB a pair |"]
+    lines = ["| loader | CPU ms per sample (quartiles) | plain / this (quartiles) | MB per pair |"]
     lines.append("| --- | --- | --- | --- |")
     for row in rows:
         low, high = row.quartiles_ms
         ratio = "{1:.1f} ({0:.1f} to {2:.1f})".format(*row.ratio) if row.ratio else ""
         size = f"{row.mb_per_pair:.1f}" if row.mb_per_pair else ""
         lines.append(f"| {row.name} | {row.cpu_ms:.1f} ({low:.1f} to {high:.1f}) | {ratio} | {size} |")
-    lines += ["", "| loader | samples a second |", "| --- | --- |"]
+    lines += ["", "| loader | samples per second |", "| --- | --- |"]
     lines += [f"| {name}, {workers} workers | {rate:.1f} |" for (name, workers), rate in rates.items()]
-    lines += ["", "| training | seconds to the end of its first step | CPU seconds |", "| --- | --- | --- |"]
+    lines += ["", "| recipe | seconds to the end of the first step | CPU seconds |", "| --- | --- | --- |"]
     lines += [f"| {name} | {wall_s:.1f} | {cpu_s:.1f} |" for name, (wall_s, cpu_s) in starts.items()]
     return "\n".join(lines) + "\n"
 
@@ -281,7 +281,7 @@ def main() -> None:
             "shapes scene, 256x320": lambda number: layered_scene(ShapesConfig(), number),
         }
         for make in made.values():
-            for number in range(options.samples):  # Textures are made and loops compiled.
+            for number in range(options.samples):  # Generate the textures and compile the Numba kernels.
                 make(number)
         rows += [*compare(made, options.samples, {})]
         rates = {

@@ -121,7 +121,7 @@ def main(folder: Annotated[Path, tyro.conf.Positional]) -> None:
         ),
     )
     print_table(
-        ("variant", "of metrics", "better", "worse", "p of EPE", "corrected for the variants"),
+        ("variant", "metrics", "better", "worse", "p-value of EPE", "Holm-corrected p-value"),
         (
             (
                 f"`{name}`",

@@ -1,7 +1,7 @@
-"""Datasets for `benchmarks.faults --wide`: synthetic scenes in the form of real datasets.
+"""Generate synthetic scenes in the form of real datasets, for `python -m benchmarks.faults --wide`.
 
-They use KITTI's layout with ground truth at 1 to 25 % of the pixels, VIPER's layout, and FlyingChairs' layout
-with a static camera.
+The datasets use KITTI's layout with ground truth at 1 to 25 % of the pixels, VIPER's layout, and
+FlyingChairs' layout with a static camera. This module has no command.
 """
 
 import fcntl
@@ -21,22 +21,23 @@ from semraft.sample import FlowSample
 Layout = Literal["kitti", "viper", "standing", "world"]
 TRAINING_PAIRS, VALIDATION_PAIRS, KITTI_PAIRS = 40, 4, 20
 NOISE_GREY = (0.0, 8.0)
-"""Standard deviation of the noise of a standing camera's frames, and its exposure's largest change."""
+"""The range of the standard deviation of a static camera's noise, in gray levels."""
 EXPOSURE_FRAC = 0.2
+"""The largest relative change of exposure between a static camera's two frames."""
 
 
 def data_root(out: Path, layout: Layout, crop: tuple[int, int], truth_frac: float) -> Path:
-    """The folder of a data set for a crop, made if it is not there.
+    """Return the folder of the dataset for a crop size, and generate the dataset if it does not exist.
 
     Args:
-        truth_frac: The part of the pixels that have truth, in KITTI's layout.
+        truth_frac: The fraction of pixels that have ground truth. It applies only to KITTI's layout.
     """
     sparse = f"-{truth_frac:.3f}" if layout == "kitti" else ""
     root = out / "data" / f"{layout}-{crop[0]}x{crop[1]}{sparse}"
     size = crop[0] + 24, crop[1] + 48
     root.parent.mkdir(parents=True, exist_ok=True)
     with (root.parent / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # Of several jobs one makes it.
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Only one of several parallel jobs generates the dataset.
         if root.exists():
             return root
         partial = root.with_name("partial")
@@ -53,10 +54,10 @@ def data_root(out: Path, layout: Layout, crop: tuple[int, int], truth_frac: floa
 
 
 def _thin(root: Path, truth_frac: float) -> None:
-    """Leaves truth at `truth_frac` of all pixels, or at those that the layout has."""
+    """Thin the ground truth to `truth_frac` of all pixels. Keep all of it if it is already sparser."""
     for path in sorted(root.glob("training/flow_occ/*.png")):
         flow, valid = read_flow(path, "kitti")
-        rng = np.random.default_rng([int(path.stem[:6]), 2])  # (number, 0) is that of the layout itself.
+        rng = np.random.default_rng([int(path.stem[:6]), 2])  # The layout itself uses the seed (number, 0).
         kept = valid & (rng.random(valid.shape) < truth_frac / valid.mean())
         write_flow(path, flow, kept, "kitti")
         noc = path.parents[1] / "flow_noc" / path.name
@@ -65,7 +66,7 @@ def _thin(root: Path, truth_frac: float) -> None:
 
 
 def _write_standing(root: Path, size: tuple[int, int]) -> None:
-    """Scenes of the world whose background stands still, exposed twice, each time with noise."""
+    """Write synthetic scenes with a static background, a change of exposure, and noise in both frames."""
     scenes = TRAINING_PAIRS + VALIDATION_PAIRS
     world = open_dataset("world", None, "train", WorldConfig(size=size, scenes=scenes, seed=size[0]))
     (root / "data").mkdir(parents=True)
@@ -79,7 +80,7 @@ def _write_standing(root: Path, size: tuple[int, int]) -> None:
 
 
 def _standing(sample: FlowSample, rng: np.random.Generator) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
-    """Both frames and the flow of a scene with its moving objects pasted before frame 1's background."""
+    """Paste a scene's moving objects onto the background of frame 1, and return both frames and the flow."""
     assert sample.moving1 is not None
     assert sample.instances1 is not None
     assert sample.instances2 is not None

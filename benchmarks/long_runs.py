@@ -1,9 +1,10 @@
-"""False alarms and detections of the diagnosis in simulated runs of 100 000 steps.
+"""Count the false positives and detections of the diagnosis on simulated runs of 100 000 steps.
 
     python -m benchmarks.long_runs [--runs N] [--seed N]
 
-Prints a Markdown table for docs/reference/diagnosis.md. The noise of single batches is taken from the studies
-`answer` and `late`. A harmful case changes halfway, and counts only if its first half raises no alarm.
+The script prints the rows of a Markdown table for docs/reference/diagnosis.md. The noise of single batches is
+taken from the studies `answer` and `late`. A harmful run changes halfway through, and counts as detected only
+if its first half is not flagged.
 """
 
 from collections.abc import Callable
@@ -28,7 +29,11 @@ Case = Callable[[np.random.Generator], Record]
 
 
 class Gradient(NamedTuple):
-    """Typical statistics of a term: cosine with the flow gradient, share, and floor over value (`pull`)."""
+    """Typical statistics of a loss term.
+
+    `cosine` is the cosine between the term's gradient and the flow loss's gradient, `share_pct` is their norm
+    ratio, and `pull` is the term's floor divided by its value.
+    """
 
     cosine: float
     cosine_spread: float
@@ -43,7 +48,7 @@ SIGNED_DISTANCE = Gradient(0.0, 0.43, 16.7, 0.98, 0.02)
 
 
 def term(early: Gradient, late: Gradient | None = None) -> Case:
-    """Runs with these statistics of a term in their first half and in their second."""
+    """Return a generator of runs whose term has the `early` statistics in the first half, then `late`."""
 
     def draw(rng: np.random.Generator) -> Record:
         steps = np.arange(STEPS_PER_TERM, STEPS, STEPS_PER_TERM)
@@ -61,7 +66,10 @@ def term(early: Gradient, late: Gradient | None = None) -> Case:
 
 
 def validations(count: int, spread: float, rise: float = 0.0) -> Case:
-    """Runs whose error falls to a plateau, and rises by the fraction `rise` over their second half."""
+    """Return a generator of runs whose error reaches a plateau, then rises by the fraction `rise`.
+
+    The rise is spread over the second half of the run.
+    """
 
     def draw(rng: np.random.Generator) -> Record:
         done = np.arange(1, count + 1) / count
@@ -82,7 +90,9 @@ SOUND = {
 }
 HARMFUL = {
     "the cosine falls to -0.4": term(SIGNED_DISTANCE, SIGNED_DISTANCE._replace(cosine=-0.4)),
-    "V1 grows to a share of 15 %, its floor to 1.5 times": term(V1, V1._replace(share_pct=15, pull=1.5)),
+    "V1 grows to 15 % of the gradient, with a floor of 1.5 times its value": term(
+        V1, V1._replace(share_pct=15, pull=1.5)
+    ),
     "20 validations, noise of 2 %, a rise of 20 %": validations(20, 0.02, 0.2),
     "20 validations, noise of 5 %, a rise of 50 %": validations(20, 0.05, 0.5),
     "100 validations, noise of 2 %, a rise of 20 %": validations(100, 0.02, 0.2),
@@ -90,19 +100,19 @@ HARMFUL = {
 
 
 def is_accused(record: Record) -> bool:
-    """Whether the verdict names a cause."""
+    """Return whether the verdict reports a cause."""
     return bool(judge(record).causes)
 
 
 def is_detected(record: Record) -> bool:
-    """Whether the verdict names a cause at the end, and none after half of the steps."""
+    """Return whether the verdict reports a cause at the end of the run, but none halfway through."""
     validation = {name: found.between(0, STEPS // 2) for name, found in record.validation.items()}
     half = replace(record, health=record.health.between(0, STEPS // 2), validation=validation)
     return is_accused(record) and not is_accused(half)
 
 
 def main(runs: int = 500, seed: int = 1) -> None:
-    for title, cases, counts in (("sound", SOUND, is_accused), ("harmful", HARMFUL, is_detected)):
+    for title, cases, counts in (("healthy", SOUND, is_accused), ("harmful", HARMFUL, is_detected)):
         for name, draw in cases.items():
             rng = np.random.default_rng(seed)
             print(f"| {title}: {name} | {sum(counts(draw(rng)) for _ in range(runs))} of {runs} |")

@@ -1,4 +1,4 @@
-"""Read the memory use of a process."""
+"""Read the memory use of a process. The benchmark scripts import this module; it has no command."""
 
 from pathlib import Path
 

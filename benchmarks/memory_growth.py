@@ -27,7 +27,7 @@ from semraft.models.raft import ARCHITECTURES
 
 
 def predictions(count: int) -> list[tuple[int, float]]:
-    """Number of predictions -> MB of this process."""
+    """Run `count` predictions, and return (predictions so far, resident MB) after every 50."""
     torch.set_num_threads(1)
     runtime.keep_freed_memory()
     model = semraft.load(ARCHITECTURES["tiny"]().state_dict())
@@ -42,7 +42,7 @@ def predictions(count: int) -> list[tuple[int, float]]:
 
 
 def training(steps: int) -> list[tuple[int, float]]:
-    """Number of steps -> MB of a training and its loader processes."""
+    """Run a training command, and return samples of (step, resident MB including the loader workers)."""
     found = []
     with tempfile.TemporaryDirectory() as folder:
         rarely = f"--optim.steps {steps} --data.workers 2 --validate-every 500 --checkpoint-every 100".split()
@@ -54,7 +54,7 @@ def training(steps: int) -> list[tuple[int, float]]:
             processes = [training.pid, *family(training.pid)]
             if len(processes) == 3 and step > (found[-1][0] if found else 0):
                 found.append((step, sum(memory_mb("VmRSS", process) for process in processes)))
-    assert training.returncode == 0, f"the training ended with {training.returncode}"
+    assert training.returncode == 0, f"the training run exited with code {training.returncode}"
     return found
 
 
@@ -64,12 +64,12 @@ def last_step(metrics: Path) -> int:
 
 
 def tell(name: str, found: Sequence[tuple[int, float]]) -> None:
-    """Prints ten values and the slope of the second half."""
+    """Print up to ten measurements, and the slope of the second half with its standard error."""
     print(f"{name}:", ", ".join(f"{number} {mb:.0f} MB" for number, mb in found[:: -(-len(found) // 10)]))
     number, mb = np.transpose(found[len(found) // 2 :])
     (slope, _), covariance = np.polyfit(number, mb, 1, cov=True)
     print(
-        f"  second half: {1000 * slope:+.1f} +- {1000 * covariance[0, 0] ** 0.5:.1f} MB for 1000", flush=True
+        f"  second half: {1000 * slope:+.1f} +- {1000 * covariance[0, 0] ** 0.5:.1f} MB per 1000", flush=True
     )
 
 

@@ -1,4 +1,4 @@
-"""Run torchvision's RAFT in ONNX Runtime and OpenVINO on one thread, for `peers.py`.
+"""Run torchvision's RAFT in ONNX Runtime and OpenVINO on one thread, for `python benchmarks/peers.py`.
 
 Both runtimes are optional. OpenVINO works without its telemetry package: `pip install --no-deps openvino`.
 """

@@ -17,7 +17,7 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import TypeVar
 
-sys.path.insert(0, str(Path(__file__).parents[1]))  # The pretended device is the tests'.
+sys.path.insert(0, str(Path(__file__).parents[1]))  # The simulated device is part of the tests.
 
 import torch
 from tests import stand_in
@@ -38,20 +38,23 @@ VARIANTS = (
     "motion-model:1,plane-model=quadratic,boundary=instance",
     "label-warp:1,mask=predicted,where=things",
 )
-"""Terms with other options than their defaults."""
+"""Terms with non-default options."""
 
 Whole = TypeVar("Whole", FlowBatch, Prediction)
 
 
 def operations(work: Callable[[], object]) -> int:
-    """The operations that the work gives the device."""
+    """Count the operations that a function launches on the device."""
     with stand_in.tallied() as tally:
         work()
     return tally.operations.total()
 
 
 def batch_and_prediction(side_px: int = 16) -> tuple[FlowBatch, Prediction]:
-    """All that a term can read, with segments of so many pixels squared; on the device."""
+    """Return a batch and a prediction on the device, with every field that a term can read.
+
+    The segments are squares with sides of `side_px` pixels.
+    """
     torch.manual_seed(0)
 
     def blocks(classes: int) -> Tensor:
@@ -90,7 +93,7 @@ def batch_and_prediction(side_px: int = 16) -> tuple[FlowBatch, Prediction]:
 
 
 def moved(whole: Whole) -> Whole:
-    """On the device; floating-point tensors are leaves that need gradients."""
+    """Move a batch or a prediction to the device. A prediction's float tensors will require gradients."""
 
     def there(tensor: Tensor) -> Tensor:
         return tensor.to(stand_in.NAME).requires_grad_(tensor.is_floating_point() and learns)
@@ -105,14 +108,14 @@ def moved(whole: Whole) -> Whole:
 
 
 def of_losses(terms: tuple[TermConfig, ...], side_px: int = 16) -> int:
-    """Operations of an objective, forward and backward."""
+    """Count the operations of the forward and backward pass of the loss with the given terms."""
     batch, prediction = batch_and_prediction(side_px)
     config = LossConfig(terms=terms)
     return operations(lambda: objective(prediction, batch, config).total.backward())
 
 
 def of_semraft(model: ModelConfig) -> int:
-    """Operations of a step."""
+    """Count the operations of a training step of semraft's RAFT."""
     batch, _ = batch_and_prediction()
     network = build_model(model, seed=0).to(stand_in.NAME).train()
 
@@ -123,8 +126,8 @@ def of_semraft(model: ModelConfig) -> int:
 
 
 def of_torchvision() -> int:
-    """Operations of a step of torchvision's RAFT with the plain sequence loss over all pixels."""
-    images = torch.rand(2, BATCH, 3, 128, 128).to(stand_in.NAME)  # Smaller ones it refuses.
+    """Count the operations of a training step of torchvision's RAFT, with the plain loss over all pixels."""
+    images = torch.rand(2, BATCH, 3, 128, 128).to(stand_in.NAME)  # torchvision rejects smaller images.
     truth = torch.rand(BATCH, 2, 128, 128).to(stand_in.NAME)
     model = torchvision.models.optical_flow.raft_large(weights=None).to(stand_in.NAME).train()
 
@@ -137,11 +140,11 @@ def of_torchvision() -> int:
 
 
 def counts(terms_only: bool) -> Iterator[tuple[str, int]]:
-    """Counted works, one after another; terms by the operations that they add."""
+    """Yield the name and operation count of each workload. A term counts what it adds to the flow loss."""
     if not terms_only:
         yield "torchvision", of_torchvision()
         yield "semraft, defaults", of_semraft(ModelConfig())
-        yield "semraft, both ends computed again", of_semraft(ModelConfig(recompute="ends"))
+        yield "semraft, recompute=ends", of_semraft(ModelConfig(recompute="ends"))
     plain = of_losses(())
     yield "flow loss alone", plain
     for text in (*(f"{name}:1" for name in TERMS), *VARIANTS):
@@ -156,9 +159,9 @@ def main() -> None:
     parser.add_argument("--terms-only", action="store_true", help="count only the loss terms")
     parser.add_argument("--markdown", type=Path, help="also write the table to this file")
     asked = parser.parse_args()
-    lines = ["| what | operations |", "| --- | --- |"]
+    lines = ["| workload | operations |", "| --- | --- |"]
     print(*lines, sep="\n", flush=True)
-    with stand_in.pretended(correlation_numba):  # Quicker than Triton's interpreter.
+    with stand_in.pretended(correlation_numba):  # The Numba kernels are faster than Triton's interpreter.
         for name, count in counts(asked.terms_only):
             lines.append(f"| {name} | {count} |")
             print(lines[-1], flush=True)

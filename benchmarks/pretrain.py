@@ -42,10 +42,10 @@ from semraft.storage.records import read_lines
 
 CARD, MILESTONE = "milestone.json", "milestone.safetensors"
 CARRIED_FILES = (directory.CONFIG, directory.ENVIRONMENT, directory.METRICS)
-"""The texts of a run that a carried file has beside its checkpoint."""
+"""The text files of a run that the --carry file stores with the checkpoint."""
 MOMENTS = ("exp_avg", "exp_avg_sq")
 SPARE_S = 20.0
-"""Less is left of a sitting: no training is begun any more."""
+"""No training run is started if fewer seconds than this remain."""
 
 
 def last_checkpoint(run: Path) -> Path:
@@ -58,13 +58,13 @@ def is_finished(run: Path) -> bool:
 
 
 def latest_stage(out: Path, stages: list[str]) -> str | None:
-    """The last stage that has a checkpoint."""
+    """Return the last stage that has a checkpoint, or None if there is none."""
     begun = [stage for stage in stages if last_checkpoint(out / stage).exists()]
     return begun[-1] if begun else None
 
 
 def next_command(out: Path, stages: list[str], first: str, weights: str, options: list[str]) -> list[str]:
-    """The arguments of `semraft` that go on with the chain; none where all stages are finished."""
+    """Return the `semraft` arguments that continue the chain, or an empty list if all stages are finished."""
     latest = latest_stage(out, stages)
     if latest is not None and not is_finished(out / latest):
         return ["train", "--resume", str(out / latest)]
@@ -73,16 +73,16 @@ def next_command(out: Path, stages: list[str], first: str, weights: str, options
         if not following:
             return []
         first, weights = following[0], str(last_checkpoint(out / latest))
-    shutil.rmtree(out / first, ignore_errors=True)  # A sitting that ended before its first checkpoint.
+    shutil.rmtree(out / first, ignore_errors=True)  # Remove a run that ended before its first checkpoint.
     start = ["--model.weights", weights] if weights else []
     return ["train", first, *start, "--output", str(out / first), *options]
 
 
 def train(command: list[str], minutes: float, every_minutes: float, keep: Callable[[], None]) -> int:
-    """Runs a training for so long, calls `keep` every so many minutes, and gives its exit code.
+    """Run a training command for at most `minutes`, call `keep` periodically, and return the exit code.
 
-    SIGTERM and Ctrl-C let it end with a checkpoint. It has a session of its own: it would otherwise hear of
-    Ctrl-C twice, and a second time means at once.
+    On SIGTERM or Ctrl-C, the run saves a checkpoint and ends. It runs in a separate process session, because
+    it would otherwise receive Ctrl-C twice, and a second signal stops it immediately.
     """
     called = [sys.executable, "-m", "semraft", *command, "--max-minutes", f"{minutes:.2f}"]
     process = subprocess.Popen(called, start_new_session=True)
@@ -98,7 +98,7 @@ def train(command: list[str], minutes: float, every_minutes: float, keep: Callab
 
 
 def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> dict[str, Any]:
-    """Writes the latest weights in half precision, and the card that says what they are."""
+    """Write the latest weights in half precision and their model card, and return the card."""
     stage = latest_stage(out, stages)
     assert stage is not None
     run = out / stage
@@ -126,7 +126,9 @@ def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> 
         "data": environment["data"]["train"],
         "scores": {split: {name: line[name] for name in kept} for split, line in scored.items()},
     }
-    card["limits"] = "Not known: judged on made scenes alone. benchmarks/real_frames.py judges on real ones."
+    card["limits"] = (
+        "Unknown: evaluated only on synthetic scenes. Use benchmarks/real_frames.py for real frames."
+    )
     point = {name: card[name] for name in ("recipe", "step", "scores")}
     before = [earlier for earlier in read_card(out).get("curve", []) if earlier != point]
     card["curve"] = [*before, point]
@@ -135,27 +137,27 @@ def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> 
 
 
 def half_precision(state: Mapping[str, Tensor], layout: Layout, arch: str) -> bytes:
-    """The content of a .safetensors file with our state dict in another layout, rounded to float16.
+    """Convert a semraft state dict to another layout in float16, and serialize it as safetensors.
 
     Raises:
-        ValueError: A weight beyond 65504, the largest float16.
+        ValueError: A weight exceeds 65504, the largest float16 value.
     """
     theirs = revert(state, layout, arch)
     halved = {name: value.half() if value.is_floating_point() else value for name, value in theirs.items()}
     too_large = [name for name, value in halved.items() if not value.isfinite().all()]
     if too_large:
-        raise ValueError(f"weights that float16 does not hold: {shorten(too_large)}")
+        raise ValueError(f"these weights exceed the range of float16: {shorten(too_large)}")
     content: bytes = safetensors.torch.save(dict(halved))
     return content
 
 
 def read_card(out: Path) -> dict[str, Any]:
-    """The card of the last milestone; empty before the first."""
+    """Return the model card of the last milestone, or an empty dict if there is no milestone yet."""
     return json.loads((out / CARD).read_text()) if (out / CARD).exists() else {}
 
 
 def pack(out: Path, stages: list[str], carried: Path) -> None:
-    """Writes the one file that the next sitting goes on from."""
+    """Write the --carry file, from which the next invocation resumes."""
     stage = latest_stage(out, stages)
     assert stage is not None
     run = out / stage
@@ -169,7 +171,7 @@ def pack(out: Path, stages: list[str], carried: Path) -> None:
 
 
 def unpack(carried: Path, out: Path) -> None:
-    """Lays out the run that a carried file holds."""
+    """Restore the run folder and the model card from a --carry file."""
     content = torch.load(carried, weights_only=True, map_location="cpu")
     run = out / content["stage"]
     (run / directory.CHECKPOINTS).mkdir(parents=True)
@@ -183,7 +185,7 @@ def unpack(carried: Path, out: Path) -> None:
 
 
 def hours_so_far(before: dict[str, Any], began_s: float) -> dict[str, float]:
-    """Wall-clock hours of all sittings, and hours of a core that trainings which have ended took."""
+    """Return the wall-clock hours of all invocations, and the CPU-core hours of the runs that have ended."""
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     own = {"hours": time.monotonic() - began_s, "core_hours": used.ru_utime + used.ru_stime}
     return {name: before.get(name, 0.0) + seconds / 3600 for name, seconds in own.items()}
@@ -211,7 +213,7 @@ def main() -> None:
     options = ["--device", arguments.device, *options]
 
     def keep() -> None:
-        if latest_stage(out, stages) is None:  # Before the first checkpoint.
+        if latest_stage(out, stages) is None:  # There is no checkpoint yet.
             return
         card = write_milestone(out, stages, hours_so_far(before, began_s))
         shown = {name: value for name, value in card.items() if name != "curve"}
@@ -229,10 +231,10 @@ def main() -> None:
         if not command or left_s < SPARE_S:
             break
         code = train(command, left_s / 60, arguments.milestone_minutes, keep)
-        keep()  # Also of a training that failed: its last checkpoint is sound.
+        keep()  # The last checkpoint is valid even if the run failed.
         if code not in (0, OUT_OF_TIME):
             sys.exit(code)
-    print("all stages are finished" if not command else "the time is up: the same command goes on")
+    print("all stages are finished" if not command else "time is up; repeat the command to resume")
 
 
 if __name__ == "__main__":

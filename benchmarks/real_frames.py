@@ -33,11 +33,11 @@ from semraft.sample import FlowSample
 
 REFINEMENTS = (6, 12, 24)
 Scores = dict[str, dict[str, tuple[float, float]]]
-"""Pair -> what scored (dis, or a number of refinements) -> EPE and Fl."""
+"""The EPE and Fl by pair and by method, which is "dis" or a number of iterations."""
 
 
 def real_pairs(folder: Path, wanted: Sequence[str]) -> list[FlowSample]:
-    """Every pair with flow truth below the folder whose name contains one of the wanted texts."""
+    """Find the pairs with ground truth under a folder whose names contain one of the `wanted` texts."""
     found: dict[str, FlowSample] = {}
     for sample in (*_kitti(folder), *_middlebury(folder), *_chairs(folder)):
         if any(text in sample.id for text in wanted):
@@ -80,7 +80,7 @@ def _sample(dataset: str, name: str, *arrays: np.ndarray) -> FlowSample:
 
 
 def scores_of(weights: str | Path, samples: Sequence[FlowSample], finish: Finish) -> Scores:
-    """A network's scores, in float32 on the CPU."""
+    """Score a network on the samples, in float32 on the CPU."""
     model = semraft.load(weights)
     scores: Scores = {}
     for sample in samples:
@@ -101,7 +101,7 @@ def _epe_and_fl(flow: np.ndarray, sample: FlowSample) -> tuple[float, float]:
 
 
 def with_means(scores: Scores) -> Scores:
-    """The same, and the means over the pairs of each data set and over all."""
+    """Return the scores together with their means per dataset and over all pairs."""
     groups = {"mean": list(scores)}
     for name in scores:
         groups.setdefault(f"mean {name.split('/')[0]}", []).append(name)
@@ -115,7 +115,7 @@ def with_means(scores: Scores) -> Scores:
 
 
 def table(all_scores: dict[str, Scores]) -> str:
-    """Rows of a Markdown table: EPE / Fl of every pair and mean."""
+    """Format the EPE and Fl of every pair and mean as a Markdown table."""
     columns = [
         (name, column) for name, scores in all_scores.items() for column in next(iter(scores.values()))
     ]
@@ -144,7 +144,7 @@ def main() -> None:
     torch.set_num_threads(1)
     samples = real_pairs(options.data, options.pairs.split(","))
     if not samples:
-        parser.error(f"no pair with flow truth below {options.data}")
+        parser.error(f"no pair with ground-truth flow was found under {options.data}")
     dis = {
         sample.id: {"dis": _epe_and_fl(opencv_flow(sample.image1, sample.image2), sample)}
         for sample in samples

@@ -4,7 +4,7 @@
 
 Each point runs once in a separate process on one core, after a warm-up on a small pair. The script reports
 CPU seconds and the peak resident memory above the idle level. The last table trains the tiny network with one
-and two processes at the same global batch size, and reports wall time per step without the first step.
+and two processes at the same global batch size, and reports wall time per step without the startup.
 """
 
 import argparse
@@ -29,7 +29,7 @@ from semraft.runtime import keep_freed_memory
 
 @dataclass(frozen=True)
 class Point:
-    """One piece of work."""
+    """A workload to measure: one training step or one prediction."""
 
     trains: bool
     height: int = 288
@@ -46,8 +46,8 @@ CURVES = {
     "resolution, inference, all-pairs": [Point(False, *size, correlation="all-pairs") for size in SIZES[:4]],
     "resolution, training step": [Point(True, *size) for size in SIZES],
     "batch, training step at 288x480": [Point(True, 288, 480, batch) for batch in (1, 2, 4, 8)],
-    "refinements, inference": [Point(False, num_updates=count) for count in (1, 4, 8, 12, 24, 32)],
-    "refinements, training step": [Point(True, num_updates=count) for count in (4, 8, 12, 16)],
+    "iterations, inference": [Point(False, num_updates=count) for count in (1, 4, 8, 12, 24, 32)],
+    "iterations, training step": [Point(True, num_updates=count) for count in (4, 8, 12, 16)],
     "recomputation, training step": [
         Point(True, recompute=recompute) for recompute in ("nothing", "ends", "everything")
     ],
@@ -56,7 +56,7 @@ CURVES = {
 
 
 def measure(point: Point, arch: str) -> tuple[float, float]:
-    """CPU seconds and peak MB of the work, done once in this process."""
+    """Run a workload once in this process, and return its CPU seconds and peak memory in MB."""
     torch.set_num_threads(1)
     keep_freed_memory()
     torch.manual_seed(0)
@@ -82,29 +82,35 @@ def _work(model: torch.nn.Module, point: Point) -> None:
 
 
 def rows(name: str, points: list[Point], arch: str) -> list[str]:
-    table = ["", f"**{name}** (raft_{arch})", "", "| work | CPU s | peak MB |", "| --- | --- | --- |"]
+    table = ["", f"**{name}** (raft_{arch})", "", "| workload | CPU s | peak MB |", "| --- | --- | --- |"]
     for point in points:
         command = [sys.executable, __file__, "--arch", arch, "--point", json.dumps(asdict(point))]
         found = subprocess.run(command, check=True, capture_output=True, text=True).stdout.split()
         changed = {key: value for key, value in asdict(point).items() if value != getattr(Point(True), key)}
         changed.pop("trains", None)
-        label = ", ".join(f"{key} {value}" for key, value in changed.items()) or "288x960, 12 refinements"
+        label = ", ".join(f"{key} {value}" for key, value in changed.items()) or "288x960, 12 iterations"
         table.append(f"| {label} | {float(found[0]):.2f} | {float(found[1]):.0f} |")
     return table
 
 
 def processes() -> list[str]:
-    """Seconds a step of one and of two processes with the same global batch."""
-    table = ["", "**processes** (raft_tiny, world, batch 4)", "", "| processes | s a step |", "| --- | --- |"]
+    """Return a table of the seconds per step with one and two processes, at the same global batch size."""
+    table = [
+        "",
+        "**processes** (raft_tiny, world, batch 4)",
+        "",
+        "| processes | s per step |",
+        "| --- | --- |",
+    ]
     for count in (1, 2):
-        # Two lengths, so that the start and the validation at the end cancel.
+        # Subtract two run lengths, so that the startup and the final validation cancel out.
         took_s = [training_s(count, steps) for steps in (20, 60)]
         table.append(f"| {count} | {(took_s[1] - took_s[0]) / 40:.2f} |")
     return table
 
 
 def training_s(count: int, steps: int) -> float:
-    """Wall-clock seconds of a short training by `count` processes."""
+    """Measure the wall-clock seconds of a short training run with `count` processes."""
     alone = [sys.executable, "-m"]
     together = [*alone, "torch.distributed.run", "--standalone", f"--nproc-per-node={count}", "-m"]
     options = ["--optim.steps", str(steps), "--validate-every", str(steps), "--data.validation-pairs", "1"]

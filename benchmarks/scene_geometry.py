@@ -1,10 +1,10 @@
-"""Accuracy and speed of the refinement with the scene's geometry: the tables of docs/scene-geometry.md.
+"""Measure the accuracy and speed of the refinement with scene geometry, for docs/scene-geometry.md.
 
     python -m benchmarks.scene_geometry --data FOLDER [--public raft-small.pth] [--parts kitti world ...]
 
-FOLDER is searched for KITTI 2015 with its `semantic` and `instance` folders, Middlebury, FlyingChairs and
-Sintel, and for `drives/NAME/*.jpg`, whose frames are taken two by two. Errors are means over pairs. Times are
-CPU times of one thread, and the methods take turns on each pair.
+The script searches FOLDER for KITTI 2015 with its `semantic` and `instance` folders, Middlebury, FlyingChairs
+and Sintel, and for `drives/NAME/*.jpg`, whose frames form non-overlapping pairs. Errors are means over pairs.
+Times are CPU times on one thread, and the methods take turns on each pair.
 """
 
 import argparse
@@ -35,11 +35,11 @@ from semraft.inference.object_sources import objects_of_sample
 from semraft.sample import Estimate, FlowSample
 
 WORLD_SEED, WORLD_SIZE = 43, (192, 512)
-"""No constant was chosen on the scenes of this seed."""
+"""The seed and size of the synthetic scenes. No constant was tuned on the scenes of this seed."""
 
 
 def finisher(model: torch.nn.Module, sample: FlowSample) -> Callable[..., Estimate]:
-    """Run the network once, and return a function of the finish and the objects."""
+    """Run the network once, and return a function that post-processes its flow, given a mode and objects."""
     padding = "none" if sample.dataset == "kitti" else "half"
     found = estimate(model, sample.image1, sample.image2, None, top_padding=padding, finish="none")
     return partial(apply_finish, sample.image1, sample.image2, found, found.flows[EARLY_UPDATES - 1])
@@ -68,7 +68,7 @@ def kitti_samples(data: Path) -> list[FlowSample]:
 
 
 def kitti(options: argparse.Namespace) -> None:
-    """Score each start with each kind of labels."""
+    """Score the flow of each network and of DIS on KITTI, refined with each source of labels."""
     samples, labelers = kitti_samples(options.data), (Labeler(mask_model=None), Labeler())
     labels = [
         (None, *(labeler(sample.image1).instances for labeler in labelers), objects_of_sample(sample))
@@ -76,7 +76,7 @@ def kitti(options: argparse.Namespace) -> None:
     ]
     title = f"{len(samples)} KITTI pairs, EPE px / Fl %"
     print_header(
-        title, "as it is", "fused", "geometry", "+ detected boxes", "+ detected masks", "+ KITTI's labels"
+        title, "unprocessed", "fused", "geometry", "+ detected boxes", "+ detected masks", "+ KITTI's labels"
     )
     starts = {"included weights": "small", "public RAFT small": options.public, "DIS": "dis"}
     for name, weights in starts.items():
@@ -97,7 +97,7 @@ def kitti(options: argparse.Namespace) -> None:
 
 
 def world(options: argparse.Namespace) -> None:
-    """Compare labels with none on synthetic scenes, and count how well moving objects are recognized."""
+    """Score synthetic scenes with and without labels, and count the objects that are marked as moving."""
     model, scores, counts = semraft.load(), [], np.zeros((2, 2), int)
     for index in range(options.scenes):
         sample = scene(WORLD_SEED, index, WORLD_SIZE, "val", photographs=index % 2 == 1)
@@ -125,7 +125,7 @@ def world(options: argparse.Namespace) -> None:
 
 
 def other_scenes(options: argparse.Namespace) -> None:
-    """Check that pairs which show no drive are not made worse."""
+    """Check that the refinement does not increase the error on pairs that are not driving scenes."""
     model, samples = semraft.load(), real_pairs(options.data, ["middlebury", "chairs"])
     for folder in sorted(options.data.rglob("training/final")):
         samples += semraft.open_dataset("sintel-final", folder.parents[1], "train")
@@ -143,7 +143,7 @@ def cpu_s(function: Callable[[], object]) -> float:
 
 
 def speed(options: argparse.Namespace) -> None:
-    """Time `predict` with each finish against the finish `fused`."""
+    """Time `predict` with each post-processing mode, relative to the mode `fused`."""
     model, samples = semraft.load(), kitti_samples(options.data)
     seconds = []
     for sample in [samples[0], *samples]:  # The first call loads the kernels.

@@ -29,7 +29,7 @@ from typing import Any
 
 import cv2
 import torch
-import torch._dynamo  # What every training needs is loaded and made once, for all trials.
+import torch._dynamo  # Import what every training run needs once, so that all trials inherit it.
 
 from semraft.cli import main as command_line
 from semraft.data.world.textures import texture_bank
@@ -56,7 +56,7 @@ v1 = replace(base, loss=LossConfig(terms=(TermConfig(name="semantic-v1", weight=
 study = Study(name="two", about="", variants={{"base": base, "v1": v1}}, base="base", seeds=(0, 1))
 '''
 TROUBLES = 10
-"""Those of a study, one after another."""
+"""The number of failures that are injected into a study, one after another."""
 PATIENCE_S = 900
 ROOM_KB = 2**20
 RECORDS = ("metrics.jsonl", "pulse.jsonl", "per_sample.csv", "verdict.json")
@@ -65,9 +65,10 @@ Record = dict[str, Any]
 
 
 def start(arguments: Sequence[str], log: Path, count: int = 1) -> list[ForkProcess]:
-    """`semraft ARGUMENTS` as so many processes that train together, each in a group of its own.
+    """Start `semraft ARGUMENTS` as `count` processes that train together, each in a separate process group.
 
-    Forked from this one, which has torch loaded and has used nothing of it: a start takes no time.
+    The processes are forked from this process, which has imported torch but not used it, so they start
+    instantly.
     """
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
@@ -98,7 +99,7 @@ def _run(arguments: Sequence[str], log: Path, together: dict[str, str]) -> None:
 
 
 def wait(started: Sequence[ForkProcess]) -> list[int | None]:
-    """The exit codes of processes, once they have ended; a process that hangs is killed."""
+    """Wait for the processes to end, kill any that hangs, and return their exit codes."""
     for process in started:
         process.join(PATIENCE_S)
         process.kill()
@@ -107,9 +108,9 @@ def wait(started: Sequence[ForkProcess]) -> list[int | None]:
 
 
 def finish(arguments: Sequence[str], log: Path, count: int = 1) -> str:
-    """Runs a command to its end; returns "" or how it failed."""
+    """Run a command to completion, and return a description of its failure, or "" if it succeeded."""
     codes = wait(start(arguments, log, count))
-    return f"{arguments[:2]} ended with {codes}: {last_line(log)}" if any(codes) else ""
+    return f"{arguments[:2]} exited with codes {codes}: {last_line(log)}" if any(codes) else ""
 
 
 def last_line(log: Path) -> str:
@@ -122,7 +123,7 @@ def train(run: Path, workers: int) -> list[str]:
 
 
 def go_on(run: Path, workers: int) -> list[str]:
-    """--resume, or where there is no checkpoint the same command."""
+    """Return the arguments that resume a run, or that restart it if it has no checkpoint."""
     saved = (run / "checkpoints" / "last.pt").exists()
     return ["train", "--resume", str(run)] if saved else train(run, workers)
 
@@ -132,7 +133,7 @@ def lines(path: Path) -> int:
 
 
 def instant(kind: str, rng: random.Random, run: Path, log: Path) -> Callable[[], bool]:
-    """A function that is true from the chosen instant on."""
+    """Choose a random moment of the given kind, and return a function that tests whether it has come."""
     if kind == "start":
         return after(rng.uniform(0, 3))
     if kind == "checkpoint":
@@ -157,7 +158,7 @@ def after(seconds: float) -> Callable[[], bool]:
 
 
 def family(pid: int) -> list[int]:
-    """The processes that a process has started, and theirs, the nearest first."""
+    """Return the ids of a process's descendants, starting with its children."""
     with suppress(OSError):
         children = [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
         return children + [pid for child in children for pid in family(child)]
@@ -165,7 +166,7 @@ def family(pid: int) -> list[int]:
 
 
 def wait_for(process: ForkProcess, is_due: Callable[[], bool]) -> bool:
-    """Waits for an instant; False if the process ends before."""
+    """Wait until `is_due` returns True. Return False if the process ends first."""
     while process.is_alive():
         if is_due():
             return True
@@ -179,7 +180,7 @@ def send(number: int, pid: int, group: bool = False) -> None:
 
 
 def difference(run: Path, undisturbed: Path) -> str:
-    """The first record or number of a checkpoint that differs, or ""."""
+    """Describe the first difference between two runs' records or last checkpoints, or return ""."""
     for name in RECORDS:
         if (run / name).read_bytes() != (undisturbed / name).read_bytes():
             return f"{name} differs"
@@ -202,7 +203,7 @@ def leaves(tree: Any, path: str = "") -> dict[str, Any]:
 
 
 def kill(trial: int, folder: Path) -> Record:
-    """SIGKILL to a training: of two processes to one of them."""
+    """Kill a training run with SIGKILL, then resume it. If it has two processes, kill one of them."""
     rng = random.Random(trial)
     kind = ("step", "checkpoint", "validation", "start")[trial % 4]
     count, workers = (2 if trial % 5 == 4 else 1), rng.choice((0, 2))
@@ -219,7 +220,7 @@ def kill(trial: int, folder: Path) -> Record:
 
 
 def stop(trial: int, folder: Path) -> Record:
-    """SIGTERM or Ctrl-C to a training, or to all processes of its group."""
+    """Send SIGTERM or SIGINT (Ctrl-C) to a training run or to its process group, then resume the run."""
     rng = random.Random(trial)
     number, group = (signal.SIGTERM, signal.SIGINT)[trial % 2], trial // 2 % 2 == 1
     kind = ("step", "validation", "step", "checkpoint")[trial // 4 % 4]
@@ -231,7 +232,8 @@ def stop(trial: int, folder: Path) -> Record:
     send(number, process.pid or 0, group)
     (code,) = wait(started)
     took_s, step = round(time.monotonic() - sent_s, 1), lines(run / "pulse.jsonl")
-    wrong = complaint(log, f"stopped after step {step}") if code else ""  # 0: it was at its end.
+    # Exit code 0 means that the run had already finished.
+    wrong = complaint(log, f"stopped after step {step}") if code else ""
     if code:
         saved = torch.load(run / "checkpoints" / "last.pt", weights_only=True)["step"]
         wrong = wrong or ("" if saved == step else f"step {step}, saved {saved}")
@@ -241,7 +243,7 @@ def stop(trial: int, folder: Path) -> Record:
 
 
 def kill_worker(trial: int, folder: Path) -> Record:
-    """SIGKILL to one of two loader processes."""
+    """Kill one of a run's two loader workers with SIGKILL, then resume the run."""
     rng = random.Random(trial)
     run, log = folder / f"worker-{trial}", folder / "worker.log"
     shutil.rmtree(run, ignore_errors=True)
@@ -256,7 +258,7 @@ def kill_worker(trial: int, folder: Path) -> Record:
 
 
 def fill(trial: int, folder: Path) -> Record:
-    """A disk of a random size that gets full, and has room later."""
+    """Train on a disk of a random size until it is full, then enlarge the disk and resume the run."""
     rng = random.Random(trial)
     size_kb, workers = round(20 * 1500 ** rng.random()), rng.choice((0, 2))
     log = folder / "fill.log"
@@ -273,7 +275,7 @@ def fill(trial: int, folder: Path) -> Record:
 
 @contextmanager
 def mounted(disk: Path, size_kb: int) -> Iterator[Path]:
-    """A disk of its own in memory, which needs root."""
+    """Mount a temporary in-memory file system. This needs root."""
     disk.mkdir(exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size_kb}k", "tmpfs", str(disk)], check=True)
     try:
@@ -283,20 +285,23 @@ def mounted(disk: Path, size_kb: int) -> Iterator[Path]:
 
 
 def resize(disk: Path, size_kb: int) -> bool:
-    """Gives a disk another size; False where more than that is used."""
+    """Resize a disk. Return False if it holds more data than the new size allows."""
     command = ["mount", "-o", f"remount,size={size_kb}k", str(disk)]
     return subprocess.run(command, stderr=subprocess.DEVNULL).returncode == 0
 
 
 def complaint(log: Path, *expected: str) -> str:
-    """The last line of a training that lacks one of the expected words or follows a traceback, or ""."""
+    """Check that a run's last line has the expected words and that its log has no traceback.
+
+    Return "" if both hold, and the last line otherwise.
+    """
     said = last_line(log)
     sound = all(words in said for words in expected) and "Traceback" not in log.read_text(errors="replace")
-    return "" if sound else said or "nothing said"
+    return "" if sound else said or "no output"
 
 
 def disturb_study(trial: int, folder: Path) -> Record:
-    """A study that is killed and stopped, whose disk gets full, and whose data are cut off and vanish."""
+    """Run a study while injecting kills, stop signals, a full disk, and truncated or missing data files."""
     rng = random.Random(trial)
     root, description, log = folder / "viper", folder / "study.py", folder / "study.log"
     expected = folder / "undisturbed-study" / "summary.json"
@@ -319,7 +324,7 @@ def disturb_study(trial: int, folder: Path) -> Record:
                 (process,) = start(command, log)
         wait([process])
         wrong = wrong or finish(command, log)
-        if "found different data" in wrong:  # A run began while a file was cut off: it is to be removed.
+        if "found different data" in wrong:  # Remove the runs that started while a file was truncated.
             for run in (disk / "study" / "runs").iterdir():
                 if data_of(run) != data_of(expected.parent / "runs" / run.name):
                     shutil.rmtree(run)
@@ -332,7 +337,7 @@ def disturb_study(trial: int, folder: Path) -> Record:
 
 
 def data_of(run: Path) -> Any:
-    """The record of a run's data."""
+    """Return the description of the data that a run recorded."""
     return json.loads((run / "environment.json").read_text())["data"]
 
 
@@ -341,19 +346,20 @@ def study(description: Path, out: Path) -> list[str]:
 
 
 def disturb(pid: int, disk: Path, root: Path, rng: random.Random) -> str:
-    """Brings a study into trouble, ends that again where it does not end by itself, and names it."""
+    """Inject a random failure into a study, undo it if it is persistent, and return its name."""
     kind = rng.choice(("SIGKILL", "SIGTERM", "full disk", "cut file", "no file"))
     lasts_s = rng.uniform(1, 8)
     if kind.startswith("SIG"):
         send(signal.Signals[kind], rng.choice([pid, *family(pid)]))
     elif kind == "full disk":
         while not resize(disk, shutil.disk_usage(disk).used // 1024 + 4):
-            pass  # It was written to between the two.
+            pass  # The study wrote to the disk between the measurement and the resize.
         time.sleep(lasts_s)
         resize(disk, ROOM_KB)
     else:
         files = [path for path in sorted(root.rglob("*_*")) if path.is_file()]
-        if kind == "no file":  # Without its flow a pair is none, which a run that begins then can't know.
+        # Keep the flow files: without one the pair is not listed, which a starting run cannot detect.
+        if kind == "no file":
             files = [path for path in files if "flow" not in path.parts]
         file = rng.choice(files)
         kept = root.parent / "kept"
@@ -367,7 +373,7 @@ def disturb(pid: int, disk: Path, root: Path, rng: random.Random) -> str:
 
 
 def undisturbed(folder: Path, count: int) -> Path:
-    """The run of so many processes that nothing disturbed, made once."""
+    """Return the uninterrupted reference run with `count` processes, and train it if it does not exist."""
     run = folder / f"undisturbed-{count}"
     if not (run / "checkpoints" / f"step-{STEPS:06d}.pt").exists():
         shutil.rmtree(run, ignore_errors=True)
@@ -380,7 +386,7 @@ KINDS = {"kills": kill, "stops": stop, "workers": kill_worker, "disks": fill, "s
 
 
 def main() -> None:
-    """Runs the trials that are missing."""
+    """Run the trials that have no result yet."""
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -389,9 +395,9 @@ def main() -> None:
     parser.add_argument("--out", type=Path, default=Path("soak"))
     options = parser.parse_args()
     options.out.mkdir(parents=True, exist_ok=True)
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # In the background a shell has it ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell makes background jobs ignore SIGINT.
     torch.set_num_threads(1)
-    cv2.setNumThreads(0)  # Its threads would not live on in the trials.
+    cv2.setNumThreads(0)  # OpenCV's threads would not survive the fork into a trial.
     texture_bank("train"), texture_bank("val")
     folder, results = options.out.resolve(), options.out / f"{options.kind}.jsonl"
     for trial in range(lines(results), options.count):
@@ -399,13 +405,13 @@ def main() -> None:
         print(json.dumps(record), flush=True)
         with open(results, "a") as file:
             file.write(json.dumps(record) + "\n")
-        if not record["wrong"]:  # The run of a failed trial stays.
+        if not record["wrong"]:  # Keep the run of a failed trial.
             for run in folder.glob(f"*-{trial}"):
                 if not run.name.startswith("undisturbed"):
                     shutil.rmtree(run)
     found = [json.loads(line) for line in results.read_text().splitlines()]
     wrong = [record for record in found if record["wrong"]]
-    print(f"{options.kind}: {len(found) - len(wrong)} of {len(found)} as undisturbed")
+    print(f"{options.kind}: {len(found) - len(wrong)} of {len(found)} trials match the uninterrupted run")
     sys.exit(1 if wrong else 0)
 
 

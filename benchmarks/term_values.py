@@ -1,4 +1,7 @@
-"""Print the value of loss terms on the ground truth and on wrong flows, for docs/reference/losses.md."""
+"""Print the value of loss terms on the ground truth and on wrong flows, for docs/reference/losses.md.
+
+python benchmarks/term_values.py
+"""
 
 import statistics
 

@@ -1,7 +1,7 @@
 """Make torchvision importable with the CPU build of torch. Import this module first.
 
 torchvision's compiled extension needs CUDA. Without it, the import fails on two undeclared operators, which
-neither RAFT nor the transforms use.
+neither RAFT nor the transforms use. This module has no command.
 """
 
 import torch
@@ -13,7 +13,8 @@ try:
 except RuntimeError as error:
     if "torchvision::nms" not in str(error):
         raise
-    LIBRARY = torch.library.Library("torchvision", "DEF")  # Kept: declarations die with the object.
+    # Keep a reference, because the declarations are removed with the object.
+    LIBRARY = torch.library.Library("torchvision", "DEF")
     for operator in ("nms", "qnms"):
         LIBRARY.define(operator + SCHEMA)
     import torchvision

@@ -32,11 +32,11 @@ from semraft.training.step import training_step
 
 SIZES = {"viper": (1080, 1920), "kitti": (375, 1242)}
 PAIRS = {"viper": STUDY.data.validation_pairs, "kitti": 200}
-"""Pairs of each of them in a validation."""
+"""The number of pairs from each dataset in one validation."""
 
 
 def parts(folder: Path, device: torch.device, precision: str, batch: int) -> dict[str, Callable[[], object]]:
-    """Name -> a function that does the part once."""
+    """Return the parts to time by name, each as a function that runs the part once."""
     asked = replace(
         STUDY,
         precision=precision,
@@ -65,7 +65,7 @@ def parts(folder: Path, device: torch.device, precision: str, batch: int) -> dic
 
 
 def made(root: Path, name: str) -> FlowDataset:
-    """A pair in the layout of a data set, to read or to train on."""
+    """Write a synthetic pair in a dataset's layout, and open it as a dataset."""
     synthesize(root, name, train=1, val=1, size=SIZES[name], seed=0, progress=False)
     return open_dataset(name, root, "train", WorldConfig())
 
@@ -100,10 +100,11 @@ def main() -> None:
     for name, time_s in medians.items():
         print(f"{name:16} {1000 * time_s:10.1f} ms")
     print(
-        f"{device}, {runtime.own_cores()} cores: {validation_s:.0f} s a validation, {flow_s:.0f} s of it flow"
+        f"{device}, {runtime.own_cores()} cores: {validation_s:.0f} s per validation, "
+        f"of which computing the flow takes {flow_s:.0f} s"
     )
     share_pct = 100 * validation_s / training_s
-    print(f"{share_pct:.2f} % of the {training_s:.0f} s of {STUDY.validate_every} steps")
+    print(f"This is {share_pct:.2f} % of the {training_s:.0f} s that {STUDY.validate_every} steps take.")
 
 
 if __name__ == "__main__":
