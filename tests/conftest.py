@@ -1,4 +1,4 @@
-"""Fixtures every test may use, and what a run of all tests says of itself."""
+"""Fixtures for all tests, and the hooks that report a test run's progress."""
 
 from collections.abc import Iterator
 
@@ -10,13 +10,14 @@ from hypothesis import settings
 from tests import first_calls
 from tests.progress import Progress
 
-# The same examples in every run: what fails on one machine fails on another. `make test-all` draws others.
+# Use the same examples in every run, so that a failure repeats on any machine. `make test-all` samples other
+# examples.
 settings.register_profile("repeatable", derandomize=True)
 settings.load_profile("repeatable")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--update-golden", action="store_true", help="write the golden files anew")
+    parser.addoption("--update-golden", action="store_true", help="rewrite the golden files")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -25,7 +26,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_deselected(items: list[pytest.Item]) -> None:
-    """A worker's count, for `Progress` in the process that it reports to."""
+    """Count a worker's deselected tests, for the `Progress` plugin in the controller process."""
     output = getattr(items[0].config, "workeroutput", None) if items else None
     if output is not None:
         output["deselected"] = output.get("deselected", 0) + len(items)
@@ -38,7 +39,7 @@ def types_are_checked() -> None:
 
 @pytest.fixture(autouse=True, scope="session")
 def no_downloads(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Keep every test away from the host of the public weights, and from the user's cache of them."""
+    """Keep tests from downloading the public weights and from using the user's cache of them."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("SEMRAFT_WEIGHTS_URL", tmp_path_factory.mktemp("empty-mirror").as_uri())
         patch.setenv("TORCH_HOME", str(tmp_path_factory.mktemp("torch-home")))

@@ -1,8 +1,10 @@
-"""A training step and a prediction on fake CUDA tensors: `python -m tests.fake_cuda` prints what it saw.
+"""Run a training step and a prediction on fake CUDA tensors, and print the recorded calls.
 
-Fake tensors have a shape, a type, strides and a device, but no values. Unlike `tests.stand_in`, they take
-the code paths for `cuda` and CUDA's own autocast rules, at full size. Triton's launches are recorded instead
-of run. This needs its own process, because it makes torch believe in a GPU.
+    python -m tests.fake_cuda
+
+Fake tensors have a shape, a type, strides and a device, but no values. Unlike `tests.stand_in`, they take the
+code paths for `cuda` and CUDA's autocast rules, at full size. Triton's launches are recorded instead of run.
+This needs a separate process, because it patches torch to behave as if there were a GPU.
 """
 
 import ctypes
@@ -47,7 +49,7 @@ def pretend_cuda() -> None:
     torch.nn.Module.to = move_module
     torch.autograd.grad, torch.autograd.backward = grad, backward
     memory.free_bytes = lambda device: FREE_BYTES
-    correlation.kernels_work = lambda *_: True  # The trial needs values.
+    correlation.kernels_work = lambda *_: True  # The kernels' self-test needs values.
     correlation_triton.launch = record_launch
 
 
@@ -70,7 +72,7 @@ def record_launch(kernel: Any, _: Any, *arguments: Any) -> None:
 
 
 class LikeCuda(TorchDispatchMode):
-    """Answers reads of values with 0, and applies the checks of CUDA's fused optimizer."""
+    """Returns 0 for every read of a value, and applies the checks of CUDA's fused optimizer."""
 
     def __torch_dispatch__(self, operation: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         name = operation._schema.name.removeprefix("aten::")
@@ -105,7 +107,7 @@ def propagate(output: Tensor) -> dict[Any, Tensor]:
         inputs = [gradients.get(place) for place in range(len(node._input_metadata))]
         results = node.apply(*inputs) if isinstance(node, BackwardCFunction) else node(*inputs)
         results = results if isinstance(results, tuple) else (results,)
-        if isinstance(node, BackwardCFunction):  # It also answers for arguments that are not tensors.
+        if isinstance(node, BackwardCFunction):  # It also returns entries for non-tensor arguments.
             results = [result for result, need in zip(results, node.needs_input_grad, strict=True) if need]
             edges = [edge for edge in node.next_functions if edge[0] is not None]
         else:

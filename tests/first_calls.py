@@ -1,6 +1,6 @@
-"""Types and shapes of semraft's functions, checked by beartype in the first calls of every test.
+"""Check the types and shapes of semraft's functions with beartype, in their first calls of each test.
 
-Checks of every call take as long as a training itself: `make test-all` has them.
+Checking every call takes as long as the training itself, so only `make test-all` does that.
 """
 
 import sys
@@ -12,25 +12,27 @@ from typing import Any
 from beartype import beartype
 
 CHECKED_CALLS = 5
-"""Calls of a function that are checked in a test."""
+"""The number of calls per function that are checked in each test."""
 
 _calls: Counter[str] = Counter()
 _unchecked: list[Any] = []
 
 
 def checked(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The type checker for `--jaxtyping-packages`, which gives it two functions for each one of semraft.
+    """Wrap a function with a type check. This is the type checker for `--jaxtyping-packages`.
 
-    One has the annotations of the arguments, the other that of the result too; neither does anything else.
+    jaxtyping passes two stubs for each function of semraft. One has the annotations of the arguments, and the
+    other also has the return annotation. Neither does anything else.
     """
     name = f"{function.__module__}:{function.__qualname__}"
-    check = cache(lambda: beartype(function))  # Most are never called: making all takes seconds.
+    # Build the check lazily: most functions are never called, and building all checks takes seconds.
+    check = cache(lambda: beartype(function))
 
     def counted(*arguments: Any, **options: Any) -> Any:
         _calls[name] += 1
         if _calls[name] == 2 * CHECKED_CALLS and not name.startswith(
             "semraft.cli"
-        ):  # Options come from types.
+        ):  # The command-line options are derived from the annotations.
             _leave_unchecked(function)
         return check()(*arguments, **options)
 
@@ -38,19 +40,19 @@ def checked(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def check_again() -> None:
-    """All functions are checked again, as at the beginning of a test."""
+    """Enable the checks of all functions again, as at the start of a test."""
     _calls.clear()
     while _unchecked:
         _unchecked.pop().__no_type_check__ = False
 
 
 def _leave_unchecked(function: Callable[..., Any]) -> None:
-    """Has jaxtyping call a function without checks, if it can be found by its name."""
+    """Make jaxtyping call a function without checks, if the function can be found by its name."""
     found: Any = sys.modules[function.__module__]
     for part in function.__qualname__.split("."):
         found = getattr(found, part, None)
-    found = getattr(found, "__func__", found)  # Of a class method.
-    # Not the outermost function: `typing.get_type_hints` would find no types there.
+    found = getattr(found, "__func__", found)  # Unwrap a class method.
+    # Skip the outermost function, because `typing.get_type_hints` would find no types on it.
     while found := getattr(found, "__wrapped__", None):
         found.__no_type_check__ = True
         _unchecked.append(found)

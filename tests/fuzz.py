@@ -1,8 +1,10 @@
-"""Readers of files that atheris alters, led by the lines they run: `python -m tests.fuzz --minutes 30`.
+"""Fuzz the file readers with Atheris, guided by line coverage.
 
-Atheris (`pip install atheris`) keeps alterations that reach new lines and alters those again. Half of them
-are those of `tests.mutations`, behind sound checksums; a failure is the same as there. Each reader has its
-part of the time, in a process of its own.
+    python -m tests.fuzz --minutes 30
+
+Atheris (`pip install atheris`) keeps the mutations that reach new lines and mutates them further. Half of the
+mutations come from `tests.mutations` and keep the checksums valid. That module also defines what counts as a
+failure. Each reader runs in a separate process for an equal part of the time.
 """
 
 import argparse
@@ -16,7 +18,7 @@ import atheris
 
 READING = ("analysis", "config", "data.files", "diagnosis", "runs.schema", "storage")
 COMPILED = ["semraft.data.files.png"]
-"""Its loops are compiled and can't be observed."""
+"""Modules with Numba kernels, which cannot be instrumented."""
 with atheris.instrument_imports(include=[f"semraft.{room}" for room in READING], exclude=COMPILED):
     from tests.mutations import LARGEST_BYTES, LONGEST_S, TARGETS, altered, outcome
 
@@ -40,7 +42,7 @@ READERS = (
 
 
 def fuzz(name: str, folder: Path, seconds: int) -> None:
-    """Alters one reader's file for so long. libFuzzer ends the process."""
+    """Fuzz one reader for the given number of seconds. libFuzzer then ends the process."""
     target = next(target for target in TARGETS if target.name == name)
     path = folder / name
     target.write(path)
@@ -75,9 +77,9 @@ def fuzz(name: str, folder: Path, seconds: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--minutes", type=float, default=30.0, help="over all readers")
-    parser.add_argument("--only", help="name of one reader's file")
-    parser.add_argument("--folder", type=Path, help="of one reader")
+    parser.add_argument("--minutes", type=float, default=30.0, help="total time for all readers")
+    parser.add_argument("--only", help="fuzz only the reader of the file with this name")
+    parser.add_argument("--folder", type=Path, help="working folder for the reader that --only selects")
     asked = parser.parse_args()
     if asked.folder is not None:
         fuzz(asked.only, asked.folder, round(60 * asked.minutes))
@@ -93,7 +95,7 @@ def main() -> None:
             for line in (ran.stdout + ran.stderr).splitlines()
             if line.startswith(("Done", "FAILED", "=="))
         ]
-        print(f"{name:18} ended with {ran.returncode}:", *said, sep="\n  ", flush=True)
+        print(f"{name:18} exited with code {ran.returncode}:", *said, sep="\n  ", flush=True)
         failed |= ran.returncode != 0 or any(not line.startswith("Done") for line in said)
     sys.exit(failed)
 

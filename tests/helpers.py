@@ -1,4 +1,4 @@
-"""Helpers that several tests share: where the real frames are, and small asymmetric samples."""
+"""Helpers that several tests share: the location of the real frames, and small asymmetric samples."""
 
 import os
 from collections.abc import Iterable, Sequence
@@ -21,7 +21,7 @@ from semraft.sample import FlowBatch, FlowSample, Prediction, Window
 from semraft.training.step_result import StepResult
 
 PATIENCE_S = 900
-"""After so long a process hangs; none takes a tenth of it, on a machine as busy as it may be."""
+"""The timeout after which a process counts as hung. None needs a tenth of it, even on a busy machine."""
 
 REAL_DATA = Path(os.environ.get("SEMRAFT_REAL_DATA", Path(__file__).parents[2] / "shared" / "data"))
 
@@ -31,9 +31,9 @@ needs_real_data = pytest.mark.skipif(
 
 
 def combinations_of(*values: Iterable[Any], short: Sequence[tuple[Any, ...]]) -> list[Any]:
-    """Every combination of some parameters' values; those that are not in `short` are slow tests.
+    """Return every combination of the parameter values, and mark those that are not in `short` as slow.
 
-    `short` has each value at least once, and each pair of values that one fault needs.
+    `short` should contain each value at least once, and each pair of values that is needed to expose a fault.
     """
     every = list(product(*values))
     assert set(short) <= set(every)
@@ -41,12 +41,12 @@ def combinations_of(*values: Iterable[Any], short: Sequence[tuple[Any, ...]]) ->
 
 
 def global_numpy() -> np.random.RandomState:
-    """NumPy's global generator, for tests that nothing reads or moves it; nobody draws from it here."""
+    """Return NumPy's global generator, so that tests can check that nothing reads or advances it."""
     return np.random.RandomState(np.random.get_bit_generator())
 
 
 def make_sample(rng: np.random.Generator, height: int = 37, width: int = 53) -> FlowSample:
-    """A sample with every field set, no symmetry, and some invalid pixels."""
+    """Return a sample with every field set, no symmetry, and some invalid pixels."""
     valid = rng.random((height, width)) > 0.2
     backward_valid = rng.random((height, width)) > 0.2
     flow = rng.normal(0, 4, (height, width, 2)).astype(np.float32) * valid[..., None]
@@ -75,24 +75,24 @@ def make_sample(rng: np.random.Generator, height: int = 37, width: int = 53) -> 
 def augment(
     sample: FlowSample, config: AugmentConfig, crop: tuple[int, int], rng: np.random.Generator
 ) -> FlowSample:
-    """A random crop of a pair as the loader draws it, which reads no more of the files than the window."""
+    """Crop and augment a pair as the loader does, which reads only the sampled window from the files."""
     frame = sample.valid.shape
     window = draw_window(frame, crop, config, rng)
     return augment_part(sample.part(window), frame, window, config, crop, rng, resize)
 
 
 def cut(sample: FlowSample, window: Window, crop: tuple[int, int]) -> FlowSample:
-    """The window of every array resized to `crop`, flow in pixels of the crop; nothing is judged anew."""
+    """Resize a window of every array to `crop` and scale the flow to match. No mask is recomputed."""
     return resize(sample.part(window), crop)
 
 
 def collate(samples: Sequence[FlowSample]) -> FlowBatch:
-    """The batch of samples of one size."""
+    """Stack samples of the same size into a batch."""
     return block_of(samples).on(torch.device("cpu"))
 
 
 def result_of(**fields: Any) -> StepResult:
-    """A step without losses on a pair of zeros, with some fields set."""
+    """Return the result of a step with zero flow and zero loss, with the given fields replaced."""
     flow, features = torch.zeros(1, 2, 8, 16), torch.zeros(1, 3, 1, 2)
     return StepResult(
         **{

@@ -1,8 +1,11 @@
-"""Files that are altered at random, through every reader: `python -m tests.mutations --count 20000`.
+"""Pass randomly mutated files to every file reader.
 
-A reader gives what its file holds, or a ValueError that names the file. Anything else is a failure: another
-error, an array of another type or size, more than 5 s, more memory than 4 times the sound file's and 256 MB.
-Alteration k of a reader is the same in every session; `--only NAME --first k --count 1` repeats one.
+    python -m tests.mutations --count 20000
+
+A reader must return the file's content or raise a ValueError that names the file. Anything else is a failure:
+another exception, an array of the wrong type or size, a time above 5 s, or more memory than 256 MB plus 4
+times what the valid file needs. Mutation k of a reader is the same in every run, and `--only NAME --first k
+--count 1` repeats it.
 """
 
 import argparse
@@ -73,11 +76,11 @@ LEAVES = [
     {"a": 1},
     True,
 ]
-"""Values that take the place of others in JSON."""
+"""The values that replace other values in JSON."""
 
 
 class Target(NamedTuple):
-    """A reader: how its sound file is written, how it is read, and whether the content is JSON."""
+    """A reader to test: the functions that write a valid file and read it, and the kind of content."""
 
     name: str
     write: Callable[[Path], object]
@@ -86,12 +89,12 @@ class Target(NamedTuple):
 
 
 def read_run(path: Path) -> object:
-    """The run of a folder by both of its readers: reports and diagnosis."""
+    """Read the run that contains a file with both of its readers, for reports and for the diagnosis."""
     return load_run(path.parent), read_record(path.parent)
 
 
 def write_run(name: str) -> Callable[[Path], object]:
-    """Writes a whole run directory; the file of this name is the one that is altered."""
+    """Return a function that writes a complete run directory, in which the file `name` will be mutated."""
 
     def write(path: Path) -> None:
         lines = [{"step": step, "split": "train", "epe": 1.5, "total_loss": 2.0} for step in (1, 2)]
@@ -163,7 +166,7 @@ def write_rollbacks(path: Path) -> None:
 
 
 def read_flow_of(encoding: Any) -> Callable[[Path], object]:
-    """Flow, which must be as `read_flow` promises."""
+    """Return a function that reads a flow file and checks the guarantees of `read_flow`."""
 
     def read(path: Path) -> None:
         flow, valid = read_flow(path, encoding)
@@ -208,7 +211,7 @@ TARGETS = (
 
 
 def altered(content: bytes, kind: str, rng: random.Random) -> bytes:
-    """The content with one alteration: of its bytes, or of what they mean, behind sound checksums."""
+    """Apply one mutation, either to the raw bytes or to the decoded content with valid checksums."""
     if kind == "json" and rng.random() < 0.8:
         return altered_json(content, rng)
     if kind == "png" and rng.random() < 0.5:
@@ -227,7 +230,7 @@ def altered(content: bytes, kind: str, rng: random.Random) -> bytes:
 def altered_bytes(content: bytes, rng: random.Random) -> bytes:
     data, at = bytearray(content), rng.randrange(len(content))
     if rng.random() < 0.5:
-        at = rng.randrange(min(96, len(content)))  # Headers decide most.
+        at = rng.randrange(min(96, len(content)))  # The header has the most influence on a reader.
     match rng.randrange(6):
         case 0:
             data[at] ^= 1 << rng.randrange(8)
@@ -245,7 +248,7 @@ def altered_bytes(content: bytes, rng: random.Random) -> bytes:
 
 
 def altered_json(content: bytes, rng: random.Random) -> bytes:
-    """One value of the tree, or of one line, is another, gone, or under another name."""
+    """Replace, remove or rename one value in a JSON document or in one line of a JSON Lines file."""
     lines = content.splitlines() if b"\n{" in content else [content]
     number = rng.randrange(len(lines))
     tree = {"": json.loads(lines[number])}
@@ -261,7 +264,7 @@ def altered_json(content: bytes, rng: random.Random) -> bytes:
 
 
 def spots(parent: Any) -> Iterator[tuple[Any, Any]]:
-    """Every value of a tree: what holds it, and its name or number there."""
+    """Yield the container and the key or index of every value in a JSON tree."""
     for place in list(parent) if isinstance(parent, dict) else range(len(parent)):
         yield parent, place
         if isinstance(parent[place], dict | list):
@@ -269,7 +272,7 @@ def spots(parent: Any) -> Iterator[tuple[Any, Any]]:
 
 
 def altered_png(content: bytes, rng: random.Random) -> bytes:
-    """A header or data that say something else, behind sound checksums."""
+    """Mutate the header or the pixel data of a PNG file, and keep its checksums valid."""
     chunks = split_png(Path("sound.png"), content)
     if rng.random() < 0.6:
         header = bytearray(chunks[0][1])
@@ -288,7 +291,7 @@ def altered_png(content: bytes, rng: random.Random) -> bytes:
 
 
 def altered_npz(content: bytes, rng: random.Random) -> bytes:
-    """An array of another type or shape, gone, or with another header."""
+    """Remove one array of an .npz file, or change its type, shape, header or bytes."""
     with np.load(io.BytesIO(content)) as archive:
         arrays = dict(archive)
     name = rng.choice(list(arrays))
@@ -326,24 +329,31 @@ def altered_npz(content: bytes, rng: random.Random) -> bytes:
 
 
 def outcome(target: Target, path: Path) -> str:
-    """`read`, `damaged` for one line that names the file or its folder, or what is wrong with another end."""
+    """Read a file, and return `read`, `damaged` or a description of the failure.
+
+    `damaged` means that the reader raised a ValueError that names the file or its folder.
+    """
     try:
         target.read(path)
-    except ValueError as error:  # DamagedFile, or what is asked for is not there.
-        return "damaged" if str(path.parent) in str(error) else f"no file's name: {type(error)} {error}"
+    except ValueError as error:  # A DamagedFile, or the requested content is missing.
+        return (
+            "damaged"
+            if str(path.parent) in str(error)
+            else f"the error does not name the file: {type(error)} {error}"
+        )
     except Exception as error:
         return f"{type(error).__name__}: {error}"
     return "read"
 
 
 def peak_bytes() -> int:
-    """Most memory that this process has held since the counter was set back."""
+    """Return the peak resident memory of this process since the counter was reset."""
     lines = Path("/proc/self/status").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmHWM")) << 10
 
 
 def measured(target: Target, path: Path) -> tuple[str, int]:
-    """The outcome, and bytes of memory beyond those before."""
+    """Read a file, and return the outcome and the additional peak memory in bytes."""
     Path("/proc/self/clear_refs").write_text("5")
     before = peak_bytes()
     return outcome(target, path), peak_bytes() - before
@@ -355,9 +365,9 @@ def stop(number: int, frame: object) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--count", type=int, default=20_000, help="alterations over all readers")
+    parser.add_argument("--count", type=int, default=20_000, help="total number of mutations")
     parser.add_argument("--first", type=int, default=0)
-    parser.add_argument("--only", default="", help="name of one reader's file")
+    parser.add_argument("--only", default="", help="test only the reader of the file with this name")
     asked = parser.parse_args()
     torch.set_num_threads(1)
     signal.signal(signal.SIGALRM, stop)
@@ -371,7 +381,7 @@ def main() -> None:
             target.write(path)
             sound = path.read_bytes()
             found, valid_bytes = measured(target, path)
-            assert found == "read", f"the sound {target.name}: {found}"
+            assert found == "read", f"the valid {target.name}: {found}"
             for number in range(asked.first, asked.first + -(-asked.count // len(targets))):
                 path.write_bytes(altered(sound, target.kind, random.Random(f"{target.name} {number}")))
                 signal.setitimer(signal.ITIMER_REAL, LONGEST_S)
@@ -385,7 +395,7 @@ def main() -> None:
     for name, counts in tally.items():
         print(f"{name:20}", ", ".join(f"{count} {kind}" for kind, count in sorted(counts.items())))
     print("\n".join(failures[:50]))
-    print(f"{sum(map(Counter.total, tally.values()))} altered files, {len(failures)} failures")
+    print(f"{sum(map(Counter.total, tally.values()))} mutated files, {len(failures)} failures")
     sys.exit(bool(failures))
 
 

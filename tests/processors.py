@@ -1,10 +1,11 @@
-"""Runs the tests that depend on arithmetic again, computing as other processors would.
+"""Rerun the tests that depend on arithmetic with the instruction sets of other processors.
 
     python -m tests.processors [VARIANT ...]
 
-What chooses its instructions by the processor can be told to choose older ones: torch's own loops (ATen),
-its convolutions (oneDNN) and matrix products (MKL), the loops that Numba compiles, NumPy and OpenCV. Newer
-ones than the processor has can't be had so. Prints a table in Markdown; exit code 1 if a test failed.
+Libraries that select their instructions by processor can be restricted to older instruction sets: torch's
+kernels (ATen), convolutions (oneDNN) and matrix products (MKL), the Numba kernels, NumPy and OpenCV.
+Instruction sets that the processor lacks cannot be tested this way. The script prints a Markdown table. The
+exit code is 1 if a test failed.
 """
 
 import os
@@ -34,8 +35,11 @@ ARITHMETIC = (
     "tests/unit/test_metrics.py",
 )
 COUNTING = "not every_recipe and not ask_a_device"
-"""Without tests that count or only call, and take long. For their time runs that are resumed are left out
-too, which are compared with themselves, and Triton's interpreter, which is NumPy."""
+"""The filter that excludes slow tests which only count operations or make calls.
+
+To save time, ARITHMETIC also omits resumed runs, which are compared with themselves, and Triton's
+interpreter, which computes with NumPy.
+"""
 OLD_NUMPY = {"NPY_DISABLE_CPU_FEATURES": "X86_V3"} if platform.machine() in ("x86_64", "AMD64") else {}
 OLD_OPENCV = {"OPENCV_CPU_DISABLE": "AVX512_SKX,AVX2,FMA3,FP16,AVX,SSE4.2,SSE4.1", "OPENCV_IPP": "disabled"}
 VARIANTS: dict[str, dict[str, str]] = {
@@ -46,7 +50,7 @@ VARIANTS: dict[str, dict[str, str]] = {
     "onednn-sse41": {"ONEDNN_MAX_CPU_ISA": "SSE41"},
     "onednn-avx2": {"ONEDNN_MAX_CPU_ISA": "AVX2"},
     "onednn-avx512": {"ONEDNN_MAX_CPU_ISA": "AVX512_CORE"},
-    "numba-generic": {"NUMBA_CPU_NAME": "generic"},  # Numba's cache tells processors apart by name.
+    "numba-generic": {"NUMBA_CPU_NAME": "generic"},  # Numba's cache distinguishes processors by name.
     "numpy-opencv-old": OLD_NUMPY | OLD_OPENCV,
     "all-old": {
         "ATEN_CPU_CAPABILITY": "default",
@@ -61,7 +65,7 @@ VARIANTS: dict[str, dict[str, str]] = {
 
 
 def run(chosen: dict[str, str]) -> tuple[int, str]:
-    """Exit code and closing line of the tests with these variables set; what they say is passed on."""
+    """Run the tests with the given variables, echo their output, and return the exit code and last line."""
     command = [sys.executable, "-m", "pytest", "-n", "logical", "--maxprocesses", "8", "--dist", "loadfile"]
     process = subprocess.Popen(
         [*command, "-k", COUNTING, *ARITHMETIC],
@@ -78,7 +82,7 @@ def run(chosen: dict[str, str]) -> tuple[int, str]:
 
 
 def processor() -> str:
-    """The model's name, where the system tells it."""
+    """Return the processor's model name, if the system reports it."""
     known = Path("/proc/cpuinfo")
     found = re.search(r"model name\s*: (.*)", known.read_text()) if known.exists() else None
     return found[1] if found else platform.processor() or platform.machine()
@@ -86,7 +90,7 @@ def processor() -> str:
 
 def main(names: list[str]) -> int:
     if unknown := set(names) - set(VARIANTS):
-        print(f"no variant {', '.join(unknown)}: choose from {', '.join(VARIANTS)}", file=sys.stderr)
+        print(f"unknown variant {', '.join(unknown)}: choose from {', '.join(VARIANTS)}", file=sys.stderr)
         return 2
     rows = ["| variant | variables | tests |", "| --- | --- | --- |"]
     failed = False

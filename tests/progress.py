@@ -1,4 +1,4 @@
-"""How a run of the tests in several processes tells how far it is, and what it left out and why."""
+"""Report the progress of a parallel test run, and which tests were left out and why."""
 
 import time
 from collections import Counter, defaultdict
@@ -11,14 +11,14 @@ EVERY_S = 30.0
 
 
 class Progress:
-    """A pytest plugin of the process that the others report to: lines in place of dots."""
+    """A pytest plugin for the controller process that prints progress lines instead of dots."""
 
     def __init__(self, config: pytest.Config) -> None:
         self.config = config
         self.started = self.told = time.monotonic()
         self.total = self.done = self.told_pct = self.failed = self.deselected = 0
         self.files: dict[str, str] = {}
-        """Worker -> the file of its last test."""
+        """The file of each worker's last test."""
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_xdist_node_collection_finished(self, ids: list[str]) -> None:
@@ -26,12 +26,12 @@ class Progress:
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
-        output = getattr(node, "workeroutput", {})  # One that crashed has none.
+        output = getattr(node, "workeroutput", {})  # A worker that crashed has no output.
         self.deselected = max(self.deselected, output.get("deselected", 0))
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str]:
-        """As pytest has it, but for the letters."""
+        """Return pytest's usual status, but without the progress letter."""
         if report.failed:
             return ("failed", "", "FAILED") if report.when == "call" else ("error", "", "ERROR")
         if report.skipped:

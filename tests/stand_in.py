@@ -1,12 +1,16 @@
-"""A device that is not the CPU, for machines without one: `python -m tests.stand_in`, programs on its input.
+"""Simulate a non-CPU device on machines that have none.
 
-Its tensors say that they are on that device, compute on the CPU and refuse to meet the CPU's, as a GPU's do;
-autocast lowers what it lowers on a GPU. Lookups are the CPU's loops, or, with STAND_IN_TRITON=1, Triton's
-kernels in its interpreter, which takes far longer. `tallied` counts the operations a device would be given,
-and how often the processor would wait for it. What it can't show is speed, CUDA's own kernels, and memory.
+    python -m tests.stand_in
 
-In a process of its own, because torch keeps one such device for good: it runs a Python program for each line
-of its input, a JSON string, and answers with a line: the printed text, and the traceback of a failure.
+The simulated device's tensors report that device but compute on the CPU. As on a GPU, mixing them with CPU
+tensors raises an error, and autocast lowers the precision of the same operations. Lookups use the Numba
+kernels or, with STAND_IN_TRITON=1, the Triton kernels in the much slower interpreter. `tallied` counts the
+operations that a device would launch and the synchronizations with it. The simulation cannot show speed,
+CUDA's kernels or memory use.
+
+It runs in a separate process, because torch cannot unregister such a device. Each line of the standard input
+is a Python program as a JSON string. The reply is one line with the printed text and the traceback of any
+failure.
 """
 
 import io
@@ -21,7 +25,7 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
 
-os.environ["TRITON_INTERPRET"] = "1"  # Before Triton is imported.
+os.environ["TRITON_INTERPRET"] = "1"  # This must be set before Triton is imported.
 
 import torch
 from torch import Tensor
@@ -39,41 +43,41 @@ from semraft.models import correlation
 
 NAME = "standin"
 BY_TRITON = "STAND_IN_TRITON"
-"""The variable that has a command's lookups computed by Triton's kernels."""
+"""The environment variable that selects the Triton kernels for the lookups."""
 MATRICES = ("conv2d", "linear", "matmul", "mm", "bmm", "addmm", "baddbmm")
-"""Operations that autocast lowers. Those that it raises on a GPU are not raised here."""
+"""Operations that autocast runs in lower precision. Its promotions to float32 on a GPU are not simulated."""
 PROMOTED = ("grid_sampler",)
-"""Operations that autocast computes in the widest type of their tensors; torchvision's RAFT relies on it."""
+"""Operations that autocast runs in the widest type of their inputs. torchvision's RAFT relies on this."""
 KERNELS = ("look_up", "look_up_backward", "correlate", "correlate_backward")
 """The functions of the lookup kernels."""
 COPIES = ("copy_", "_to_copy")
-"""The operations that bring numbers from one device to the other."""
+"""The operations that copy data between devices."""
 INDEXING = ("index", "index_put", "index_put_", "_index_put_impl_")
-"""CUDA takes indices that lie on the CPU, and copies them."""
+"""Indexing operations, for which CUDA accepts indices on the CPU and copies them."""
 NO_KERNEL = (
     *("empty", "empty_like", "new_empty", "empty_strided", "new_empty_strided", "_unsafe_view", "lift_fresh"),
 )
-"""Operations beside views that give a device nothing to do."""
+"""Operations other than views that launch no kernel."""
 READS = (
     *("_local_scalar_dense", "equal", "is_nonzero", "nonzero", "masked_select", "_unique2", "unique_dim"),
     *("bincount", "_linalg_check_errors"),
 )
-"""Operations whose results the processor waits for: a number, or how many elements a result has."""
+"""Operations that synchronize, because the CPU needs a value or the number of elements of the result."""
 
 
 @dataclass
 class Tally:
-    """The operations that a device was given while it was counted, and the waits of the processor for it."""
+    """The operations and synchronizations that were recorded on the simulated device."""
 
     operations: Counter[str] = field(default_factory=Counter)
-    """Without views and allocations; each of semraft's own kernels is one."""
+    """The count of each operation, without views and allocations. Each semraft kernel counts as one."""
     reads: list[str] = field(default_factory=list)
-    """Numbers that were waited for: operation and line of code of each."""
+    """The operation and source line of each read that synchronized."""
     uploads: list[str] = field(default_factory=list)
-    """Copies of the CPU's ordinary memory to the device, which wait for it too."""
+    """Copies from pageable CPU memory to the device, which also synchronize."""
 
     def count(self, operation: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        """Counts an operation that has to do with the device."""
+        """Record an operation that involves the device."""
         name = operation._schema.name.removeprefix("aten::")
         returned = operation._schema.returns
         alias = returned[0].alias_info if returned else None
@@ -98,7 +102,7 @@ TALLIES: list[Tally] = []
 
 @contextmanager
 def tallied() -> Iterator[Tally]:
-    """Inside, what the stand-in is given is counted."""
+    """Count the operations on the simulated device inside this context."""
     TALLIES.append(Tally())
     try:
         yield TALLIES[-1]
@@ -111,7 +115,7 @@ def _is_non_blocking(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -
 
 
 def _line() -> str:
-    """The innermost line of semraft's own that is being run."""
+    """Return the file and line of the innermost stack frame in semraft."""
     own = [frame for frame in traceback.extract_stack() if "/semraft/" in frame.filename]
     return f"{own[-1].filename.split('/semraft/')[-1]}:{own[-1].lineno}" if own else "outside"
 
@@ -122,7 +126,7 @@ class Backend(_DummyBackendModule):
 
 
 class There(Tensor):
-    """A tensor of the stand-in; `here` is the one of the CPU that holds its numbers."""
+    """A tensor on the simulated device. `here` is the CPU tensor that holds its values."""
 
     here: Tensor
 
@@ -151,10 +155,10 @@ class There(Tensor):
 
 
 def perform(operation: Any, args: Any, kwargs: dict[str, Any]) -> Any:
-    """The operation on the CPU, its results where its tensors were or `device` says.
+    """Run an operation on the CPU, and put the results on the inputs' device or on the requested `device`.
 
     Raises:
-        RuntimeError: Tensors of both devices meet, as on a GPU.
+        RuntimeError: The operation mixes tensors of both devices, which a GPU also rejects.
     """
     leaves = leaves_of(args, kwargs)
     is_there = any(isinstance(leaf, There) for leaf in leaves)
@@ -179,10 +183,10 @@ def perform(operation: Any, args: Any, kwargs: dict[str, Any]) -> Any:
 
 
 def refuse_strangers(operation: Any, leaves: list[Any]) -> None:
-    """Raises for tensors of the CPU among the stand-in's, where CUDA does.
+    """Raise an error if an operation mixes CPU and device tensors in a way that CUDA rejects.
 
-    It takes one CPU tensor without dimensions as an operand of elementwise arithmetic, but not as what is
-    written; any number of them in `where`; and indices.
+    CUDA accepts one zero-dimensional CPU tensor as an operand of elementwise arithmetic, but not as its
+    output. It accepts any number of them in `where`, and it accepts indices on the CPU.
     """
     name = operation._schema.name.removeprefix("aten::")
     tensors = [leaf for leaf in leaves if isinstance(leaf, Tensor)]
@@ -217,7 +221,7 @@ def refuse_unequal_strides(operation: Any, args: Any) -> None:
 
 
 def leaves_of(args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[Any]:
-    """The arguments of an operation, those in lists one by one; torch's own trees take far longer."""
+    """Flatten the arguments of an operation by one level. torch's pytree functions are much slower."""
     leaves: list[Any] = []
     for value in (*args, *kwargs.values()):
         leaves.extend(value if isinstance(value, list | tuple) else (value,))
@@ -237,14 +241,14 @@ def sent_there(values: Any) -> Any:
 
 
 class MadeThere(TorchDispatchMode):
-    """Sees to tensors that are made from nothing with `device="standin"`."""
+    """Handles factory functions that create tensors with `device="standin"`."""
 
     def __torch_dispatch__(self, operation: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         return perform(operation, args, kwargs or {})
 
 
 def lowered(operation: Callable[..., Tensor]) -> Callable[..., Tensor]:
-    """The operation under autocast."""
+    """Wrap an operation so that it casts its floating-point inputs to the autocast type."""
     own_key = torch._C.DispatchKeySet(torch._C.DispatchKey.AutocastPrivateUse1)
 
     def run(*args: Any, **kwargs: Any) -> Tensor:
@@ -257,7 +261,7 @@ def lowered(operation: Callable[..., Tensor]) -> Callable[..., Tensor]:
 
 
 def promoted(operation: Callable[..., Tensor]) -> Callable[..., Tensor]:
-    """The operation under autocast, all tensors in the widest of their types."""
+    """Wrap an operation so that it casts all its tensors to the widest of their types, as autocast does."""
     own_key = torch._C.DispatchKeySet(torch._C.DispatchKey.AutocastPrivateUse1)
 
     def run(*args: Any) -> Tensor:
@@ -271,7 +275,7 @@ def promoted(operation: Callable[..., Tensor]) -> Callable[..., Tensor]:
 
 
 def over_here(kernels: Any) -> Callable[[Tensor], Any]:
-    """`correlation.correlation_kernels` for the stand-in: these kernels, which take plain tensors."""
+    """Build `correlation.correlation_kernels` for the simulated device from kernels for plain tensors."""
 
     def on_there(kernel: Callable[..., Any]) -> Callable[..., Any]:
         def run(*args: Any) -> Any:
@@ -287,7 +291,7 @@ def over_here(kernels: Any) -> Callable[[Tensor], Any]:
 
 
 def loaded_to(load: Callable[..., Any]) -> Callable[..., Any]:
-    """`torch.load`, which can't put a file's bytes on the stand-in itself."""
+    """Wrap `torch.load`, which cannot load a file directly onto the simulated device."""
 
     def load_here(path: Any, map_location: Any, **kwargs: Any) -> Any:
         return tree_map_only(Tensor, lambda x: x.to(map_location), load(path, map_location="cpu", **kwargs))
@@ -296,10 +300,11 @@ def loaded_to(load: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def register() -> list[torch.library.Library]:
-    """Makes the device known to torch; what it returns must be kept."""
+    """Register the device with torch. The caller must keep a reference to the returned libraries."""
     _setup_privateuseone_for_python_backend(NAME, Backend())
-    torch._C._set_only_lift_cpu_tensors(True)  # torch.tensor(..., device="standin") is made here, then moved.
-    torch.__future__.set_swap_module_params_on_conversion(True)  # A parameter changes its class on the way.
+    # torch.tensor(..., device="standin") is created on the CPU and then moved.
+    torch._C._set_only_lift_cpu_tensors(True)
+    torch.__future__.set_swap_module_params_on_conversion(True)  # Moving a parameter changes its class.
     fallback = torch.library.Library("_", "IMPL", "AutocastPrivateUse1")
     fallback.fallback(torch.library.fallthrough_kernel)
     lowering = torch.library.Library("aten", "IMPL", "AutocastPrivateUse1")
@@ -312,31 +317,32 @@ def register() -> list[torch.library.Library]:
 
 @contextmanager
 def pretended(kernels: Any = correlation_triton) -> Iterator[None]:
-    """Inside, `standin` is a device, for this process's whole life: semraft's kernels and files know it too.
+    """Provide the device `standin` inside this context, also to semraft's kernels and file loading.
+
+    The device stays registered for the lifetime of the process.
 
     Args:
-        kernels: Those that windows are cut by: Triton's, or, where only counts matter, the CPU's, which are
-            quicker than an interpreter.
+        kernels: The lookup kernels: the Triton kernels or, if only the counts matter, the Numba kernels,
+            which are faster than Triton's interpreter.
     """
     libraries = register()
     torch.load = loaded_to(torch.load)
-    torch.accelerator.synchronize = lambda device: None  # Nothing is ever pending, and torch refuses to ask.
+    # No work is ever pending, and torch would reject the call.
+    torch.accelerator.synchronize = lambda device: None
     own, of_there = correlation.correlation_kernels, over_here(kernels)
     correlation.correlation_kernels = lambda x: (of_there if x.device.type == NAME else own)(x)
     with MadeThere():
         yield
-    del libraries  # Kept up to here: what they declare dies with them.
+    del libraries  # The reference is kept until here, because the registrations are removed with it.
 
 
 def answer(program: str) -> dict[str, str]:
-    """Printed text of a program, and its traceback if it failed."""
+    """Run a program, and return its printed text and its traceback if it failed."""
     printed, failure = io.StringIO(), ""
     with redirect_stdout(printed):
         try:
             exec(program, {"torch": torch, "json": json, "run": main.run, "stand_in": sys.modules[__name__]})
-        except (
-            Exception
-        ):  # Of any kind: the test that sent the program fails by it, and the next test goes on.
+        except Exception:  # Any error fails the test that sent the program, and the next test still runs.
             failure = traceback.format_exc()
     return {"printed": printed.getvalue(), "failure": failure}
 

@@ -1,7 +1,9 @@
-"""One of two processes that train together, case after case; in each one of them comes to an end of its own.
+"""Run one rank of a two-process training run through cases in which a rank stops or fails.
 
-`RANK=0 WORLD_SIZE=2 ... python -m tests.e2e.endings FOLDER`, and the same with RANK=1: writes to
-FOLDER/CASE-RANK.txt how `loop.train` ended there. In processes of their own, because they end.
+    RANK=0 WORLD_SIZE=2 ... python -m tests.e2e.endings FOLDER
+
+Start the same command with RANK=1 as well. Each rank writes how `loop.train` ended to FOLDER/CASE-RANK.txt.
+The cases need separate processes, because they end them.
 """
 
 import os
@@ -52,7 +54,7 @@ Patch = pytest.MonkeyPatch
 
 
 def at_call(number: int, act: Callable[[], None], function: Callable[..., Any]) -> Callable[..., Any]:
-    """The function, but that `act` is done first in its call of this number."""
+    """Wrap a function so that `act` runs before the call with the given number."""
     calls = iter(range(1, 1000))
 
     def counted(*arguments: Any, **options: Any) -> Any:
@@ -64,14 +66,14 @@ def at_call(number: int, act: Callable[[], None], function: Callable[..., Any]) 
 
 
 def asked(patch: Patch) -> None:
-    """The second process is asked to stop while it takes its second step."""
+    """Send SIGTERM to rank 1 during its second step."""
     if RANK == 1:
         ask = partial(os.kill, os.getpid(), signal.SIGTERM)
         patch.setattr(step, "objective", at_call(2, ask, objective))
 
 
 def not_finite(patch: Patch) -> None:
-    """A loss of the second process alone, whose gradient is finite, in its third step."""
+    """Make the loss of rank 1 NaN in its third step, while its gradient stays finite."""
     calls = iter(range(1, 1000))
 
     def broken(*arguments: Any) -> Objective:
@@ -84,14 +86,14 @@ def not_finite(patch: Patch) -> None:
 
 
 def not_finite_scaled(patch: Patch) -> None:
-    """The same with the gradient scaler of float16, which passes over gradients that are not finite."""
+    """Repeat `not_finite` with the float16 gradient scaler, which skips steps with non-finite gradients."""
     make = torch.amp.GradScaler
     patch.setattr(torch.amp, "GradScaler", lambda device, enabled: make(device, init_scale=2.0**8))
     not_finite(patch)
 
 
 def gone_back(patch: Patch) -> None:
-    """The same in a run that goes back to a sound checkpoint."""
+    """Repeat `not_finite` in a run that rolls back to a healthy checkpoint."""
     sign = Finding(name="spike", first_step=3, evidence="it jumped")
     fine = Verdict(state="fine", first_step=None, causes=(), symptoms=())
     worse = Verdict(state="worse", first_step=3, causes=(sign,), symptoms=(sign,))
@@ -100,7 +102,7 @@ def gone_back(patch: Patch) -> None:
 
 
 def damaged(patch: Patch) -> None:
-    """The third batch of the second process can't be read."""
+    """Make the third batch of rank 1 unreadable."""
 
     def batches(*arguments: Any) -> Iterator[TrainingBatch]:
         for number, batch in enumerate(training_batches(*arguments), start=1):
@@ -112,7 +114,7 @@ def damaged(patch: Patch) -> None:
 
 
 def no_data(patch: Patch) -> None:
-    """The second process's machine lacks the data."""
+    """Make the dataset missing on the machine of rank 1."""
     if RANK == 1:
         patch.setattr(run_data, "checked_training_data", refused)
 
@@ -122,7 +124,7 @@ def refused(*arguments: Any) -> Any:
 
 
 def disk_full(patch: Patch) -> None:
-    """The first process can't write its checkpoint."""
+    """Make rank 0 fail to write its checkpoint."""
 
     def full(*arguments: Any) -> None:
         raise OSError(28, "No space left on device")
@@ -131,22 +133,22 @@ def disk_full(patch: Patch) -> None:
 
 
 def no_gradient(patch: Patch) -> None:
-    """A share can't be measured: the flow loss has nothing to learn from."""
+    """Patch nothing. The flow loss has no ground truth, so no gradient-norm ratio can be measured."""
 
 
 def sound(patch: Patch) -> None:
-    """Nothing happens."""
+    """Patch nothing, for a healthy run."""
 
 
 def killed(patch: Patch) -> None:
-    """The second process is killed in its fourth step. The last case: the first is alone afterwards."""
+    """Kill rank 1 in its fourth step. This must be the last case, because only rank 0 remains."""
     if RANK == 1:
         kill = partial(os.kill, os.getpid(), signal.SIGKILL)
         patch.setattr(step, "objective", at_call(4, kill, objective))
 
 
 def resumed(patch: Patch) -> None:
-    """The run that was asked to stop goes on."""
+    """Patch nothing. This case resumes the run that `asked` stopped."""
 
 
 AGREED = (not_finite, not_finite_scaled, gone_back, damaged, no_data, disk_full, no_gradient)
@@ -172,9 +174,9 @@ def main() -> None:
     left: list[bool] = []
 
     def leave(processes: distributed.Processes) -> None:
-        if not left:  # Once they have left there is nothing to leave.
+        if not left:  # A process can leave the group only once.
             left.append(True)
-            torch.distributed.barrier(processes.patient)  # They stay together for the next case.
+            torch.distributed.barrier(processes.patient)  # Keep the group for the next case.
 
     for case in CASES:
         left.clear()

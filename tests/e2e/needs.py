@@ -1,4 +1,4 @@
-"""Marks of tests that need more than semraft's requirements."""
+"""Marks for tests that need more than semraft's required dependencies."""
 
 import importlib.util
 

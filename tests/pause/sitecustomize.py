@@ -1,4 +1,4 @@
-"""Makes `python -m semraft train` wait for a stop request after the steps in the variable PAUSE_AT.
+"""Make `python -m semraft train` wait for a stop request after the steps in the variable PAUSE_AT.
 
 Tests put this folder on PYTHONPATH to interrupt a training run at a known step, however it was launched. The
 file RUN/paused-STEP shows that the run is waiting, and the file RUN/continue ends the wait.
@@ -20,7 +20,8 @@ def pause_after(steps):
             (session.run / f"paused-{session.state.step}").touch()
             while not session.is_asked() and not (session.run / "continue").exists():
                 time.sleep(0.05)
-            time.sleep(1)  # A slow step: a SIGKILL that follows the request arrives before the checkpoint.
+            # Simulate a slow step, so that a SIGKILL after the request arrives before the checkpoint.
+            time.sleep(1)
 
     Session.end_if_agreed = end_or_pause
 

@@ -106,7 +106,7 @@ def slurm(tmp_path_factory):
         (folder / f"gpu{number}").symlink_to("/dev/null")
     for name in ("state", "spool", "programs"):
         (folder / name).mkdir()
-    # The same form as in a study's jobs, which is the one that PAUSE recognizes.
+    # Use the same command form as a study's jobs, because PAUSE recognizes only that form.
     command = folder / "programs" / "semraft"
     command.write_text(f'#!/bin/sh\nexec {sys.executable} -m semraft "$@"\n')
     command.chmod(0o755)

@@ -1,4 +1,4 @@
-"""Run directories made of numbers that a test can foretell; no training."""
+"""Write run directories with predictable numbers, without training."""
 
 import csv
 import dataclasses
@@ -17,7 +17,7 @@ IDS = ("scene/000003", "scene/000011")
 
 
 def make_config(recipe: str = "world-base", seed: int = 0, **changes: Any) -> RunConfig:
-    """A configuration of 400 steps; a recipe with "semantic" in its name has the semantic term."""
+    """Return a configuration of 400 steps. A recipe with "semantic" in its name gets the semantic term."""
     terms = (TermConfig(name="semantic-v1", weight=0.5),) if "semantic" in recipe else ()
     config = RunConfig(
         recipe=recipe,
@@ -33,7 +33,7 @@ def make_config(recipe: str = "world-base", seed: int = 0, **changes: Any) -> Ru
 def make_environment(
     ids: Sequence[str] = IDS, fingerprint: str = "f0", seed: int | None = None
 ) -> dict[str, Any]:
-    """The environment record of a run; with a seed, its fingerprints as well."""
+    """Return the environment record of a run. It includes the fingerprints if a seed is given."""
     started = {name: f"{name} {seed}" for name in ("initial_weights", "sample_order", "first_batches")}
     draw = {"ids": list(ids), "fingerprint": fingerprint}
     return {
@@ -59,7 +59,7 @@ def make_environment(
 
 
 def make_scores(epe: float) -> dict[str, float]:
-    """The numbers of one validation, all told by its EPE."""
+    """Return the metrics of one validation, all derived from its EPE."""
     scores = {
         "epe": epe,
         "epe_image_mean": epe * 1.01,
@@ -83,7 +83,10 @@ def make_scores(epe: float) -> dict[str, float]:
 
 
 def make_rows(epes: Sequence[float], ids: Sequence[str]) -> list[dict[str, Any]]:
-    """One row a pair of the scores that are linear in its EPE: pooled, they are those of the mean."""
+    """Return one row per pair with the metrics that are linear in the EPE.
+
+    Pooling the rows gives the metrics of the mean EPE.
+    """
     nonlinear = ("1px", "3px", "5px", "epe_image_mean", "pairs", "skipped")
     return [
         {"split": SPLIT, "id": pair_id, "scene": f"scene of {pair_id}"}
@@ -93,7 +96,7 @@ def make_rows(epes: Sequence[float], ids: Sequence[str]) -> list[dict[str, Any]]
 
 
 def make_pair(pair_id: str, error_px: float = 0.5, size: tuple[int, int] = (37, 53)) -> dict[str, Any]:
-    """A saved pair whose flow is wrong by `error_px` everywhere; the top quarter has no ground truth."""
+    """Return a saved pair whose flow is off by `error_px` everywhere. The top quarter has no ground truth."""
     height, width = size
     rng = np.random.default_rng(len(pair_id))
     y, x = np.mgrid[:height, :width].astype(np.float32)
@@ -122,9 +125,9 @@ def make_run(
     config: RunConfig | None = None,
     by_scene: Sequence[float] = (0.125, -0.125),
 ) -> Path:
-    """Writes a run whose last validation has this EPE, and 1 px more for each validation before.
+    """Write a run whose last validation has the given EPE. Each earlier validation is 1 px worse.
 
-    `by_scene` is how far the EPE of each pair is above; a mean other than 0 is taken off it.
+    `by_scene` holds the offset of each pair's EPE. The offsets are centered to a mean of 0.
     """
     path.mkdir(parents=True)
     config = config or make_config(recipe, seed)
@@ -162,7 +165,7 @@ def make_run(
 
 
 def rewrite(run: Run, split: str, **changes: Any) -> Run:
-    """The run with these metrics of its last validation changed in its files."""
+    """Change metrics of a run's last validation on disk, and return the reloaded run."""
     lines = [json.loads(line) for line in (run.path / "metrics.jsonl").read_text().splitlines()]
     [line for line in lines if line["split"] == split][-1].update(changes)
     (run.path / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
@@ -176,10 +179,10 @@ def make_study(
     kind: Sequence[float] | np.ndarray | None = None,
     **changes: Any,
 ) -> Path:
-    """A study of finished runs: base's EPE of seed k is 2 + k/100, a variant's is above it by its effects.
+    """Write a study of finished runs. The EPE of seed k is 2 + k/100 plus the variant's effect.
 
-    Scenes differ in difficulty, and in how they take a variant: `kind` on top of the effect. Scene 7 is the
-    kindest by default. `changes` go to `make_run`.
+    Scenes differ in difficulty and in their response to a variant: `kind` is added to the effect per scene.
+    By default, scene 7 benefits the most. `changes` are passed to `make_run`.
     """
     study = folder / "study"
     ids = [f"s/{number:03d}" for number in range(scenes)]

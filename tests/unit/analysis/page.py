@@ -1,4 +1,4 @@
-"""A report page as a test sees it: parsed, never matched as text."""
+"""Parse a report page, so that tests check its structure instead of matching its text."""
 
 import json
 from dataclasses import dataclass, field
@@ -6,13 +6,13 @@ from html.parser import HTMLParser
 from typing import Any
 
 UPLOT = "/*! https://github.com/leeoniya/uPlot (v1.6.32) */"
-"""The head of the chart library's file: the one address in a page, in a comment."""
+"""The header comment of the chart library, which holds the only URL in a page."""
 VOID = frozenset({"meta", "img", "br", "line", "path", "circle", "rect", "link", "input"})
 
 
 @dataclass
 class Cell:
-    """A number in a table: the table's split, the metric, the row's heading, the exact value and its text."""
+    """A number in a table, with its split, metric, row heading, exact value and displayed text."""
 
     split: str
     strata: str | None
@@ -25,9 +25,9 @@ class Cell:
 
 @dataclass
 class Page(HTMLParser):
-    """Headings, table cells, attributes by tag, and the text of the page.
+    """The headings, table cells, tag attributes and text of a page.
 
-    `numbers` is every number that the page marks as one: its exact value and its text.
+    `numbers` holds the exact value and the displayed text of everything that the page marks as a number.
     """
 
     html: str

@@ -1,6 +1,6 @@
-"""Writers of small files and data sets, with the real folder and file names, and what must come back.
+"""Write small files and datasets with the real folder and file names, and provide the expected values.
 
-Frames are 9 x 6 (width x height). The top row is sky: invalid wherever a format can say so.
+Frames are 9 x 6 (width x height). The top row is sky, which is invalid in every format that can mark it.
 """
 
 import struct
@@ -18,7 +18,7 @@ HEIGHT, WIDTH = 6, 9
 
 
 def flow_field(shift_px: float = 0.0) -> np.ndarray:
-    """Flow with no symmetry, its values exact in float16 and in 64ths of a pixel; 0 in the top row."""
+    """Return an asymmetric flow that is 0 in the top row and exact in float16 and in steps of 1/64 pixel."""
     rows, columns = np.mgrid[0:HEIGHT, 0:WIDTH].astype(np.float32)
     flow = np.stack([1.25 - columns / 4 + shift_px, rows / 2 - 0.75], axis=-1)
     flow[0] = 0
@@ -32,19 +32,22 @@ def valid_mask() -> np.ndarray:
 
 
 def color_image(number: int, height: int = HEIGHT, width: int = WIDTH) -> np.ndarray:
-    """One colour, red 200, blue 30, green telling the frame number: survives jpg within a few levels."""
+    """Return a uniform image with red 200, blue 30, and the frame number encoded in green.
+
+    JPEG compression changes it by only a few levels.
+    """
     return np.full((height, width, 3), (200, 2 * number % 200, 30), dtype=np.uint8)
 
 
 def two_classes(sky: object, left: object, right: object) -> np.ndarray:
-    """A map with one value in the top row and two others left and right of column 4 below it."""
+    """Return a map with one value in the top row and, below it, two values that meet at column 4."""
     values = np.zeros((HEIGHT, WIDTH, np.size(sky)), dtype=np.uint8)
     values[:, :4], values[:, 4:], values[0] = left, right, sky
     return values
 
 
 def write_viper(root: Path, split: str, sequence: str, flow_frames: list[int], suffix: str = ".jpg") -> None:
-    """Flow, images, classes and instances of these frames and their partners."""
+    """Write the flow of the given frames, and the images, classes and instances of each pair."""
     folders = {kind: root / split / kind / sequence for kind in ("img", "cls", "inst", "flow")}
     for folder in folders.values():
         folder.mkdir(parents=True, exist_ok=True)
@@ -61,7 +64,7 @@ def write_viper(root: Path, split: str, sequence: str, flow_frames: list[int], s
 
 
 def write_virtual_kitti(homes: dict[str, Path], scene: str, variant: str, camera: int, frames: int) -> None:
-    """All modalities of one drive; `homes` says where each (and textgt) was unpacked."""
+    """Write all modalities of one drive. `homes` holds the folder of each modality and of textgt."""
 
     def folder(modality: str) -> Path:
         path = homes[modality] / scene / variant / "frames" / modality / f"Camera_{camera}"
@@ -94,7 +97,7 @@ VIRTUAL_KITTI_MODALITIES = ("rgb", "forwardFlow", "backwardFlow", "classSegmenta
 
 
 def write_kitti(training: Path, numbers: list[int], image_folder: str = "image_2") -> None:
-    """Images, flow_occ, flow_noc; for 2015 (image_2) obj_map and semantics as well."""
+    """Write images, flow_occ and flow_noc. For KITTI 2015 (image_2), also write obj_map and the labels."""
     kinds = [image_folder, "flow_occ", "flow_noc"]
     kinds += ["obj_map", "semantic", "instance"] if image_folder == "image_2" else []
     for kind in kinds:
@@ -111,12 +114,12 @@ def write_kitti(training: Path, numbers: list[int], image_folder: str = "image_2
             write_ids(training / "obj_map" / first, two_classes(0, 0, 4)[..., 0])
             write_ids(training / "semantic" / first, two_classes(23, 7, 26)[..., 0])
             instances = two_classes(0, 0, 1)[..., 0].astype(np.uint16) * (26 * 256 + 5)
-            instances[0] = 23 * 256  # Sky: a class, no instance.
+            instances[0] = 23 * 256  # The sky has a class but no instance.
             write_ids(training / "instance" / first, instances)
 
 
 def write_flying_chairs(release: Path, parts: str) -> None:
-    """One pair for each character of `parts`, which is the split file's content."""
+    """Write one pair for each character of `parts`, which becomes the content of the split file."""
     data = release / "data"
     data.mkdir(parents=True)
     for number in range(1, len(parts) + 1):
@@ -127,7 +130,7 @@ def write_flying_chairs(release: Path, parts: str) -> None:
 
 
 def write_flying_things(root: Path, part: str, place: str, frames: list[int], camera: str = "left") -> None:
-    """One sequence, clean and final, with flow into future and past of every frame, the outermost too."""
+    """Write one sequence, clean and final. Every frame has forward and backward flow, even at the ends."""
     for rendering in ("clean", "final"):
         images = root / f"frames_{rendering}pass" / part / place / camera
         images.mkdir(parents=True)
@@ -142,7 +145,7 @@ def write_flying_things(root: Path, part: str, place: str, frames: list[int], ca
 
 
 def write_sintel(training: Path, scene: str, frames: int) -> None:
-    """Clean and final images, flow, occlusions (column 5) and invalid (top row)."""
+    """Write clean and final images, flow, occlusion masks (column 5) and invalid masks (top row)."""
     for kind in ("clean", "final", "flow", "occlusions", "invalid"):
         (training / kind / scene).mkdir(parents=True)
     occluded = np.zeros((HEIGHT, WIDTH), dtype=bool)
@@ -154,19 +157,19 @@ def write_sintel(training: Path, scene: str, frames: int) -> None:
         write_mask(training / "invalid" / scene / f"{stem}.png", ~valid_mask())
         if frame < frames:
             flow = flow_field()
-            flow[0] = 7  # Invalid, but a number as any other: only the mask says so.
+            flow[0] = 7  # An ordinary value, which only the mask marks as invalid.
             write_flow(training / "flow" / scene / f"{stem}.flo", flow)
             write_mask(training / "occlusions" / scene / f"{stem}.png", occluded)
 
 
 def _written(path: Path, image: np.ndarray) -> None:
-    """A png by OpenCV alone, of numbers or of B, G, R."""
+    """Write a single-channel or BGR image as a PNG file, using only OpenCV."""
     path.parent.mkdir(parents=True, exist_ok=True)
     assert cv2.imwrite(str(path), image)
 
 
 def write_flying_things_subset(part: Path, first: int, frames: int, camera: str = "left") -> None:
-    """One sequence, clean: the last frame has no flow into the future, the first none into the past."""
+    """Write one clean sequence. The last frame has no forward flow, and the first has no backward flow."""
     occluded = np.zeros((HEIGHT, WIDTH), np.uint8)
     occluded[:, 5] = 255
     for frame in range(first, first + frames):
@@ -183,7 +186,7 @@ def write_flying_things_subset(part: Path, first: int, frames: int, camera: str 
 
 
 def write_hd1k(root: Path, drive: int, frames: list[int]) -> None:
-    """One drive: every frame has a flow file, the last too."""
+    """Write one drive. Every frame has a flow file, including the last."""
     raw = np.rint(64 * flow_field() + 2**15)
     for frame in frames:
         name = f"{drive:06d}_{frame:04d}.png"
@@ -193,10 +196,11 @@ def write_hd1k(root: Path, drive: int, frames: list[int]) -> None:
 
 
 def write_spring(root: Path, scene: str, frames: int) -> None:
-    """Both cameras and directions. Of the four values of a pixel the upper left one is `flow_field`, the
-    others are 10, 20 and 30 px more; at row 2, column 3 it is unknown, in the top row all are.
+    """Write one scene with both cameras and both flow directions.
 
-    Column 5 is covered, the lower right pixel out of frame.
+    Each pixel has four flow values. The upper left one is `flow_field`, and the others are 10, 20 and 30 px
+    larger. The upper left value is unknown at row 2, column 3, and all four are unknown in the top row.
+    Column 5 is occluded, and the lower right pixel leaves the frame.
     """
     matches = np.zeros((HEIGHT, WIDTH, 3), np.uint8)
     matches[:, 5, 2] = matches[-1, -1, 1] = 255
@@ -221,11 +225,11 @@ def write_spring(root: Path, scene: str, frames: int) -> None:
 
 
 def png16(path: Path, red: int, green: int, blue: int, height: int = 5, width: int = 8) -> Path:
-    """A 16-bit RGB png of one colour, by OpenCV alone."""
+    """Write a 16-bit RGB PNG file of one color, using only OpenCV."""
     cv2.imwrite(str(path), np.full((height, width, 3), (blue, green, red), np.uint16))
     return path
 
 
 def cut_off(path: Path) -> None:
-    """Leaves the first 60 % of a file, as a broken download does."""
+    """Truncate a file to its first 60 %, as an interrupted download does."""
     path.write_bytes(path.read_bytes()[: path.stat().st_size * 6 // 10])

@@ -1,8 +1,8 @@
-"""Small sound data sets in nine public layouts, of sequences whose motion is known exactly.
+"""Write small valid datasets in nine public layouts, from sequences whose motion is known exactly.
 
-A camera drives, turns and zooms over a textured plane with sky, houses, trees and a road; a car crosses it.
-The camera's motion changes from frame to frame, so that no frame's flow is that of the next. Everything is
-exact: flow both ways, occlusion, classes.
+A camera moves, rotates and zooms over a textured plane with sky, houses, trees and a road, and a car crosses
+the plane. The camera's motion changes from frame to frame, so consecutive frames never have the same flow.
+The forward and backward flow, the occlusions and the classes are all exact.
 """
 
 from dataclasses import dataclass
@@ -26,19 +26,19 @@ VIRTUAL_KITTI_COLORS = np.array([entry.color for entry in VIRTUAL_KITTI_CLASSES]
 
 @dataclass
 class Sequence:
-    """The frames of a sequence and, for each but the last, the truth from it to the next."""
+    """The frames of a sequence, with the ground truth from each frame to the next."""
 
     images: list[np.ndarray]
     classes: list[np.ndarray]
-    """SKY to CAR."""
+    """The class of each pixel, from SKY to CAR."""
     flows: list[np.ndarray]
     backward: list[np.ndarray]
-    """From frame i + 1 back to frame i."""
+    """The flow from frame i + 1 back to frame i."""
     occluded: list[np.ndarray]
 
 
 def _texture(rng: np.random.Generator, height: int, width: int) -> np.ndarray:
-    """Colours with detail at several scales, smooth enough to be interpolated."""
+    """Return a color texture with detail at several scales that is smooth enough to interpolate."""
     picture = np.zeros((height, width, 3), np.float32)
     for sigma in (1.5, 4.0, 12.0):
         noise = rng.normal(0, 1, (height, width, 3)).astype(np.float32)
@@ -48,7 +48,7 @@ def _texture(rng: np.random.Generator, height: int, width: int) -> np.ndarray:
 
 
 def _poses(rng: np.random.Generator, frames: int) -> list[np.ndarray]:
-    """Frame coordinates (x, y, 1) -> coordinates on the plane, frame by frame."""
+    """Return each frame's matrix that maps frame coordinates (x, y, 1) to coordinates on the plane."""
     phase = rng.uniform(0, 6, 4)
     position, poses = np.array([140.0, 60.0]), []
     for frame in range(frames):
@@ -63,7 +63,7 @@ def _poses(rng: np.random.Generator, frames: int) -> list[np.ndarray]:
 
 
 def make_sequence(seed: int, frames: int = 4) -> Sequence:
-    """A sequence; another seed is another plane and another drive."""
+    """Render a sequence. The seed determines the plane and the camera's path."""
     rng = np.random.default_rng(seed)
     plane, paint = _texture(rng, 260, 420), _texture(rng, 60, 60)
     streets = np.full(plane.shape[:2], ROAD, np.uint8)
@@ -118,7 +118,7 @@ def _sparse(seed: int) -> np.ndarray:
 
 
 def write_viper(root: Path, drives: list[Sequence]) -> None:
-    """Every pair of frames is the start of a tenth frame and the one after it, as in the usual download."""
+    """Write each pair as a tenth frame and its successor, as in the usual VIPER download."""
     for number, drive in enumerate(drives, 1):
         name = f"{number:03d}"
         for t, flow in enumerate(drive.flows):
@@ -154,7 +154,7 @@ def write_virtual_kitti(root: Path, drives: list[Sequence]) -> None:
 
 
 def write_kitti(root: Path, drives: list[Sequence]) -> None:
-    """Each pair is a scene; sparse flow, labels of the first frame."""
+    """Write each pair as a separate scene, with sparse flow and labels for the first frame."""
     training, number = root / "training", 0
     for drive in drives:
         for t, flow in enumerate(drive.flows):
@@ -180,7 +180,7 @@ def write_flying_chairs(root: Path, drives: list[Sequence]) -> None:
 
 
 def write_flying_things(root: Path, drives: list[Sequence]) -> None:
-    """As published: the last frame has flow into the future too, the first one into the past."""
+    """Write the published layout: the last frame also has forward flow, and the first backward flow."""
     for number, drive in enumerate(drives):
         place = f"A/{number:04d}"
         for t, image in enumerate(drive.images):
@@ -205,7 +205,7 @@ def write_sintel(root: Path, drives: list[Sequence]) -> None:
 
 
 def write_flying_things_subset(root: Path, drives: list[Sequence]) -> None:
-    """Frames are numbered through both drives."""
+    """Write the drives with frame numbers that continue from one drive to the next."""
     first, part = 0, root / "train"
     for drive in drives:
         for t, image in enumerate(drive.images):
@@ -217,7 +217,7 @@ def write_flying_things_subset(root: Path, drives: list[Sequence]) -> None:
 
 
 def write_hd1k(root: Path, drives: list[Sequence]) -> None:
-    """As published: the last frame has flow too."""
+    """Write the published layout, in which the last frame also has flow."""
     for number, drive in enumerate(drives):
         for t, image in enumerate(drive.images):
             name = f"{number:06d}_{t:04d}.png"
@@ -228,7 +228,7 @@ def write_hd1k(root: Path, drives: list[Sequence]) -> None:
 
 
 def write_spring(root: Path, drives: list[Sequence]) -> None:
-    """The left camera, both directions; the four values of a pixel are the same."""
+    """Write the left camera with both flow directions. The four flow values of each pixel are equal."""
     for number, drive in enumerate(drives, 1):
         scene = root / f"train/{number:04d}"
         for t, image in enumerate(drive.images):
@@ -250,4 +250,4 @@ WRITERS = {
     "hd1k": write_hd1k,
     "spring": write_spring,
 }
-"""Data set -> writer of its layout."""
+"""The function that writes each dataset's layout."""

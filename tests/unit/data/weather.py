@@ -12,7 +12,7 @@ def _clouds(rng, shape, cell_px):
 
 
 def drifting_fog(images, rng):
-    """Dense patches of fog that move 12 px to the left, whatever the scene does."""
+    """Add dense patches of fog that move 12 px to the left, independently of the scene."""
     height, width = images[0].shape[:2]
     density = 0.45 + 0.5 * _clouds(rng, (height, width + 12), height // 5)
     return [
@@ -26,23 +26,23 @@ def _streaks(rng, shape):
 
 
 def rain(images, rng):
-    """Bright streaks that are different in each frame."""
+    """Add bright streaks that are different in each frame."""
     return [0.7 * image + _streaks(rng, image.shape[:2]) for image in images]
 
 
 def falling_rain(images, rng):
-    """Bright streaks that fall 9 px from one frame to the next."""
+    """Add bright streaks that fall 9 px from one frame to the next."""
     streaks = _streaks(rng, images[0].shape[:2])
     return [0.7 * image + np.roll(streaks, y, axis=0) for image, y in zip(images, (0, 9), strict=True)]
 
 
 def exposure(images, rng):
-    """The second frame is a quarter darker, as when a camera leaves a tunnel."""
+    """Darken the second frame by a quarter, as when a camera leaves a tunnel."""
     return [images[0], 0.75 * images[1]]
 
 
 def night(images, rng):
-    """Dark frames with sensor noise."""
+    """Darken both frames and add sensor noise."""
     return [0.2 * image + rng.normal(0, 3, image.shape) for image in images]
 
 

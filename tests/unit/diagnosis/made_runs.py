@@ -1,4 +1,4 @@
-"""Folders of runs, and records, whose numbers a test can foretell; no training."""
+"""Build run folders and records with predictable numbers, without training."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -23,10 +23,9 @@ CONFIG = RunConfig(
 
 
 def pulse(changes: Mapping[str, float] | None = None, onset: int = ONSET, noise: int = 0) -> list[Line]:
-    """A line a step of a healthy run; from `onset` on the quantities of `changes` are multiplied.
+    """Return one line per step of a healthy run. From `onset` on, `changes` multiplies the named values.
 
-    The batches (their motion, and how hard they are besides) are the same whatever `noise` is, which seeds
-    the run's own errors.
+    `noise` seeds only the run's errors. The motion and difficulty of the batches do not depend on it.
     """
     batches, own = np.random.default_rng(5), np.random.default_rng(noise)
     lines = []
@@ -60,12 +59,12 @@ def pulse(changes: Mapping[str, float] | None = None, onset: int = ONSET, noise:
 
 
 def set_from(lines: Iterable[Line], onset: int = ONSET, **values: float) -> list[Line]:
-    """Lines with some quantities set to a value from a step on."""
+    """Return the lines with the given values set from step `onset` on."""
     return [line | (values if line["step"] >= onset else {}) for line in lines]
 
 
 def health(moved: float = 1.0, share_pct: float = 4.0, onset: int = ONSET) -> list[Line]:
-    """A line every tenth step; from `onset` on steps go `moved` times as far."""
+    """Return a health line for every tenth step. From `onset` on, `moved` scales the weight updates."""
     return [
         {
             "step": step,
@@ -83,13 +82,13 @@ def health(moved: float = 1.0, share_pct: float = 4.0, onset: int = ONSET) -> li
 def made(
     pulses: Iterable[Line] | None = None, healths: Iterable[Line] | None = None, config: RunConfig = CONFIG
 ) -> Record:
-    """A record that was never written: of a healthy run, but for what is given."""
+    """Build a record in memory. The parts that are not given come from a healthy run."""
     pulses, healths = pulse() if pulses is None else pulses, health() if healths is None else healths
     return Record(config=config, pulse=series(pulses), health=series(healths))
 
 
 def validation(epe_px: Iterable[float], split: str = "world-val") -> list[dict[str, Any]]:
-    """Validations every twentieth step."""
+    """Return validation lines with the given errors, one every 20 steps."""
     return [{"step": 20 * number, "split": split, "epe": value} for number, value in enumerate(epe_px, 1)]
 
 
@@ -101,7 +100,7 @@ def write_run(
     healths: Iterable[Line] = (),
     metrics: Iterable[Line] = (),
 ) -> Path:
-    """The folder of a run; a file without lines is not written."""
+    """Write a run folder and return its path. Files that would have no lines are omitted."""
     folder.mkdir(parents=True)
     (folder / "config.json").write_text(to_json(replace(config, output=str(folder))))
     for name, lines in (("pulse", pulses), ("health", healths), ("metrics", metrics)):
@@ -112,5 +111,5 @@ def write_run(
 
 
 def record_of(folder: Path, **parts: Any) -> Record:
-    """The record of such a run."""
+    """Write a run folder with `write_run`, and read its record."""
     return read_record(write_run(folder, **parts))

@@ -1,4 +1,4 @@
-"""A small asymmetric case for every loss: blocks of classes, some ignored, some pixels without truth."""
+"""A small asymmetric input for every loss, with class blocks, ignored labels and missing ground truth."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -26,7 +26,10 @@ class Tiny(NamedTuple):
 
 
 def make(rng: np.random.Generator) -> Tiny:
-    """Flows of some pixels in float64 that need gradients, all else as a batch has it."""
+    """Build the input. The flows are a few pixels long, in float64, and require gradients.
+
+    All other tensors have the types that they have in a batch.
+    """
 
     def blocks(values: list[int]) -> Tensor:
         small = rng.choice(values, (BATCH, 4, 5))
@@ -47,12 +50,12 @@ def make(rng: np.random.Generator) -> Tiny:
 
 
 def pixels() -> list[tuple[int, int, int]]:
-    """Every (sample, row, column)."""
+    """Return every (sample, row, column) index."""
     return [(b, y, x) for b in range(BATCH) for y in range(HEIGHT) for x in range(WIDTH)]
 
 
 def weighted(values: list[float]) -> float:
-    """The sum over refinements, from the definition."""
+    """Compute the weighted sum over iterations from its definition."""
     return sum(GAMMA ** (len(values) - 1 - t) * value for t, value in enumerate(values))
 
 
@@ -61,7 +64,7 @@ def mean(values: list[float]) -> float:
 
 
 def bilinear(image: np.ndarray, x: float, y: float) -> float:
-    """An image `H W` at a point in frame, by the four pixels around it."""
+    """Interpolate an image (H, W) at a point inside the frame from the four surrounding pixels."""
     total = 0.0
     for row in {int(y), min(int(y) + 1, image.shape[0] - 1)}:
         for column in {int(x), min(int(x) + 1, image.shape[1] - 1)}:
@@ -78,12 +81,12 @@ def arrays(flows: list[Tensor]) -> list[np.ndarray]:
 
 
 def gradient_is_right(loss: Callable[..., Tensor], *inputs: Tensor) -> bool:
-    """Whether finite differences in float64 agree, along a random direction."""
+    """Return whether the gradient matches finite differences in float64, along a random direction."""
     return bool(torch.autograd.gradcheck(loss, inputs, fast_mode=True))
 
 
 def term_value(text: str, flow: Tensor, labels1: Tensor) -> float:
-    """The value of a term, as on the command line, for one flow and the classes of frame 1."""
+    """Evaluate a term, given in command-line syntax, for one flow and the labels of frame 1."""
     images = torch.zeros(len(flow), 3, *flow.shape[2:])
     batch = FlowBatch(
         ids=tuple(map(str, range(len(flow)))),

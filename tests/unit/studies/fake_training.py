@@ -1,7 +1,7 @@
-"""Stands for `semraft train` as a study's launcher: the same files in the same order, in milliseconds.
+"""Replace `semraft train` as a study's launcher, writing the same files in the same order in milliseconds.
 
-Called with the command it replaces. What it should do wrong is in FAKE, a JSON object in the environment;
-`wait_for` names a file without which it does not take its third step.
+The script is called with the command that it replaces. The environment variable FAKE holds a JSON object with
+the faults to inject. Its key `wait_for` names a file that must exist before the third step is taken.
 """
 
 import json

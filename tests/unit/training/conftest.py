@@ -1,4 +1,4 @@
-"""Fixtures of the tests of training."""
+"""Fixtures for the training tests."""
 
 import pytest
 import torch
@@ -6,7 +6,7 @@ import torch
 
 @pytest.fixture
 def scaled(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Gradients scaled as for float16, arithmetic in float32: what a GPU's scaler does, on a CPU."""
+    """Enable float16's gradient scaling with float32 arithmetic, to exercise a GPU's scaler on the CPU."""
     make = torch.amp.GradScaler
 
     def scaler(device: str, enabled: bool) -> torch.amp.GradScaler:

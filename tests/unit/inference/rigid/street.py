@@ -16,7 +16,7 @@ MOTIONS = {
     "sideways": ((0.35, 0.0, 0.0), 0.0),
     "standing": ((0.0, 0.0, 0.0), 0.002),
 }
-"""Name -> the camera's translation in meters (right, down, ahead) and its turn in radians."""
+"""The camera's translation in meters (right, down, ahead) and its rotation in radians, for each motion."""
 _BORDER_PX = 96
 
 
@@ -84,7 +84,7 @@ def street(motion="forward", car_m=(0.0, 0.0, 0.0)):
 
 
 def degraded(scene):
-    """The flow as a network gives it: blurred at edges, slightly noisy, and too short outside the image."""
+    """Return a flow like a network's: blurred at edges, slightly noisy, and too short out of frame."""
     noise = cv2.GaussianBlur(np.random.default_rng(1).normal(size=scene.flow.shape), (0, 0), 3)
     x, y = scene.ends
     leaves = (x < 0) | (y < 0) | (x > WIDTH - 1) | (y > HEIGHT - 1)
