@@ -51,11 +51,15 @@ def choose_highlight(runs: Sequence[Run], numbers: dict[str, Any]) -> Highlight 
 
 
 def _illustrate(comparison: dict[str, Any], shown: dict[str, Run]) -> Highlight | None:
-    """Draw the saved pair that contributes most to a difference, or return None if the runs share no pair."""
+    """Draw the saved pair in which a difference is most visible, or return None if the runs share no pair."""
     split, names = comparison["split"], (comparison["against"], comparison["variant"])
     reference, run = (shown[name] for name in names)
     of_reference = {path.name: path for path in reference.pair_files.get(split, ())}
-    files = {load_pair(path).id: path for path in run.pair_files.get(split, ()) if path.name in of_reference}
+    files, scales_px = {}, {}
+    for path in run.pair_files.get(split, ()):
+        if path.name in of_reference:
+            pairs = [load_pair(of_reference[path.name]), load_pair(path)]
+            files[pairs[1].id], scales_px[pairs[1].id] = path, error_scale_px(pairs)
     if not files:
         return None
     is_gain = (comparison["difference"] < 0) == lower_is_better(comparison["metric"])
@@ -63,14 +67,15 @@ def _illustrate(comparison: dict[str, Any], shown: dict[str, Run]) -> Highlight 
     def contribution(pair_id: str, region: str) -> float:
         before, after = (each.per_sample.get((split, pair_id), {}) for each in (reference, run))
         epe, pixels = metric_name("epe", region), after.get(metric_name("valid", region), 0)
-        gain = (before.get(epe, math.nan) - after.get(epe, math.nan)) * pixels
+        # A gain of 1 px is invisible in a pair whose color scale reaches 30 px.
+        gain = (before.get(epe, math.nan) - after.get(epe, math.nan)) * pixels / scales_px[pair_id]
         return -math.inf if not math.isfinite(gain) else gain if is_gain else -gain
 
     _, region = split_metric_name(comparison["metric"])
     if all(contribution(pair_id, region) == -math.inf for pair_id in files):
         region = ALL
     best = files[max(files, key=lambda pair_id: contribution(pair_id, region))]
-    most = f"the one where {names[1]} {'gains' if is_gain else 'loses'} most"
+    most = f"the one where {names[1]} {'gains' if is_gain else 'loses'} most for the size of its errors"
     why = f"Of {len(files)} saved pairs of {split}, {most}"
     saved = [(names[0], reference, of_reference[best.name]), (names[1], run, best)]
     return _draw(saved, split, region, why if len(files) > 1 else f"The only saved pair of {split}")
