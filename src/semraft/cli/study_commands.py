@@ -160,7 +160,7 @@ def shipped(json: Json = False) -> None:
     described = {
         name: (
             purpose_of(study.variants[study.base], study.experiment),
-            f"{study.about} ({len(study.variants)} variants x {len(study.seeds)} seeds)",
+            f"{study.about} ({len(study.variants)} variants x {len(study.seeds)} seed{'s' * (len(study.seeds) > 1)})",
         )
         for name, study in STUDIES.items()
     }

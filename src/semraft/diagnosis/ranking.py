@@ -108,9 +108,9 @@ def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:
     first = verdict.symptoms[0]
     # Symptoms are detected over windows, so only a much earlier symptom is evidence against a cause.
     early = len(record.pulse.between(first.first_step, cause.first_step - 1).steps) > MIN_LINES
-    when = f"{'long before' if early else 'consistent with'} this cause (step {cause.first_step})"
-    name = first.name.replace("-", " ")
-    return Fact(f"the first symptom ({name}) appears at step {first.first_step}, {when}", not early)
+    name, when = first.name.replace("-", " "), "long before" if early else "close enough to"
+    text = f"the first symptom ({name}) appears at step {first.first_step}"
+    return Fact(f"{text}, {when} the start of this cause at step {cause.first_step}", not early)
 
 
 def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], str, bool]]:

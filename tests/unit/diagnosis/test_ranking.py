@@ -131,9 +131,9 @@ def test_a_cause_comes_no_later_than_what_it_causes(tmp_path: Path) -> None:
         return named(diagnose(run), "learning-rate")
 
     late = rate_from("late", pulse(WORSE), 100)
-    assert any("long before this cause (step 100)" in text for text in late.evidence_against)
+    assert any("long before the start of this cause at step 100" in text for text in late.evidence_against)
     together = rate_from("together", pulse(WORSE), ONSET)
-    assert any(f"with this cause (step {ONSET})" in text for text in together.evidence_for)
+    assert any(f"to the start of this cause at step {ONSET}" in text for text in together.evidence_for)
     assert rate_from("silent", pulse(), ONSET).evidence_against == ("the errors show no symptom so far",)
 
 
