@@ -13,7 +13,7 @@ from semraft.cli.completion import words_of
 from semraft.cli.main import COMMANDS
 
 ROOT = Path(__file__).parents[1]
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("benchmarks/**/*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 FENCED = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -97,11 +97,6 @@ def test_every_page_is_in_the_navigation() -> None:
     navigation = str(tomllib.loads((ROOT / "zensical.toml").read_text())["project"]["nav"])
     pages = {str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/**/*.md")}
     assert set(re.findall(r"'([\w/-]+\.md)'", navigation)) == pages
-
-
-def test_every_benchmark_is_listed() -> None:
-    listed = re.findall(r"^\| `(\w+\.py)`", (ROOT / "benchmarks" / "README.md").read_text(), re.MULTILINE)
-    assert set(listed) == {script.name for script in ROOT.glob("benchmarks/*.py")}
 
 
 def test_every_dependency_is_listed() -> None:

@@ -18,7 +18,7 @@ from tests.e2e.test_endings import WHOLE, family, logged
 from tests.e2e.test_training import lines
 from tests.helpers import PATIENCE_S
 from tests.slurm.scripts import DOCUMENT, RECIPE, write_scripts
-from tests.test_docs import files_of
+from tests.test_docs import ROOT
 
 JOB = str(os.getpid())
 """Its number, of which torchrun-step.sh makes a port."""
@@ -219,7 +219,7 @@ def test_submitit_queues_an_interrupted_training_again(tmp_path: Path, cluster: 
     """By its executor for one machine. Red when: the signal that it sends ends the training unsaved, or the
     next job begins again."""
     pytest.importorskip("submitit")
-    (text,) = files_of(DOCUMENT).values()
+    text = (ROOT / "examples" / "submitit_job.py").read_text()
     said = ", ".join(f'"{word}"' for word in RECIPE.split())
     assert said in text
     (tmp_path / "submit.py").write_text(text.replace(said, ", ".join(map(repr, BEGIN))))
