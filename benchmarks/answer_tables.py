@@ -22,7 +22,7 @@ TRUTH = {
     "longer": "the same, 600 steps",
     "few": "only 40 scenes",
     "dark": "none in dusk, night, fog",
-    "real": "none on real frames",
+    "real": "synthetic, plus real frames without any",
 }
 LOSSES = {
     "v1": "V1",

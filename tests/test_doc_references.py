@@ -21,7 +21,6 @@ PATH = re.compile(r"(?<![\w/.-])(?:src|tests|benchmarks|docs|examples)/[\w./*-]*
 OPTION = re.compile(r"(?<![\w-])--[a-z][\w.-]*\w")
 NOT_IN_COMPLETION = {"--help", "--help-all", "--version", "--plugin", "--altered"}
 OF_OTHER_PROGRAMS = {"--shm-size", "--max-restarts", "--each"}
-CREATED_BY_THE_READER = {"src/semraft/losses/divergence.py"}
 
 
 def prose_of(page: Path) -> str:
@@ -58,7 +57,7 @@ def test_files_and_make_targets_in_backticks_exist(page: Path) -> None:
     targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     for code in code_of(page):
         for path in PATH.findall(code):
-            assert path in CREATED_BY_THE_READER or any(ROOT.glob(path)), code
+            assert any(ROOT.glob(path)), code
         for module in re.findall(r"python -m ((?:benchmarks|tests)\.[\w.]+)", code):
             assert importlib.util.find_spec(module), code
         if re.fullmatch(r"test_\w+\.py", code):

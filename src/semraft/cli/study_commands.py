@@ -141,6 +141,7 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
 
 def shipped(json: Json = False) -> None:
     """List the built-in studies, grouped by purpose."""
+    from semraft.analysis.conclusion import counted
     from semraft.experiments.catalog import SMOKE, STUDIES
 
     rows = {
@@ -160,7 +161,7 @@ def shipped(json: Json = False) -> None:
     described = {
         name: (
             purpose_of(study.variants[study.base], study.experiment),
-            f"{study.about} ({len(study.variants)} variants x {len(study.seeds)} seed{'s' * (len(study.seeds) > 1)})",
+            f"{study.about} ({len(study.variants)} variants x {counted(len(study.seeds), 'seed')})",
         )
         for name, study in STUDIES.items()
     }

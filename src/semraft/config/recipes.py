@@ -350,7 +350,7 @@ RECIPES = assign_recipe_names(
             _on_the_world(*along_the_flow(0.4, 0.2, f"where=things,{_RAMPED}")),
         ),
         "world-long": Recipe(
-            "world-base for 4000 steps (40 minutes on one core), which beats OpenCV's DIS in EPE",
+            "world-base for 4000 steps, which beats OpenCV's DIS in EPE",
             changed(
                 WORLD,
                 data={"world": {"scenes": 2000}},

@@ -93,7 +93,8 @@ class LossConfig:
     """Whether the flow loss includes pixels that are occluded in frame 2. `leave-out` needs ground-truth
     occlusion. Auxiliary terms are not affected, because they have separate masks."""
     terms: tuple[TermConfig, ...] = ()
-    """Auxiliary loss terms, for example `semantic-v1:0.5 signed-distance:share=0.4,where=things,ramp=200`."""
+    """Auxiliary loss terms, for example `semantic-v1:0.5 signed-distance:share=0.4,where=things,ramp=200`.
+    They replace the terms of the recipe."""
     combine: Literal["sum", "gate", "project"] = "sum"
     """What to do with a term's gradient when it opposes the flow loss's gradient: `sum` keeps it, `gate`
     drops it, and `project` keeps only its orthogonal component."""
@@ -221,8 +222,8 @@ class RunConfig:
     validation_updates: int = 24
     """Number of flow update iterations in validation."""
     precision: Literal["auto", "float32", "bfloat16", "float16"] = "auto"
-    """Precision of the network's computations. `auto` is bfloat16 if the hardware supports it, else
-    float32."""
+    """Precision of the network's computations. `auto` is bfloat16 if the hardware supports it. Otherwise it
+    is float16 on a GPU and float32 on a CPU."""
     tracker: Literal["tensorboard", "clearml"] = "tensorboard"
     """The experiment tracker. metrics.jsonl and TensorBoard logs are always written, and `clearml` adds
     ClearML."""
@@ -244,7 +245,7 @@ class RunConfig:
     """Validate the initial weights before the first step, to detect a run that makes them worse. Disable this
     to save time when many runs start from the same weights."""
     health_every: int = 0
-    """Number of steps between lines of health.jsonl. 0 logs as often as 3 % of the training time allows."""
+    """Number of steps between lines of health.jsonl. 0 selects 60 steps for each auxiliary loss term."""
     checkpoint_every: int = 1000
     """Number of steps between updates of checkpoints/last.pt."""
     altered: tuple[str, ...] = ()

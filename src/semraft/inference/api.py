@@ -100,7 +100,8 @@ def predict(
 ) -> Any:
     """Predict the flow from image1 to image2, in pixels.
 
-    The network runs on its own device. By default the result is the flow that `semraft evaluate` scores.
+    The network runs on its own device. By default the result is the flow that `semraft evaluate` scores,
+    except that KITTI is scored with `top_padding="none"`.
 
     Args:
         model: A network from `load`, or any module whose `forward(image1, image2, num_updates)` takes RGB
