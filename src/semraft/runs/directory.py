@@ -5,7 +5,9 @@ import json
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
+from functools import partial
 from pathlib import Path
+from time import sleep
 from typing import Any, Protocol, runtime_checkable
 
 from semraft.config import load_config, to_json
@@ -18,6 +20,7 @@ from semraft.storage.quoting import shell_command
 from semraft.storage.records import DamagedFile, read_lines
 
 CONFIG = "config.json"
+CURVES = "events.out.tfevents.*"
 ENVIRONMENT = "environment.json"
 METRICS = "metrics.jsonl"
 PER_SAMPLE = "per_sample.csv"
@@ -51,7 +54,7 @@ def create_run(run: Path, config: str) -> None:
     require_new_run(run, config)
     (run / CHECKPOINTS).mkdir(parents=True, exist_ok=True)
     records = (run / name for name in (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS))
-    for old in (*records, *run.glob("events.out.tfevents.*"), *(run / CHECKPOINTS).iterdir()):
+    for old in (*records, *run.glob(CURVES), *(run / CHECKPOINTS).iterdir()):
         old.unlink(missing_ok=True)
     write_text(run / CONFIG, config)
 
@@ -123,16 +126,28 @@ class ScalarWriter(Protocol):
         """Flush any pending scalars and close the writer."""
 
 
+def _open_tensorboard(run: Path, first_step: int) -> ScalarWriter:
+    """Start a file of TensorBoard curves, which replaces the points of earlier files from `first_step` on."""
+    from torch.utils.tensorboard import SummaryWriter
+
+    # The queue must hold a whole line of metrics, because a full queue blocks training.
+    open_writer = partial(SummaryWriter, str(run), purge_step=first_step, max_queue=QUEUED)
+    latest = max(run.glob(CURVES), default=None)
+    writer = open_writer()
+    # TensorBoard reads the files in the order of their names, which is arbitrary within one second.
+    if max(run.glob(CURVES)) == latest:
+        writer.close()
+        sleep(1)
+        writer = open_writer()
+    return writer
+
+
 class Tracker:
     """Writes the metrics of one run to metrics.jsonl, TensorBoard and any additional trackers."""
 
     def __init__(self, run: Path, first_step: int, others: Sequence[ScalarWriter] = ()) -> None:
-        from torch.utils.tensorboard import SummaryWriter
-
         self._metrics, self._health = run / METRICS, run / HEALTH
-        # The queue must hold a whole line of metrics, because a full queue blocks training.
-        tensorboard = SummaryWriter(str(run), purge_step=first_step, max_queue=QUEUED)
-        self._writers: list[ScalarWriter] = [tensorboard, *others]
+        self._writers: list[ScalarWriter] = [_open_tensorboard(run, first_step), *others]
 
     def log(self, step: int, split: str, values: Mapping[str, float]) -> None:
         """Write one split's metrics at one step to metrics.jsonl and to all trackers."""

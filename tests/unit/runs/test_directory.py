@@ -3,8 +3,11 @@
 import json
 import resource
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
+from tensorboard.summary.writer import event_file_writer
 
 from semraft.runs import directory
 
@@ -80,3 +83,15 @@ def test_a_run_is_not_overwritten(tmp_path: Path) -> None:
     (run / directory.CHECKPOINTS / "last.pt").touch()
     with pytest.raises(ValueError, match="--resume"):
         directory.create_run(run, "{}")
+
+
+def test_curves_stay_in_order_when_a_run_resumes_within_a_second(tmp_path, monkeypatch):
+    """TensorBoard sorts its files by name, which ends with a counter, so file 10 comes before file 9."""
+    clock = SimpleNamespace(now=1e9, time=lambda: clock.now)
+    monkeypatch.setattr(event_file_writer, "time", clock)
+    monkeypatch.setattr(event_file_writer, "_global_uid", event_file_writer.AtomicCounter(9))
+    monkeypatch.setattr(directory, "sleep", lambda seconds: setattr(clock, "now", clock.now + seconds))
+    for step in (1, 2):
+        with directory.Tracker(tmp_path, step) as tracker:
+            tracker.log(step, "train", {"epe": 1.0})
+    assert [event.step for event in EventAccumulator(str(tmp_path)).Reload().Scalars("epe")] == [1, 2]
