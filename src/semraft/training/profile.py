@@ -5,6 +5,7 @@ backward pass of an operation is attributed to the range of its forward pass, wh
 number.
 """
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -90,9 +91,9 @@ class Profile:
         values = self.to_json()
         head = f"{self.clock} per step (median of {STEPS} steps, after {WARM_UP_STEPS} warm-up steps)"
         base = (
-            f"base step ({', '.join(BASE)}): {1000 * self.base_s:.1f} ms; terms add "
-            f"{values['terms_of_base_pct']:.1f} % to it, with passes and heads "
-            f"{values['added_of_base_pct']:.1f} %"
+            f"The step without auxiliary terms takes {1000 * self.base_s:.1f} ms. The terms add "
+            f"{values['terms_of_base_pct']:.1f} %, or {values['added_of_base_pct']:.1f} % with the heads and "
+            "extra network passes that they need."
         )
         return "\n".join([head, *rows, base])
 
@@ -117,6 +118,8 @@ def _profile(config: RunConfig) -> Profile:
     state = initial_state(config, device)
     state.model.train()
     on_cpu = device.type == "cpu"
+    if on_cpu:  # The profiler logs every start and stop. On a GPU, its log also explains missing kernels.
+        os.environ.setdefault("KINETO_LOG_LEVEL", "6")
     activities = [ProfilerActivity.CPU] if on_cpu else [ProfilerActivity.CPU, ProfilerActivity.CUDA]
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
     steps: list[Seconds] = []

@@ -44,7 +44,7 @@ def goes_back(monitor: Monitor, state: TrainingState) -> bool:
         return False
     reason = _stop_or_go_back(monitor, cause, state.step) if cause else ""
     if largest_over_processes(torch.tensor(float(bool(reason)), device=device)):
-        raise TrainingFailed(reason or "the run went wrong: the main process reports the cause")
+        raise TrainingFailed(reason or "the run has failed: the main process reports the cause")
     return True
 
 

@@ -1,6 +1,7 @@
 """`semraft train --profile`: the parts are those of a real step, and nothing is left of them."""
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -119,7 +120,7 @@ def test_what_is_printed() -> None:
     assert values["added_of_base_pct"] == pytest.approx(70)
     assert sum(part["share_pct"] for part in values["parts"].values()) == pytest.approx(100)
     table = found.table().splitlines()
-    assert table[-1].endswith("10000.0 ms; terms add 50.0 % to it, with passes and heads 70.0 %")
+    assert re.findall(r"[\d.]+ (?:ms|%)", table[-1]) == ["10000.0 ms", "50.0 %", "70.0 %"]
     assert [line.split("  ")[0] for line in table[1:-2]] == list(found.parts)
 
 
