@@ -51,7 +51,7 @@ def _demo(*terms: str) -> RunConfig:
     """Shrink the run of `_world` to about a minute on one core, so that the demo can train five seeds.
 
     Training uses small crops of downscaled frames. Validation keeps the full size, at which moving objects
-    are large enough to be resolved. The settings were chosen on world seed 47 with seeds 100 to 102.
+    are large enough to be resolved. The settings were chosen on world seed 47 with seeds 100 to 104.
     """
     return changed(
         _world(*terms),
