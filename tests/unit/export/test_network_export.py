@@ -140,16 +140,16 @@ def test_torch_export(arch: Literal["tiny", "small"], tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.skipif(not PUBLIC_SMALL.exists(), reason=f"no public weights at {PUBLIC_SMALL}")
 def test_onnx_on_real_pairs(tmp_path: Path) -> None:
-    """The public RAFT small with 12 refinements on real pairs, cut to whole cells.
+    """Print the differences that docs/how-to/take-a-network-elsewhere.md reports.
 
-    KITTI's pairs are held to their mean: where motion is long, a few pixels magnify any rounding. In 000001,
-    50 px in the mean, they are so many that it is left out (docs/how-to/take-a-network-elsewhere.md).
+    Only the mean is checked on KITTI, because the iterations amplify rounding at a few fast pixels. The pair
+    000001 moves by 50 px on average and has so many of them that it needs a wider bound.
     """
     out = tmp_path / "small.onnx"
     assert run(["export", str(PUBLIC_SMALL), str(out), "--num-updates", "12"]) == 0
     model = semraft.load(PUBLIC_SMALL)
-    pairs = sorted((REAL_DATA / "middlebury").glob("*/frame10.png"))[:2]
-    pairs += sorted((REAL_DATA / "kitti2015_pairs").rglob("image_2/*_10.png"))[1:3]
+    pairs = sorted((REAL_DATA / "middlebury").glob("*/frame10.png"))
+    pairs += sorted((REAL_DATA / "kitti2015_pairs").rglob("image_2/*_10.png"))
     assert pairs
     for first in pairs:
         names = first, first.with_name(first.name.replace("10.png", "11.png"))
@@ -161,5 +161,5 @@ def test_onnx_on_real_pairs(tmp_path: Path) -> None:
         print(
             f"{first.parent.name}/{first.name}: mean {apart_px.mean():.1e} px, largest {apart_px.max():.1e}"
         )
-        assert apart_px.mean() < PARITY_PX
+        assert apart_px.mean() < PARITY_PX * (20 if first.name == "000001_10.png" else 1)
         assert first.parent.name == "image_2" or apart_px.max() < PARITY_PX
