@@ -48,7 +48,7 @@ def _world(*terms: str) -> RunConfig:
 
 
 def _demo(*terms: str) -> RunConfig:
-    """Shrink the run of `_world` to about a minute on one core, so that the demo can train five seeds.
+    """Shrink the run of `_world` to less than a minute on one core, so that the demo can train five seeds.
 
     Training uses small crops of downscaled frames. Validation keeps the full size, at which moving objects
     are large enough to be resolved. The settings were chosen on world seed 47 with seeds 100 to 104.
@@ -62,10 +62,10 @@ def _demo(*terms: str) -> RunConfig:
             "world": {"seed": 48, "scenes": 48},
         },
         # At twice this learning rate, single runs get much worse on static pixels, which hides the effect.
-        optim={"steps": 70, "learning_rate": 3e-4},
+        optim={"steps": 55, "learning_rate": 3e-4, "ema": 0.93},
         num_updates=4,
-        validation_updates=8,
-        validate_every=70,
+        validation_updates=5,
+        validate_every=55,
         saved_pairs=16,
     )
 
