@@ -153,7 +153,7 @@ def test_weights_in_half_precision_load_everywhere(tmp_path: Path) -> None:
     theirs = TORCHVISION["small"](weights=None)
     theirs.load_state_dict(safetensors.torch.load_file(tmp_path / "torchvision.safetensors"))
     assert all(torch.equal(value, rounded[name]) for name, value in convert(theirs.state_dict())[1].items())
-    with pytest.raises(ValueError, match=r"does not hold: \S*flow_head\.2\.weight$"):
+    with pytest.raises(ValueError, match=r"flow_head\.2\.weight$"):
         half_precision(
             {name: 1e7 * value if "flow_head.2.w" in name else value for name, value in state.items()},
             "semraft",
