@@ -252,7 +252,7 @@ def kill_worker(trial: int, folder: Path) -> Record:
     send(signal.SIGKILL, rng.choice(family(process.pid or 0) or [process.pid or 0]))
     (code,) = wait(started)
     step = lines(run / "pulse.jsonl")
-    wrong = complaint(log, "a loader process was killed", f"ended after step {step}") if code else ""
+    wrong = complaint(log, "a loader process was killed", f"stopped after step {step}") if code else ""
     wrong = wrong or finish(go_on(run, 2), log) or difference(run, undisturbed(folder, 1))
     return {"at": "step" if due else "end", "step": step, "code": code, "wrong": wrong}
 
