@@ -70,7 +70,7 @@ class FrameNames:
                 self.by_folder[part].append(frame)
 
     def candidates(self, path: Path) -> list[Path]:
-        """Return all frames whose numbers match those of a file."""
+        """Return all frames that have the same numbers as a file."""
         own = numbers(path.stem)
         if not own:
             return self.by_folder.get(numbers(path.parent.as_posix()), [])
