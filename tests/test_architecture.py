@@ -17,6 +17,7 @@ MODULES = {
     for file in sorted(SOURCE.rglob("*.py"))
 }
 LAYERS = [
+    ["notices"],
     ["storage"],
     ["shipped"],
     ["kernels", "sample", "distributed"],

@@ -1,0 +1,38 @@
+"""The routes by which the library addresses its caller.
+
+A notice needs attention and is a `SemraftWarning`, so `warnings.simplefilter("ignore", SemraftWarning)`
+silences all of them. Progress goes to the logger "semraft" at level INFO, which only the command line shows
+by default.
+"""
+
+import inspect
+import logging
+import warnings
+from pathlib import Path
+
+logger = logging.getLogger("semraft")
+
+is_command_line = False
+"""Whether the caller is the command `semraft`, whose users know options and not arguments."""
+
+
+class SemraftWarning(UserWarning):
+    """A notice about the input or the result, such as an image pair that shows no rigid scene."""
+
+
+def warn(text: str) -> None:
+    """Issue a `SemraftWarning` that points at the nearest caller outside semraft."""
+    package, frame, level = str(Path(__file__).parent), inspect.currentframe(), 1
+    while frame is not None and frame.f_code.co_filename.startswith(package):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(text, SemraftWarning, stacklevel=level)
+
+
+def inform(text: str) -> None:
+    """Report what is running, or explain a wait."""
+    logger.info(text)
+
+
+def option(name: str) -> str:
+    """Spell the name of an argument as the caller knows it: `num_updates`, or `--num-updates`."""
+    return f"--{name.replace('_', '-')}" if is_command_line else name
