@@ -64,7 +64,6 @@ def imports_of(file: Path) -> set[str]:
 
 @pytest.mark.parametrize("module", [name for name in MODULES if name not in ("semraft", "semraft.__main__")])
 def test_imports_go_down(module: str) -> None:
-    """Red when: a loss imports a model, analysis imports training, or the source uses an old import path."""
     package, imported = package_of(module), imports_of(MODULES[module])
     layer = next(index for index, packages in enumerate(LAYERS) if package in packages)
     below = {name for packages in LAYERS[:layer] for name in packages} | {package}
@@ -73,7 +72,6 @@ def test_imports_go_down(module: str) -> None:
 
 
 def test_there_is_no_import_cycle() -> None:
-    """Red when: two modules of one package import each other, even from inside a function."""
     graph = {module: imports_of(file) for module, file in MODULES.items()}
     assert set(TopologicalSorter(graph).static_order()) == MODULES.keys()
 
@@ -93,13 +91,10 @@ def run_python(code: str) -> str:
     "module", ["semraft", "semraft.cli.main", "semraft.config.recipes", "semraft.report.report"]
 )
 def test_light_modules_do_not_import_torch(module: str) -> None:
-    """`semraft --help` has a second; importing torch alone takes longer."""
     assert run_python(f"import sys, {module}; print('torch' in sys.modules)").strip() == "False"
 
 
 def test_what_is_optional_is_not_imported() -> None:
-    """Each takes a second, and may be missing. Red when: Triton's kernels are imported at the top of a module
-    that chooses among kernels, or ClearML before a run asks for it."""
     modules = "semraft.cli.main, semraft.models.raft, semraft.training.loop"
     optional = run_python(f"import sys, {modules}; print({{'triton', 'clearml', 'ray'}} & {{*sys.modules}})")
     assert optional.strip() == "set()"

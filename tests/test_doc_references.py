@@ -75,7 +75,6 @@ def test_python_names_in_backticks_exist(page: Path) -> None:
 
 @each_page
 def test_options_in_backticks_exist(page: Path) -> None:
-    """Whole `semraft` commands are parsed in test_docs.py. This covers single options and scripts."""
     for code in code_of(page):
         options = set(OPTION.findall(code))
         if code.startswith("--"):

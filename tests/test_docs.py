@@ -108,7 +108,6 @@ def imported(name: str, text: str, folder: Path) -> ModuleType:
 def test_the_tutorial(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Its commands, one after another, on less. Red when: one of them has been renamed or ends otherwise."""
     page = tmp_path / "tutorial.md"
     text = (DOCS / "tutorial.md").read_text()
     for said, done in QUICKER.items():
@@ -130,7 +129,6 @@ def test_the_tutorial(
 
 
 def test_how_to_add_a_recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: the page's recipe is none, or has not the term."""
     monkeypatch.setattr("semraft.config.recipes.RECIPES", dict(RECIPES))
     (text,) = files_of(DOCS / "how-to" / "add-a-recipe.md").values()
     module = imported("recipe", text, tmp_path)
@@ -146,10 +144,6 @@ def test_how_to_add_a_study(tmp_path: Path) -> None:
 
 
 def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its trainings, on less; then its table against the report and TensorBoard's own reader.
-
-    Red when: a curve has another name or other values than the page says, or a run of them is missing.
-    """
     page = DOCS / "how-to" / "compare-curves.md"
     text = page.read_text()
     shorter = tmp_path / "page.md"
@@ -188,8 +182,6 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_commands_on_two_frames(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The pages on predictions and on other layouts, with networks that have learnt nothing; exports take
-    longer and are tested by themselves. Red when: a command fails, or does not write the file it names."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "runs/mine/checkpoints").mkdir(parents=True)
     for name in ("runs/mine/checkpoints/best.pt", "raft-small.pth"):
@@ -234,7 +226,6 @@ difference (uint8[1, H, W, 3] image1, uint8[1, H, W, 3] image2) => (float[1, H, 
 
 
 def test_the_example_for_onnxruntime(tmp_path: Path) -> None:
-    """Red when: it pads frames of odd sizes another way than it cuts the flow, or writes no video."""
     import onnx.parser
     import onnxruntime
 
@@ -279,7 +270,6 @@ def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 @pytest.mark.usefixtures("parsed_only")
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands_of_a_page_are_understood(page: Path) -> None:
-    """Red when: a page has an option, a value, a recipe, a study or a data set that is not there."""
     for command in commands_of(page) + mentioned_in(page):
         words = [STANDS_FOR.get(word, word) for word in command if word != "..."]
         try:

@@ -9,7 +9,6 @@ from tests import first_calls
 
 
 def test_a_wrong_shape_is_refused_in_the_first_calls_of_a_test() -> None:
-    """Red when: functions are not checked at all, or not again once they were left unchecked."""
     right, wrong = np.zeros((4, 5, 2), np.float32), np.zeros((4, 5, 3), np.float32)
     with pytest.raises(TypeCheckError):
         flow_to_color(wrong)

@@ -75,8 +75,6 @@ def semraft_there(told: Told, *commands: tuple[str, ...]) -> None:
 
 
 def test_every_term_and_head_says_the_same_on_another_device(told: Told, tmp_path: Path) -> None:
-    """Red when: a term, a head, augmentation, scoring or a kernel makes a tensor on the CPU among the
-    device's, or the kernels' gradients are not the CPU loops'."""
     heads_and_terms = ("--model.heads", "occlusion", "decoder", "--loss.terms", *TERMS)
     options = (*SMALL, *heads_and_terms, "--optim.steps", "2", "--health-every", "9")
     options += ("--precision", "float32", "--optim.ema", "0.9", "--loss.occluded", "leave-out")
@@ -96,8 +94,6 @@ def test_every_term_and_head_says_the_same_on_another_device(told: Told, tmp_pat
 
 
 def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: Path) -> None:
-    """Red when: the scaler's factor is not lowered, not saved or not restored, or a checkpoint of that device
-    can't be read where it was written or on a CPU."""
     run, resumed = tmp_path / "run", tmp_path / "resumed"
     options = (*SMALL, "--optim.steps", "3", "--health-every", "3", "--precision", "float16")
     options += ("--optim.ema", "0.9", "--device", "standin")
@@ -129,7 +125,6 @@ def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: 
 
 
 def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) -> None:
-    """In half precision, convolutions return channels_last gradients for contiguous weights."""
     options = (*SMALL, "--optim.steps", "1", "--precision", "bfloat16", "--device", "standin")
     commands = [
         ("train", "world-semantic-v1", *options, *limit, "--output", str(tmp_path / limit[0]))
@@ -150,7 +145,6 @@ def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) 
 
 
 def test_a_step_and_a_prediction_on_fake_cuda_tensors() -> None:
-    """The recipe viper-semantic-v1 at full size, and a 1080p pair on a 16 GB card, with two iterations."""
     done = subprocess.run([sys.executable, "-m", "tests.fake_cuda"], env=ONE_THREAD, capture_output=True)
     assert done.returncode == 0, done.stderr.decode()[-3000:]
     found = json.loads(done.stdout)
@@ -163,10 +157,6 @@ def test_a_step_and_a_prediction_on_fake_cuda_tensors() -> None:
 
 
 def test_flow_by_the_kernels_of_a_gpu(tmp_path: Path) -> None:
-    """Triton's kernels, interpreted, inside a whole command.
-
-    Red when: they are not what lookups call, or give other flow than the CPU's loops.
-    """
     checkpoint, rng = tmp_path / "tiny.pt", np.random.default_rng(0)
     model = build_model(ModelConfig(arch="tiny"), seed=0)
     torch.save({"semraft": 1, "arch": "tiny", "model": model.state_dict()}, checkpoint)
@@ -183,9 +173,6 @@ def test_flow_by_the_kernels_of_a_gpu(tmp_path: Path) -> None:
 
 
 def test_a_step_gives_a_device_fewer_operations_than_torchvisions(told: Told) -> None:
-    """RAFT large by its defaults, 12 refinements, forward and backward. Red when: activations are computed
-    again, frames are encoded apart, weights are rounded at each refinement, or upsampling is nine products.
-    """
     counts = told(
         """
         from semraft.models.weights import build_model
@@ -218,13 +205,6 @@ def test_a_step_gives_a_device_fewer_operations_than_torchvisions(told: Told) ->
 
 
 def test_a_step_waits_for_its_device_once(told: Told) -> None:
-    """A plain step reads one number, whether to go on; one that is watched has one more wait, and the first
-    a third, for the classes that there are. A line of metrics or of pulse.jsonl is one wait. Terms that ask
-    which labels occur (`ops.labels.present`) wait for it, once a step.
-
-    Red when: a number is read when it is found instead of with others (`copy_to_cpu`), by float(), bool(), a
-    boolean index or a copy; or a constant is copied to the device in a plain step.
-    """
     found = told(
         """
         from dataclasses import fields, replace
@@ -288,10 +268,6 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
 
 @pytest.mark.parametrize("archs", [("tiny", "small"), pytest.param(("large",), marks=pytest.mark.slow)])
 def test_a_step_keeps_what_the_rule_for_recomputing_believes(told: Told, archs: tuple[str, ...]) -> None:
-    """Bytes kept for the gradients, without weights, which larger images do not add to.
-
-    Red when: the network keeps more or less than `memory.KEPT_BYTES_PX` says, or not half in half precision.
-    """
     kept = told(
         f"""
         from semraft.models.raft import ARCHITECTURES
@@ -328,8 +304,6 @@ def test_a_step_keeps_what_the_rule_for_recomputing_believes(told: Told, archs: 
 
 
 def test_tensors_of_the_cpu_are_refused_where_cuda_refuses_them(told: Told) -> None:
-    """The basis of the tests above: of the CPU's tensors CUDA takes one number in elementwise arithmetic, any
-    in `where`, indices, and what is copied."""
     refused = told(
         """
         there, number = torch.ones(3, device="standin"), torch.tensor(1.0)

@@ -102,7 +102,6 @@ def steps(run: Path) -> list[int]:
 
 @pytest.mark.parametrize("script", ["job.sh", "study.sh"])
 def test_a_job_whose_time_is_up_is_queued_again(script: str, tmp_path: Path, cluster: dict[str, str]) -> None:
-    """Red when: the training is not told, or the job goes back into the queue before it has saved."""
     install_fake_semraft(tmp_path)
     command = ["bash", script]
     job = subprocess.Popen(command, cwd=tmp_path, env=cluster)
@@ -137,7 +136,6 @@ def test_a_canceled_job_saves_and_stays_canceled(script, tmp_path, cluster):
 
 @pytest.mark.parametrize("launcher", [["srun"], ["sh", "-c", 'srun "$@"; exit', "wrapper"]])
 def test_a_study_lets_a_job_step_save(launcher, tmp_path, cluster, monkeypatch):
-    """Fails if the study sends SIGTERM to srun."""
     install_fake_semraft(tmp_path)
     monkeypatch.setattr("semraft.studies.job.training_command", lambda _: ["semraft"])
     job = Job(study=tmp_path, variant="base", seed=0, steps=6)
@@ -160,8 +158,6 @@ def test_a_missing_launcher_is_named(tmp_path):
 
 @pytest.mark.slow
 def test_a_training_goes_on_in_the_next_job(tmp_path: Path, cluster: dict[str, str]) -> None:
-    """With torchrun and semraft themselves. Red when: SIGTERM does not get through to the training, or the
-    second job begins again."""
     run, command = tmp_path / "runs" / "a", ["bash", "job.sh"]
     job = subprocess.Popen(command, cwd=tmp_path, env=cluster)
     wait_for(lambda: logged(run) > 3, job)
@@ -176,10 +172,6 @@ def test_a_training_goes_on_in_the_next_job(tmp_path: Path, cluster: dict[str, s
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="looks for processes in /proc")
 def test_one_of_two_machines_is_lost(tmp_path: Path, cluster: dict[str, str]) -> None:
-    """Two torchruns meet on this machine, the second is killed with all that it started, and comes back.
-
-    Red when: the first ends with it, or the training begins again.
-    """
     (typed,) = re.findall(r"^```sh\n(export TORCH_.*?)^```$", DOCUMENT.read_text(), re.MULTILINE | re.DOTALL)
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
@@ -216,8 +208,6 @@ def test_one_of_two_machines_is_lost(tmp_path: Path, cluster: dict[str, str]) ->
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="looks for processes in /proc")
 def test_submitit_queues_an_interrupted_training_again(tmp_path: Path, cluster: dict[str, str]) -> None:
-    """By its executor for one machine. Red when: the signal that it sends ends the training unsaved, or the
-    next job begins again."""
     pytest.importorskip("submitit")
     text = (ROOT / "examples" / "submitit_job.py").read_text()
     said = ", ".join(f'"{word}"' for word in RECIPE.split())

@@ -76,11 +76,6 @@ def done_on_less(command: list[str]) -> list[str]:
 def test_the_commands_of_a_page_do_what_it_says(
     page: str, made: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One after another in one folder; studies have tests of their own.
-
-    Red when: a recipe does not go with the data or weights that its page names, or a command needs a file
-    that the ones before it don't write.
-    """
     shutil.copytree(made, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
     for name in ("raft-kitti", "raft-large", "raft-things", "raft-small"):  # A file replaces the download.

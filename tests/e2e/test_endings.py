@@ -52,8 +52,6 @@ def last_step(folder: Path, case: str) -> int:
 
 
 def test_both_stop_where_one_is_asked_to_and_go_on_as_if_nothing_had_been(endings: Path) -> None:
-    """Red when: the one that was asked leaves and the other waits; what the first process holds is not saved,
-    since it was not asked; or the second goes on with the first one's sums, in the middle of a window."""
     assert ended(endings, "sound") == ["together: done"] * 2
     for said in ended(endings, "asked"):
         assert said.startswith(f"together: TrainingStopped: stopped after step 2: {SAVED}")
@@ -65,8 +63,6 @@ def test_both_stop_where_one_is_asked_to_and_go_on_as_if_nothing_had_been(ending
 
 @pytest.mark.parametrize("case", ["not_finite", "not_finite_scaled"])
 def test_both_refuse_a_loss_that_is_not_finite_in_one(endings: Path, case: str) -> None:
-    """Red when: the process whose loss is sound moves its weights, or waits for the other; with a gradient
-    scaler nothing else would tell it."""
     first, second = ended(endings, case)
     assert first.startswith("together: TrainingFailed: loss of another process not finite at step 3, samples")
     assert second.startswith("together: TrainingFailed: loss flow_loss not finite at step 3, samples")
@@ -74,15 +70,12 @@ def test_both_refuse_a_loss_that_is_not_finite_in_one(endings: Path, case: str) 
 
 
 def test_both_go_back_to_a_sound_checkpoint(endings: Path) -> None:
-    """Red when: one of them stops, or trains from another checkpoint than the other: then it waits for ever,
-    or their gradients are of different weights."""
     assert ended(endings, "gone_back") == ["together: done"] * 2
     assert len((endings / "gone_back" / "rollbacks.jsonl").read_text().splitlines()) == 1
     assert last_step(endings, "gone_back") == 4
 
 
 def test_both_stop_where_one_cannot_read_its_next_batch(endings: Path) -> None:
-    """Red when: one waits in its third step for the other, or what was learnt is lost."""
     first, second = ended(endings, "damaged")
     assert first.startswith("together: TrainingStopped: stopped after step 2 because another process")
     assert second.startswith(
@@ -92,14 +85,12 @@ def test_both_stop_where_one_cannot_read_its_next_batch(endings: Path) -> None:
 
 
 def test_both_end_before_the_first_step_where_one_has_no_data(endings: Path) -> None:
-    """Red when: the other waits for it in its first exchange."""
     first, second = ended(endings, "no_data")
     assert first.startswith("together: TrainingStopped: another process failed")
     assert second == "together: ValueError: the root /data is no folder"
 
 
 def test_both_end_where_the_first_cannot_write(endings: Path) -> None:
-    """Red when: the second waits for a step that the first never takes."""
     first, second = ended(endings, "disk_full")
     assert first == "together: OSError: [Errno 28] No space left on device"
     assert second.startswith("together: TrainingStopped: another process failed")
@@ -111,8 +102,6 @@ def test_both_refuse_a_share_that_cannot_be_measured(endings: Path) -> None:
 
 
 def test_the_other_ends_with_a_line_when_one_is_killed(endings: Path) -> None:
-    """Red when: it waits for the dead one, ends with a traceback of the exchange, or loses what both had
-    done since the last checkpoint."""
     said = (endings / "killed-0.txt").read_text()
     assert said.startswith("alone: TrainingStopped: process 0 of 2 has lost another")
     assert SAVED in said
@@ -195,8 +184,6 @@ def interrupted(command: list[str], run: Path, number: signal.Signals, whom: str
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="looks for processes in /proc")
 def test_killed_ten_times_and_stopped_ten_times_it_ends_with_the_same_weights(tmp_path: Path) -> None:
-    """At random moments. Red when: a process waits for one that is gone or outlives it; a stop leaves no
-    checkpoint of its step; or what is resumed is not what was left."""
     whole, run = tmp_path / "whole", tmp_path / "run"
     on_two_processes(*WHOLE, "--output", str(whole))
     command = [*WHOLE, "--output", str(run)]

@@ -28,7 +28,6 @@ def verdict(run: Path) -> dict[str, Any]:
 
 
 def test_a_fault_in_the_data_is_named_while_it_trains(tmp_path: Path) -> None:
-    """Red when: nothing is said, or too late, or the run's files do not say it."""
     run = tmp_path / "run"
     options = [*SMALL, "--optim.steps", "60", "--altered", "label-resize@31", "--output", str(run)]
     done = semraft("train", "fault-label-resize", *options)
@@ -52,7 +51,6 @@ def test_an_overflow_ends_the_run_with_its_cause(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_what_helps_nothing_ends(tmp_path: Path) -> None:
-    """It breaks again after each of three rollbacks. Red when: it goes back for ever, or never."""
     run = tmp_path / "run"
     options = [*SHORT, "--optim.steps", "30", "--altered", "half-overflow@12", "--when-worse", "lower-rate"]
     done = semraft("train", "fault-half-overflow", *options, "--output", str(run), check=False)
@@ -63,7 +61,6 @@ def test_what_helps_nothing_ends(tmp_path: Path) -> None:
 
 
 def test_it_stops_where_it_should(tmp_path: Path) -> None:
-    """Red when: `--when-worse stop` trains on, or does not say why."""
     run = tmp_path / "run"
     options = [*SMALL, "--optim.steps", "60", "--altered", "learning-rate@21", "--when-worse", "stop"]
     done = semraft("train", "fault-learning-rate", *options, "--output", str(run), check=False)
@@ -75,7 +72,6 @@ def test_it_stops_where_it_should(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_it_goes_back_and_on_without_the_guilty_term(tmp_path: Path) -> None:
-    """Red when: the term acts on, lines of what was undone stay, or nothing says that it went back."""
     run, again = tmp_path / "run", tmp_path / "again"
     options = [*SHORT, "--optim.steps", "60", "--altered", "v1-weight@25", "--when-worse", "drop-term"]
     done = semraft("train", "fault-v1-weight", *options, "--output", str(run))
@@ -101,7 +97,6 @@ def test_it_goes_back_and_on_without_the_guilty_term(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_two_processes_go_back_together(tmp_path: Path) -> None:
-    """Red when: one waits for the other for ever, or the run can't be gone on with."""
     run = tmp_path / "run"
     options = [*SHORT, "--optim.steps", "60", "--altered", "v1-weight@25", "--when-worse", "drop-term"]
     done = on_two_processes("train", "fault-v1-weight", *options, "--output", str(run), check=False)
@@ -116,7 +111,6 @@ def test_two_processes_go_back_together(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_every_fault_recipe_is_found(fault: str, tmp_path: Path) -> None:
-    """The recipes as they are, a minute each. Red when: one is missed, misnamed or dated wrongly."""
     run = tmp_path / "run"
     semraft("train", f"fault-{fault}", "--output", str(run), check=False)
     found = verdict(run)

@@ -25,7 +25,6 @@ SLOW = ("lookups", "resume", "compiled", "speed", "feeding")
 
 @pytest.mark.parametrize("part", sorted(PARTS))
 def test_every_part_is_found(part: str) -> None:
-    """Red when: a part imports a name that is no longer there; `resume` and `tests` start programs."""
     module = importlib.import_module(f"benchmarks.gpu_check.{PARTS[part].module}")
     assert callable(module.measure)
 
@@ -44,7 +43,6 @@ def test_a_part_runs_in_miniature(part: str, tmp_path: Path) -> None:
 
 
 def test_the_command_of_the_part_resume_trains(tmp_path: Path) -> None:
-    """The whole part starts four runs, so only the slow test runs it."""
     setting, run = small_setting(tmp_path), tmp_path / "run"
     arguments = ["train", *resuming.RUNS["semantic-v1"], *resuming.options_of(setting), "--output", str(run)]
     assert resuming.started(arguments, run, setting).wait() == 0, resuming.log_of(run).read_text()
@@ -56,8 +54,6 @@ def test_the_command_of_the_part_resume_trains(tmp_path: Path) -> None:
 @needs_stand_in
 @pytest.mark.parametrize("device", ["cpu", "standin"])
 def test_every_part_runs_or_says_why_not(device: str, tmp_path: Path) -> None:
-    """Red when: a part meets a function that was renamed, leaves its rows out, or, on the stand-in, a tensor
-    of the CPU among the device's."""
     parts = [name for name in PARTS if device == "standin" or name not in SLOW]
     command = [sys.executable, "-m", "benchmarks.gpu_check", "--out", str(tmp_path), "--device", device]
     command += ["--small", "--minutes", "60", "--workers", "1", "--parts", *parts]
@@ -89,7 +85,6 @@ def test_every_part_runs_or_says_why_not(device: str, tmp_path: Path) -> None:
 def test_a_part_that_breaks_or_takes_too_long_costs_only_itself(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its rows are kept. Red when: its exit code, its time limit or its last line is not looked at."""
     options = parsed(["--out", str(tmp_path), "--device", "cpu", "--small"])
     code = """
 import json, os, sys, time

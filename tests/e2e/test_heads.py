@@ -34,8 +34,6 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_heads_are_trained_and_scored(run: Path, tmp_path: Path) -> None:
-    """4 steps with every term that reads a head. Red when: a term or a head is left out, a head does not
-    learn, or what it says is not scored."""
     *_, last = [line for line in lines(run) if line["split"] == "train"]
     scalars = {"segmentation_loss", "temporal_consistency_loss", "occlusion_loss", "label_warp_loss"}
     assert scalars <= last.keys()
@@ -50,8 +48,6 @@ def test_heads_are_trained_and_scored(run: Path, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_two_processes_train_heads_as_one(tmp_path: Path) -> None:
-    """The occlusion head has weight 0 until its share is known, the decoder is read and never taught. Red
-    when: processes wait for a gradient that does not come, or a head's first steps depend on their number."""
     options = [*SMALL, *DESCENT, "--optim.steps", "10", "--seed", "5", "--validate-every", "10"]
     options += ["--model.heads", "occlusion", "decoder", "--model.conditioning", "decoder"]
     options += ["--loss.terms", "occlusion:share=0.3", "temporal-consistency:0.1,gradient=flow"]
@@ -67,7 +63,6 @@ def test_two_processes_train_heads_as_one(tmp_path: Path) -> None:
 
 
 def test_a_network_conditioned_on_labels(tmp_path: Path) -> None:
-    """Red when: labels do not reach training, validation or scoring, or their lack is found late."""
     run, options = tmp_path / "run", ("--model.conditioning", "truth", "--optim.steps", "4")
     semraft("train", "world-base", *SMALL, *options, "--output", str(run))
     *_, validated = [line for line in lines(run) if line["split"] == "world-val"]

@@ -79,7 +79,6 @@ def judge(folder: Path, pairs: int) -> None:
 
 
 def test_own_data_in_short(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: a command of the page has been renamed, finds other pairs, or ends otherwise."""
     monkeypatch.chdir(tmp_path)
     follow(tmp_path, 5, (64, 96), QUICKER, "study run")
     judge(tmp_path, 5)
@@ -87,7 +86,6 @@ def test_own_data_in_short(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
 
 @pytest.mark.slow
 def test_own_data_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """20 pairs, the study too. Red when: as above, or a study does not run on own files."""
     monkeypatch.chdir(tmp_path)
     follow(tmp_path, 20, (96, 160), SLOWER, "")
     judge(tmp_path, 20)

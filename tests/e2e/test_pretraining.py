@@ -28,8 +28,6 @@ def pretrain(*arguments: str) -> str:
 
 @pytest.mark.slow
 def test_the_chain_ends_wherever_its_sittings_are(tmp_path: Path) -> None:
-    """At one go; then again from the file that was carried. Red when: a stage is done twice or left out, the
-    weights of one are not the start of the next, or an option is no option any more."""
     carried = str(tmp_path / "carried.pt")
     alone = pretrain("--out", str(tmp_path / "a"), "--carry", carried)
     assert "all stages are finished" in alone

@@ -73,7 +73,6 @@ def wait_for(condition, study=None):
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
 def test_runs_save_when_the_study_ends(cluster, tmp_path, number):
-    """Fails if Ray's workers exit first and kill the runs."""
     study, runs = start_until_paused(cluster, tmp_path)
     study.send_signal(number)
     code = study.wait(PATIENCE_S)
@@ -86,7 +85,6 @@ def test_runs_save_when_the_study_ends(cluster, tmp_path, number):
 
 @pytest.mark.slow
 def test_a_run_moves_to_another_node_when_its_node_is_lost(cluster, tmp_path):
-    """Fails if the run is not started again, or starts from the beginning."""
     import psutil
 
     study, runs = start_until_paused(cluster, tmp_path)

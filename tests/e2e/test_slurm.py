@@ -44,8 +44,6 @@ def step_of(script: Path, number: int, nodes: str) -> dict[str, str]:
 
 
 def test_each_step_of_a_job_meets_at_its_own_first_host_and_port(script: Path) -> None:
-    """Two runs of a study on four nodes. Red when: they meet at the job's first node, where the second has no
-    process, or at one port, where each finds the other's processes."""
     torchrun = script.parent / "torchrun"
     torchrun.write_text('#!/bin/sh\nprintf "%s\\n" "$@"\n')
     torchrun.chmod(0o755)
@@ -67,8 +65,6 @@ def test_each_step_of_a_job_meets_at_its_own_first_host_and_port(script: Path) -
 
 
 def test_two_tasks_of_a_step_train_together(script: Path) -> None:
-    """With torchrun itself, both tasks on this machine. Red when: the script's options no longer make a group
-    of two processes, or what torchrun and srun say together is refused."""
     joined = (
         "import torch, torch.distributed as d; from semraft import distributed; "
         "p = distributed.join_processes(torch.device('cpu')); x = torch.tensor([p.rank + 1.0]); "
@@ -92,7 +88,6 @@ def test_two_tasks_of_a_step_train_together(script: Path) -> None:
 def test_training_as_a_task_of_slurm_says_what_to_type(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """Red when: it ends with a traceback, or waits for tasks that are not there."""
     monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "4")
     run = tmp_path / "run"
     done = semraft("train", "world-base", "--device", "cpu", "--output", str(run), check=False)
@@ -104,7 +99,6 @@ def test_training_as_a_task_of_slurm_says_what_to_type(
 
 
 def test_the_examples_start_a_number_of_processes_that_divides_the_batch() -> None:
-    """Fails if an example on the page is rejected as typed."""
     text = DOCUMENT.read_text()
     by_torchrun = re.findall(r"(?:--nnodes (\d+) )?--nproc-per-node (\d+)", text)
     by_slurm = re.findall(r"--nodes=(\d+) --ntasks-per-node=1 --gpus-per-node=(\d+)", text)

@@ -91,11 +91,6 @@ def kill_at_a_random_moment(file: Path, out: Path, between_lines: tuple[int, int
 
 @pytest.mark.slow
 def test_three_variants_and_three_seeds_killed_twice(tmp_path: Path) -> None:
-    """3 x 3 runs of 60 steps, the parent killed at two random moments. tests/unit/studies/test_runner.py has
-    the same law with trainings that take milliseconds, tests/e2e/test_training.py a training that is killed.
-
-    Red when: an orphan writes on, a job starts from scratch beside its old lines, or is run twice.
-    """
     file, kills = mine(tmp_path, steps=60, seeds=3), 2
     done = run_study(file, tmp_path / "undisturbed")
     assert "report:" in done.stdout
@@ -114,7 +109,6 @@ def test_three_variants_and_three_seeds_killed_twice(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_cell_of_two_processes_under_torchrun(tmp_path: Path) -> None:
-    """DDP inside a study; red when the launcher's processes don't find each other or both write."""
     file = mine(tmp_path, 6, 1)
     launcher = "torchrun --standalone --no-python --nproc-per-node 2"
     folder = Path(sys.executable).parent
@@ -130,7 +124,6 @@ def call(*arguments: str) -> int:
 
 
 def test_the_shipped_studies_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: a program that reads the list can't find the smoke study or the number of runs."""
     assert call("study", "list", "--json") == 0
     found = json.loads(capsys.readouterr().out)
     assert [name for name, row in found.items() if row["smoke"]] == ["smoke"]
@@ -170,7 +163,6 @@ def test_what_a_user_gets_wrong_is_one_line(
 def test_status_of_a_study_that_has_not_begun(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Of all studies in studies/ without a folder's name, and never with a traceback."""
     from semraft.experiments.catalog import STUDIES
     from semraft.studies import runner
 

@@ -125,8 +125,6 @@ def test_a_run_leaves_what_the_report_reads(undisturbed: Path) -> None:
 def test_killed_at_any_step_it_ends_with_the_same_weights(
     kills: tuple[int, ...], undisturbed: Path, tmp_path: Path
 ) -> None:
-    """SIGKILL at random steps, each one of three. Red when: the optimiser, sample number or window is not
-    restored."""
     run = tmp_path / "killed"
     last = run / "checkpoints" / "last.pt"
     command = ["train", "world-semantic-v1", *UNDISTURBED, "--output", str(run)]
@@ -154,8 +152,6 @@ def test_killed_at_any_step_it_ends_with_the_same_weights(
 
 @pytest.mark.parametrize("processes", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_a_sitting_of_no_minutes_takes_a_step_in_every_process(processes: int, tmp_path: Path) -> None:
-    """How two of them agree to stop is held by `test_endings` too. Red when: it ends as done or as failed, or
-    two processes do not stop at one step, with a checkpoint."""
     run, start = tmp_path / "run", semraft if processes == 1 else on_two_processes
     options = ("--optim.steps", "3", "--max-minutes", "0", "--output", str(run))
     done = start("train", "world-base", *SMALL, *options, check=False)
@@ -175,8 +171,6 @@ def test_a_run_can_be_repeated_from_its_folder(undisturbed: Path, tmp_path: Path
 
 
 def test_two_processes_train_as_one(tmp_path: Path) -> None:
-    """The same global batch. Red when: each process divides by its own valid pixels or draws a view of its
-    own, or a further pass upsets the averaging of gradients."""
     terms = ("semantic-v1:0.5", "matching:0.5", "zero-forcing:0.2", "transform-consistency:0.2,where=things")
     runs = on_one_and_two(tmp_path, "--optim.steps", "2", "--loss.terms", *terms)
     for one, two in zip(lines(runs[0]), lines(runs[1]), strict=True):
@@ -193,8 +187,6 @@ def test_two_processes_train_as_one(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_terms_are_held_alike_on_two_processes(tmp_path: Path) -> None:
-    """Red when: each process projects or caps the gradient of its own part, gradients are averaged twice or
-    not at all, a log variance learns from one process's loss, or one process waits for the other."""
     terms = ("semantic-v1:5,modulation=uncertainty", "segmentation:2", "zero-forcing:1,schedule=flow-loss")
     held = ("--loss.combine", "project", "--loss.share-cap", "0.5", "--model.heads", "decoder")
     runs = on_one_and_two(tmp_path, "--optim.steps", "4", *held, "--loss.terms", *terms)
@@ -266,7 +258,6 @@ def apart(one: Path, other: Path, part: str = "") -> float:
 def test_what_a_user_gets_wrong_is_one_clear_line(
     arguments: list[str], code: int, says: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Within this process: what `main` adds is the exit, below."""
     try:
         found = main.run(arguments)
     except SystemExit as exit:  # The parser of options ends so.
@@ -286,7 +277,6 @@ def test_a_wrong_call_ends_the_process_without_a_traceback() -> None:
 
 
 def test_a_reader_that_has_had_enough_ends_it_quietly() -> None:
-    """Red when: `semraft recipes | head -1` prints a traceback."""
     command = [sys.executable, "-m", "semraft", "recipes"]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     assert process.stdout is not None
@@ -296,7 +286,6 @@ def test_a_reader_that_has_had_enough_ends_it_quietly() -> None:
 
 
 def test_a_checkpoint_is_scored_from_the_command_line(undisturbed: Path, tmp_path: Path) -> None:
-    """With as many refinements as its run was validated with, and the same numbers as its run has."""
     last, out, rows = undisturbed / "checkpoints" / "last.pt", tmp_path / "out.json", tmp_path / "rows.csv"
     world = ["--dataset", "world", "--pairs", "3", "--size", "64", "96"]
     semraft("evaluate", str(last), *world, "--device", "cpu", "--json", str(out), "--per-sample", str(rows))
@@ -334,8 +323,6 @@ def test_a_report_of_real_runs(undisturbed: Path, tmp_path: Path) -> None:
 
 
 def test_half_precision_trains(tmp_path: Path) -> None:
-    """bfloat16 on any CPU, slow where the hardware lacks it; the first loss is near that of float32 (8 binary
-    digits, and some ten roundings one after another)."""
     curves = []
     for precision in ("float32", "bfloat16"):
         run = tmp_path / precision

@@ -65,7 +65,6 @@ def test_every_validation_is_printed(trained):
 
 
 def test_the_suggested_evaluation_repeats_the_last_validation(trained):
-    """A run folder stands for its last checkpoint, and the floor is the EPE of the baseline `zero`."""
     run, out, _ = trained
     command, *arguments = next_command(out)
     evaluated = json.loads(run_command(command, "zero", *arguments, "--json", "-")[0])

@@ -11,7 +11,6 @@ RELEASED = json.loads(Path(__file__).with_name("released_modules.json").read_tex
 
 @pytest.mark.parametrize("path", RELEASED)
 def test_released_names_can_be_imported(path):
-    """Red when: a module moves without a line in `compat.modules`, or a name is changed without an alias."""
     if path.endswith("_triton"):
         pytest.importorskip("triton")
     module = import_module(path)

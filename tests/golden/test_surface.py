@@ -56,7 +56,6 @@ def lost_names(name: str, offered: dict[str, list[str]], request: pytest.Fixture
 
 
 def test_options_are_frozen(request: pytest.FixtureRequest) -> None:
-    """Every option that a help text has listed is still listed."""
     options = {
         command: sorted(set(re.findall(r"--[a-z][\w.-]*", called(*command.split(), "--help").stdout)))
         for command in COMMANDS
@@ -82,13 +81,6 @@ def test_public_names_are_frozen(request: pytest.FixtureRequest) -> None:
 
 
 def test_the_samples_of_training(request: pytest.FixtureRequest) -> None:
-    """The first samples of a run, augmented: whatever changes the world, the draws or the order of them.
-
-    Coarse on purpose. OpenCV and NumPy choose their loops by the processor, and round a pixel up or down by
-    them: no mean over pixels moves by more than one grey level, and a label or a mask only where a border
-    touches a pixel's centre. Red when: two draws of the augmentation change places, such as those of the
-    colours and of the flips.
-    """
     config = RECIPES["world-semantic-v1"].config
     world = replace(config.data.world, size=(80, 120), scenes=6)
     data = replace(config.data, crop=(64, 96), world=world, workers=0)
@@ -125,14 +117,6 @@ def quarters(picture: torch.Tensor) -> list[float]:
 
 
 def test_the_first_steps_of_training(request: pytest.FixtureRequest) -> None:
-    """12 steps of the small network: whatever changes the network, the losses, the optimiser or the loader.
-
-    In float64, on samples that are integers, from weights drawn in float64: processors then differ by 1e-16
-    a step, and 12 steps enlarge a difference less than 1e5 times. Float32, with kernels of its own, is held
-    to the same numbers where nothing is enlarged yet: losses and gradient of the first step. A sum of n
-    products is off by at most n 2^-24 of the sum of their sizes: 9e-5 for the largest convolution (9 x 160).
-    Red when: the weight decay is 1.1 times as large (4e-8 of the losses).
-    """
     curve = first_steps(torch.float64, 12)
     golden = compare("loss_curve_cpu.json", curve, request)
     assert len(golden) == len(curve)
@@ -216,7 +200,6 @@ def exact_sample(pair: Pair) -> FlowSample:
 
 
 def test_help_is_quick() -> None:
-    """Nothing that takes long to import is imported for `semraft --help`."""
     code = "import sys; import semraft.cli.main as cli; cli.run(['--help']); print(*sys.modules)"
     done = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=PATIENCE_S

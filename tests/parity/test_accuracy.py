@@ -93,11 +93,6 @@ def roundings(
     combinations_of(TORCHVISION, ("textures", "kitti"), short=[("large", "kitti"), ("small", "textures")]),
 )
 def test_float32_is_float64_but_for_rounding(arch: str, frames: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """On any processor: flow to 1e-4 of the largest, as in `test_torchvision_raft`; gradients to 2e-2, since
-    a rectifier that opens or shuts by rounding turns the whole gradient by some 1e-3.
-
-    Red when: the spectra or the products are rounded to bfloat16 (flow 4e-3 to 2e-2).
-    """
     images = textures(*SIZE, batch=1) if frames == "textures" else real_frames(SIZE, 1.0)
     used = []
     convolve = winograd.convolve
@@ -111,7 +106,6 @@ def test_float32_is_float64_but_for_rounding(arch: str, frames: str, monkeypatch
 @pytest.mark.slow
 @pytest.mark.parametrize("arch", TORCHVISION)
 def test_rounding_of_many_networks(arch: str) -> None:
-    """Gradients of twelve networks together, on real frames, theirs as it comes."""
     found = [roundings(arch, seed, real_frames(SIZE, 1.0), with_theirs=True) for seed in range(1, 13)]
     for rounding in found:
         assert rounding["ours"].flow_px < BOUND * rounding["theirs"].flow_px

@@ -97,7 +97,6 @@ def in_float64(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     combinations_of(TORCHVISION, ("textures", "kitti"), short=[("large", "textures"), ("small", "kitti")]),
 )
 def test_every_refinement_in_float32(arch: str, frames: str) -> None:
-    """Relative to the largest flow; both compute the same sums in another order, so rounding is all."""
     theirs, ours = make_pair(arch)
     image1, image2 = textures(128, 144) if frames == "textures" else real_frames()
     with torch.no_grad():
@@ -111,7 +110,6 @@ def test_every_refinement_in_float32(arch: str, frames: str) -> None:
 
 @ARCHS
 def test_every_refinement_and_gradient_in_float64(arch: str, in_float64: None) -> None:
-    """In training mode: batch norm by batch statistics, and its running statistics moved alike."""
     theirs, ours = make_pair(arch)
     image1, image2 = (image.double() for image in textures(128, 136))
     expected = run_theirs(theirs.train(), image1, image2, 2)
@@ -138,10 +136,6 @@ def test_every_refinement_and_gradient_in_float64(arch: str, in_float64: None) -
 
 
 def test_weights_in_half_precision_load_everywhere(tmp_path: Path) -> None:
-    """The small network's file: at most 2.1 MB, strictly loaded by torchvision and by us, in any layout.
-
-    Red when: a name of a layout is ours, a shortcut is missing, or weights are cut instead of rounded.
-    """
     state = make_pair("small")[1].state_dict()
     rounded = {name: value.half().float() for name, value in state.items()}
     for layout in ("semraft", "princeton", "torchvision"):

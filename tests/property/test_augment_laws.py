@@ -56,12 +56,6 @@ def place(ids: np.ndarray) -> np.ndarray:
 def test_flow_still_leads_to_the_same_point(
     seed: int, crop: tuple[int, int], u: int, v: int, sparse: bool
 ) -> None:
-    """After any augmentation, the flow of a visible pixel ends on the pixel that shows the same point.
-
-    Both pixels are nearest neighbours, half a pixel off at most, and so is the rounded match: in pixels of
-    the frame, 1/2 + 1/2 + 1/(2 f), and for sparse ground truth another 1/(2 f). Red when: flow is not scaled
-    or not negated, frames are cut apart, axes change places, erased or cut-off pixels stay visible.
-    """
     rng = np.random.default_rng(seed)
     config = AugmentConfig(eraser_size_px=(5, 12), vertical_flip_probability=0.5)
     sample = dataclasses.replace(moved_pair(u, v), sparse=sparse)
@@ -93,7 +87,6 @@ def test_flow_still_leads_to_the_same_point(
 def test_an_affine_flow_is_transformed_as_algebra_says(
     window: Window, crop: tuple[int, int], coefficients: list[float], mirrored: tuple[int, ...]
 ) -> None:
-    """Red when: positions are half a pixel off, factors are not the realised ones, a sign is wrong."""
     a, b, c, d, e, f = coefficients
 
     def flow_at(y: np.ndarray, x: np.ndarray) -> np.ndarray:
@@ -121,7 +114,6 @@ def test_an_affine_flow_is_transformed_as_algebra_says(
 @given(seed=seeds, axis=st.sampled_from([0, 1]))
 @settings(max_examples=20, deadline=None)
 def test_a_flip_undoes_itself(seed: int, axis: int) -> None:
-    """Red when: a component is negated once too often."""
     sample = make_sample(np.random.default_rng(seed), 13, 17)
     twice = flip(flip(sample, axis), axis)
     for field in dataclasses.fields(sample):
@@ -132,7 +124,6 @@ def test_a_flip_undoes_itself(seed: int, axis: int) -> None:
 @given(seed=seeds, crop=crops, window=windows())
 @settings(max_examples=40, deadline=None)
 def test_values_at_invalid_pixels_change_nothing(seed: int, crop: tuple[int, int], window: Window) -> None:
-    """Red when: flow is blended or moved without asking whether it is valid."""
     sample = make_sample(np.random.default_rng(seed), HEIGHT, WIDTH)
     poison = np.where(sample.valid[..., None], sample.flow, np.float32(1e6))
     for sparse in (False, True):
@@ -145,7 +136,6 @@ def test_values_at_invalid_pixels_change_nothing(seed: int, crop: tuple[int, int
 @given(seed=seeds, crop=crops)
 @settings(max_examples=40, deadline=None)
 def test_ids_are_a_subset_and_masks_stay_consistent(seed: int, crop: tuple[int, int]) -> None:
-    """Red when: an id is invented, `valid_noc` outgrows `valid`, or invalid flow is not 0."""
     sample = make_sample(np.random.default_rng(seed), HEIGHT, WIDTH)
     for sparse in (False, True):
         result = augment(

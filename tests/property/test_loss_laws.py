@@ -155,7 +155,6 @@ def assert_same(found: list[Tensor], expected: list[Tensor], tolerance: float = 
 @given(seed=seeds)
 @examples
 def test_weight_zero_equals_no_term(term: TermConfig, seed: int) -> None:
-    """Red when: a zero is multiplied with a gradient that is not finite, or the graph is kept."""
     prediction, batch = make(seed)
     without, expected = learn(prediction, batch)
     idle, found = learn(prediction, batch, replace(term, weight=0.0))
@@ -170,7 +169,6 @@ def test_weight_zero_equals_no_term(term: TermConfig, seed: int) -> None:
 @given(seed=seeds)
 @examples
 def test_what_is_not_known_never_leaks(term: TermConfig, seed: int) -> None:
-    """NaN and wrong numbers where truth is invalid. Red when: a mask multiplies."""
     prediction, batch = make(seed)
     result, expected = learn(prediction, batch, term)
     poison = torch.where(batch.valid, 0, torch.nan)
@@ -184,8 +182,6 @@ def test_what_is_not_known_never_leaks(term: TermConfig, seed: int) -> None:
 @given(seed=seeds)
 @examples
 def test_ignored_pixels_teach_the_flow_nothing(term: TermConfig, seed: int) -> None:
-    """Not of census, whose patches show anything. Red when: 255 is a class, or a difference reaches into an
-    ignored region."""
     prediction, batch = make(seed)
     batch = replace(batch, valid=torch.zeros_like(batch.valid))  # No flow loss: the term alone.
     _, gradients = learn(prediction, batch, term)
@@ -198,7 +194,6 @@ def test_ignored_pixels_teach_the_flow_nothing(term: TermConfig, seed: int) -> N
 @given(seed=seeds)
 @examples
 def test_classes_may_change_names(term: TermConfig, seed: int) -> None:
-    """Within planes and within things. Red when: the number of a class is a quantity somewhere."""
     prediction, batch = make(seed)
     names = torch.arange(256)
     for group in (PLANAR, THINGS):
@@ -256,9 +251,6 @@ def mirror(name: str, tensor: Tensor, axis: int) -> Tensor:
 @given(seed=seeds)
 @examples
 def test_a_mirrored_scene_has_the_mirrored_gradient(term: TermConfig, axis: int, seed: int) -> None:
-    """Red when: a shift goes one way only. Away from the image's edge, where first differences are backward
-    ones by definition; not of `matching`, whose cells have their centre right below the middle, nor where one
-    view of both is not one view of the mirrored scene."""
     prediction, batch = make(seed)
     assert batch.labels1 is not None
     ring = torch.ones_like(batch.valid)
@@ -279,7 +271,6 @@ def test_a_mirrored_scene_has_the_mirrored_gradient(term: TermConfig, axis: int,
 @given(seed=seeds)
 @examples
 def test_samples_may_change_places(term: TermConfig, seed: int) -> None:
-    """Red when: a sample's labels, segments or fits reach another's."""
     prediction, batch = make(seed)
     result, expected = learn(prediction, batch, term)
     other, found = learn(
@@ -293,7 +284,6 @@ def test_samples_may_change_places(term: TermConfig, seed: int) -> None:
 @given(seed=seeds)
 @examples
 def test_arithmetic_is_float32_under_autocast(term: TermConfig, seed: int) -> None:
-    """Red when: a product or a solve runs in half precision because the network does."""
     prediction, batch = make(seed)
     rounded = changed(prediction, lambda _, tensor: tensor.bfloat16())
     half = replace(rounded, backward_flow=prediction.backward_flow)
@@ -308,7 +298,6 @@ def test_arithmetic_is_float32_under_autocast(term: TermConfig, seed: int) -> No
 
 @every_term
 def test_terms_that_need_no_truth_teach_without_it(term: TermConfig) -> None:
-    """Pairs with labels and no flow truth. Red when: V masks a term that has no use for it."""
     prediction, batch = make(3)
     batch = replace(batch, valid=torch.zeros_like(batch.valid), flow=torch.zeros_like(batch.flow))
     result, gradients = learn(prediction, batch, term)

@@ -23,7 +23,6 @@ def sound_files(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
 
 @pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)
 def test_an_altered_file_is_read_or_refused_by_name(target: Target, sound_files: dict[str, Path]) -> None:
-    """Red when: a reader lets an error of json, numpy, zipfile, torch or OpenCV pass, or names no file."""
     path = sound_files[target.name]
     sound = path.read_bytes()
 

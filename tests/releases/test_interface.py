@@ -89,7 +89,6 @@ def breaks_of(entry, signature):
 
 
 def test_python_names_and_signatures():
-    """Old parameters keep their name and position, and new ones are optional. Fields and re-exports stay."""
     entries = FROZEN[RELEASE]["python"].items()
     available = [(name, text) for name, text in entries if "_triton:" not in name or find_spec("triton")]
     assert [f"{name}: {reason}" for name, text in available for reason in breaks_of(name, text)] == []

@@ -58,7 +58,6 @@ def restart_now(slurm, job, partition="normal"):
 
 
 def test_a_run_survives_every_termination(slurm, tmp_path):
-    """Fails if srun kills the run before it has saved, or if a canceled job returns to the queue."""
     terminations = {
         3: ("normal", reach_time_limit),
         6: ("normal", preempt),
@@ -97,7 +96,6 @@ def test_a_run_survives_every_termination(slurm, tmp_path):
 
 @pytest.mark.parametrize("launched_by_srun", [False, True], ids=["local", "srun"])
 def test_a_study_is_saved_requeued_and_finished(slurm, tmp_path, launched_by_srun):
-    """Fails if the study sends SIGTERM to srun, or if the job is requeued before its runs have saved."""
     study = f"{mine(tmp_path, steps=8, seeds=1)} --out study --checkpoint-every 1000 --jobs 2"
     write_scripts(tmp_path, TINY, study)
     allocation = ()
@@ -131,7 +129,6 @@ def test_a_study_is_saved_requeued_and_finished(slurm, tmp_path, launched_by_sru
 
 
 def test_only_a_job_step_of_several_tasks_is_rejected(slurm, tmp_path):
-    """A batch script runs once, whatever its `--ntasks` is."""
     train = f"semraft train {TINY} --optim.steps 1 --output"
     job = slurm.submit("--ntasks=2", f"--wrap={train} once && srun {train} twice", cwd=tmp_path)
     assert slurm.wait_for_end(job)["ExitCode"] == "2:0", output(slurm, job)

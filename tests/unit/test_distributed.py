@@ -39,8 +39,6 @@ def other(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 @pytest.mark.parametrize("own", StopReason)
 @pytest.mark.parametrize("others", StopReason)
 def test_the_gravest_ending_of_all_counts(other: list[float], own: StopReason, others: StopReason) -> None:
-    """A signal or a clock of one. Red when: only the process that has it stops; or a stop hides a loss that
-    is not finite, and the weights move."""
     other.append(float(others))
     assert agreed_ending(own, FINITE) is max(own, others)
     assert other == [float(own)]
@@ -52,7 +50,6 @@ def test_an_ending_alone_is_the_own() -> None:
 
 
 def test_a_process_that_never_comes_is_a_line(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Killed before it has joined. Red when: the others end with torch's traceback."""
     alone = {"RANK": "0", "WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": "0"}
     for name, value in alone.items():
         monkeypatch.setenv(name, value)
@@ -65,7 +62,6 @@ def test_a_process_that_never_comes_is_a_line(monkeypatch: pytest.MonkeyPatch, t
 
 
 def test_work_has_failed_for_all_when_it_has_in_one(other: list[float]) -> None:
-    """Red when: one process goes on without the other, or another's error replaces the own."""
     processes, done = Processes(rank=0, count=2), []
     for fails_there in (0.0, 1.0):
         other.append(fails_there)
@@ -82,7 +78,6 @@ def test_work_has_failed_for_all_when_it_has_in_one(other: list[float]) -> None:
 
 
 def test_an_exchange_with_a_lost_process_is_told_in_a_line() -> None:
-    """Red when: it is a traceback of gloo's or NCCL's; or an error of our own passes for it."""
     two, run = Processes(rank=1, count=2), Path("runs/a")
     for lost in (RuntimeError(GLOO), torch.distributed.DistBackendError("NCCL error: remote process exited")):
         with pytest.raises(TrainingStopped) as told, lost_processes_named(two, run):

@@ -29,12 +29,10 @@ ROOT = Path(__file__).parents[2]
 
 
 def test_dir_shows_what_there_is() -> None:
-    """Red when: a notebook's completion lists none of the names that are looked up on first use."""
     assert {*semraft.__all__, "losses", "metrics"} == set(dir(semraft))
 
 
 def test_torch_hub(tmp_path: Path) -> None:
-    """Red when: hubconf.py lacks an entry, or a named dependency is not there."""
     state = build_model(ModelConfig(arch="small"), 3).state_dict()
     torch.save(state, tmp_path / "small.pt")
     model = torch.hub.load(str(ROOT), "raft_small", source="local", weights=str(tmp_path / "small.pt"))
@@ -42,7 +40,6 @@ def test_torch_hub(tmp_path: Path) -> None:
 
 
 def test_a_flow_is_shown_as_a_picture() -> None:
-    """Red when: red and blue are exchanged, or a component is shown as if it were a flow."""
     flow = np.zeros((4, 6, 2), np.float32).view(FlowArray)
     flow[..., 0] = 5
     shown = flow._repr_png_()
@@ -54,7 +51,6 @@ def test_a_flow_is_shown_as_a_picture() -> None:
 
 
 def test_the_notebook(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its cells, one after another. Red when: a name has gone, or the last line of a cell shows nothing."""
     monkeypatch.chdir(tmp_path)
     rng = np.random.default_rng(0)
     for name in ("frame1.png", "frame2.png"):
@@ -78,7 +74,6 @@ def completed(script: Path, *words: str, shell: str = "bash", before: str = "") 
 
 
 def test_completion(tmp_path: Path) -> None:
-    """Red when: a command, an option or a recipe is missing, or one command gets the words of another."""
     script = tmp_path / "completion.sh"
     script.write_text(completion_script(COMMANDS))
     assert {command.split()[0] for command in COMMANDS} == set(completed(script, ""))
@@ -94,7 +89,6 @@ def test_completion(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(shutil.which("zsh") is None, reason="needs zsh")
 def test_completion_in_zsh(tmp_path: Path) -> None:
-    """It leaves out by itself what does not fit. Red when: the script has what only bash understands."""
     script = tmp_path / "completion.sh"
     script.write_text(completion_script(COMMANDS))
     before = "autoload -U compinit bashcompinit; compinit -D -u; bashcompinit; setopt ksharrays; "
@@ -104,7 +98,6 @@ def test_completion_in_zsh(tmp_path: Path) -> None:
 
 
 def test_view_serves_pictures_and_nothing_else(tmp_path: Path) -> None:
-    """Red when: a file outside the folder, or one that is no picture, is handed out."""
     folder = tmp_path / "flow"
     (folder / "scene").mkdir(parents=True)
     cv2.imwrite(str(folder / "scene" / "a b_flow.png"), np.zeros((4, 4, 3), np.uint8))
@@ -143,7 +136,6 @@ def test_view_serves_pictures_and_nothing_else(tmp_path: Path) -> None:
 
 
 def test_view_writes_the_report_anew(tmp_path: Path) -> None:
-    """Red when: the page of a run that goes on stays as it was."""
     run = make_run(tmp_path / "run")
     pages = Pages(run)
     first = pages.current()
@@ -154,7 +146,6 @@ def test_view_writes_the_report_anew(tmp_path: Path) -> None:
 
 
 def test_threads_wait_asleep_but_in_trainings(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: beside other work a prediction takes minutes, or a training's small steps get slower."""
     monkeypatch.setenv("TQDM_MININTERVAL", "10")
     monkeypatch.setattr(signal, "signal", lambda number, handler: None)
     for command, policy in (
@@ -172,7 +163,6 @@ def test_threads_wait_asleep_but_in_trainings(monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_garbage_is_collected_again_after_the_imports() -> None:
-    """Red when: torch is imported before `fast_imports`, which then does nothing; or collection stays off."""
     program = (
         "import gc; from semraft.cli.main import run; run(['predict', 'a.png', 'b.png']); "
         "print(gc.isenabled(), gc.get_freeze_count() > len(gc.get_objects()))"

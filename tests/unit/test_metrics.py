@@ -124,8 +124,6 @@ def constant_error(error_px: float, dtype: type = np.float32) -> dict[str, float
 
 @pytest.mark.parametrize("stratum", BELONGS)
 def test_every_stratum_equals_a_loop_over_pixels(rng: np.random.Generator, stratum: str) -> None:
-    """Red when: labels are read without `valid`; an axis of the table is summed away; bins include their end;
-    the mean over images counts images without such pixels."""
     pairs = [make_pair(rng), make_pair(rng, 17, 40), make_pair(rng, 9, 13)]
     pairs[2]["labels"][:] = 3  # The last image has neither road nor ground: it counts in no mean of theirs.
     pooled = pool([record(pair) for pair in pairs])
@@ -146,13 +144,11 @@ def test_evaluate_flow_is_the_same_as_one_pooled_pair(rng: np.random.Generator) 
     [(0, 100), (0.05, 100), (2.5, 100 * 13.26 / 50.5), (5, 100 * 0.01 / 50.5), (5.01, 0)],
 )
 def test_wauc_reaches_a_threshold_it_equals(error_px: float, wauc: float, dtype: type) -> None:
-    """Red when: `<` for `<=`; thresholds compared in float64 only, where float32 0.05 lies above 0.05."""
     assert constant_error(error_px, dtype)["wauc"] == pytest.approx(wauc, rel=1e-12)
 
 
 @pytest.mark.parametrize("dtype", [np.float32, np.float64])
 def test_wauc_at_each_threshold_and_just_above(dtype: type) -> None:
-    """Red when: 20 e is rounded up without asking whether e reaches the threshold below."""
     for i in range(1, 101):
         threshold = dtype(i / 20)
         at = sum(101 - k for k in range(i, 101)) / 50.5
@@ -163,7 +159,6 @@ def test_wauc_at_each_threshold_and_just_above(dtype: type) -> None:
 
 @pytest.mark.parametrize(("error_px", "good"), [(1, "3px"), (3, "5px"), (5, None)])
 def test_an_error_at_a_threshold_is_not_below_it(error_px: float, good: str | None) -> None:
-    """Red when: `<=` for `<`, or the share of bad pixels for the share of good ones."""
     scores = constant_error(error_px)
     assert scores[f"{error_px}px"] == 0
     assert good is None or scores[good] == 1
@@ -174,7 +169,6 @@ def test_an_error_at_a_threshold_is_not_below_it(error_px: float, good: str | No
     [(0, 3, 0), (0, 3.25, 100), (80, 4, 0), (80, 4.25, 100), (60, 3, 0), (1000, 40, 0), (1, 3.5, 100)],
 )
 def test_fl_needs_both_bounds_strictly_of_the_ground_truth(truth_px: float, error_px: float, fl: int) -> None:
-    """Red when: either bound includes its end; `or` for `and`; the prediction's length in the denominator."""
     truth = np.full((2, 3, 2), [truth_px, 0], dtype=np.float32)
     for sign in (-1, 1):
         flow = truth + np.array([sign * error_px, 0], dtype=np.float32)
@@ -183,7 +177,6 @@ def test_fl_needs_both_bounds_strictly_of_the_ground_truth(truth_px: float, erro
 
 
 def test_values_at_invalid_pixels_change_nothing(rng: np.random.Generator) -> None:
-    """Red when: errors are multiplied by `valid` (0 x NaN), or averaged over all pixels."""
     pair = make_pair(rng)
     expected = pool([record(pair)])
     for poison in (np.nan, np.inf, -np.inf, 1e30):
@@ -193,7 +186,6 @@ def test_values_at_invalid_pixels_change_nothing(rng: np.random.Generator) -> No
 
 
 def test_no_valid_pixel_is_nan_and_counted_as_none(rng: np.random.Generator) -> None:
-    """Red when: sums are divided by max(count, 1), which scores nothing as perfect."""
     pair = make_pair(rng)
     pair["valid"][:] = False
     assert all(
@@ -208,7 +200,6 @@ def test_no_valid_pixel_is_nan_and_counted_as_none(rng: np.random.Generator) -> 
 
 @pytest.mark.parametrize("bad", [np.nan, np.inf, -np.inf])
 def test_a_non_finite_prediction_is_an_infinite_error_and_named(rng: np.random.Generator, bad: float) -> None:
-    """Red when: nanmean drops the pixel, or NaN compares as no outlier."""
     pair = make_pair(rng)
     good = pool([record(pair)])
     y, x = np.argwhere(pair["valid"] & (np.linalg.norm(pair["flow"] - pair["flow_gt"], axis=-1) < 1))[0]
@@ -223,7 +214,6 @@ def test_a_non_finite_prediction_is_an_infinite_error_and_named(rng: np.random.G
 
 
 def test_pooling_does_not_depend_on_the_order_of_pairs(rng: np.random.Generator) -> None:
-    """Red when: error sums are added one after the other."""
     records = [record(make_pair(rng, 5 + i % 7, 11)) for i in range(40)]
     expected = pool(records)
     for _ in range(5):
@@ -231,7 +221,6 @@ def test_pooling_does_not_depend_on_the_order_of_pairs(rng: np.random.Generator)
 
 
 def test_both_epe_conventions_where_they_differ() -> None:
-    """Red when: the two means are mixed up (one pair of 2 px on 4 pixels, one of 5 px on 1 pixel)."""
     truth = np.zeros((2, 3, 2), dtype=np.float32)
     wide, narrow = np.zeros((2, 3), dtype=bool), np.zeros((2, 3), dtype=bool)
     wide.flat[:4] = True
@@ -281,7 +270,6 @@ def test_wrong_input_is_refused_by_name(rng: np.random.Generator) -> None:
 def test_arrays_of_other_types_are_refused_by_name(
     name: str, change: Callable[[Any], Any], rng: np.random.Generator
 ) -> None:
-    """Without the tests' own type check. Red when: a soft mask counts as whole, or a tensor ends in numpy."""
     pair = make_pair(rng)
     arrays = {key: pair[key] for key in ("flow", "flow_gt", "valid")}
     with pytest.raises(ValueError, match=f"^{name}: expected a numpy array of (float|bool), got"):

@@ -79,8 +79,6 @@ def test_devices_without_an_accelerator(monkeypatch: pytest.MonkeyPatch) -> None
 def test_each_process_of_a_machine_has_a_device_of_its_own(
     have: Have, monkeypatch: pytest.MonkeyPatch, name: str, visible: int, own: int
 ) -> None:
-    """The fourth, which sees all devices or its own alone. Red when: it takes cuda:3 of one, or leaves
-    cuda:0 torch's current device, where NCCL then exchanges objects of all processes for ever."""
     current = have("cuda", visible)
     monkeypatch.setenv("LOCAL_RANK", "3")
     assert runtime.choose_device(name) == torch.device("cuda", own)
@@ -101,7 +99,6 @@ def test_any_accelerator_is_taken_and_named(
 
 
 def test_devices_that_compute_nothing_are_refused(have: Have) -> None:
-    """Red when: `meta`, which every torch has and which holds no numbers, gets as far as a traceback."""
     for name in ("meta", "xla", "vulkan"):
         with pytest.raises(ValueError, match=f"on '{name}' here: use auto or cpu"):
             runtime.choose_device(name)
@@ -114,7 +111,6 @@ def test_devices_that_compute_nothing_are_refused(have: Have) -> None:
 def test_a_device_that_computes_something_else_is_left(
     have: Have, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: it is used, left without a word, or left by one process of several."""
     have("mps", 1)
     monkeypatch.setattr(runtime, "misfit", lambda device: "it has no float64")
     assert runtime.choose_device("auto") == CPU
@@ -130,7 +126,6 @@ def test_a_device_that_computes_something_else_is_left(
 
 
 def test_what_a_device_computes_is_compared_with_the_cpu(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: a device passes that lacks an operation, or whose flow or gradient is another one."""
     assert runtime.misfit(CPU) == ""
     assert runtime.misfit(torch.device("meta"))
     trial = runtime._trial
@@ -168,8 +163,6 @@ def test_what_a_device_computes_is_compared_with_the_cpu(monkeypatch: pytest.Mon
 def test_loader_workers_go_by_the_cores_of_this_process(
     cores: int, variables: dict[str, str], beside_gpu: int, on_cpu: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: the machine's cores are counted instead of those this process may use, processes or runs that
-    share a machine each take all of it, or a number that was asked for is not what one gets."""
     for name in ("SLURM_CPUS_PER_TASK", "LOCAL_WORLD_SIZE", "SEMRAFT_CORES"):
         monkeypatch.delenv(name, raising=False)
     for name, value in variables.items():
@@ -190,7 +183,6 @@ def test_alone_without_a_launcher(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_batch_script_of_several_tasks_trains_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """sbatch and salloc set SLURM_NTASKS, but run the command once."""
     monkeypatch.setenv("SLURM_NTASKS", "4")
     assert distributed.join_processes(CPU).count == 1
 
@@ -198,7 +190,6 @@ def test_a_batch_script_of_several_tasks_trains_once(monkeypatch: pytest.MonkeyP
 def test_several_tasks_of_slurm_without_torchrun_are_told_what_to_type(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Red when: it is a KeyError, waits for tasks that nobody started, or trains once for every task."""
     monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "4")
     with pytest.raises(ValueError, match=r"4 SLURM tasks.*srun --ntasks-per-node=1 torchrun"):
         distributed.join_processes(CPU)
@@ -227,7 +218,6 @@ def groups(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, Any]]:
 def test_processes_join_on_their_own_devices(
     monkeypatch: pytest.MonkeyPatch, groups: list[tuple[Any, Any]]
 ) -> None:
-    """Red when: NCCL has to guess the device, or what the CPU exchanges has no group."""
     for name, value in TORCHRUN.items():
         monkeypatch.setenv(name, value)
     device = torch.device("cuda", 1)
@@ -246,10 +236,6 @@ def test_processes_join_on_their_own_devices(
 def test_torchrun_inside_an_allocation_of_many_tasks(
     monkeypatch: pytest.MonkeyPatch, groups: list[tuple[Any, Any]]
 ) -> None:
-    """Once a node by srun, or by hand in a batch script, is right; once a task is not.
-
-    Red when: srun starts torchrun eight times, and eight trainings write into one folder.
-    """
     for name, value in (TORCHRUN | {"SLURM_NTASKS": "8", "SLURM_PROCID": "0"}).items():
         monkeypatch.setenv(name, value)
     assert distributed.join_processes(CPU).count == 8
@@ -269,7 +255,6 @@ def test_the_record_says_what_it_ran_on() -> None:
 
 
 def test_freed_memory_is_kept() -> None:
-    """Tensors freed and asked for again take no pages anew. Red when: mallopt is not called."""
     code = (
         "import resource, torch; from semraft import runtime\n"
         "def pages(): return resource.getrusage(resource.RUSAGE_SELF).ru_minflt\n"
@@ -286,7 +271,6 @@ def test_freed_memory_is_kept() -> None:
 
 
 def test_float32_is_float32_on_a_gpu(have: Have, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: cuDNN may round to TF32 in a command, or in a prediction of a program of one's own."""
     monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", True)
     with autocast(torch.device("cuda", 0), "float32"):
         assert not torch.backends.cudnn.allow_tf32

@@ -106,7 +106,6 @@ def shown_numbers(page: Any) -> list[tuple[float, str]]:
 def test_it_opens_without_complaint_and_fits_its_window(
     browser: Any, report: Path, width: int, scheme: str
 ) -> None:
-    """Red when: the policy refuses our script, a script throws, or a table is wider than a telephone."""
     for page in opened(browser, report, width, scheme):
         page.evaluate("document.querySelectorAll('details').forEach((details) => (details.open = true))")
         assert page.evaluate("document.documentElement.scrollWidth") == width
@@ -127,7 +126,6 @@ CUT_OFF = """[...document.querySelectorAll(".scroll")]
 
 @pytest.mark.parametrize("variants", [1, 9])
 def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path: Path, variants: int) -> None:
-    """Red when: verdicts or tall frames push the images down, or a table is cut off at 1280 px."""
     effects = {
         f"signed-distance-with-a-long-name-{n}": (-0.3 - n, -0.28 - n, -0.31 - n) for n in range(variants)
     }
@@ -161,7 +159,6 @@ def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path:
 
 
 def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) -> None:
-    """Red when: the page computes a number of its own, or shows another rounding of it."""
     numbers = json.loads((study / "summary.json").read_text())
     known = numbers_in(numbers)
     shown = shown_numbers(page)
@@ -181,7 +178,6 @@ def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) 
 
 
 def test_the_page_shows_the_summary_it_is_given(browser: Any, study: Path, report: Path) -> None:
-    """Red when: differences are computed anew from the runs."""
     numbers = json.loads((report.parent / "summary.json").read_text())
     for entry in numbers["comparisons"]:
         if entry["metric"] == "epe":
@@ -193,10 +189,6 @@ def test_the_page_shows_the_summary_it_is_given(browser: Any, study: Path, repor
 
 
 def test_the_pointer_reads_flow_and_error(page: Any) -> None:
-    """The flow of both runs is wrong by a known length in u everywhere, by `make_pair`.
-
-    Red when: u and v are swapped, rows are read as columns, or the differences of a row are not summed up.
-    """
     pair = page.locator(".pair").first
     assert pair.locator("summary").inner_text().startswith("s/007")  # The largest gain.
     frame = pair.locator(".look").first
@@ -217,7 +209,6 @@ def test_the_pointer_reads_flow_and_error(page: Any) -> None:
 
 
 def test_the_slider_and_the_flicker(page: Any) -> None:
-    """Red when: the slider moves nothing, or both sides show the same layer."""
     viewer = page.locator(".viewer").first
     slide = viewer.locator(".slide")
     slide.focus()
@@ -283,7 +274,6 @@ def scale(page: Any, figure: int, axis: str) -> tuple[float, float]:
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_every_curve_is_drawn_where_its_values_are(browser: Any, report: Path, scheme: str) -> None:
-    """Red when: a chart stays empty, misses a variant, or has its axis the wrong way up."""
     for page in opened(browser, report, scheme=scheme):
         for figure in range(page.locator(".chart").count()):
             assert len(ink(page, figure, 1)) > 100, figure
@@ -300,7 +290,6 @@ def split_in_x(points: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
 
 
 def test_without_scripts_tables_hold_the_numbers_of_the_curves(browser: Any, report: Path) -> None:
-    """Red when: a chart is an empty frame for whoever runs no scripts."""
     context = browser.new_context(java_script_enabled=False)
     page = context.new_page()
     page.goto(report.as_uri())
@@ -313,7 +302,6 @@ def test_without_scripts_tables_hold_the_numbers_of_the_curves(browser: Any, rep
 
 
 def test_curves_are_read_and_looked_at_closely(page: Any) -> None:
-    """Red when: the readout shows another step's values, or a zoomed chart keeps its old scales."""
     chart = page.locator(".chart").first
     chart.scroll_into_view_if_needed()
     box = chart.locator(".u-over").bounding_box()
@@ -358,7 +346,6 @@ def test_the_keyboard_reaches_charts_cells_and_pictures(page: Any) -> None:
 
 
 def test_smoothing_and_picking_out_a_variant(page: Any) -> None:
-    """Red when: a button changes nothing that is drawn, or fades the variant that was picked."""
     training = titled(page, "total_loss over step")
     raw = ink(page, training, 1)
     page.get_by_role("button", name="Smoothed").click()
@@ -374,7 +361,6 @@ def test_smoothing_and_picking_out_a_variant(page: Any) -> None:
 
 
 def test_losses_over_a_decade_have_a_logarithmic_axis(page: Any) -> None:
-    """Red when: a loss that falls from 22 to 2 is drawn on a linear axis, where its end can't be read."""
     training = titled(page, "total_loss over step")
     low, high = scale(page, training, "y")
     assert 1 < low < 2
@@ -386,7 +372,6 @@ def test_losses_over_a_decade_have_a_logarithmic_axis(page: Any) -> None:
 
 
 def test_bands_lie_around_means_of_seeds(page: Any) -> None:
-    """Red when: no band of mean ± standard deviation is drawn, or not around the mean."""
     series = page.evaluate("charts[0].plot.data.map((column) => column[1])")
     edges = page.evaluate("charts[0].plot.bands.map((band) => band.series)")
     means = page.evaluate("charts[0].lines.filter((line) => line.spread.length).map((line) => line.column)")
@@ -403,7 +388,6 @@ def test_bands_lie_around_means_of_seeds(page: Any) -> None:
 
 
 def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any) -> None:
-    """Red when: the step at which a run went wrong is not marked, or marked at another step."""
     rows = [" ".join(row.split()) for row in page.locator("#health tbody tr").all_inner_texts()]
     assert len(rows) == 6
     assert rows[4] == "v1-seed1 worse 300 gradient conflict <cosine> -0.4"
@@ -424,7 +408,6 @@ def marks_of(page: Any) -> int:
 
 @pytest.mark.parametrize(("width", "scheme"), [(1440, "light"), (390, "dark")])
 def test_the_page_of_a_diagnosis(browser: Any, tmp_path: Path, width: int, scheme: str) -> None:
-    """Red when: its script asks for what only the report has, or a command makes the page wider."""
     pulses = set_from(pulse({"epe_px": 8.0, "first_epe_px": 8.0}), rate_ratio=30.0)
     bad = write_run(tmp_path / f"a-{'long-' * 20}<i>name", pulses=pulses, healths=health(moved=30))
     good = write_run(tmp_path / "good", pulses=pulse(noise=1), healths=health())

@@ -101,7 +101,6 @@ def finals(study: Path, variant: str, metric: str, step: int = 400) -> list[floa
 
 
 def test_over_seeds(study: Path) -> None:
-    """Red when: any number over seeds is another's, of another metric, or corrected over other variants."""
     entries = list(comparisons(study))
     assert len(entries) == 8
     p = {(e["variant"], e["metric"]): p_value(study, e["variant"], e["metric"]) for e in entries}
@@ -152,7 +151,6 @@ def widened(drawn: list[float], scenes: int) -> tuple[float, float]:
 
 
 def test_over_scenes(study: Path) -> None:
-    """Red when: a scene's frames, a run's own pixels, a class, or the direction of a score is lost."""
     runs = {
         name: [rows_of(study / "runs" / f"{name}-seed{seed}") for seed in SEEDS] for name in ("base", "v1")
     }
@@ -228,7 +226,6 @@ def crossed_by_leaving_out(
 
 
 def test_over_training(study: Path) -> None:
-    """Validations at 200 and 400. Red when: looks are not corrected for, or the area is a last value."""
     for entry in comparisons(study):
         looks = [
             np.subtract(*(finals(study, name, entry["metric"], step) for name in (entry["variant"], "base")))

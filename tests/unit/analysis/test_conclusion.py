@@ -59,7 +59,6 @@ def test_the_sentence_has_the_change_and_its_interval(tmp_path):
 
 
 def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
-    """Red when: a gain on moving objects is hidden behind the overall EPE, or its cost is not shown."""
     runs = finished_runs(make_study(tmp_path, {"base": (0.0,) * 5, "v1": [-effect / 5 for effect in GOOD]}))
     factors = {"epe_moving": 0.7, "epe_occluded": 1.2}
     runs = [scale(run, SPLIT, factors) if run.name.startswith("v1") else run for run in runs]
@@ -73,7 +72,6 @@ def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
 
 
 def test_every_validation_set_gets_a_verdict(tmp_path):
-    """Red when: KITTI gets no sentence, or none because it lacks the deciding metric."""
     runs = finished_runs(make_study(tmp_path, {"base": (0.0,) * 5, "v1": GOOD}))
     runs = [scale(run, "kitti", {"epe_moving": 0, "epe": 2 if "v1" in run.name else 1}) for run in runs]
     verdict = compare(runs, {}, "base", metric="epe_moving")["verdict"]
@@ -103,7 +101,6 @@ def test_too_little_data_gets_no_interval_but_the_amount_needed(tmp_path, seeds,
 
 
 def test_an_interval_excludes_zero_if_and_only_if_there_is_a_verdict(tmp_path):
-    """Red when: the plain interval is shown although Holm's correction or one scene overrules it."""
     noise = np.array([-0.03, 0.0, 0.03])
     effects = {f"v{n}": noise - size for n, size in enumerate((0.0, 0.07, 0.11, 0.14, 0.9))}
     lucky = 0.7 * np.cos(1.7 * (np.arange(24) - 7) + np.pi)

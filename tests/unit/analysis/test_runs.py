@@ -53,7 +53,6 @@ def test_reads_what_was_written(tmp_path: Path) -> None:
 
 
 def test_a_torn_last_line_is_ignored_and_noted(tmp_path: Path) -> None:
-    """Red when: json.loads is called on every line without a guard."""
     run = make_run(tmp_path / "run")
     with (run / "metrics.jsonl").open("a") as file:
         file.write('{"step": 500, "split": "train", "total_lo')
@@ -63,7 +62,6 @@ def test_a_torn_last_line_is_ignored_and_noted(tmp_path: Path) -> None:
 
 
 def test_a_step_logged_twice_counts_once_and_the_later_line_holds(tmp_path: Path) -> None:
-    """Red when: the first line of a step holds; a run resumed from an older checkpoint logs steps again."""
     run = make_run(tmp_path / "run")
     with (run / "metrics.jsonl").open("a") as file:
         file.write('{"step": 200, "split": "train", "epe": 7.0}\n')
@@ -130,7 +128,6 @@ def test_a_torn_pair_is_left_out_and_noted(tmp_path: Path) -> None:
 
 
 def test_analysis_never_imports_torch() -> None:
-    """Red when: semraft.sample or semraft.data.taxonomy is imported anywhere below the report."""
     code = "import semraft.report.report, sys; sys.exit('torch' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code]).returncode == 0
 
@@ -142,7 +139,6 @@ def with_verdict(folder: Path, verdict: Any) -> Health:
 
 
 def test_a_verdict_as_the_design_has_it(tmp_path: Path) -> None:
-    """Red when: a cause is lost, or an old verdict's confidence, which nobody had measured, upsets it."""
     causes = [{"name": "gradient-conflict", "confidence": 0.9, "evidence": "cosine -0.4"}, {"name": "spike"}]
     found = with_verdict(tmp_path, {"state": "worse", "first_step": 5500, "causes": causes})
     assert (found.run, found.state, found.first_step) == ("run", "worse", 5500)
@@ -160,19 +156,16 @@ def test_a_verdict_as_the_design_has_it(tmp_path: Path) -> None:
     ],
 )
 def test_a_verdict_that_says_little(tmp_path: Path, verdict: Any) -> None:
-    """Red when: the page of a whole study can't be written for it."""
     assert with_verdict(tmp_path, verdict) == Health(run="run", state="stopped", first_step=None, causes=())
 
 
 def test_a_verdict_of_another_shape_is_refused_by_name(tmp_path: Path) -> None:
-    """Red when: it is read as if it said little."""
     with pytest.raises(DamagedFile, match=r"verdict\.json: Expected `int \| null`, got `str` - at `\$.first"):
         with_verdict(tmp_path, {"state": "stopped", "first_step": "soon", "causes": []})
 
 
 @pytest.mark.parametrize("count", [None, math.inf, -1])
 def test_a_count_that_is_none_is_refused_by_name(tmp_path: Path, count: float | None) -> None:
-    """Red when: the page fails on it, with a traceback or a line that names no file."""
     run = make_run(tmp_path / "run")
     line = {"step": 400, "split": SPLIT, "epe": 1.0, "skipped": count}
     (run / "metrics.jsonl").write_text(json.dumps(line))
@@ -181,7 +174,6 @@ def test_a_count_that_is_none_is_refused_by_name(tmp_path: Path, count: float | 
 
 
 def test_a_loss_term_of_another_shape_is_refused_by_name(tmp_path: Path) -> None:
-    """Red when: a page that shows the term ends in a traceback."""
     run = make_run(tmp_path / "run")
     config = json.loads((run / "config.json").read_text())
     config["loss"]["terms"] = [{"name": "matching", "weight": "much"}]
@@ -191,7 +183,6 @@ def test_a_loss_term_of_another_shape_is_refused_by_name(tmp_path: Path) -> None
 
 
 def test_a_run_that_did_not_watch_itself(tmp_path: Path) -> None:
-    """Red when: a loss of NaN, or an end that was not reached, counts as an end."""
     assert health_of(load_run(make_run(tmp_path / "whole"))).state == "finished"
     assert (
         health_of(load_run(make_run(tmp_path / "cut", steps=(200,), validated=(200,)))).state == "unfinished"

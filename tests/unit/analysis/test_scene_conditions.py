@@ -26,7 +26,6 @@ def test_what_ids_tell(pair_id: str, condition: str | None) -> None:
 
 
 def test_metrics_are_pooled_by_condition(tmp_path: Path) -> None:
-    """Red when: a condition's pairs are those of all conditions, or rows of another evaluation are taken."""
     above = (0.5, -0.5, 0.25, -0.25)
     run = load_run(make_run(tmp_path / "run", epe=2.0, environment=make_environment(IDS), by_scene=above))
     metrics = run.final(SPLIT)[1]

@@ -29,7 +29,6 @@ def measured(rng: np.random.Generator, pairs: int) -> list[Record]:
 
 
 def test_scenes_pool_to_what_was_logged(tmp_path: Path, rng: np.random.Generator) -> None:
-    """Red when: means of pairs are averaged without their counts, or an empty stratum counts."""
     records = measured(rng, 5)
     of_scene = ["b", "b", "a", "c", "a"]
     run = make_run(tmp_path / "run")
@@ -60,11 +59,6 @@ def test_scenes_pool_to_what_was_logged(tmp_path: Path, rng: np.random.Generator
 
 
 def test_scores_of_heads_pool_to_what_was_logged(tmp_path: Path, rng: np.random.Generator) -> None:
-    """As an evaluation writes them, by the pixels below each one's line; a class that one run alone decodes
-    is a part of both runs' mIoU.
-
-    Red when: valid pixels weigh them, a column of pixels is not written, or mIoU is a mean over pairs.
-    """
     samples = [replace(make_sample(rng, 37 + i, 53 - i), id=f"s/{i}", scene=f"{i % 2}") for i in range(3)]
     runs = []
     for name, predict in (("guess", guess), ("perfect", perfect)):

@@ -32,10 +32,6 @@ SIMULATIONS = 2000
 
 
 def test_paired_t_by_hand() -> None:
-    """Mean 2, standard error 1/sqrt(3), t(0.975; 2) = 4.3027, and p of t = 3.4641 from a table.
-
-    Red when: the normal quantile is taken (p 0.0005), the spread is divided by n, or p is one-sided.
-    """
     mean, low, high, p, *_ = paired_t(np.array([[1.0, 5.0], [2.0, 5.0], [3.0, 5.0]]))
     assert (mean[0], mean[1]) == (2.0, 5.0)
     assert low[0] == pytest.approx(2 - 2.48414, abs=1e-5)
@@ -45,7 +41,6 @@ def test_paired_t_by_hand() -> None:
 
 
 def test_one_seed_has_no_interval_and_no_difference_is_none() -> None:
-    """Red when: an interval of one seed is zero wide, or NaN comes out of two equal variants."""
     mean, low, high, p, *_ = paired_t(np.array([[0.3, -0.2]]))
     assert mean.tolist() == [0.3, -0.2]
     assert np.isnan([low, high, p]).all()
@@ -57,10 +52,6 @@ def test_one_seed_has_no_interval_and_no_difference_is_none() -> None:
 @pytest.mark.parametrize("effect", [0.0, 0.4])
 @pytest.mark.parametrize("seeds", [3, 5])
 def test_the_interval_over_seeds_covers(rng: np.random.Generator, seeds: int, effect: float) -> None:
-    """Between 93 and 97 % of 95 % intervals hold the truth, however few the seeds.
-
-    Red when: seeds are bootstrapped (74 % with three), or the normal quantile is taken (82 %).
-    """
     paired = paired_t(rng.normal(effect, 0.7, (seeds, SIMULATIONS)))
     assert 0.93 < ((paired.low <= effect) & (effect <= paired.high)).mean() < 0.97
 
@@ -68,10 +59,6 @@ def test_the_interval_over_seeds_covers(rng: np.random.Generator, seeds: int, ef
 @pytest.mark.parametrize("effect", [0.0, -0.4])
 @pytest.mark.parametrize("scenes", [20, 100])
 def test_the_interval_over_scenes_covers(rng: np.random.Generator, scenes: int, effect: float) -> None:
-    """The same over scenes of different size, whose frames err together: the scene is what is drawn.
-
-    Red when: the percentiles are not widened (92 % with 20 scenes), or frames are drawn (below 60 %).
-    """
     frames = 5
     weights = rng.lognormal(0, 0.4, (1, scenes, SIMULATIONS))
     of_scene = rng.normal(effect, 1, (scenes, 1, SIMULATIONS))
@@ -81,10 +68,6 @@ def test_the_interval_over_scenes_covers(rng: np.random.Generator, scenes: int, 
 
 
 def test_the_interval_over_scenes_covers_scores_of_heads(rng: np.random.Generator) -> None:
-    """Each run is scored on pixels of its own: hits of what it or the truth calls occluded.
-
-    Red when: base's pixels are taken for the variant's, or differences of scenes are averaged (no weight).
-    """
     scenes = 40
     sizes = rng.lognormal(3, 0.6, (1, scenes, SIMULATIONS))
     shares = (0.6, 0.5)
@@ -113,13 +96,6 @@ def over_scenes(variant: Sums, base: Sums, parts: np.ndarray) -> Interval:
 
 
 def test_the_crossed_interval_by_hand() -> None:
-    """Two seeds, eight scenes of equal weight, a table without rest: seed means 1 and 3, scene effects +-1.
-
-    MS_seed = 8 x 2 = 16, MS_scene = 2 x 8 / 7, MS_rest = 0: variance (16 + 16/7) / 16 = 8/7, of
-    (128/7)^2 / (16^2 / 1 + (16/7)^2 / 7) = 1.3 degrees of freedom. Its half width of 7.9 is less than that
-    of the seeds alone, 12.7. With seed means 1.98 and 2.02 both count.
-    Red when: a factor is left out, or its mean square is divided by the wrong number.
-    """
     effects = np.array([1.0, -1.0] * 4)
 
     def found(*means: float) -> Estimate:
@@ -146,12 +122,6 @@ def test_the_crossed_interval_by_hand() -> None:
 def test_the_crossed_interval_covers(
     rng: np.random.Generator, seeds: int, scenes: int, of_seeds: float
 ) -> None:
-    """At least 93.5 % of 95 % intervals hold the truth when seeds and scenes are both drawn anew.
-
-    `of_seeds` is the spread between seeds; between scenes it is 1, the rest 0.5; scenes weigh unequally.
-    Red when: the interval over scenes stands for the whole (below 60 % where seeds differ), or the one over
-    seeds (below 80 % where scenes do).
-    """
     variant, base = simulated(rng, seeds, scenes, of_seeds)
     assert covered(variant, base, 0.3, crossed_interval) > 0.935
     if of_seeds == 1.0 and scenes == 200:
@@ -161,8 +131,6 @@ def test_the_crossed_interval_covers(
 
 
 def test_the_crossed_interval_is_no_wider_than_needed(rng: np.random.Generator) -> None:
-    """Where one factor rules it is as wide as that factor's own interval. Red when: variances are added
-    without the rest's, or freedom is that of the smaller factor."""
     variant, base = simulated(rng, 5, 50, of_seeds=0.0)
     variant, base = (Sums(*(array[..., :200] for array in sums)) for sums in (variant, base))
     crossed, alone = (find(variant, base, np.eye(200)) for find in (crossed_interval, over_scenes))
@@ -183,10 +151,6 @@ def over_seeds(variant: Sums, base: Sums, parts: np.ndarray) -> Interval:
 
 
 def test_influence_is_what_leaving_a_little_out_changes(rng: np.random.Generator) -> None:
-    """The derivative of the pooled metric by a scene's weight, for a mean over two classes of unequal size.
-
-    Red when: classes are pooled instead of averaged, or a class without pixels counts.
-    """
     weights = rng.uniform(1, 9, (2, 9, 3)) * (rng.random((2, 9, 3)) > 0.3)
     weights[:, :, 2] = 0
     totals = rng.normal(size=weights.shape) * weights
@@ -202,7 +166,6 @@ def test_influence_is_what_leaving_a_little_out_changes(rng: np.random.Generator
 
 
 def test_few_scenes_have_no_interval() -> None:
-    """Red when: one scene's interval is zero wide, or scenes without weight are counted."""
     gains = np.arange(1.0, 21.0).reshape(1, 10, 2)
     weights, nothing = np.ones((1, 10, 2)), np.zeros((1, 10, 2))
 
@@ -219,8 +182,6 @@ def test_few_scenes_have_no_interval() -> None:
 
 
 def test_a_metric_is_the_mean_of_its_parts() -> None:
-    """Metric 0 is the mean of parts 0 and 1, metric 1 is part 2. Red when: a part without weight counts as
-    0, a mean is over sums, or nothing at all is 0."""
     parts = np.array([[1.0, 0.0], [1.0, 0.0], [0.0, 1.0]])
     totals = np.array([[30.0, 8.0, 5.0], [30.0, 0.0, 5.0], [0.0, 0.0, 0.0]])
     weights = np.array([[10.0, 2.0, 1.0], [10.0, 0.0, 1.0], [0.0, 0.0, 0.0]])
@@ -229,10 +190,6 @@ def test_a_metric_is_the_mean_of_its_parts() -> None:
 
 
 def test_without_the_best_scene_by_hand() -> None:
-    """Scene 2 holds most of the gain, scene 0 as large a loss: without scene 2 the variant is 7.96 worse.
-
-    Red when: the scene with the largest difference of either sign is left out, or what is left is smallest.
-    """
     one_seed = np.array([[31.0, 2.0], [0.5, 2.0], [-30.0, 2.0], [-8.0, -90.0]])
     gains = np.stack([one_seed, one_seed + np.array([0.25, 0.0])])
     weights = np.ones((2, 4, 2))
@@ -248,7 +205,6 @@ def test_without_the_best_scene_by_hand() -> None:
 
 
 def test_without_the_best_of_eight_scenes_there_is_an_interval() -> None:
-    """Eight have one, so seven must. Red when: a gain in every scene is said to be gone without one."""
     gains = -1 + 0.01 * np.random.default_rng(0).standard_normal((5, MIN_SCENES, 1))
     weights = np.ones_like(gains)
     _, rest = without_best_scene(Sums(gains, weights), Sums(np.zeros_like(gains), weights), np.eye(1))
@@ -256,7 +212,6 @@ def test_without_the_best_of_eight_scenes_there_is_an_interval() -> None:
 
 
 def test_probability_of_improvement_counts_all_pairs_of_runs() -> None:
-    """Red when: only equal seeds are compared (0.5 in scene 0), or ties count whole."""
     variant = np.array([[1.0, 2.0, np.nan], [2.0, 2.0, 1.0]])[..., None]
     base = np.array([[3.0, 2.0, 1.0], [1.5, 2.0, 1.0]])[..., None]
     np.testing.assert_allclose(probability_of_improvement(variant, base)[:, 0], [0.75, 0.5, np.nan])
@@ -264,14 +219,12 @@ def test_probability_of_improvement_counts_all_pairs_of_runs() -> None:
 
 
 def test_holm_as_in_r() -> None:
-    """`p.adjust(c(.01, .04, .03, .005), "holm")`. Red when: Bonferroni, or the maximum is not carried on."""
     np.testing.assert_allclose(holm(np.array([0.01, 0.04, 0.03, 0.005])), [0.03, 0.06, 0.06, 0.02])
     np.testing.assert_allclose(holm(np.array([np.nan, 0.5, 0.6])), [np.nan, 1.0, 1.0])
     assert holm(np.empty(0)).shape == (0,)
 
 
 def test_effect_size_by_hand() -> None:
-    """d = 2, corrected by J(2) = 0.5642; J(4) = 0.7979. Red when: J is approximated by 1 - 3/(4f - 1)."""
     assert effect_size(np.array([1.0, 2.0, 3.0])) == pytest.approx(2 * 0.5641896)
     five = np.array([-2.0, -1.0, 0.0, 1.0, 2.0]) / np.sqrt(2.5) + 1
     assert effect_size(five) == pytest.approx(0.7978846)
@@ -280,7 +233,6 @@ def test_effect_size_by_hand() -> None:
 
 @pytest.mark.parametrize(("effect", "seeds"), [(0.2, 199), (0.5, 34), (0.8, 15), (1.0, 10)])
 def test_seeds_needed_as_in_the_tables(effect: float, seeds: int) -> None:
-    """Sample sizes of the two-sided paired t test at 80 % (G*Power). Red when: the normal power is used."""
     assert seeds_needed(effect, 1.0) == seeds
     assert seeds_needed(-3 * effect, 3.0) == seeds
     assert smallest_visible(2.0 / seeds**0.5, seeds - 1) == pytest.approx(2 * effect, rel=0.06)
@@ -303,20 +255,12 @@ def test_what_no_number_of_seeds_would_see() -> None:
 
 
 def test_three_seeds_are_not_called_significant_when_they_are_not(rng: np.random.Generator) -> None:
-    """Of variants without effect one in twenty is credible, though in one of four all seeds agree in sign.
-
-    Red when: the sign, or a bootstrap over seeds (26 % false alarms), decides.
-    """
     differences = rng.normal(0, 1, (3, SIMULATIONS))
     assert (np.abs(np.sign(differences).sum(axis=0)) == 3).mean() > 0.2
     assert (paired_t(differences).p < 0.05).mean() < 0.065
 
 
 def test_the_first_credible_step(rng: np.random.Generator) -> None:
-    """Twelve looks at curves without effect raise a false alarm in 5 % of all curves, not in 5 % of looks.
-
-    Red when: looks are not corrected for (above 15 %).
-    """
     curves = rng.normal(0, 1, (600, 5, 12)).cumsum(axis=-1)
     alarms = np.mean([first_credible(curve) is not None for curve in curves])
     assert alarms < 0.07
@@ -328,7 +272,6 @@ def test_the_first_credible_step(rng: np.random.Generator) -> None:
 
 
 def test_area_under_a_curve_is_its_mean_height() -> None:
-    """Red when: steps are taken as evenly spaced (2.0), or the area is not divided by its width."""
     steps = np.array([0.0, 1.0, 4.0])
     values = np.array([[0.0, 2.0, 2.0], [1.0, 1.0, 1.0]])
     np.testing.assert_allclose(area_under_curve(steps, values), [7 / 4, 1.0])

@@ -53,7 +53,6 @@ def test_the_summary_holds_the_numbers_of_the_files(tmp_path: Path) -> None:
 
 
 def test_a_difference_is_over_common_seeds_only(tmp_path: Path) -> None:
-    """Red when: means over all seeds are subtracted (-0.75 instead of seed 42's -0.5)."""
     epe = comparison(compare(two_variants(tmp_path), {}, "world-base"), "world-semantic-v1")
     assert (epe["difference"], epe["seeds"], epe["by_seed"]) == (-0.5, 1, {"42": -0.5})
     assert (epe["low"], epe["p"], epe["effect"], epe["state"]) == (None, None, None, "undecided")
@@ -69,10 +68,6 @@ def test_without_a_common_seed_there_is_no_difference(tmp_path: Path) -> None:
 
 
 def test_every_number_of_a_comparison(tmp_path: Path) -> None:
-    """Differences -0.3, -0.25, -0.35 of five seeds: worked out with a pocket calculator and a t table.
-
-    Red when: the sign of a difference, the base of the percentage, or the order of low and high is turned.
-    """
     effects = (-0.3, -0.25, -0.35, -0.3, -0.3)
     study = make_study(tmp_path, {"base": (0.0,) * 5, "v1": effects})
     numbers = summarize_study(study)[1]
@@ -105,7 +100,6 @@ def test_every_number_of_a_comparison(tmp_path: Path) -> None:
 
 
 def test_a_part_of_a_study_is_compared_with_its_own_reference(tmp_path: Path) -> None:
-    """Red when: the report of `study run --only` wants the base of another part."""
     study = make_study(tmp_path, {"base": (0.0,) * 3, "v1": (-0.3, -0.25, -0.35)})
     described = json.loads((study / "study.json").read_text())
     described |= {"base": "other-base", "against": {"v1": "base"}}
@@ -116,7 +110,6 @@ def test_a_part_of_a_study_is_compared_with_its_own_reference(tmp_path: Path) ->
 
 
 def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> None:
-    """As in a study of two data sets with a base each. Red when: everything is compared with the one base."""
     effects = {"base": (0.0,) * 3, "other": (0.5, 0.4, 0.6), "other-v1": (0.2, 0.2, 0.2)}
     study = make_study(tmp_path, effects)
     described = json.loads((study / "study.json").read_text())
@@ -134,7 +127,6 @@ def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> Non
 
 
 def test_p_values_are_corrected_over_the_variants(tmp_path: Path) -> None:
-    """Red when: every variant is tested as if it were the only one."""
     effects = (-0.3, -0.1, -0.2)
     alone = make_study(tmp_path / "a", {"base": (0.0,) * 3, "v1": effects})
     among = make_study(tmp_path / "b", {"base": (0.0,) * 3, "v1": effects, "v2": (0.1, -0.1, 0.3)})
@@ -145,7 +137,6 @@ def test_p_values_are_corrected_over_the_variants(tmp_path: Path) -> None:
 
 
 def test_one_scene_carries_no_verdict(tmp_path: Path) -> None:
-    """Red when: frames of one scene are drawn as if they were scenes."""
     effects = {"base": (0.0,) * 5, "v1": (-0.3, -0.25, -0.35, -0.3, -0.31)}
     study = make_study(tmp_path, effects)
     for path in (study / "runs").glob("*/per_sample.csv"):
@@ -162,10 +153,6 @@ def test_one_scene_carries_no_verdict(tmp_path: Path) -> None:
 
 
 def test_a_gain_that_one_scene_makes_is_no_gain(tmp_path: Path) -> None:
-    """Clear of zero over seeds and over scenes; of the latter no longer without scene 7.
-
-    Red when: what is left without the most favourable scene is not asked.
-    """
     kind = 0.7 * np.cos(1.7 * (np.arange(24) - 7) + np.pi)
     kind[7] = -2.4
     effects = (-0.3, -0.25, -0.35, -0.3, -0.31)
@@ -183,7 +170,6 @@ def test_a_gain_that_one_scene_makes_is_no_gain(tmp_path: Path) -> None:
 
 
 def test_rows_of_another_evaluation_are_not_taken(tmp_path: Path) -> None:
-    """Red when: rows left by an earlier evaluation tell the scenes of a later one."""
     study = make_study(tmp_path, {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)})
     rewrite(load_run(study / "runs" / "v1-seed1"), SPLIT, epe=1.7)
     numbers = summarize_study(study)[1]
@@ -192,7 +178,6 @@ def test_rows_of_another_evaluation_are_not_taken(tmp_path: Path) -> None:
 
 
 def test_duplicate_seeds_are_named_and_not_counted(tmp_path: Path) -> None:
-    """Red when: a seed whose order and batches are another's counts as a replicate."""
     study = make_study(tmp_path, {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)})
     path = study / "runs" / "v1-seed2" / "environment.json"
     environment = json.loads(path.read_text())
@@ -225,7 +210,6 @@ def test_weights_from_a_file_may_be_the_same_for_all_seeds(tmp_path: Path) -> No
 
 
 def test_variants_of_a_seed_that_saw_other_batches_are_no_pair(tmp_path: Path) -> None:
-    """Red when: a seed counts although its two runs share neither order nor batches."""
     study = make_study(tmp_path, {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)})
     path = study / "runs" / "v1-seed1" / "environment.json"
     path.write_text(path.read_text().replace("first_batches 1", "something else"))
@@ -280,7 +264,6 @@ def test_unfinished_runs_are_missing_and_what_is_none_is_refused(tmp_path: Path)
 
 
 def test_the_summary_does_not_depend_on_place_or_order_of_work(tmp_path: Path) -> None:
-    """Red when: absolute paths, folder order or global random numbers get into summary.json."""
     effects = {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)}
     texts = []
     for place in ("a", "b"):
@@ -294,7 +277,6 @@ def test_the_summary_does_not_depend_on_place_or_order_of_work(tmp_path: Path) -
 
 
 def test_a_seed_that_was_run_twice_counts_once(tmp_path: Path) -> None:
-    """Red when: the first of its runs is left out together with the second, and the variant has no mean."""
     paths = [make_run(tmp_path / f"run{number}", epe=2.0 + number) for number in range(2)]
     numbers = compare([load_run(path) for path in paths], {}, "world-base")
     assert numbers["duplicate_seeds"] == [{"variant": "world-base", "seed": 0, "of": 0, "same": ["seed"]}]

@@ -23,7 +23,6 @@ from tests.unit.analysis.fake_runs import SPLIT, make_config, make_environment, 
 
 @pytest.mark.parametrize("what", ["ids", "fingerprint", "step", "pairs"])
 def test_nothing_is_ranked_that_was_not_measured_alike(tmp_path: Path, what: str) -> None:
-    """Red when: `comparable` forgets one of the four, or the seeds, which are common, are said to be why."""
     environment = make_environment()
     if what == "ids":
         environment = make_environment(ids=("scene/000003", "scene/000012"))
@@ -46,7 +45,6 @@ def test_nothing_is_ranked_that_was_not_measured_alike(tmp_path: Path, what: str
 
 
 def test_runs_of_one_recipe_with_other_settings_are_other_variants(tmp_path: Path) -> None:
-    """Red when: variants are grouped by recipe name alone."""
     config = make_config(seed=42, optim=OptimConfig(steps=400, learning_rate=3e-4))
     elsewhere = dataclasses.replace(make_config(seed=7), device="cpu", log_every=7)
     runs = [
@@ -64,8 +62,6 @@ def test_runs_of_one_recipe_with_other_settings_are_other_variants(tmp_path: Pat
 
 
 def test_seeds_that_start_from_the_run_of_their_seed_are_one_variant(tmp_path: Path) -> None:
-    """Red when: a path for each seed makes each seed a variant, or another seed's start is no difference."""
-
     def started(name: str, seed: int, start: str) -> Run:
         weights = ModelConfig(weights=f"study/start/runs/{start}/checkpoints/last.pt")
         return load_run(make_run(tmp_path / name, config=make_config(seed=seed, model=weights)))
@@ -92,7 +88,6 @@ def test_how_numbers_are_written() -> None:
 
 
 def test_seeds_from_one_earlier_run_are_one_variant(tmp_path: Path) -> None:
-    """Red when: the run whose seed is in the name of the common start is apart from the others."""
     model = ModelConfig(weights="runs/base-seed0/checkpoints/last.pt")
     paths = [make_run(tmp_path / str(seed), config=make_config(seed=seed, model=model)) for seed in (0, 1)]
     assert [len(group) for group in variants([load_run(path) for path in paths]).values()] == [2]

@@ -14,7 +14,6 @@ from semraft.data.world import export
 
 
 def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:
-    """Red when: the test of an output leaves an empty file behind, or empties one that is there."""
     (tmp_path / "old.json").write_text("kept")
     for name in ("new.json", "old.json"):
         require_writable(tmp_path / name)
@@ -45,7 +44,6 @@ COMMANDS = [
 def test_commands_refuse_their_output_first(
     command: Sequence[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: hours of work end with "No such file or directory"; to score the world takes minutes."""
     out = str(tmp_path / "gone" / "out")
     assert run([out if word == "OUT" else word for word in command]) == 2
     assert f"{tmp_path}/gone does not exist" in capsys.readouterr().err
@@ -67,7 +65,6 @@ def unhandled() -> Iterator[None]:
 def test_a_command_that_is_terminated_takes_back_what_it_began(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """SIGTERM comes in the second scene. Red when: half a data set stays, and the same command is refused."""
     scene: Callable[..., Any] = export.scene
 
     def interrupted(seed: int, number: int, *arguments: Any) -> Any:

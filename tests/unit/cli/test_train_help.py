@@ -19,7 +19,6 @@ def listed(capsys: pytest.CaptureFixture[str], *arguments: str) -> list[str]:
 
 
 def test_help_lists_at_most_fifty_options_and_no_bug(capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: the help grows too long to read, groups lose their order, or an alteration is offered."""
     found = listed(capsys, "world-base", "--help")
     assert len(found) <= 50
     assert found == [name for names in USUAL.values() for name in names]
@@ -28,7 +27,6 @@ def test_help_lists_at_most_fifty_options_and_no_bug(capsys: pytest.CaptureFixtu
 
 
 def test_help_all_lists_every_option_once(capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: a field of the configuration is in no help, or in two groups."""
     found = listed(capsys, "fault-v1-weight", "--help-all")
     every = [option.name for option in options_of(ALTERED_RECIPES["fault-v1-weight"].config)]
     assert sorted(found) == sorted(every)
@@ -37,7 +35,6 @@ def test_help_all_lists_every_option_once(capsys: pytest.CaptureFixture[str]) ->
 
 @pytest.mark.parametrize("name", ["world-signed-distance", "viper-baseline", "fault-v1-weight"])
 def test_values_are_those_that_are_typed(name: str) -> None:
-    """Red when: a value is shown in a form that the command line refuses, or an option has no text."""
     config = (RECIPES | ALTERED_RECIPES)[name].config
     words: list[str] = []
     for option in options_of(config):

@@ -16,8 +16,6 @@ except BaseException:
 
 
 def test_ctrl_c_while_modules_load_is_a_line(tmp_path: Path) -> None:
-    """In a module that swallows exceptions, as some of torch's. Red when: there is a traceback of a module,
-    or the command goes on as if nothing had been asked."""
     (tmp_path / "swallowing.py").write_text(SWALLOWING)
     code = (
         f"import signal, sys; signal.signal(signal.SIGINT, signal.default_int_handler); import semraft.cli; "

@@ -33,7 +33,6 @@ def test_every_recipe_survives_its_file(name: str, tmp_path: Path) -> None:
 
 
 def test_a_configuration_with_changes_keeps_the_rest() -> None:
-    """Red when: a part is replaced as a whole, a term takes another's place, or a misspelt name passes."""
     base = RECIPES["world-base"].config
     found = changed(with_terms(base, "semantic-v1:0.5"), seed=3, data={"world": {"seed": 7}})
     assert [term.name for term in found.loss.terms] == ["matching", "semantic-v1"]
@@ -86,7 +85,6 @@ NOT_NUMBERS = {
     ],
 )
 def test_numbers_out_of_range_are_refused(part: str, name: str, value: Any) -> None:
-    """Red when: a run trains with them, ends in a traceback, or the message lacks the option."""
     owner: Any = RunConfig()
     for piece in part.split(".") if part else ():
         owner = getattr(owner, piece)
@@ -123,7 +121,6 @@ TERMS_AS_TEXT = {
 
 @pytest.mark.parametrize("text", TERMS_AS_TEXT)
 def test_a_term_is_written_as_it_is_read(text: str, tmp_path: Path) -> None:
-    """Red when: an option is lost on the way, or comes back as a string."""
     term = TERMS_AS_TEXT[text]
     assert parse_term(text) == term
     assert term_text(term) == text
@@ -155,7 +152,6 @@ def test_a_term_written_wrongly_is_refused(text: str, complaint: str) -> None:
 
 
 def test_fields_of_earlier_versions_become_alterations(tmp_path: Path) -> None:
-    """Red when: an old run can't be read, its fault or a switch is forgotten, or a default becomes one."""
     config = RunConfig(loss=LossConfig(terms=(parse_term("semantic-v1:1"),)))
     path = tmp_path / "config.json"
 
@@ -186,7 +182,6 @@ def test_fields_of_earlier_versions_become_alterations(tmp_path: Path) -> None:
 
 
 def test_fields_of_one_term_become_its_own_options(tmp_path: Path) -> None:
-    """Red when: the options of an earlier run's terms can't be read, are lost, or a default becomes one."""
     text = "smoothness:0.5,order=1,where=things"
     config = RunConfig(loss=LossConfig(terms=(parse_term(text), parse_term("census:1"))))
     old = json.loads(to_json(config))

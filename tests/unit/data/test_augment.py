@@ -60,7 +60,6 @@ def positions(window: Window, crop: tuple[int, int]) -> tuple[np.ndarray, np.nda
 
 
 def test_cutting_the_whole_frame_is_identity(rng: np.random.Generator) -> None:
-    """Red when: any field is forgotten, moved or changed."""
     sample = make_sample(rng)
     assert_same(sample, cut(sample, Window(0, 0, 37, 53), (37, 53)))
 
@@ -69,7 +68,6 @@ def test_cutting_the_whole_frame_is_identity(rng: np.random.Generator) -> None:
 def test_images_are_the_resized_frame_at_the_same_positions(
     crop: tuple[int, int], window: Window, rng: np.random.Generator
 ) -> None:
-    """Against the whole frame sampled at every position. Red when: positions are off by half a pixel."""
     sample = make_sample(rng)
     rows, columns = positions(window, crop)
     inner = np.s_[1:-1, 1:-1]  # The outermost pixels of an enlarged window can't see beyond it.
@@ -88,7 +86,6 @@ def test_images_are_the_resized_frame_at_the_same_positions(
 def test_labels_and_masks_come_from_the_nearest_pixel(
     crop: tuple[int, int], window: Window, rng: np.random.Generator
 ) -> None:
-    """Red when: labels are resized bilinearly, or one field takes another pixel."""
     sample = make_sample(rng)
     rows, columns = (np.floor(place + 0.5).astype(int) for place in positions(window, crop))
     result = cut(dataclasses.replace(sample, valid_noc=sample.valid), window, crop)
@@ -100,7 +97,6 @@ def test_labels_and_masks_come_from_the_nearest_pixel(
 
 
 def test_no_label_is_invented(rng: np.random.Generator) -> None:
-    """Interpolating sky (2) and car (24) gives 13. Red when: labels are resized bilinearly."""
     sample = dataclasses.replace(
         make_sample(rng),
         labels1=rng.choice(np.array([2, 24], np.uint8), (37, 53)),
@@ -119,7 +115,6 @@ def test_no_label_is_invented(rng: np.random.Generator) -> None:
 def test_flow_is_multiplied_by_the_realised_factor_of_its_axis(
     crop: tuple[int, int], window: Window, sparse: bool
 ) -> None:
-    """Red when: flow is not scaled, u gets v's factor, or the requested scale is used."""
     result = cut(dataclasses.replace(still_sample(flow=(3, -2)), sparse=sparse), window, crop)
     factors = np.array([3 * crop[1] / window.width, -2 * crop[0] / window.height], np.float32)
     np.testing.assert_allclose(
@@ -130,10 +125,6 @@ def test_flow_is_multiplied_by_the_realised_factor_of_its_axis(
 
 
 def test_nothing_is_invented_across_invalid_pixels(rng: np.random.Generator) -> None:
-    """Valid pixels must not be blended with the zeros that stand for unknown flow.
-
-    Red when: flow and mask are both resized bilinearly, or a blend that touches an invalid pixel is kept.
-    """
     sample = still_sample(flow=(0.9, -0.7))  # So small that blending with 0 stays below the tolerance.
     for nothing in (0.0, np.nan):
         valid = rng.random((37, 53)) > 0.4
@@ -146,7 +137,6 @@ def test_nothing_is_invented_across_invalid_pixels(rng: np.random.Generator) -> 
 
 
 def test_no_flow_between_two_motions(rng: np.random.Generator) -> None:
-    """Bilinear flow across a motion edge belongs to neither object. Red when: it is kept there."""
     fast = rng.random((37, 53)) > 0.5
     flow = np.where(fast[..., None], np.float32([20, -9]), np.float32([-20, 11]))
     for crop, window in (ENLARGED, SHRUNK):
@@ -158,7 +148,6 @@ def test_no_flow_between_two_motions(rng: np.random.Generator) -> None:
 
 
 def test_smooth_flow_is_interpolated() -> None:
-    """Red when: the nearest neighbour is taken everywhere (errors of half a pixel's slope)."""
     rows, columns = np.mgrid[:37, :53].astype(np.float32)
     flow = np.stack([0.3 * columns - 0.1 * rows, 0.2 * rows], -1)
     for crop, window in (ENLARGED, SHRUNK):
@@ -178,8 +167,6 @@ def test_smooth_flow_is_interpolated() -> None:
 def test_one_measured_pixel_moves_to_its_nearest_new_place(
     crop: tuple[int, int], window: Window, row: int, column: int
 ) -> None:
-    """Sparse flow on a non-square grid. Red when: rows and columns change places, row 0 or column 0 is
-    lost, or the measurement is spread over several pixels."""
     sample = still_sample(flow=(3, -2))
     valid = np.zeros((37, 53), bool)
     valid[window.top + row, window.left + column] = True
@@ -196,7 +183,6 @@ def test_one_measured_pixel_moves_to_its_nearest_new_place(
 
 
 def test_of_measurements_that_meet_the_nearest_to_the_centre_stays(rng: np.random.Generator) -> None:
-    """RAFT's code keeps the last in raster order. Red when: it is the first or the last."""
     crop, window = SHRUNK
     valid = rng.random((37, 53)) > 0.3
     flow = rng.normal(0, 5, (37, 53, 2)).astype(np.float32) * valid[..., None]
@@ -217,7 +203,6 @@ def test_of_measurements_that_meet_the_nearest_to_the_centre_stays(rng: np.rando
 
 
 def test_sparse_ground_truth_stays_sparse() -> None:
-    """Red when: enlarging multiplies measurements (every one of them counts once in a loss)."""
     rng = np.random.default_rng(3)
     sample = dataclasses.replace(still_sample(), valid=rng.random((37, 53)) < 0.2, sparse=True)
     crop, window = ENLARGED
@@ -230,7 +215,6 @@ def test_sparse_ground_truth_stays_sparse() -> None:
 @pytest.mark.parametrize("size", [(37, 53), (24, 31), (20, 90), (90, 20), (10, 12)])
 @pytest.mark.parametrize("enabled", [True, False])
 def test_the_window_lies_in_the_frame_and_the_crop_is_full(size: tuple[int, int], enabled: bool) -> None:
-    """Red when: a small frame does not raise the scale."""
     config = dataclasses.replace(GEOMETRY_ONLY, enabled=enabled)
     for number in range(50):
         window = draw_window(size, (24, 31), config, np.random.default_rng(number))
@@ -241,7 +225,6 @@ def test_the_window_lies_in_the_frame_and_the_crop_is_full(size: tuple[int, int]
 
 
 def test_the_window_reaches_the_last_row_and_column() -> None:
-    """Red when: the position is drawn one short, as in RAFT."""
     config = dataclasses.replace(GEOMETRY_ONLY, enabled=False)
     windows = [draw_window((26, 32), (24, 31), config, np.random.default_rng(number)) for number in range(50)]
     assert {window.top for window in windows} == {0, 1, 2}
@@ -249,10 +232,6 @@ def test_the_window_reaches_the_last_row_and_column() -> None:
 
 
 def test_scale_and_stretch_are_the_protocols() -> None:
-    """Scale 2^[-0.5, 0.2] in 80 % of pairs, each axis stretched by 2^[-0.2, 0.2] in 80 % of those.
-
-    Red when: the probabilities are independent of each other, or factors are drawn linearly.
-    """
     windows = [
         draw_window((3000, 4000), (960, 1200), AugmentConfig(), np.random.default_rng(n)) for n in range(1000)
     ]
@@ -271,7 +250,6 @@ def test_scale_and_stretch_are_the_protocols() -> None:
 
 @pytest.mark.parametrize(("axis", "signs"), [(1, (-1, 1)), (0, (1, -1))])
 def test_a_flip_mirrors_every_array_and_negates_its_own_component(axis: int, signs: tuple[int, int]) -> None:
-    """Red when: a mask or a label is not mirrored, or the wrong component is negated."""
     sample = make_sample(np.random.default_rng(2))
     result = flip(sample, axis)
     for name, array in arrays(sample).items():
@@ -283,7 +261,6 @@ def test_a_flip_mirrors_every_array_and_negates_its_own_component(axis: int, sig
 
 
 def test_flips_are_drawn_as_often_as_configured() -> None:
-    """Red when: the probabilities of the two flips change places, or one is ignored."""
     sample = still_sample(24, 31, flow=(3, 2))
     config = dataclasses.replace(GEOMETRY_ONLY, scale_probability=0.0)
     flows = [augment(sample, config, (24, 31), np.random.default_rng(n)).flow[0, 0] for n in range(150)]
@@ -295,7 +272,6 @@ def test_flips_are_drawn_as_often_as_configured() -> None:
 
 
 def test_what_leaves_the_crop_is_occluded() -> None:
-    """Red when: the occlusion of the whole frame is kept, or frame 2 is judged by frame 1's flow."""
     sample = still_sample(flow=(4, -3))
     config = dataclasses.replace(GEOMETRY_ONLY, enabled=False)
     result = augment(sample, config, (20, 30), np.random.default_rng(0))
@@ -309,7 +285,6 @@ def test_what_leaves_the_crop_is_occluded() -> None:
 
 
 def test_occlusion_is_not_claimed_where_the_flow_is_unknown() -> None:
-    """Red when: the flow of invalid pixels, stored as 0 or anything, decides."""
     sample = dataclasses.replace(still_sample(flow=(99, 0)), valid=np.zeros((37, 53), bool))
     result = augment(
         sample, dataclasses.replace(GEOMETRY_ONLY, enabled=False), (20, 30), np.random.default_rng(0)
@@ -319,8 +294,6 @@ def test_occlusion_is_not_claimed_where_the_flow_is_unknown() -> None:
 
 
 def test_the_eraser_leaves_frame_1_alone_and_hides_what_moves_there() -> None:
-    """Red when: frame 1's flow or labels change, frame 2 keeps a label, instance or backward flow in
-    the box, or what moved there stays visible."""
     sample = still_sample(flow=(4, -3))
     erased = np.zeros((37, 53), bool)
     erased[10:20, 15:40] = True
@@ -341,7 +314,6 @@ def test_the_eraser_leaves_frame_1_alone_and_hides_what_moves_there() -> None:
 
 
 def test_erased_boxes_have_the_protocols_size_and_number() -> None:
-    """Half of the pairs, 1 or 2 boxes of 50 to 100 px. Red when: they are sized in pixels of the crop."""
     sample = still_sample(400, 600)
     config = dataclasses.replace(
         GEOMETRY_ONLY,
@@ -371,7 +343,6 @@ def test_erased_boxes_have_the_protocols_size_and_number() -> None:
 
 
 def test_recolour_is_its_formula(rng: np.random.Generator) -> None:
-    """Red when: contrast turns about another grey, or grey has other weights."""
     image = rng.integers(60, 160, (9, 13, 3), dtype=np.uint8)
     b, c, s = 1.1, 0.8, 0.7
     grey = image @ np.array([0.299, 0.587, 0.114])
@@ -383,12 +354,10 @@ def test_recolour_is_its_formula(rng: np.random.Generator) -> None:
 
 
 def test_recolour_clips_instead_of_wrapping_around() -> None:
-    """Red when: 255 * 1.4 becomes a dark grey level."""
     assert recolour(np.full((2, 3, 3), 250, np.uint8), Colour(1.4, 1, 1, 0)).min() == 255
 
 
 def test_a_third_of_a_turn_makes_red_green() -> None:
-    """Red when: images are taken for BGR, or the hue is scaled to 180 steps."""
     red = np.tile(np.array([200, 40, 40], np.uint8), (4, 5, 1))
     # 8 bits of hue: half a step in the turn and half in the colour, 3.75 levels each, and rounding.
     np.testing.assert_allclose(recolour(red, Colour(1, 1, 1, 1 / 3))[0, 0].astype(int), [40, 200, 40], atol=5)
@@ -398,7 +367,6 @@ def test_a_third_of_a_turn_makes_red_green() -> None:
 
 
 def test_hue_turns_at_equal_saturation_and_value(rng: np.random.Generator) -> None:
-    """Against Python's own HSV. Red when: the turn is scaled to 180 steps or to degrees."""
     image = rng.integers(0, 256, (4, 5, 3), dtype=np.uint8)
     for turns in (0.125, -0.0625):
         result = recolour(image, Colour(1.0, 1.0, 1.0, turns))
@@ -409,7 +377,6 @@ def test_hue_turns_at_equal_saturation_and_value(rng: np.random.Generator) -> No
 
 
 def test_both_frames_get_one_colour_except_when_asymmetric() -> None:
-    """Red when: the frames' colours are always, or never, drawn apart."""
     sample = still_sample(24, 31)
     sample = dataclasses.replace(sample, image2=sample.image1)
     config = dataclasses.replace(AugmentConfig(), eraser_probability=0.0)
@@ -422,7 +389,6 @@ def test_both_frames_get_one_colour_except_when_asymmetric() -> None:
 
 @pytest.mark.parametrize("sparse", [False, True])
 def test_augment_is_a_function_of_its_arguments(sparse: bool, rng: np.random.Generator) -> None:
-    """Red when: a global generator is used, or the sample that a memory keeps is written to."""
     sample = dataclasses.replace(make_sample(rng, 60, 83), sparse=sparse)
     for array in arrays(sample).values():
         array.flags.writeable = False
@@ -437,7 +403,6 @@ def test_augment_is_a_function_of_its_arguments(sparse: bool, rng: np.random.Gen
 
 
 def test_off_is_a_crop_of_the_original_pixels(rng: np.random.Generator) -> None:
-    """Red when: anything but a crop happens with augmentation off."""
     sample = make_sample(rng)
     config = dataclasses.replace(AugmentConfig(), enabled=False)
     result = augment(sample, config, (24, 31), np.random.default_rng(7))
@@ -447,7 +412,6 @@ def test_off_is_a_crop_of_the_original_pixels(rng: np.random.Generator) -> None:
 
 
 def test_what_the_data_does_not_say_stays_none() -> None:
-    """Red when: a missing mask is made up."""
     sample = still_sample()
     bare = dataclasses.replace(
         sample,

@@ -88,7 +88,6 @@ MISREAD: dict[str, Callable[[FlowSample], FlowSample]] = {
 
 
 def test_right_flow_is_aligned() -> None:
-    """Red when: sums of one pair overwrite another's, or pixels without valid flow are counted."""
     report = check_dataset(dataset_of(*map(textured_sample, range(3))))
     test = report.alignment
     assert test is not None
@@ -103,14 +102,12 @@ def test_right_flow_is_aligned() -> None:
 
 @pytest.mark.parametrize("name", MISREAD)
 def test_misread_flow_is_not_aligned_and_the_misreading_is_named(name: str) -> None:
-    """Red when: the reading is applied to the wrong frame or component."""
     report = check_dataset(dataset_of(*(MISREAD[name](textured_sample(number)) for number in range(3))))
     assert (verdict(report), best_reading(report)) == ("not aligned", name)
     assert not report.sound
 
 
 def test_swapped_frames_are_not_aligned() -> None:
-    """Red when: the reading fetches from frame 2 all the same."""
     report = check_dataset(dataset_of(*(swap_frames(textured_sample(number)) for number in range(3))))
     assert verdict(report) == "not aligned"
     assert report.alignment.readings["frames swapped"] < 0.2 * report.alignment.readings["as read"]
@@ -127,7 +124,6 @@ def test_flow_of_another_pair_is_not_aligned() -> None:
 
 
 def test_flow_that_leaves_the_frame_is_not_aligned() -> None:
-    """Red when: what leaves the frame is not counted: raw 16-bit values would fit without error."""
     sample = textured_sample()
     raw = dataclasses.replace(sample, flow=64 * sample.flow + np.float32(32768))
     report = check_dataset(dataset_of(raw))
@@ -146,7 +142,6 @@ def test_undecided() -> None:
 
 
 def test_occluded_pixels_do_not_count() -> None:
-    """Red when: `occluded1` is ignored."""
     sample = textured_sample()
     occluded = np.zeros((HEIGHT, WIDTH), dtype=bool)
     occluded[10:60, 20:90] = True
@@ -161,7 +156,6 @@ def test_occluded_pixels_do_not_count() -> None:
 
 
 def test_labels_of_the_wrong_frame() -> None:
-    """Red when: labels 2 are compared where they are, not where the flow leads."""
     sample = textured_sample()
     report = check_dataset(dataset_of(dataclasses.replace(sample, labels2=sample.labels1)))
     assert (verdict(report), report.alignment.labels_verdict) == ("aligned", "not aligned")
@@ -180,7 +174,6 @@ def write_textured_kitti(training: Path, encoding: str) -> None:
 
 
 def test_virtual_kitti_flow_read_as_kitti(tmp_path: Path) -> None:
-    """Red when: width and height change places in the encoding that is tried."""
     write_textured_kitti(tmp_path / "right", "kitti")
     right = check_dataset(kitti.index(tmp_path / "right", "val"))
     assert verdict(right) == "aligned"
@@ -214,7 +207,6 @@ def test_kitti_flow_read_as_virtual_kitti(tmp_path: Path) -> None:
 
 
 def test_what_is_there_and_what_is_wrong(tmp_path: Path) -> None:
-    """Red when: one bad file ends the check, or a problem of the index or of reading is left out."""
     write_viper(tmp_path, "train", "001", [10, 20, 30, 40, 50, 60])
     (tmp_path / "train/img/001/001_00011.jpg").unlink()
     (tmp_path / "train/flow/001/001_00020.npz").write_bytes(b"")
@@ -243,7 +235,6 @@ def test_what_is_there_and_what_is_wrong(tmp_path: Path) -> None:
 
 
 def test_flow_statistics(tmp_path: Path) -> None:
-    """Red when: invalid pixels are counted, or percentiles are means of percentiles."""
     write_viper(tmp_path, "val", "001", [10, 20])
     flow, valid = np.full((6, 9, 2), (30, -40), np.float32), np.zeros((6, 9), dtype=bool)
     valid[2, 3:6] = True
@@ -268,7 +259,6 @@ def test_nothing_to_read(tmp_path: Path) -> None:
 
 
 def test_nothing_is_never_sound(tmp_path: Path) -> None:
-    """Red when: no pair, or pairs without a valid pixel, end with exit code 0."""
     nothing = check_dataset(dataset_of())
     assert not nothing.sound
     assert "NOT SOUND: nothing found" in as_text(nothing)
@@ -284,7 +274,6 @@ def test_nothing_is_never_sound(tmp_path: Path) -> None:
 
 
 def test_sampling_is_spread_over_the_data_set() -> None:
-    """Red when: the first pairs are taken, which are all of one sequence."""
     dataset = dataset_of(*map(textured_sample, range(6)))
     read: list[str] = []
     watched = dataclasses.replace(dataset, read=lambda pair: (read.append(pair.id), dataset.read(pair))[1])
@@ -324,7 +313,6 @@ def real_samples() -> dict[str, FlowSample]:
 
 @needs_real_data
 def test_real_pairs_are_aligned_and_their_misreadings_are_not() -> None:
-    """Photometric errors equal the reference's to its last digit."""
     reference = json.loads((REAL_DATA / "reference_values.json").read_text())["pairs"]
     for name, sample in real_samples().items():
         test = check_dataset(dataset_of(sample)).alignment

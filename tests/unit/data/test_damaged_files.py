@@ -72,7 +72,6 @@ def test_an_empty_file_is_named(tmp_path: Path, name: str) -> None:
 
 @every_reader
 def test_a_file_cut_anywhere_is_damaged(path: Path, name: str) -> None:
-    """Red when: a size, a png's end or an archive's directory is not checked."""
     data = path.read_bytes()
     for size in {1, 8, 11, 26, 40, len(data) // 2, len(data) - 12, len(data) - 2, len(data) - 1}:
         path.write_bytes(data[:size])
@@ -90,8 +89,6 @@ def test_other_content_is_damaged(tmp_path: Path, name: str) -> None:
 
 @every_reader
 def test_one_changed_byte_is_noticed_or_harmless(path: Path, name: str, rng: np.random.Generator) -> None:
-    """Red when: a reader lets another exception out (an npz flag said "encrypted": RuntimeError); a png's
-    checksums are not checked."""
     data = path.read_bytes()
     places = rng.choice(len(data), min(len(data), 60), replace=False)
     for place in [*places.tolist(), data.find(b"PK\x01\x02") + 8]:

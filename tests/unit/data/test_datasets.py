@@ -125,8 +125,6 @@ FILES = (
     "window", [Window(0, 0, HEIGHT, WIDTH), Window(1, 2, 3, 5), Window(HEIGHT - 2, 0, 2, 3)]
 )
 def test_a_part_is_the_same_part_of_the_whole(name: str, window: Window, tmp_path: Path) -> None:
-    """Red when: one field of a window is a row off, or is judged by the window and not by the frame (the
-    extent of Virtual KITTI's encoding, what leaves Sintel's frame, the doubled window of Spring's flow)."""
     write_tree(name, tmp_path)
     dataset = open_dataset(name, tmp_path, "train", WorldConfig())
     asked: list[tuple[int, int]] = []
@@ -150,7 +148,6 @@ def test_a_part_is_the_same_part_of_the_whole(name: str, window: Window, tmp_pat
 
 @pytest.mark.parametrize("name", FILES)
 def test_a_part_of_files_of_two_sizes_is_refused(name: str, tmp_path: Path) -> None:
-    """Red when: a window that fits both frames hides that they are not of one size."""
     write_tree(name, tmp_path)
     dataset = open_dataset(name, tmp_path, "train", WorldConfig())
     second = dataset.pairs[0].files["image2"]

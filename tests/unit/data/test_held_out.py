@@ -31,7 +31,6 @@ def ids(dataset: FlowDataset) -> list[str]:
 
 @pytest.mark.parametrize("share", ["0.2", "0.01", "0.9"])
 def test_a_share_is_of_whole_scenes(share: str) -> None:
-    """Red when: frames of one scene are on both sides, or the two sides do not add up to the set."""
     whole = made()
     train, val = (part_of_split(whole, share, 0, part) for part in ("train", "val"))
     assert (train.split, val.split) == ("train", "val")
@@ -41,7 +40,6 @@ def test_a_share_is_of_whole_scenes(share: str) -> None:
 
 
 def test_a_share_depends_on_the_seed_and_not_on_other_scenes() -> None:
-    """Red when: scenes are drawn by their place: one that a machine lacks would change all."""
     assert ids(part_of_split(made(), "0.3", 0, "val")) != ids(part_of_split(made(), "0.3", 1, "val"))
     nine = dataclasses.replace(made(), pairs=made().pairs[3:])
     changed = set(ids(part_of_split(made(), "0.3", 0, "val"))) ^ set(
@@ -51,7 +49,6 @@ def test_a_share_depends_on_the_seed_and_not_on_other_scenes() -> None:
 
 
 def test_a_list_names_pairs_or_scenes(tmp_path: Path) -> None:
-    """Red when: a line that names nothing is passed over, or a pair that can't be used is an error."""
     path = tmp_path / "held-out.txt"
     path.write_text("s2/1\nmade/s4\nlost/0\n")
     lost = dataclasses.replace(made(), problems=(Problem("lost/0", tmp_path, "missing", "gone"),))
@@ -94,7 +91,6 @@ def write_tree(name: str, root: Path) -> None:
 @pytest.mark.parametrize("name", ["kitti", "flying-chairs", "sintel", "world"])
 @pytest.mark.parametrize("rule", ["0.25", "by name"])
 def test_every_data_set_can_be_parted(name: str, rule: str, tmp_path: Path) -> None:
-    """Red when: a data set's own validation pairs come back, or held-out pairs are trained on."""
     write_tree(name, tmp_path)
     config = DataConfig(
         train=name,
@@ -113,7 +109,6 @@ def test_every_data_set_can_be_parted(name: str, rule: str, tmp_path: Path) -> N
 
 
 def test_validation_on_training_pairs_is_recorded_and_said(tmp_path: Path) -> None:
-    """Red when: a run that validates on what it trains on says nothing of it."""
     write_tree("kitti", tmp_path)
     config = DataConfig(train="kitti", root=str(tmp_path), validation=("kitti",))
     training, _ = training_data(config)
@@ -126,7 +121,6 @@ def test_validation_on_training_pairs_is_recorded_and_said(tmp_path: Path) -> No
 
 
 def test_missing_files_are_skipped_or_refused(tmp_path: Path) -> None:
-    """Red when: nobody can ask for a stop at a missing label file."""
     write_tree("kitti", tmp_path)
     (tmp_path / "training/semantic/000002_10.png").unlink()
     config = DataConfig(train="kitti", root=str(tmp_path), validation=())

@@ -31,7 +31,6 @@ def seen(dataset: FlowDataset, number: int) -> FlowSample:
 
 
 def test_static_hides_what_moves_and_nothing_else(world: FlowDataset) -> None:
-    """Red when: parked cars lose their truth, or movers keep it."""
     hidden = hide_truth(world, "static", 1.0, draw_seed=0)
     movers = 0
     for number in range(len(world)):
@@ -50,7 +49,6 @@ def test_static_hides_what_moves_and_nothing_else(world: FlowDataset) -> None:
 
 
 def test_hidden_truth_still_tells_what_leaves_the_crop(world: FlowDataset) -> None:
-    """Red when: truth is hidden before augmentation, which then calls visible what frame 2 does not show."""
     config = DataConfig(crop=(64, 72))
     config = replace(config, augment=replace(config.augment, eraser_probability=1.0))
     occluded = 0
@@ -66,7 +64,6 @@ def test_hidden_truth_still_tells_what_leaves_the_crop(world: FlowDataset) -> No
 
 
 def test_a_part_of_the_pairs_keeps_its_truth(world: FlowDataset) -> None:
-    """Red when: the draw moves with the seed of a run, or is of pixels."""
     hidden = hide_truth(world, "all", 0.25, draw_seed=3)
     kept = [number for number in range(12) if seen(hidden, number).valid.any()]
     assert len(kept) == 3
@@ -92,7 +89,6 @@ def test_a_set_that_does_not_say_what_moves_is_refused(world: FlowDataset) -> No
 
 
 def test_a_domain_without_truth_is_that_of_the_conditions_named(world: FlowDataset) -> None:
-    """Red when: labels are hidden with the flow, or a condition is looked for in another part of the id."""
     dark = {"night", "dusk"}
     hidden = hide_truth(world, "all", 1.0, 0, dark)
     for number, pair in enumerate(world.pairs):

@@ -44,7 +44,6 @@ def counts_of(folder: Path, *frames: np.ndarray) -> IdCounts:
 @pytest.mark.parametrize("sky", [True, False])
 @pytest.mark.parametrize("void_rows", [0, 6])
 def test_each_table_is_recognised(table: str, sky: bool, void_rows: int, tmp_path: Path) -> None:
-    """Red when: a table is judged by its road alone, or needs sky: houses hide it in many frames."""
     counts = counts_of(tmp_path, street(table, sky=sky, void_rows=void_rows))
     assert recognize_table(counts) == table
     for other in STREETS:
@@ -52,7 +51,6 @@ def test_each_table_is_recognised(table: str, sky: bool, void_rows: int, tmp_pat
 
 
 def test_without_evidence_nobody_is_accused(tmp_path: Path) -> None:
-    """Red when: the best of three bad fits is called the table of the files."""
     indoors = np.full((60, 90), 11, np.uint8)
     assert recognize_table(counts_of(tmp_path, indoors)) is None
     assert recognize_table(counts_of(tmp_path)) is None
@@ -61,7 +59,6 @@ def test_without_evidence_nobody_is_accused(tmp_path: Path) -> None:
 
 
 def test_a_mixture_of_tables_is_none(tmp_path: Path) -> None:
-    """Red when: files that fit no table as a whole are called one."""
     assert recognize_table(counts_of(tmp_path, street("train-ids", void_rows=6), street("viper-ids"))) is None
 
 
@@ -72,7 +69,6 @@ def write_streets(root: Path, table: str) -> None:
 
 
 def test_a_run_refuses_files_of_another_table_until_one_is_chosen(tmp_path: Path) -> None:
-    """Red when: labelTrainIds are read as labelIds without a word (sky becomes rail track)."""
     write_streets(tmp_path, "train-ids")
     dataset = open_dataset("kitti", tmp_path, "val", WorldConfig())
     with pytest.raises(
@@ -85,7 +81,6 @@ def test_a_run_refuses_files_of_another_table_until_one_is_chosen(tmp_path: Path
 
 
 def test_the_check_says_it_and_prints_the_names_of_the_table(tmp_path: Path) -> None:
-    """Red when: shares are printed by common names alone, which hide the misreading."""
     write_streets(tmp_path, "train-ids")
     wrong = check_dataset(open_dataset("kitti", tmp_path, "val", WorldConfig()))
     assert not wrong.sound
@@ -106,7 +101,6 @@ def test_sound_trees_are_not_doubted(tmp_path: Path) -> None:
 
 
 def test_files_that_no_table_fits_are_passed_over(tmp_path: Path) -> None:
-    """Red when: one unreadable label file ends the recognition of all others."""
     write_ids(tmp_path / "a.png", street("label-ids"))
     (tmp_path / "b.png").write_bytes(b"no png")
     paths = [tmp_path / "b.png", tmp_path / "gone.png", tmp_path / "a.png"]

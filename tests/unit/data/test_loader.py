@@ -118,7 +118,6 @@ def test_a_wrong_mixture_is_named(text: str, says: str) -> None:
 
 
 def test_roots(tmp_path: Path) -> None:
-    """Red when: one folder for all ignores its subfolders, or a set without a root gets another's."""
     (tmp_path / "kitti").mkdir()
     assert parse_roots("", ["viper", "kitti"]) == {"viper": None, "kitti": None}
     assert parse_roots(str(tmp_path), ["viper", "kitti"]) == {"viper": tmp_path, "kitti": tmp_path / "kitti"}
@@ -132,7 +131,6 @@ def test_roots(tmp_path: Path) -> None:
 def test_roots_may_hold_what_else_parts_an_option(
     tmp_path: Path, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: a folder with `=` or `,` in its name can't be given, alone or by name."""
     folder = tmp_path / name
     folder.mkdir()
     assert parse_roots(str(folder), ["sintel"]) == {"sintel": folder}
@@ -167,7 +165,6 @@ def test_a_table_is_chosen_for_all_or_by_name() -> None:
 
 
 def test_a_frame_smaller_than_the_crop_is_refused_unless_enlarging_was_asked_for(tmp_path: Path) -> None:
-    """Red when: a crop that no frame has room for trains on enlarged frames without a word."""
     write_kitti(tmp_path / "training", [1])
     kitti = open_dataset("kitti", tmp_path, "train", WorldConfig())
     config = DataConfig(crop=(64, 64))
@@ -181,7 +178,6 @@ def test_a_frame_smaller_than_the_crop_is_refused_unless_enlarging_was_asked_for
 
 
 def test_every_pair_is_used_once_before_any_is_used_again() -> None:
-    """Red when: pairs are drawn with replacement, or every epoch has the same order."""
     orders = [
         [sample_address(epoch * 7 + place, 3, [7], [1.0])[1] for place in range(7)] for epoch in range(60)
     ]
@@ -190,7 +186,6 @@ def test_every_pair_is_used_once_before_any_is_used_again() -> None:
 
 
 def test_shares_are_exact_in_every_block_and_pairs_of_each_set_take_turns() -> None:
-    """Red when: shares hold on average only, or a set's pairs restart with every block."""
     lengths, weights = [7, 230, 31], [5.0, 3.0, 1.0]
     addresses = [sample_address(number, 11, lengths, weights) for number in range(10 * BLOCK)]
     for first in range(0, 10 * BLOCK, BLOCK):
@@ -203,7 +198,6 @@ def test_shares_are_exact_in_every_block_and_pairs_of_each_set_take_turns() -> N
 
 
 def test_the_order_depends_on_the_seed_and_on_nothing_else() -> None:
-    """Facts 1, three seeds that were one. Red when: the seed is ignored or a generator keeps state."""
     numbers = list(range(300))
     random.Random(0).shuffle(numbers)
     for lengths, weights in (([40, 25], [2.0, 1.0]), ([40], [1.0])):
@@ -214,7 +208,6 @@ def test_the_order_depends_on_the_seed_and_on_nothing_else() -> None:
 
 
 def test_a_weight_that_would_never_be_drawn_is_refused() -> None:
-    """Red when: a data set is asked for and silently left out."""
     assert block_shares((1.0, 1.0, 1.0)) == (34, 33, 33)
     assert sum(block_shares((0.7, 0.3))) == BLOCK
     with pytest.raises(ValueError, match=r"weight 0\.001"):
@@ -225,7 +218,6 @@ def test_a_weight_that_would_never_be_drawn_is_refused() -> None:
 
 
 def test_a_sample_depends_on_seed_and_number_alone() -> None:
-    """Red when: a global generator is used, or all samples are augmented alike."""
     arguments = [make_dataset()], [1.0], CONFIG
     first = training_sample(3, 42, *arguments).sample
     global_numpy().seed(1)  # Must not matter.
@@ -240,7 +232,6 @@ def test_a_sample_depends_on_seed_and_number_alone() -> None:
 
 @pytest.mark.parametrize("workers", [1, 2])
 def test_workers_do_not_change_the_batches(workers: int) -> None:
-    """Red when: workers draw from generators of their own, or batches come out of order."""
     datasets, weights = [make_dataset("one"), make_dataset("two", 4)], [2.0, 1.0]
     alone = list(training_batches(datasets, weights, CONFIG, 42, OPTIM))
     config = dataclasses.replace(CONFIG, workers=workers)
@@ -251,7 +242,6 @@ def test_workers_do_not_change_the_batches(workers: int) -> None:
 
 
 def test_a_resume_goes_on_where_it_stopped() -> None:
-    """Red when: the order starts again at the first sample."""
     whole = list(training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM))
     rest = list(training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM, first_step=3))
     assert len(rest) == 2
@@ -260,7 +250,6 @@ def test_a_resume_goes_on_where_it_stopped() -> None:
 
 
 def test_the_parts_of_two_processes_are_the_batch_of_one() -> None:
-    """Red when: both processes load the same samples, or interleave them."""
     whole = list(training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM))
     parts = [
         list(training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM, 0, rank, 2)) for rank in (0, 1)
@@ -273,7 +262,6 @@ def test_the_parts_of_two_processes_are_the_batch_of_one() -> None:
 
 
 def test_a_batch_has_what_all_data_sets_have_whoever_is_in_it() -> None:
-    """Red when: a loss that reads occlusion where there is some depends on the other samples of the batch."""
     knowing, other = make_dataset("one"), make_dataset("two")
     other = dataclasses.replace(other, provides=other.provides - {"occluded1"})
     for datasets, is_there in (([knowing], True), ([knowing, other], False)):
@@ -283,7 +271,6 @@ def test_a_batch_has_what_all_data_sets_have_whoever_is_in_it() -> None:
 
 
 def test_a_batch_that_processes_cannot_share_is_refused_at_once() -> None:
-    """Red when: the remainder is dropped, or the error waits for the first batch."""
     with pytest.raises(ValueError, match=r"batch 4 .* 3 processes"):
         training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM, 0, 0, 3)
     with pytest.raises(ValueError, match="empty: no usable pair"):
@@ -291,7 +278,6 @@ def test_a_batch_that_processes_cannot_share_is_refused_at_once() -> None:
 
 
 def test_loading_leaves_the_global_generators_alone() -> None:
-    """Red when: DataLoader takes its seed from torch's global generator."""
     state = torch.get_rng_state()
     numpy = global_numpy().get_state()[1].copy()
     for workers in (0, 1):
@@ -303,7 +289,6 @@ def test_loading_leaves_the_global_generators_alone() -> None:
 
 
 def test_reading_and_augmenting_the_world_leaves_the_global_generators_alone() -> None:
-    """Red when: random state is set inside a reader, which re-seeds the whole run."""
     state = torch.get_rng_state()
     numpy = global_numpy().get_state()[1].copy()
     dataset = open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=2))
@@ -313,7 +298,6 @@ def test_reading_and_augmenting_the_world_leaves_the_global_generators_alone() -
 
 
 def test_workers_survive_a_parent_that_has_used_opencv_threads() -> None:
-    """Red when: workers call cv2.setNumThreads(1), which waits for threads that a fork does not copy."""
     large = np.zeros((1500, 2000, 3), np.uint8)
     for _ in range(3):
         cv2.GaussianBlur(cv2.resize(large, (1900, 1400)), (9, 9), 2)
@@ -326,7 +310,6 @@ def test_workers_survive_a_parent_that_has_used_opencv_threads() -> None:
 
 @pytest.mark.parametrize("workers", [0, 1])
 def test_a_damaged_pair_stops_the_run_by_name(workers: int) -> None:
-    """Red when: a worker's DamagedFile arrives as another exception with a traceback for a message."""
     config = dataclasses.replace(CONFIG, workers=workers)
     with pytest.raises(DamagedFile) as caught:
         list(training_batches([make_dataset(damaged=(2,))], [1.0], config, 42, OPTIM))
@@ -334,7 +317,6 @@ def test_a_damaged_pair_stops_the_run_by_name(workers: int) -> None:
 
 
 def test_a_damaged_pair_is_skipped_and_named() -> None:
-    """Red when: the replacement is silent, random, or changes the samples beside it."""
     config = dataclasses.replace(CONFIG, damaged="skip")
     damaged = [make_dataset(damaged=(2, 5))]
     batches = list(training_batches(damaged, [1.0], config, 42, OPTIM))
@@ -360,9 +342,6 @@ def test_a_damaged_pair_is_skipped_and_named() -> None:
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.EACCES, errno.EIO])
 def test_a_file_that_cannot_be_opened_is_damaged(number: int) -> None:
-    """Deleted, no permission, a disk that fails. Red when: only what is read and found wrong is skipped; a
-    lack of the process's own passes for a damaged file; or the file is not named."""
-
     def refused(pair: Pair) -> FlowSample:
         if pair.id == "one/002":
             named = () if number == errno.EIO else (str(pair.files["flow"]),)  # Some errors name no file.
@@ -382,8 +361,6 @@ def test_a_file_that_cannot_be_opened_is_damaged(number: int) -> None:
 
 
 def test_the_death_of_a_worker_is_an_error_of_the_next_batch() -> None:
-    """Red when: it is raised wherever the training stands, in the midst of a step; it is a traceback of
-    DataLoader's; or its other workers outlive it."""
     before = signal.getsignal(signal.SIGCHLD)
     optim = dataclasses.replace(OPTIM, steps=50)
     batches = training_batches([make_dataset()], [1.0], dataclasses.replace(CONFIG, workers=2), 1, optim)
@@ -398,9 +375,6 @@ def test_the_death_of_a_worker_is_an_error_of_the_next_batch() -> None:
 
 
 def test_a_socket_that_a_dead_worker_leaves_is_its_death() -> None:
-    """Red when: a worker that dies while its batch is fetched is told as a lost connection; or a fault of
-    ours passes for a death."""
-
     def failing(error: Exception) -> Iterator[Any]:
         raise error
         yield
@@ -412,15 +386,12 @@ def test_a_socket_that_a_dead_worker_leaves_is_its_death() -> None:
 
 
 def test_a_data_set_that_is_damaged_throughout_stops_the_run() -> None:
-    """Red when: skipping never ends."""
     config = dataclasses.replace(CONFIG, damaged="skip")
     with pytest.raises(DamagedFile, match="truncated"):
         training_sample(0, 42, [make_dataset(damaged=tuple(range(7)))], [1.0], config)
 
 
 def test_an_error_that_is_no_damaged_file_is_never_skipped() -> None:
-    """Red when: skipping hides mistakes of the program."""
-
     def wrong(pair: Pair) -> FlowSample:
         raise KeyError(pair.id)
 
@@ -433,7 +404,6 @@ def test_an_error_that_is_no_damaged_file_is_never_skipped() -> None:
 
 
 def test_collate_stacks_every_field() -> None:
-    """Red when: channels stay last, labels become floats, or images are scaled to 0..1."""
     samples = [make_sample(np.random.default_rng(n)) for n in range(2)]
     batch = collate(samples)
     assert batch.image1.shape == (2, 3, 37, 53)
@@ -449,7 +419,6 @@ def test_collate_stacks_every_field() -> None:
 
 
 def test_collate_gives_none_for_what_any_sample_lacks() -> None:
-    """Red when: a field that one data set of a mixture lacks is stacked or made up."""
     samples = [make_sample(np.random.default_rng(n)) for n in range(2)]
     batch = collate([samples[0], dataclasses.replace(samples[1], labels2=None)])
     assert batch.labels2 is None
@@ -471,8 +440,6 @@ class Crossings(TorchDispatchMode):
 
 
 def test_what_is_sent_to_a_device_is_small_and_becomes_a_batch_there() -> None:
-    """Red when: images cross as floats or labels as int64, two and a half times the bytes, or each field by
-    itself."""
     with Crossings() as crossings:
         there = torch.device("meta")
         batches = training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM, device=there)
@@ -487,7 +454,6 @@ def test_what_is_sent_to_a_device_is_small_and_becomes_a_batch_there() -> None:
 
 
 def test_pinned_memory_holds_the_same_small_batch(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: DataLoader's pinning thread, which runs only with a GPU, loses, widens or changes a field."""
     pinned: list[int] = []
 
     def pin(tensor: torch.Tensor) -> torch.Tensor:
@@ -511,7 +477,6 @@ def test_pinned_memory_holds_the_same_small_batch(monkeypatch: pytest.MonkeyPatc
 
 
 def test_the_validation_draw_is_the_same_everywhere() -> None:
-    """Red when: it depends on listing order, on a generator's version, or on the run."""
     dataset = make_dataset(length=50)
     drawn = validation_draw(dataset, 5, 0)
     assert drawn == (15, 17, 35, 43, 46)
@@ -521,14 +486,12 @@ def test_the_validation_draw_is_the_same_everywhere() -> None:
 
 
 def test_the_validation_draw_of_fewer_pairs_is_all_of_them() -> None:
-    """Red when: pairs are repeated to reach the number."""
     assert validation_draw(make_dataset(), 200, 0) == tuple(range(7))
     with pytest.raises(ValueError, match="got 0"):
         validation_draw(make_dataset(), 0, 0)
 
 
 def test_a_missing_pair_changes_one_place_of_the_draw() -> None:
-    """Red when: one damaged file on one machine gives another validation set."""
     dataset = make_dataset(length=50)
     drawn = {dataset.pairs[i].id for i in validation_draw(dataset, 20, 0)}
     lost = sorted(drawn)[3]
@@ -546,7 +509,6 @@ def test_limit_pairs_keeps_the_drawn_ones() -> None:
 
 
 def test_samples_are_kept_up_to_the_limit() -> None:
-    """Red when: samples are read again, kept beyond the limit, or mixed up."""
     reads: list[str] = []
 
     def counted(pair: Pair) -> FlowSample:

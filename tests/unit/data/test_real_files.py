@@ -29,7 +29,6 @@ PFM = reference("pfm")
 
 @pytest.mark.parametrize("name", FLOW)
 def test_flow_is_what_the_independent_decode_says(name: str) -> None:
-    """Red when: R, G, B are taken in OpenCV's order, 16 bits are cut to 8, 1e9 and more passes as flow."""
     expected = FLOW[name]
     flow, valid = read_flow(REAL_DATA / name, "kitti" if name.endswith(".png") else None)
     assert flow.shape == (expected["h"], expected["w"], 2)
@@ -64,7 +63,6 @@ def test_scalar_pfm_is_what_the_independent_decode_says(name: str) -> None:
 
 @pytest.mark.parametrize("pair", ["01", "10"])
 def test_pfm_rows_lie_as_those_of_the_mask_they_belong_to(pair: str) -> None:
-    """Red when: the rows of a pfm are left bottom to top; means and sizes would not tell."""
     folder = REAL_DATA / "mmflow_testvectors"
     weights = read_pfm(folder / f"0000000-occ_weights_{pair}.pfm")
     occluded = read_mask(folder / f"0000000-occ_{pair}.png")
@@ -86,7 +84,6 @@ def test_kitti_noc_is_part_of_occ_with_the_same_values() -> None:
 
 
 def test_kitti_read_as_virtual_kitti_goes_clearly_wrong() -> None:
-    """The container is the same and nothing fails, but u is 2.42 and v 0.73 times the truth."""
     path = REAL_DATA / "kitti2015" / "training" / "flow_occ" / "000010_10.png"
     right, valid = read_flow(path, "kitti")
     wrong, wrong_valid = read_flow(path, "virtual-kitti")

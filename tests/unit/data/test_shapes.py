@@ -45,7 +45,6 @@ def warped(image: np.ndarray, flow: np.ndarray, interpolation: int = cv2.INTER_L
 
 
 def test_a_scene_is_a_function_of_its_arguments_alone() -> None:
-    """Red when: a scene is drawn from a generator that lives on between calls, or by what was made before."""
     first = scene(SMALL, 5)
     others = [scene(SMALL, 6), scene(dataclasses.replace(SMALL, seed=1), 5), scene(SMALL, 5, "val")]
     again = scene(SMALL, 5)
@@ -57,7 +56,6 @@ def test_a_scene_is_a_function_of_its_arguments_alone() -> None:
 
 
 def test_distances_from_an_outline_are_the_same_in_every_process(rng: np.random.Generator) -> None:
-    """Exactly rounded, in a loader's worker too, whose OpenCV has one thread. Red when: IPP computes them."""
     mask = (rng.random((512, 512)) > 1e-4).astype(np.uint8)
     threads = cv2.getNumThreads()
     cv2.setNumThreads(1)
@@ -84,10 +82,6 @@ def test_any_size(size: tuple[int, int]) -> None:
 
 @pytest.mark.parametrize("direction", ["forward", "backward"])
 def test_warping_reproduces_the_frame_outside_occlusions(direction: str) -> None:
-    """Bilinear warping of clean pictures, every visible pixel, edges included.
-
-    Red when: a texture slides over its object; u is written over v; a shear is not undone.
-    """
     psnrs = []
     for index in range(20):
         sample = rendered(index)
@@ -102,10 +96,6 @@ def test_warping_reproduces_the_frame_outside_occlusions(direction: str) -> None
 
 
 def test_forward_and_backward_flow_agree_on_visible_pixels() -> None:
-    """Where the four pixels around the match see the same object, flow there and back is zero.
-
-    Red when: the backward flow leaves out the shears, or undoes them in the order in which they act.
-    """
     for index in range(20):
         sample = rendered(index)
         number = sample.instances2.astype(np.float32)
@@ -118,7 +108,6 @@ def test_forward_and_backward_flow_agree_on_visible_pixels() -> None:
 
 
 def test_scenes_are_slow_and_fast_and_have_many_and_few_objects() -> None:
-    """Red when: all scenes have one speed; objects lie outside the frame."""
     means, counts = [], []
     for index in range(30):
         sample = rendered(index)
@@ -222,11 +211,6 @@ class SlowRenderer:
     ("index", "direction"), [(1, "forward"), (6, "backward"), (9, "forward"), (9, "backward")]
 )
 def test_truth_equals_a_slow_renderer(index: int, direction: str) -> None:
-    """Layers, flow and occlusion of random pixels, and of pixels at borders and at occlusions.
-
-    Every layer is asked at every point. Red when: a tile that a thin bar crosses is skipped (reach without
-    what shears change); `near` is never set; shears are undone in their own order; a box is too small.
-    """
     sample = rendered(index)
     slow = SlowRenderer(CLEAN, index)
     flow, occluded, instances, frame = sample.flow, sample.occluded1, sample.instances1, 0
@@ -255,12 +239,6 @@ def test_truth_equals_a_slow_renderer(index: int, direction: str) -> None:
 
 
 def test_pictures_equal_a_slow_renderer() -> None:
-    """The mean of 6x6 points a pixel, before the lens, inside objects and where two meet.
-
-    In scene 3 all is seen at less than a texel a pixel, and must be the same; elsewhere textures are averaged
-    by mip maps. Red when: coverage is 0 or 1, or a pixel wide and half a pixel aside; a texture lies half a
-    texel aside, at full resolution or at another.
-    """
     inside: dict[int, list[float]] = {}
     at_edges, of_points = [], []
     for index in (1, 3, 6, 9):
@@ -286,7 +264,6 @@ def test_pictures_equal_a_slow_renderer() -> None:
 
 
 def test_a_frame_is_the_middle_of_a_larger_one() -> None:
-    """Of sides that are no multiples of a tile's. Red when: a tile is painted beyond the frame's border."""
     for index in range(4):
         layers, outlines, textures = layers_of(dataclasses.replace(CLEAN, size=(90, 130)), index)
         found = []
@@ -298,7 +275,6 @@ def test_a_frame_is_the_middle_of_a_larger_one() -> None:
 
 
 def test_pictures_of_a_folder_are_textures_in_their_own_colours(tmp_path: Path) -> None:
-    """Red when: red and blue change places; a grey palette is laid over pictures."""
     shapes = dataclasses.replace(CLEAN, textures=str(tmp_path))
     with pytest.raises(ValueError, match=r"--data\.shapes\.textures"):
         open_dataset("shapes", None, "train", WorldConfig(), shapes)

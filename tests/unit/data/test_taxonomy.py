@@ -81,7 +81,6 @@ def test_pictures_tell_the_classes_apart() -> None:
 
 @pytest.mark.parametrize("kind", ["palette", "grey"])
 def test_viper_ids_become_common(tmp_path: Path, viper_ids: np.ndarray, kind: str) -> None:
-    """Red when: a palette is expanded to colours; trainids are taken for ids; tree is not vegetation."""
     path = tmp_path / "001_00010.png"
     if kind == "palette":
         write_palette(path, viper_ids, VIPER_PALETTE[:32])
@@ -93,7 +92,6 @@ def test_viper_ids_become_common(tmp_path: Path, viper_ids: np.ndarray, kind: st
 
 
 def test_viper_colours_become_common(tmp_path: Path, viper_ids: np.ndarray) -> None:
-    """Red when: blue and red change places; colours are compared by their luma."""
     viper_ids = without_train(viper_ids)
     colors = np.array([entry.color for entry in VIPER_CLASSES], np.uint8)[viper_ids]
     write_image(tmp_path / "a.png", colors)
@@ -101,7 +99,6 @@ def test_viper_colours_become_common(tmp_path: Path, viper_ids: np.ndarray) -> N
 
 
 def test_the_colour_of_van_and_train_is_van(tmp_path: Path) -> None:
-    """Red when: a dictionary in the table's order turns every van into a train; RVC's van is unknown."""
     assert VIPER_CLASSES[25].color == VIPER_CLASSES[29].color == (0, 80, 100)
     colors = np.zeros((2, 3, 3), np.uint8)
     colors[0], colors[1, :2] = (0, 80, 100), (0, 80, 60)
@@ -110,7 +107,6 @@ def test_the_colour_of_van_and_train_is_van(tmp_path: Path) -> None:
 
 
 def test_virtual_kitti_colours_become_common(tmp_path: Path) -> None:
-    """Red when: Misc, large walls for the most part, is dropped."""
     names = {name: label for label, (_, names, _) in enumerate(COMMON.values()) for name in names}
     names |= {"Undefined": 255}
     colors = np.array([[entry.color for entry in VIRTUAL_KITTI_CLASSES]] * 2, np.uint8)
@@ -129,7 +125,6 @@ def test_virtual_kitti_colours_are_the_published_ones() -> None:
 
 
 def test_cityscapes_label_ids_become_common(tmp_path: Path) -> None:
-    """Red when: trainIds are taken for labelIds; a licence plate (-1, stored as 255) is unknown."""
     ids = np.array([[*range(34), 255]] * 2, np.uint8)
     write_ids(tmp_path / "a.png", ids)
     expected = [*CITYSCAPES_COMMON, 255]
@@ -148,7 +143,6 @@ def test_cityscapes_colours_are_the_published_ones_in_train_id_order() -> None:
 
 
 def test_train_ids_become_common(tmp_path: Path) -> None:
-    """Red when: labelTrainIds are looked up by labelId: sky (10) becomes rail track, car (13) a fence."""
     write_ids(tmp_path / "a.png", np.array([[0, 2, 8, 10], [11, 13, 17, 255]], np.uint8))
     labels = read_labels(tmp_path / "a.png", "train-ids")
     np.testing.assert_array_equal(labels, [[0, 3, 6, 7], [8, 10, 9, 255]])
@@ -158,7 +152,6 @@ def test_train_ids_become_common(tmp_path: Path) -> None:
 
 
 def test_source_ids_are_those_of_the_files(tmp_path: Path) -> None:
-    """Red when: a colour's common id is given for the data set's own, or van becomes train."""
     ids = np.array([[2, 3, 24], [20, 25, 7]], np.uint8)
     write_ids(tmp_path / "ids.png", ids)
     write_image(tmp_path / "colours.png", VIPER_PALETTE[ids])
@@ -184,7 +177,6 @@ def test_ids_are_row_numbers(classes: tuple) -> None:
 def test_what_is_unknown_is_named_and_counted(
     tmp_path: Path, read: Callable, known: int | tuple, wrong: int | tuple, named: str
 ) -> None:
-    """Red when: an unknown colour becomes the nearest class, or silently 255."""
     picture = np.empty((4, 5, 3), np.uint8)
     picture[:] = known
     picture[1, 1:4] = wrong
@@ -207,7 +199,6 @@ def test_of_many_unknown_colours_the_most_frequent_are_named(tmp_path: Path) -> 
 
 
 def test_labels_through_grey_are_refused(tmp_path: Path, viper_ids: np.ndarray) -> None:
-    """Red when: luma values are taken for ids; ambiguous and animal (76) could then not be told apart."""
     colors = VIPER_PALETTE[viper_ids]
     write_ids(tmp_path / "a.png", cv2.cvtColor(colors, cv2.COLOR_RGB2GRAY))
     with pytest.raises(DamagedFile, match="unknown ids: "):
@@ -220,7 +211,6 @@ def test_labels_through_grey_are_refused(tmp_path: Path, viper_ids: np.ndarray) 
 def test_colours_in_the_wrong_channel_order_are_refused(
     tmp_path: Path, read: Callable, classes: tuple
 ) -> None:
-    """Red when: the table is blue first, as OpenCV's arrays are."""
     colors = np.array([[entry.color for entry in classes]] * 2, np.uint8)
     write_image(tmp_path / "a.png", colors[..., ::-1])
     with pytest.raises(DamagedFile, match="unknown colors"):
@@ -228,7 +218,6 @@ def test_colours_in_the_wrong_channel_order_are_refused(
 
 
 def test_labels_of_16_bits_are_refused(tmp_path: Path) -> None:
-    """Red when: an instance file (labelId * 256 + n) is read as labels."""
     write_ids(tmp_path / "a.png", np.full((3, 4), 26 * 256 + 1))
     for read in (viper_labels, cityscapes_labels):
         with pytest.raises(DamagedFile, match="16-bit"):
@@ -242,7 +231,6 @@ def test_a_colour_picture_is_no_cityscapes_label(tmp_path: Path) -> None:
 
 
 def test_viper_instances_are_unique_across_classes(tmp_path: Path) -> None:
-    """Red when: car 9 and van 9 merge; person 0 is lost; G and B change places; 256 * G overflows 8 bits."""
     colors = np.array(
         [[(24, 1, 2), (24, 0, 9), (3, 0, 0)], [(20, 255, 255), (25, 0, 9), (20, 0, 0)]], np.uint8
     )
@@ -264,7 +252,6 @@ def test_virtual_kitti_instances_are_the_stored_numbers(tmp_path: Path) -> None:
 
 
 def test_kitti_instances_are_unique_over_classes_and_0_without_number(tmp_path: Path) -> None:
-    """Red when: road without number (7 * 256) becomes an instance; car 1 and truck 1 become one."""
     stored = np.array([[7 * 256, 26 * 256 + 1, 27 * 256 + 1], [26 * 256 + 2, 0, 255 * 256 + 255]])
     write_ids(tmp_path / "a.png", stored)
     instances = kitti_instances(tmp_path / "a.png")

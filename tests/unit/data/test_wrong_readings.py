@@ -57,7 +57,6 @@ def checked(name: str, root: Path) -> Report:
 
 @pytest.mark.parametrize("name", WRITERS)
 def test_sound_layouts_are_sound(name: str, sound: Path) -> None:
-    """Red when: a reading that is only a little worse than the right one is called better."""
     report = checked(name, sound / name)
     assert report.sound, as_text(report)
     assert report.alignment.verdict == "aligned"
@@ -82,7 +81,6 @@ def test_real_kitti_is_sound(folder: str) -> None:
 
 @needs_real_data
 def test_real_sintel_with_haze_is_sound() -> None:
-    """In ambush_2 the haze moves differently from the scene, and estimated motion follows the haze."""
     report = checked("sintel-final", REAL_DATA / "sintel_pairs")
     assert report.sound, as_text(report)
     assert (report.pairs_read, report.alignment.verdict) == (2, "aligned")
@@ -427,7 +425,6 @@ def test_thirty_kinds_are_planted() -> None:
 
 @pytest.mark.parametrize("kind", PLANTED)
 def test_each_wrong_reading_is_named(kind: str, tmp_path: Path, sound: Path) -> None:
-    """Red when: a wrong reading passes as sound data, or is called by another name."""
     dataset, plant, named, of_the_world = PLANTED[kind]
     root = tmp_path / dataset
     if of_the_world:

@@ -58,19 +58,15 @@ def again(options: str, suffix: str) -> str:
     ],
 )
 def test_what_it_changes(name: str, config: RunConfig, expected: str) -> None:
-    """In the end the weights move at a thirtieth of the rate asked for. Red when: the experiment is another
-    one, or its setting is the one that the run has."""
     assert experiment(name, made(RATES, config=config), RUN)[0] == expected
 
 
 def test_a_rate_that_is_not_finite_is_not_divided_by() -> None:
-    """Red when: the command asks for a learning rate of 0, which is refused."""
     record = made([*RATES[:1], {"step": 2, "rate_ratio": 3.0}, {"step": 3, "rate_ratio": None}])
     assert "--optim.learning-rate 0.000666667 " in experiment("learning-rate", record, RUN)[0]
 
 
 def test_the_outcome_is_read_as_that_of_the_command() -> None:
-    """Red when: without augmentation a check of the stored data is read as a training without it."""
     for config, expected in ((CONFIG, "augmentation was the cause"), (PLAIN, "If it finds a problem")):
         command, settles = experiment("label-resize", made(config=config), RUN)
         assert ("train" in command) == (config is CONFIG)
@@ -85,7 +81,6 @@ def test_the_term_it_is_about_is_left_out(name: str) -> None:
 
 
 def test_a_run_that_one_stands_in_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: what is beside `.` is written as `.-rate`."""
     monkeypatch.chdir(tmp_path)
     command, _ = experiment("hard-batches", made(), Path())
     assert command == f"semraft train --from {tmp_path} --seed 1 --output {tmp_path}-seed1"

@@ -46,7 +46,6 @@ def test_the_terminal_says_first_symptom_cause_and_command(
 def test_json_is_json_and_has_all_of_it(
     run: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: NaN, infinity or a NumPy number gets into it."""
     lines = pulse(noise=3)
     lines[-1] |= {"flow_loss": float("inf")}
     beside = write_run(tmp_path / "well", pulses=pulse(noise=3), healths=health(), metrics=HEALTHY)
@@ -62,7 +61,6 @@ def test_json_is_json_and_has_all_of_it(
 
 
 def test_the_page_escapes_names_and_marks_the_first_symptom(run: Path) -> None:
-    """Red when: a folder's name becomes a tag, or a chart lacks its mark."""
     assert main.run(["diagnose", str(run)]) == 0
     text = (run / "diagnosis.html").read_text()
     assert "<b>run" not in text
@@ -89,7 +87,6 @@ def test_the_page_escapes_names_and_marks_the_first_symptom(run: Path) -> None:
 def test_a_run_without_pulse_is_judged_by_its_metrics(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Runs of before pulse.jsonl. Red when: they raise, or are called healthy whatever their errors did."""
     lines = [
         {
             "step": step,
@@ -112,7 +109,6 @@ def test_a_run_without_pulse_is_judged_by_its_metrics(
 
 
 def test_a_run_that_went_back_says_so_first(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: the page shows a healthy run and not that it was rescued."""
     run = write_run(tmp_path / "run", pulses=pulse(), healths=health())
     config = replace(load_config(run / "config.json"), when_worse="lower-rate")
     cause = Finding(name="spike", first_step=25, evidence="it jumped")
@@ -125,7 +121,6 @@ def test_a_run_that_went_back_says_so_first(tmp_path: Path, capsys: pytest.Captu
 
 
 def test_runs_that_have_only_begun(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: an empty series, a torn line or a chart of nothing raises."""
     started = write_run(tmp_path / "started")
     assert main.run(["diagnose", str(started)]) == 0
     assert "healthy (step 0 of 120)" in capsys.readouterr().out
@@ -137,7 +132,6 @@ def test_runs_that_have_only_begun(tmp_path: Path, capsys: pytest.CaptureFixture
 
 
 def test_a_stopped_run_stays_stopped(run: Path) -> None:
-    """That training gave up stands in verdict.json alone. Red when: a torn file is taken for "it did not"."""
     (run / "verdict.json").write_text('{"state": "stopped"}')
     assert diagnose(run).verdict.state == "stopped"
     (run / "verdict.json").write_text("[torn")

@@ -29,7 +29,6 @@ def of_steps(record: Record, onset: int | None, subject: str) -> list[Fact]:
 
 
 def test_how_far_steps_move() -> None:
-    """Red when: the first step counts, a module that moves as before hides another, or 2 is not asked."""
     lines = [line | {"moved_encoder": 1e-3} for line in health(moved=5, onset=20)]
     lines[0]["moved_update"] = 1.0
     assert says(of_steps(made(healths=lines), 20, "updates"), ("update module are 5 times", True))
@@ -44,13 +43,11 @@ def test_how_long_gradients_are(times: float, supports: bool | None) -> None:
 
 
 def test_little_is_known_soon_after_the_onset_and_told() -> None:
-    """Red when: the first lines from the onset on do not count."""
     late = made(pulse({"gradient_norm": 4.0}, onset=115))
     assert says(of_steps(late, 115, "the gradient"), ("4 times as large", True))
 
 
 def test_whether_refinements_refine_since_then() -> None:
-    """Red when: what was before counts too."""
     record = made(pulse({"first_epe_px": 0.5}, onset=111))
     assert says(of_steps(record, 111, "the last"), ("no better than the first", True))
     assert says(of_steps(record, None, "the last"), ("is better than the first", False))
@@ -58,7 +55,6 @@ def test_whether_refinements_refine_since_then() -> None:
 
 @pytest.mark.parametrize(("part", "supports"), [(0.8, True), (0.3, None), (0.1, False)])
 def test_where_in_the_schedule(part: float, supports: bool | None) -> None:
-    """Red when: it is the rate of another step, or the middle of the schedule says something."""
     record = made(healths=set_from(health(), onset=60, learning_rate=2e-3 * part))
     percent = f"at step 60 the learning rate is {part:.0%}"
     assert says(of_steps(record, ONSET, "at step"), *([] if supports is None else [(percent, supports)]))
@@ -66,8 +62,6 @@ def test_where_in_the_schedule(part: float, supports: bool | None) -> None:
 
 @pytest.mark.parametrize(("motion", "hard"), [(3.0, True), (1.0, False)])
 def test_a_spell_of_hard_batches(motion: float, hard: bool) -> None:
-    """The error is up for 8 lines; the first 30 have no flow truth. Red when: lines without truth shift the
-    ones whose motion is looked at, or other motion is as usual."""
     spell = pulse({"epe_px": 9.0 * motion, "true_length_px": motion})
     lines = [b if a["step"] >= ONSET + 8 else a for a, b in zip(spell, pulse(), strict=True)]
     without = {"trusted_frac": 0.0, "epe_px": 0.0, "true_length_px": 0.0}
@@ -82,7 +76,6 @@ def test_a_spell_of_hard_batches(motion: float, hard: bool) -> None:
 
 
 def test_training_since() -> None:
-    """Red when: lines of long before count, or falling is called rising."""
     for times, expected in ((0.5, ("fell by", True)), (2.0, ("rose by", False))):
         lines = pulse({"epe_px": times})
         for line in lines[:20]:
@@ -112,7 +105,6 @@ def test_what_numbers_can_hold(
 
 
 def test_what_a_term_does() -> None:
-    """Red when: a sign is turned, or a threshold is not asked."""
     for share, heavy in ((50.0, True), (40.0, False)):
         lines = set_from(health(share_pct=share), onset=100, share_pct_matching=4.0)
         says_share = (f"up to {share:g}% of the gradient, most recently 4%", heavy)

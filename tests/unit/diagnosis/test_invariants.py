@@ -61,7 +61,6 @@ FROZEN = replace(CONFIG, model=ModelConfig(batch_norm="freeze"))
 
 @pytest.mark.parametrize("name", [name for name, cause in CAUSES.items() if cause.check])
 def test_the_sentence_of_an_invariant_that_holds(name: str) -> None:
-    """Red when: another quantity is told, a mean for the largest, or a ratio the wrong way up."""
     check = CAUSES[name].check
     assert check is not None
     lines = [{"step": step, **LINE, **(ONCE if step == 40 else {})} for step in range(1, STEPS + 1)]
@@ -80,7 +79,6 @@ def test_batch_norm_may_learn_where_nothing_is_frozen() -> None:
 
 
 def test_batch_norm_that_overflows_is_one_that_moves() -> None:
-    """Red when: the difference of two infinite sums is a warning of NumPy's."""
     check = CAUSES["batch-norm"].check
     assert check is not None
     lines = [{"step": step, "batch_norm_sum": 3.0 if step < 5 else None} for step in range(1, 9)]
@@ -123,8 +121,6 @@ def with_truth(text: str, every: int = 1, **data: Any) -> Record:
     ],
 )
 def test_a_window_of_steps_without_one_valid_pixel(record: Record, step: int | None) -> None:
-    """From the start five lines are enough, later twenty; of pairs of which a part has truth as many as are
-    no chance. Red when: a run that learns nothing is healthy, or some sparse batches are an alarm."""
     found = flow_truth(record)
     assert found is not None
     assert found.first_step == step

@@ -25,7 +25,6 @@ def named(found: Diagnosis, name: str) -> RankedCause:
 
 
 def test_nobody_is_suspected_of_a_healthy_run(tmp_path: Path) -> None:
-    """Red when: a fact for somebody is counted where nothing has happened."""
     run = write_run(tmp_path / "run", pulses=pulse(), healths=health(share_pct=60), metrics=HEALTHY)
     found = diagnose(run)
     assert (found.verdict.state, found.likely, found.notes) == ("healthy", (), ())
@@ -39,7 +38,6 @@ def test_nobody_is_suspected_of_a_healthy_run(tmp_path: Path) -> None:
 
 
 def test_a_contradiction_comes_first_with_its_number(tmp_path: Path) -> None:
-    """Red when: a suspect with many facts overtakes a contradiction, or its evidence is lost."""
     pulses = set_from(pulse({"epe_px": 6.0}), rate_ratio=30.0)
     found = diagnose(write_run(tmp_path / "run", pulses=pulses, healths=health(moved=30)))
     guilty = found.likely[0]
@@ -51,7 +49,6 @@ def test_a_contradiction_comes_first_with_its_number(tmp_path: Path) -> None:
 
 
 def test_a_rate_is_too_high_where_steps_grow_and_not_where_they_do_not(tmp_path: Path) -> None:
-    """Red when: the facts about steps are not read, or speak the wrong way."""
     worse = pulse({"epe_px": 8.0})
     growing = named(
         diagnose(write_run(tmp_path / "a", pulses=worse, healths=health(moved=5))), "rate-too-high"
@@ -67,7 +64,6 @@ def test_a_rate_is_too_high_where_steps_grow_and_not_where_they_do_not(tmp_path:
 
 
 def test_a_spike_that_comes_back_speaks_for_hard_batches(tmp_path: Path) -> None:
-    """Red when: an error that stays high counts as back."""
     spell = {"epe_px": 9.0, "first_epe_px": 9.0, "total_loss": 9.0, "flow_loss": 9.0, "l1_px": 9.0}
     back = [a if a["step"] > ONSET + 8 else b for a, b in zip(pulse(), pulse(spell), strict=True)]
     back = [
@@ -82,7 +78,6 @@ def test_a_spike_that_comes_back_speaks_for_hard_batches(tmp_path: Path) -> None
 
 
 def test_overfitting_is_training_that_falls_while_validation_rises(tmp_path: Path) -> None:
-    """Red when: training that rises too, or another split that stays well, changes nothing."""
     rising = validation([2.0, 1.9, 1.8, 1.9, 2.6, 2.9])
     falling = pulse({"epe_px": 0.5, "first_epe_px": 0.5, "l1_px": 0.5, "flow_loss": 0.5})
     found = diagnose(write_run(tmp_path / "a", pulses=falling, metrics=rising))
@@ -99,7 +94,6 @@ def test_overfitting_is_training_that_falls_while_validation_rises(tmp_path: Pat
 
 
 def test_a_heavy_term_needs_a_sign(tmp_path: Path) -> None:
-    """Red when: most of the gradient alone makes guilty."""
     worse = pulse({"epe_px": 8.0, "first_epe_px": 8.0})
     heavy = named(
         diagnose(write_run(tmp_path / "a", pulses=worse, healths=health(share_pct=70))), "term-too-heavy"
@@ -123,9 +117,6 @@ WORSE = {"epe_px": 8.0, "first_epe_px": 8.0}
 
 
 def test_a_cause_comes_no_later_than_what_it_causes(tmp_path: Path) -> None:
-    """Errors rise at ONSET. Red when: a rate that is wrong only later is not doubted, or one that is wrong
-    from there on is, or one that did no harm so far."""
-
     def rate_from(name: str, lines: list[Line], step: int) -> RankedCause:
         run = write_run(tmp_path / name, pulses=set_from(lines, onset=step, rate_ratio=30.0))
         return named(diagnose(run), "learning-rate")
@@ -152,7 +143,6 @@ def terms_of(found: Diagnosis) -> dict[str, RankedCause]:
 
 
 def test_each_term_is_told_of_what_it_does_itself(tmp_path: Path) -> None:
-    """Red when: one is blamed for another, or a dead, a biased or a contrary term is not called so."""
     for name, values, expected in (
         ("dead-term", {"gradient_norm_matching": 0.0}, "gradient of matching is 0"),
         ("term-biased", {"floor_matching": 0.2, "value_matching": 0.1}, "pulls away from the ground truth"),
@@ -170,7 +160,6 @@ def test_each_term_is_told_of_what_it_does_itself(tmp_path: Path) -> None:
 
 
 def test_a_rate_is_suspected_where_refinements_collapse_and_not_for_a_validation(tmp_path: Path) -> None:
-    """Red when: a collapse alone is no sign of a high rate, or validations that get worse are one."""
     collapsed = diagnose(write_run(tmp_path / "a", pulses=pulse({"first_epe_px": 0.5})))
     assert named(collapsed, "rate-too-high").evidence_for[0].startswith("refinement collapse since step ")
     half, rising = replace(CONFIG, precision="float16"), validation([2.0, 1.9, 1.8, 1.9, 2.6, 2.9])
@@ -181,7 +170,6 @@ def test_a_rate_is_suspected_where_refinements_collapse_and_not_for_a_validation
 
 
 def test_a_hasty_start_is_suspected_where_the_context_is_switched_off(tmp_path: Path) -> None:
-    """Red when: it is suspected of anything else, or a run of before the number was recorded is judged."""
     switched_off = set_from(health(), onset=ONSET, inactive_context_pct=70.0)
     lines = [{"inactive_context_pct": 25.0, **line} for line in switched_off]
     found = named(diagnose(write_run(tmp_path / "a", pulses=pulse(), healths=lines)), "hasty-start")
@@ -196,7 +184,6 @@ def test_a_hasty_start_is_suspected_where_the_context_is_switched_off(tmp_path: 
 
 @pytest.mark.parametrize(("pairs", "times", "often"), [(20, 48, True), (100, 9.6, False)])
 def test_few_pairs_are_learnt_by_heart(tmp_path: Path, pairs: int, times: float, often: bool) -> None:
-    """120 steps of 8. Red when: steps are taken for pairs, or scenes for the pairs that were asked for."""
     data, optim = replace(CONFIG.data, train_pairs=pairs), replace(CONFIG.optim, batch=8)
     rising = validation([2.0, 1.9, 1.8, 1.9, 2.6, 2.9])
     config = replace(CONFIG, data=data, optim=optim)
@@ -208,8 +195,6 @@ def test_few_pairs_are_learnt_by_heart(tmp_path: Path, pairs: int, times: float,
 
 
 def test_what_a_run_that_went_well_has_otherwise(tmp_path: Path) -> None:
-    """Red when: own and other are exchanged, or a suspect is told of settings or numbers of another, or
-    somebody is suspected for nothing but them."""
     config = replace(
         TWO,
         optim=replace(TWO.optim, learning_rate=5e-3),
@@ -240,7 +225,6 @@ def test_what_a_run_that_went_well_has_otherwise(tmp_path: Path) -> None:
 
 
 def test_a_term_whose_name_ends_another_is_not_taken_for_it(tmp_path: Path) -> None:
-    """Red when: `matching` is told of the share of `gradient-matching`."""
     terms = LossConfig(terms=(TermConfig(name="matching"), TermConfig(name="gradient-matching")))
     config, name = replace(CONFIG, loss=terms), "share_pct_gradient-matching"
     runs = [
@@ -278,10 +262,6 @@ CONFIGS = {
 def test_every_experiment_is_a_command_that_works(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, config: RunConfig
 ) -> None:
-    """Every command goes through the real command line, up to what it would do.
-
-    Red when: an option is renamed, a path with a blank is not quoted, or a term is not written as it is read.
-    """
     done: list[tuple[str, Any]] = []
 
     def noted(name: str, result: object) -> Callable[..., object]:

@@ -19,7 +19,6 @@ def run(tmp_path: Path) -> Path:
 
 
 def test_what_was_read_is_not_read_again(run: Path) -> None:
-    """Red when: a line is read twice or lost, a torn one is taken, or a later name moves earlier values."""
     reader = RecordReader(run)
     assert reader.read().last_step == 0
     for step in range(1, 4):

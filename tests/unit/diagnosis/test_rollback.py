@@ -29,8 +29,6 @@ def wrong(first_step: int, term: str = "", name: str = "term-too-heavy") -> Find
     ],
 )
 def test_only_validated_causes_are_acted_on(names: tuple[str, ...], steps: int, expected: str | None) -> None:
-    """Red when: a symptom stops a run longer than those that its false alarms were counted in, or one whose
-    false alarms nobody has counted."""
     config = replace(CONFIG, optim=replace(CONFIG.optim, steps=steps))
     causes = tuple(wrong(10, name=name) for name in names)
     found = acted_on(config, Verdict(state="worse", first_step=10, causes=causes, symptoms=()))
@@ -49,7 +47,6 @@ def test_only_validated_causes_are_acted_on(names: tuple[str, ...], steps: int, 
 def test_what_is_changed(
     wish: Literal["lower-rate", "drop-term"], term: str, dropped: str, rate_frac: float
 ) -> None:
-    """Red when: an innocent term goes, or a run goes on unchanged into the same fault."""
     config = replace(CONFIG, when_worse=wish, optim=CONFIG.optim.extended(9, peak=1e-5))
     found = plan(config, wrong(101, term), seen_at=130, sound=(0, 60, 100, 120))
     assert found is not None

@@ -15,10 +15,6 @@ WORSE = {"epe_px": 1.25, "first_epe_px": 1.25, "l1_px": 1.25, "flow_loss": 1.25}
 
 
 def test_errors_part_where_one_was_made_worse(tmp_path: Path) -> None:
-    """A quarter more error, which single batches hide: how hard they are, for their motion, varies twofold.
-
-    Red when: steps are not paired, the place is the window's start, or p is not of the difference.
-    """
     good = record_of(tmp_path / "good", pulses=pulse(noise=1), healths=health())
     bad = record_of(tmp_path / "bad", pulses=pulse(WORSE, noise=2), healths=health(moved=3))
     found = compare_records(bad, good, "good")
@@ -31,7 +27,6 @@ def test_errors_part_where_one_was_made_worse(tmp_path: Path) -> None:
 
 
 def test_healthy_runs_do_not_part(tmp_path: Path) -> None:
-    """Red when: noise of a few lines counts as parting."""
     good = record_of(tmp_path / "good", pulses=pulse(noise=1))
     for noise in range(2, 7):
         other = record_of(tmp_path / f"other{noise}", pulses=pulse(noise=noise))
@@ -39,7 +34,6 @@ def test_healthy_runs_do_not_part(tmp_path: Path) -> None:
 
 
 def test_other_batches_are_noticed_and_not_compared_in_pairs(tmp_path: Path) -> None:
-    """Red when: runs of other seeds are paired, or their single batches are held against a run."""
     good = record_of(tmp_path / "good", pulses=pulse(noise=1), healths=health())
     shuffled = np.random.default_rng(0).permutation(np.array([line["true_length_px"] for line in pulse()]))
     lines = [
@@ -58,8 +52,6 @@ def test_other_batches_are_noticed_and_not_compared_in_pairs(tmp_path: Path) -> 
 
 
 def test_what_differed_before_is_listed_and_what_came_after_is_not(tmp_path: Path) -> None:
-    """Red when: quantities are listed that changed only once errors had parted, by little, or say nothing;
-    they are not in their order, or a term of weight 0 counts as one more."""
     good = record_of(tmp_path / "good", pulses=pulse(noise=1), healths=health())
     lines = set_from(pulse(WORSE, noise=2), onset=51, rate_ratio=3.0, weight_late=1.0)
     lines = set_from(set_from(lines, onset=100, weight_later=1.0), onset=41, clipped_ratio_max=2.0)
@@ -82,7 +74,6 @@ def times(lines: Iterable[Line], factor: float, *names: str, since: int = 1) -> 
 
 
 def test_the_place_is_the_first_line_that_parted(tmp_path: Path) -> None:
-    """Red when: it is the start of the window that shows it, or errors that part for a while count."""
     good = record_of(tmp_path / "good", pulses=pulse(noise=1))
     bad = record_of(tmp_path / "bad", pulses=pulse({"epe_px": 8.0}, noise=2))
     found = compare_records(bad, good, "good").parted
@@ -93,7 +84,6 @@ def test_the_place_is_the_first_line_that_parted(tmp_path: Path) -> None:
 
 
 def test_errors_on_other_batches_part_too(tmp_path: Path) -> None:
-    """By Welch's t. Red when: the spread of lines is taken for that of their mean, or noise is enough."""
     good = record_of(tmp_path / "good", pulses=pulse(noise=1))
     for name, factor, parts in (("bad", 2.2, True), ("well", 1.0, False)):
         lines = times(pulse({"epe_px": factor}, noise=2), 1.01, "epe_px", "true_length_px")
@@ -104,7 +94,6 @@ def test_errors_on_other_batches_part_too(tmp_path: Path) -> None:
 
 
 def test_since_when_batches_are_others(tmp_path: Path) -> None:
-    """Red when: rounding counts, the last quantity decides, or what nobody wrote down is the same."""
     good = record_of(tmp_path / "good", pulses=pulse())
     for name, lines, since in (
         ("rounded", times(pulse(), 1 + 1e-6, "true_length_px"), None),
@@ -116,7 +105,6 @@ def test_since_when_batches_are_others(tmp_path: Path) -> None:
 
 
 def test_settings_that_differ_are_written_as_one_types_them() -> None:
-    """Neither a planted fault nor a name is evidence."""
     terms = (TermConfig(name="matching", weight=0.5), TermConfig(name="census", share=0.2))
     other = replace(
         CONFIG,

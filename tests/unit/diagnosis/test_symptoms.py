@@ -84,7 +84,6 @@ def set_from(step: int, value: float) -> Callable[[np.ndarray, np.ndarray], np.n
 
 @pytest.mark.parametrize("seed", range(40))
 def test_sound_noise_is_healthy(seed: int) -> None:
-    """Red when: a threshold is within the noise of a run that learns."""
     verdict = judge(sound(seed))
     assert (verdict.state, verdict.symptoms, verdict.causes) == ("healthy", (), ())
 
@@ -104,7 +103,6 @@ def test_sound_noise_is_healthy(seed: int) -> None:
 def test_a_sign_is_seen_where_it_begins(
     detector: symptoms.Detector, name: str, change: Callable[..., np.ndarray], near: int
 ) -> None:
-    """Red when: a detector is deaf, or places what it sees elsewhere."""
     record = sound(3)
     assert not list(detector(record))
     (found,) = detector(changed(record, name, change))
@@ -112,7 +110,6 @@ def test_a_sign_is_seen_where_it_begins(
 
 
 def test_refinements_collapse_only_once_something_is_learnt() -> None:
-    """Red when: a network from scratch is called collapsed while its error is that of no flow."""
     record = changed(sound(3), "epe_px", from_step(1, 1.5))
     assert list(symptoms.collapse(record))
     unlearnt = changed(record, "first_epe_px", lambda _, values: values / values * 10)
@@ -154,14 +151,11 @@ def test_a_change_too_small_or_too_short_is_no_sign(
     too_little: Callable[..., np.ndarray],
     enough: Callable[..., np.ndarray] | None,
 ) -> None:
-    """Without noise every change is significant. Red when: a threshold is not asked, or is another."""
     assert not list(detector(changed(quiet(), name, too_little)))
     assert enough is None or list(detector(changed(quiet(), name, enough)))
 
 
 def test_a_context_that_is_switched_off() -> None:
-    """Shares of channels that are 0 in a whole batch. Red when: one line is enough, a share that the weights
-    came with is held against the run, or one below half is."""
     record = sound(3)
     steps = record.health.steps
     middle = int(steps[len(steps) // 2])
@@ -181,8 +175,6 @@ def test_a_context_that_is_switched_off() -> None:
 
 
 def test_flow_that_comes_down_to_its_length_does_not_shrink() -> None:
-    """As fine-tuning before a standing camera. Red when: flow that was too long and is right is an alarm, or
-    flow of a small part of a pixel is."""
     longer = changed(quiet(), "length_px", lambda steps, values: np.where(steps < 60, 20 * values, values))
     assert not list(symptoms.shrinkage(longer))
     (found,) = symptoms.shrinkage(changed(longer, "length_px", from_step(120, 0.5)))
@@ -198,7 +190,6 @@ def test_flow_that_comes_down_to_its_length_does_not_shrink() -> None:
     [(-0.5, 30, 21, [120]), (-0.3, 30, 90, [120]), (-0.9, 30, 5, []), (-0.15, 30, 90, []), (-0.5, 9, 90, [])],
 )
 def test_a_conflict_is_large_and_lasts(cosine: float, share_pct: int, lines: int, since: list[int]) -> None:
-    """Red when: a few batches, a slight cosine or a small term are enough, or a conflict is dated wrongly."""
     record = changed(sound(count=90 + 30 * lines), "share_pct_semantic-v1", set_from(1, share_pct))
     record = changed(record, "cosine_semantic-v1_update", set_from(120, cosine))
     assert [found.first_step for found in symptoms.conflict(record)] == since
@@ -206,20 +197,17 @@ def test_a_conflict_is_large_and_lasts(cosine: float, share_pct: int, lines: int
 
 @pytest.mark.parametrize("case", long_runs.SOUND)
 def test_sound_runs_of_days_are_healthy(case: str) -> None:
-    """Red when: a rule takes a few noisy batches, or the luckiest validation, in a run of any length."""
     rng = np.random.default_rng(2)
     assert sum(long_runs.is_accused(long_runs.SOUND[case](rng)) for _ in range(40)) <= 1
 
 
 @pytest.mark.parametrize("case", long_runs.HARMFUL)
 def test_harm_in_runs_of_days_is_found(case: str) -> None:
-    """Red when: the rules for long runs find nothing."""
     rng = np.random.default_rng(2)
     assert sum(long_runs.is_detected(long_runs.HARMFUL[case](rng)) for _ in range(20)) >= 17
 
 
 def test_a_term_that_rules_is_named_at_once_in_a_long_run() -> None:
-    """Red when: a flow that the term has flattened waits for as many batches as a slight bias does."""
     record = changed(sound(config=long_runs.EMPTY.config), "share_pct_semantic-v1", set_from(180, 60.0))
     assert not list(invariants.heavy_term(record))
     (found,) = invariants.heavy_term(changed(record, "value_semantic-v1", set_from(180, 0.001)))
@@ -231,7 +219,6 @@ def test_a_term_that_rules_is_named_at_once_in_a_long_run() -> None:
     [("things", "static", 0), ("unsupervised", "all", 0), ("things", "all", 1), ("all", "static", 1)],
 )
 def test_a_term_that_replaces_truth_may_oppose_the_flow_loss(where: str, truth: Any, named: int) -> None:
-    """Red when: the recommended loss for movers is accused; or any term is excused where truth is sparse."""
     record = changed(sound(count=900), "share_pct_semantic-v1", set_from(1, 18.0))
     record = changed(record, "cosine_semantic-v1_update", set_from(120, -0.6))
     config = record.config
@@ -241,7 +228,6 @@ def test_a_term_that_replaces_truth_may_oppose_the_flow_loss(where: str, truth: 
 
 
 def test_an_extension_keeps_a_bias_that_was_found() -> None:
-    """Red when: the batches that a bias takes are counted by the length of the extended run."""
     optim = OptimConfig(steps=100_000, restarts=((STEPS, 1e-4),))
     record = changed(sound(config=replace(CONFIG, optim=optim)), "share_pct_semantic-v1", set_from(180, 60.0))
     assert [found.name for found in invariants.heavy_term(record)] == ["term-biased"]
@@ -251,22 +237,16 @@ def test_an_extension_keeps_a_bias_that_was_found() -> None:
     "before_px", [0.97 ** np.arange(-23, 1), np.array([1.02, 0.97, *[1.02, 1.0, 1.03, 1.01] * 5, 1.02, 1.0])]
 )
 def test_a_late_jump_of_validation_is_found_and_dated(before_px: np.ndarray) -> None:
-    """Red when: a mean that lags behind a falling error hides it, or an early lucky validation dates it."""
     found = Series(steps=10 * np.arange(1, 29), values={"epe": np.append(before_px, [1.12] * 4)})
     (jump,) = validation_symptoms.validation_worsening(replace(sound(), validation={"val": found}))
     assert jump.first_step == 241
 
 
 def test_a_run_of_any_length_is_judged() -> None:
-    """Red when: a window is longer than what there is of a run that has only begun."""
     assert {judge(sound(count=count)).state for count in range(1, 30)} == {"healthy"}
 
 
 def test_the_new_rate_of_an_extension_is_no_symptom() -> None:
-    """With it the error on training batches and in validations rises and stays, as it does after a restart.
-
-    Red when: that counts as a worsening, or one within the extension, or an end above its begin, does not.
-    """
     planned = replace(CONFIG.optim, steps=200)
     extended = replace(CONFIG, optim=planned.extended(400))
     times = np.interp(np.arange(1, 601), (200, 225), (1.0, 1.5))
@@ -290,7 +270,6 @@ def test_the_new_rate_of_an_extension_is_no_symptom() -> None:
 
 
 def test_again() -> None:
-    """Three of five lines. Red when: fewer will do, lines further away count, or the place is another."""
     found = {
         text: symptoms.again(np.array([mark == "x" for mark in text])) for text in ("..x.x.x", "xx...x", "x")
     }
@@ -310,8 +289,6 @@ def test_again() -> None:
     ],
 )
 def test_a_validation_that_gets_worse(epe: tuple[float, ...], seen: bool) -> None:
-    """By much twice, or by less four times. Red when: one bad validation, or a change as small as the usual
-    ones or as nobody cares, is a sign."""
     split = Series(steps=np.arange(1, len(epe) + 1) * 40, values={"epe": np.array(epe)})
     found = list(validation_symptoms.validation_worsening(replace(sound(), validation={"kitti": split})))
     assert [(sign.first_step, sign.evidence[:5]) for sign in found] == ([(201, "kitti")] if seen else [])
@@ -319,7 +296,6 @@ def test_a_validation_that_gets_worse(epe: tuple[float, ...], seen: bool) -> Non
 
 @pytest.mark.parametrize("seed", range(5))
 def test_change_point_against_welch_place_by_place(seed: int) -> None:
-    """Red when: the running sums, the windows or Welch's degrees of freedom are wrong."""
     rng = np.random.default_rng(seed)
     values = rng.normal(0, 0.2, 90) + 0.5 * (np.arange(90) >= 51)
     expected = min(
@@ -344,7 +320,6 @@ def test_change_point_against_welch_place_by_place(seed: int) -> None:
 
 
 def test_false_alarms_of_a_change_point_are_as_rare_as_said() -> None:
-    """2000 series without a change; red when: places are not allowed for, or p is one-sided the wrong way."""
     rng = np.random.default_rng(1)
     alarms = sum(symptoms.change_point(rng.normal(0, 1, 120), 15, 0.0) is not None for _ in range(2000))
     # 90 places at FALSE_ALARM each are at most 1.8 in 2000.
@@ -376,7 +351,6 @@ def test_false_alarms_of_a_change_point_are_as_rare_as_said() -> None:
     ],
 )
 def test_a_contradiction_names_its_cause(cause: str, name: str, change: Callable[..., np.ndarray]) -> None:
-    """Red when: a fault is not seen, called something else, or placed more than a line off."""
     config = replace(CONFIG, model=ModelConfig(batch_norm="freeze"))
     record = sound(7, config)
     if cause == "term-too-heavy":
@@ -394,7 +368,6 @@ def holds(check: invariants.Invariant, record: Record) -> bool:
 
 
 def test_what_may_be_is_no_contradiction() -> None:
-    """Red when: one odd sample, batch norm that may learn, or another normalisation asked for is an alarm."""
     learning = changed(sound(), "batch_norm_sum", lambda steps, values: values + steps)
     assert holds(invariants.batch_norm, learning)
     searching = changed(sound(), "optimizer_steps_missing", lambda steps, values: np.minimum(steps, 6.0))
@@ -416,7 +389,6 @@ def test_what_may_be_is_no_contradiction() -> None:
 
 
 def test_skipped_steps_of_lines_of_several_steps() -> None:
-    """Five steps a line. Red when: one skipped step in five counts as a line of skipped ones."""
     record = sound()
     record = replace(record, pulse=replace(record.pulse, steps=5 * record.pulse.steps))
     name = "optimizer_steps_missing"
@@ -438,14 +410,11 @@ def test_skipped_steps_of_lines_of_several_steps() -> None:
     ],
 )
 def test_a_weight_that_jumped_dates_its_term(change: Callable[..., np.ndarray], since: int) -> None:
-    """The share is seen at step 120. Red when: the watched step is taken for the one at which the weight
-    last jumped before it, or a slow rise, a later jump or the beginning of a ramp for such a jump."""
     record = changed(sound(), "share_pct_semantic-v1", set_from(120, 60.0))
     assert judge(changed(record, "weight_semantic-v1", change)).first_step == since
 
 
 def test_a_term_is_heavy_where_it_pulls_with_much_of_the_gradient() -> None:
-    """Red when: step 1, a floor as high as the value, or a value that was small before counts."""
     heavy = changed(sound(), "share_pct_semantic-v1", set_from(120, 60.0))
     near = changed(heavy, "value_semantic-v1", set_from(1, 0.17))
     assert not list(invariants.heavy_term(near))
@@ -457,7 +426,6 @@ def test_a_term_is_heavy_where_it_pulls_with_much_of_the_gradient() -> None:
 
 
 def test_what_is_certain_comes_first() -> None:
-    """A rate of 30 times shrinks the flow, and a term then pulls. Red when: the consequence is the cause."""
     record = changed(sound(), "rate_ratio", set_from(120, 30.0))
     verdict = judge(changed(record, "share_pct_semantic-v1", set_from(90, 30.0)))
     assert [cause.name for cause in verdict.causes] == ["learning-rate", "term-biased"]
@@ -466,7 +434,6 @@ def test_what_is_certain_comes_first() -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_batches_without_truth_say_nothing(seed: int) -> None:
-    """Pairs with labels alone, a third of the lines. Red when: an error of 0 for want of truth counts."""
     record, rng = sound(seed), np.random.default_rng(seed)
     without = rng.random(STEPS) < 0.33
     for name in (
@@ -483,7 +450,6 @@ def test_batches_without_truth_say_nothing(seed: int) -> None:
 
 
 def test_states() -> None:
-    """Red when: what is no number any more upsets those that look at other things."""
     broken = sound()
     for name in ("total_loss", "flow_loss", "l1_px", "epe_px", "first_epe_px", "length_px"):
         broken = changed(broken, name, set_from(199, np.inf))
@@ -498,7 +464,6 @@ def test_states() -> None:
 
 
 def test_an_alarm_is_rare_and_near() -> None:
-    """Rates of 1 % for 300 lines of 4 samples, then 15 %. Red when: chance alarms, or the start drifts."""
     rng = np.random.default_rng(4)
     seen = np.full(300, 4.0)
     usual = [rng.binomial(4, 0.01, 300).astype(float) for _ in range(1000)]

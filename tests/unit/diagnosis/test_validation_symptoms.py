@@ -51,7 +51,6 @@ def fine_tuned(folder: Path) -> Path:
 def test_a_run_that_is_worse_than_where_it_began_is_named_first(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: the set, the motion or the refinement where it got worse is not named, or it is healthy."""
     run = fine_tuned(tmp_path / "run")
     assert main.run(["diagnose", str(run), "--json"]) == 0
     found = json.loads(capsys.readouterr().out)
@@ -96,8 +95,6 @@ def made_of(folder: Path, epe_px: Sequence[float], steps: Sequence[int], last_st
 def test_when_a_run_is_worse_than_its_start(
     tmp_path: Path, epe_px: Sequence[float], steps: Sequence[int], last_step: int, since: int | None
 ) -> None:
-    """By a tenth and 0.1 px, at two validations in a row or at the last. Red when: the first steps of a run
-    that gets better later are an alarm, or a first validation that is no start counts as one."""
     found = list(worse_than_start(made_of(tmp_path / "run", epe_px, steps, last_step)))
     assert [finding.first_step for finding in found] == ([] if since is None else [since])
 
@@ -120,9 +117,6 @@ def test_when_a_run_is_worse_than_its_start(
 def test_refinements_that_undo_earlier_ones(
     tmp_path: Path, validations: Sequence[Sequence[float]], since: int | None
 ) -> None:
-    """Of three validations the first is of the start; 12 refinements are trained with. Red when: weights that
-    undid as much before their first step are this run's fault, an early validation is, a network from scratch
-    is held to more refinements than it has learnt, or less than a tenth of a pixel counts."""
     steps = (0, 60, STEPS)[-len(validations) :]
     lines = [line(step, "kitti", errors) for step, errors in zip(steps, validations, strict=True)]
     found = list(refinements_undone(record_of(tmp_path / "run", pulses=pulse(), metrics=lines)))
@@ -130,7 +124,6 @@ def test_refinements_that_undo_earlier_ones(
 
 
 def test_a_network_that_has_learnt_nothing_yet_undoes_nothing(tmp_path: Path) -> None:
-    """Its error is that of no flow. Red when: the first steps from scratch are an alarm."""
     pulses = [entry | {"first_epe_px": entry["true_length_px"]} for entry in pulse()]
     lines = [line(step, "kitti", (3.0, 3.5)) for step in (60, STEPS)]
     record = record_of(tmp_path / "run", pulses=pulses, metrics=lines)
@@ -140,14 +133,12 @@ def test_a_network_that_has_learnt_nothing_yet_undoes_nothing(tmp_path: Path) ->
 
 
 def test_the_start_is_no_best_value_that_validation_left(tmp_path: Path) -> None:
-    """Red when: a run that is a little above its start is called worse for it."""
     values = [2.0, 2.15, 2.14, 2.13, 2.12, 2.11]
     lines = [entry | {"step": entry["step"] - 20} for entry in validation(values)]
     assert diagnose(write_run(tmp_path / "run", pulses=pulse(), metrics=lines)).verdict.state == "healthy"
 
 
 def test_pairs_that_are_trained_on_are_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """In the verdict and by `semraft diagnose`. Red when: the error of training pairs passes for another."""
     run = write_run(tmp_path / "run", pulses=pulse(), metrics=validation([2.0, 1.9]))
     sets = {
         "kitti": {"ids": ["000000", "000001"], "trained_on": 2},

@@ -56,7 +56,6 @@ def by_hand(samples: list[FlowSample], masks: list[np.ndarray]) -> float:
 
 
 def test_strata_come_from_the_fields_of_the_sample(samples: list[FlowSample]) -> None:
-    """Red when: a mask is taken from another field, inverted, or from frame 2."""
     metrics = evaluate(shifted, make_dataset(samples)).metrics
     expected = {
         "epe": by_hand(samples, [s.valid for s in samples]),
@@ -75,7 +74,6 @@ def test_strata_come_from_the_fields_of_the_sample(samples: list[FlowSample]) ->
 
 
 def test_boundary_is_within_five_pixels(samples: list[FlowSample]) -> None:
-    """Red when: `<` for `<=`, or the far side of the boundary does not count (both sides are 0)."""
     labels = np.zeros((37, 53), dtype=np.uint8)
     labels[:, 20:] = 10
     mask = sample_masks(dataclasses.replace(samples[0], labels1=labels))["boundary"]
@@ -90,7 +88,6 @@ def test_an_unlabelled_image_has_no_boundary(samples: list[FlowSample]) -> None:
 
 
 def test_kitti_gives_its_own_names_to_the_object_map(samples: list[FlowSample]) -> None:
-    """Red when: foreground and background change places (errors of 10 px make the two differ)."""
     metrics = evaluate(lambda s: shifted(s)[:1], make_dataset(samples, "kitti")).metrics
     assert metrics["fl_foreground"] == metrics["fl_moving"] > 0
     assert metrics["fl_background"] == metrics["fl_static"] != metrics["fl_moving"]
@@ -98,7 +95,6 @@ def test_kitti_gives_its_own_names_to_the_object_map(samples: list[FlowSample]) 
 
 
 def test_sky_is_reported_by_its_motion_and_kept_out_of_the_error(samples: list[FlowSample]) -> None:
-    """Red when: invalid sky counts as valid zero flow, or its motion is averaged over valid sky only."""
     no_sky_truth = [dataclasses.replace(s, valid=s.valid & (s.labels1 != 7)) for s in samples]
     result = evaluate(
         lambda s: [s.flow + np.float32([3, -4]) * (s.labels1 == 7)[..., None]], make_dataset(no_sky_truth)
@@ -111,7 +107,6 @@ def test_sky_is_reported_by_its_motion_and_kept_out_of_the_error(samples: list[F
 
 
 def test_each_refinement_is_scored(samples: list[FlowSample]) -> None:
-    """Red when: refinements are reversed, or the last is not the prediction."""
     scored = evaluate(shifted, make_dataset(samples))
     metrics = scored.metrics
     for row in scored.per_sample:  # The same by pair, so that it can be compared by scene.
@@ -123,7 +118,6 @@ def test_each_refinement_is_scored(samples: list[FlowSample]) -> None:
 
 
 def test_order_and_choice_of_pairs(samples: list[FlowSample]) -> None:
-    """Red when: sums are carried from pair to pair in floating point, or rows do not follow `indices`."""
     dataset = make_dataset(samples)
     whole, reordered = evaluate(shifted, dataset), evaluate(shifted, dataset, [3, 0, 4, 2, 1])
     assert whole.metrics == reordered.metrics
@@ -133,7 +127,6 @@ def test_order_and_choice_of_pairs(samples: list[FlowSample]) -> None:
 
 
 def test_rows_pool_to_the_metrics(samples: list[FlowSample]) -> None:
-    """Red when: a row holds another pair's numbers; or `valid_moving` is not what `epe_moving` is over."""
     result = evaluate(shifted, make_dataset(samples))
     for stratum in ("", "_moving", "_car"):
         counts = np.array([row[f"valid{stratum}"] for row in result.per_sample])
@@ -144,7 +137,6 @@ def test_rows_pool_to_the_metrics(samples: list[FlowSample]) -> None:
 
 
 def test_a_damaged_pair_is_refused_or_named_and_left_out(samples: list[FlowSample]) -> None:
-    """Red when: a damaged pair counts as zero error, or is dropped without a word."""
     broken = [samples[0], DamagedFile("b.npz", "truncated"), samples[2], WrongSize("d.png", "is 3x4")]
     dataset = make_dataset(broken)
     with pytest.raises(DamagedFile, match=r"b\.npz: truncated"):
@@ -168,8 +160,6 @@ def test_a_wrong_prediction_is_refused_by_pair(samples: list[FlowSample]) -> Non
 
 
 def test_a_non_finite_prediction_is_named_by_pair(samples: list[FlowSample], tmp_path: Path) -> None:
-    """Red when: NaN is dropped from the mean; or json writes NaN or Infinity, which no parser must take."""
-
     def predict(sample: FlowSample) -> list[np.ndarray]:
         flow = sample.flow.copy()
         if sample.id == "001":
@@ -195,7 +185,6 @@ def test_a_non_finite_prediction_is_named_by_pair(samples: list[FlowSample], tmp
 def test_per_sample_csv_columns_do_not_depend_on_the_order_of_pairs(
     samples: list[FlowSample], tmp_path: Path
 ) -> None:
-    """Red when: columns are those of the first row, or appear as rows bring them."""
     mixed = [dataclasses.replace(samples[0], labels1=None, moving1=None), *samples[1:]]
     tables = []
     for indices in ([0, 1, 2], [2, 0, 1]):
@@ -231,8 +220,6 @@ def test_json_names_what_was_scored(samples: list[FlowSample]) -> None:
 
 
 def test_occlusion_is_derived_where_only_backward_flow_is_known(samples: list[FlowSample]) -> None:
-    """A bar of 8 px moves right by 6 over still ground. Red when: what leaves the frame is left out; what it
-    uncovers is called occluded; unknown backward flow counts as a failed check."""
     flow = np.zeros((37, 53, 2), dtype=np.float32)
     backward = np.zeros((37, 53, 2), dtype=np.float32)
     flow[:, 10:18] = [6, 0]
@@ -268,7 +255,6 @@ def test_a_bare_sample_has_no_strata_it_can_not_know(samples: list[FlowSample]) 
 
 
 def test_predict_runs_in_the_callers_thread_and_in_order(samples: list[FlowSample]) -> None:
-    """Red when: the network is called from a reading thread, where a GPU's context and autocast are not."""
     seen: list[tuple[str, int]] = []
 
     def predict(sample: FlowSample) -> list[np.ndarray]:
@@ -280,7 +266,6 @@ def test_predict_runs_in_the_callers_thread_and_in_order(samples: list[FlowSampl
 
 
 def test_an_end_on_the_way_waits_for_no_pair_that_is_being_read(samples: list[FlowSample]) -> None:
-    """Red when: it does: a Ctrl-C in that time is printed as a traceback, and lost."""
     dataset, is_over, read_late = make_dataset(samples), threading.Event(), threading.Event()
 
     def read(pair: Pair) -> FlowSample:
@@ -299,9 +284,6 @@ def test_an_end_on_the_way_waits_for_no_pair_that_is_being_read(samples: list[Fl
 
 
 def test_the_best_constant_is_the_geometric_median(samples: list[FlowSample]) -> None:
-    """Three motions, equally frequent: the corners of a right triangle with legs of 10 px, whose Fermat point
-    is known. Red when: the mean is taken (6.54 px; best is 6.44), or each component's median (6.67); the
-    iteration stops at its start; invalid pixels are asked as well."""
     height, width = 97, 120
     motions = np.float32([[1, 2], [11, 2], [1, 12]])
     truth = motions[np.arange(height * width) % 3].reshape(height, width, 2)
@@ -329,7 +311,6 @@ def test_the_best_constant_is_the_geometric_median(samples: list[FlowSample]) ->
 def test_opencv_flow_finds_a_known_shift(
     rng: np.random.Generator, method: Literal["dis", "farneback"]
 ) -> None:
-    """Red when: images change places, u and v do, or the flow is halved."""
     noise = rng.integers(0, 256, (120, 176, 3), dtype=np.uint8)
     texture = cv2.GaussianBlur(noise, (0, 0), 3)
     texture = cv2.normalize(texture, None, 0, 255, cv2.NORM_MINMAX)
@@ -370,7 +351,6 @@ REAL_PAIRS = {
 @needs_real_data
 @pytest.mark.parametrize("name", REAL_PAIRS)
 def test_opencv_dis_on_real_frames_scores_as_an_independent_decode_says(name: str) -> None:
-    """Zero flow to the printed digits; DIS within 2 %, because OpenCV's versions round differently."""
     reference = json.loads((REAL_DATA / "reference_values.json").read_text())["pairs"][name]
     image1, image2, flow_file = (REAL_DATA / part for part in REAL_PAIRS[name])
     truth, valid = read_flow(flow_file, encoding="kitti" if flow_file.suffix == ".png" else None)

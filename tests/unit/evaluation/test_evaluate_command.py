@@ -56,7 +56,6 @@ def scored(
 
 
 def test_every_pair_left_out_is_named(broken: Path, tmp_path: Path) -> None:
-    """Red when: only pairs that fail while they are read are listed, and missing or empty files are not."""
     evaluations = scored(broken, "skip")
     write_json(str(tmp_path / "out.json"), evaluations)
     result = json.loads((tmp_path / "out.json").read_text())
@@ -73,7 +72,6 @@ def test_damage_is_refused_unless_told_otherwise(broken: Path) -> None:
 
 
 def test_a_missing_partner_alone_stops_nothing(broken: Path) -> None:
-    """VIPER's own download lacks some."""
     for number in ("002", "003"):
         for folder in (broken / "val").iterdir():
             for file in (folder / number).iterdir():
@@ -86,8 +84,6 @@ def test_a_missing_partner_alone_stops_nothing(broken: Path) -> None:
 def test_a_checkpoint_is_scored_as_its_run_validated_it(
     native: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: a run in bfloat16 says one EPE and `semraft evaluate` of its checkpoint another, nothing says
-    which arithmetic a number is of, or a processor without bfloat16 is made to imitate it."""
     capabilities = {"avx512_bf16": native, "amx_bf16": False}
     monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: capabilities)
     root, path = tmp_path / "viper", tmp_path / "last.pt"
@@ -106,7 +102,6 @@ def test_a_checkpoint_is_scored_as_its_run_validated_it(
 
 
 def test_held_out_pairs_are_those_of_the_run(tmp_path: Path) -> None:
-    """Red when: a run with another draw seed is scored on pairs that it was trained on."""
     world, runs = WorldConfig(size=(64, 72), scenes=10), {}
     for draw_seed in (0, 1):
         data = DataConfig(split="0.3", draw_seed=draw_seed)
@@ -147,10 +142,6 @@ def test_held_out_pairs_are_those_of_the_run(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("layout", ["viper", "kitti"])
 def test_one_checkpoint_has_one_error(layout: Literal["viper", "kitti"], tmp_path: Path) -> None:
-    """Validation of a training, `semraft evaluate` and `semraft.predict` have one EPE.
-
-    Red when: one of them refines more often, pads at another border, or computes in another precision.
-    """
     root, path = tmp_path / layout, tmp_path / "last.pt"
     synthesize(root, layout, train=1, val=1, size=(68, 100), seed=0, progress=False)
     config = RunConfig(model=ModelConfig(arch="tiny"), precision="float32", validation_updates=2)
@@ -169,7 +160,6 @@ def test_one_checkpoint_has_one_error(layout: Literal["viper", "kitti"], tmp_pat
 
 
 def test_numbers_unlike_those_of_the_run_say_why(tmp_path: Path) -> None:
-    """Red when: another EPE than the run's own stands there without a reason."""
     root, path = tmp_path / "viper", tmp_path / "last.pt"
     synthesize(root, "viper", train=1, val=1, size=(64, 96), seed=0, progress=False)
     config = RunConfig(model=ModelConfig(arch="tiny"), precision="float32", validation_updates=2)
@@ -181,7 +171,6 @@ def test_numbers_unlike_those_of_the_run_say_why(tmp_path: Path) -> None:
 
 
 def test_published_scores_stand_beside_ones_own(tmp_path: Path) -> None:
-    """Red when: they are left out, or stand beside the scores of another data set."""
     for dataset in ("kitti", "viper"):
         synthesize(tmp_path / dataset, dataset, train=1, val=1, size=(64, 96), seed=0, progress=False)
         printed = table(scored(tmp_path / dataset, "refuse", dataset=dataset))

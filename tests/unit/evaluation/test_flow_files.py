@@ -27,7 +27,6 @@ def kitti(tmp_path: Path) -> FlowDataset:
 
 @pytest.mark.parametrize("suffix", ["_10.flo", "_10.png", ".pfm"])
 def test_files_are_scored_as_what_they_hold(suffix: str, tmp_path: Path, kitti: FlowDataset) -> None:
-    """Each pair is off by its own distance. Red when: a pair gets the file of another, or colours."""
     (tmp_path / "flow").mkdir()
     for number, sample in enumerate(kitti):
         off = sample.flow + np.array([number + 1, 0], np.float32)
@@ -37,7 +36,6 @@ def test_files_are_scored_as_what_they_hold(suffix: str, tmp_path: Path, kitti: 
 
 
 def test_a_pixel_without_flow_is_wrong(tmp_path: Path, kitti: FlowDataset) -> None:
-    """Red when: unknown flow is scored as zero flow, which is right where nothing moves."""
     (tmp_path / "flow").mkdir()
     sample = kitti[0]
     unknown = sample.valid & (np.arange(sample.valid.shape[1]) % 2 == 0)
@@ -53,7 +51,6 @@ def test_a_pixel_without_flow_is_wrong(tmp_path: Path, kitti: FlowDataset) -> No
 def test_a_pair_without_a_file_or_of_another_size_is_named(
     tmp_path: Path, kitti: FlowDataset, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a pair that was not predicted leaves the mean, or ends in a traceback."""
     (tmp_path / "flow").mkdir()
     write_flow(tmp_path / "flow" / "000001_10.flo", np.zeros((8, 8, 2), np.float32))
     options = ["--dataset", "kitti", "--root", str(tmp_path / "kitti"), "--flow", str(tmp_path / "flow")]
@@ -66,7 +63,6 @@ def test_a_pair_without_a_file_or_of_another_size_is_named(
 def test_a_folder_called_like_a_baseline_is_scored_beside_it(
     tmp_path: Path, kitti: FlowDataset, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: the files of a folder `zero` are scored in place of the baseline `zero`."""
     monkeypatch.chdir(tmp_path)
     Path("zero").mkdir()
     for sample in kitti:
@@ -79,7 +75,6 @@ def test_a_folder_called_like_a_baseline_is_scored_beside_it(
 
 
 def test_a_pair_with_two_flow_files_is_refused(tmp_path: Path, kitti: FlowDataset) -> None:
-    """Red when: the later file is taken in silence. The way back that `predict` writes is none of them."""
     for sample in kitti:
         for name, flow in (("", sample.flow), ("_backward", -sample.flow)):
             (tmp_path / "one").mkdir(exist_ok=True)
@@ -91,7 +86,6 @@ def test_a_pair_with_two_flow_files_is_refused(tmp_path: Path, kitti: FlowDatase
 
 
 def test_some_pairs_get_no_flow_of_other_scenes(tmp_path: Path) -> None:
-    """Red when: of a draw of pairs each gets the flow of any scene that has a frame of its number."""
     for scene in ("alley_1", "alley_2", "bamboo_1"):
         write_sintel(tmp_path / "training", scene, 3)
     sintel = open_dataset("sintel", tmp_path, "val", WorldConfig())

@@ -62,8 +62,6 @@ def by_hand(samples: list[FlowSample]) -> dict[str, float]:
 
 
 def test_scores_of_heads_are_pooled_over_pixels(rng: np.random.Generator) -> None:
-    """Red when: ignored pixels count, frame 2 does not, a mean is over pairs, a class that is decoded but
-    nowhere labelled is left out of mIoU, or visible pixels called occluded are no fault of a kind."""
     samples = [make_sample(rng, 37 + i, 53 - i) for i in range(3)]
     scored = evaluate(guess, make_dataset(samples))
     expected = by_hand(samples)
@@ -78,7 +76,6 @@ def test_scores_of_heads_are_pooled_over_pixels(rng: np.random.Generator) -> Non
 
 
 def test_a_perfect_head_and_one_without(rng: np.random.Generator) -> None:
-    """Red when: a network without heads gets scores of some, or all that is right is not 100."""
     dataset = make_dataset([make_sample(rng)])
     plain = evaluate(lambda given: [given.flow], dataset).metrics
     assert not [name for name in plain if "iou" in name or "occlusion" in name or "consistency" in name]

@@ -18,7 +18,6 @@ from tests.unit.evaluation.test_evaluate import make_dataset
 
 @pytest.mark.parametrize("way", ["validation", "prediction"])
 def test_the_network_gets_frame_1_first_and_red_first(rng: np.random.Generator, way: str) -> None:
-    """Red when: the frames, or red and blue, change places on the way to the network, or 0..255 is scaled."""
     colors = np.array([[10, 60, 110], [160, 210, 250]], dtype=np.uint8)
     images = [np.broadcast_to(color, (64, 72, 3)).copy() for color in colors]
     sample = dataclasses.replace(make_sample(rng, 64, 72), image1=images[0], image2=images[1])
@@ -36,9 +35,6 @@ def test_the_network_gets_frame_1_first_and_red_first(rng: np.random.Generator, 
 def test_a_network_is_scored_as_its_flows_are(
     rng: np.random.Generator, updates: int, finish: inference.Finish
 ) -> None:
-    """The errors taken on the device, against all flows scored as arrays. Red when: a refinement is left out
-    or shifted by one, padding is scored, another flow than the last comes back, or it is fused from another
-    refinement than in prediction."""
     samples = [make_sample(rng, 68, 75) for _ in range(2)]
     dataset = make_dataset(samples)
     model = raft_tiny().eval()
@@ -55,7 +51,6 @@ def test_a_network_is_scored_as_its_flows_are(
 
 
 def test_a_pair_is_kept_with_what_heads_say(rng: np.random.Generator, tmp_path: Path) -> None:
-    """Red when: the truth's labels are kept as the decoder's, or the first refinement as the flow."""
     sample = dataclasses.replace(make_sample(rng), occluded1=None)
     assert sample.labels1 is not None
     found = Estimate(

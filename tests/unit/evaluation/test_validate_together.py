@@ -76,9 +76,6 @@ def together(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_two_processes_score_what_one_scores(together: Path, tmp_path: Path) -> None:
-    """To the bit and in the same order, one pair of the second process damaged. Red when: pairs are
-    left out or scored twice, rows come in another order, a process goes by its own batch norm, or the pairs
-    of the report are kept by whoever scores them, or not at all."""
     threads = torch.get_num_threads()
     torch.set_num_threads(1)  # As in the two: other numbers of threads round differently.
     expected = scored(tmp_path, CONFIG, BROKEN["skip"], Processes())
@@ -92,7 +89,6 @@ def test_two_processes_score_what_one_scores(together: Path, tmp_path: Path) -> 
 
 
 def test_a_damaged_pair_ends_the_validation_of_both(together: Path) -> None:
-    """Red when: the process that meets it leaves, and the other waits for its scores."""
     other, met = ((together / f"refuse-{rank}.txt").read_text() for rank in (0, 1))
     assert met == "b.npz: truncated"
     assert other.startswith("another process failed")
@@ -102,7 +98,6 @@ def test_a_damaged_pair_ends_the_validation_of_both(together: Path) -> None:
 @pytest.mark.parametrize("length", [0, 1, 5, 12])
 @pytest.mark.parametrize("count", [1, 2, 4, 7])
 def test_shares_are_all_pairs_in_order(length: int, count: int, least: int) -> None:
-    """Red when: a pair is in no share or in two, or one of the first is not in the first share."""
     indices = tuple(range(100, 100 + length))
     shares = [share_of(indices, rank, count, least) for rank in range(count)]
     assert sum(shares, ()) == indices

@@ -16,7 +16,6 @@ from tests.unit.analysis.fake_runs import make_run, make_study
 
 
 def test_results_of_other_variants_and_starts_are_kept(tmp_path: Path) -> None:
-    """Red when: the results of a day replace those of earlier days, or a repeated run counts twice."""
     path, names = tmp_path / "answer.json", [*ANSWER.variants, *REAL.variants]
     for start, variants, epe in (("public", names, 1), ("small", names[:1], 2), ("public", names[:1], 3)):
         runs = [{"variant": v, "seed": 0, "split": "world-val", "metrics": {"epe": epe}} for v in variants]
@@ -26,7 +25,6 @@ def test_results_of_other_variants_and_starts_are_kept(tmp_path: Path) -> None:
 
 
 def test_a_late_rise_is_measured_between_the_planned_steps(tmp_path: Path) -> None:
-    """Red when: a window is off by one validation."""
     logged = {"val": {step: {"epe": step / 1000} for step in range(0, 6001, 500)}}
     rising = course(replace(load_run(make_run(tmp_path / "a")), steps=6000, logged=logged), "val", "epe")
     assert late_change([rising, rising]).startswith("3.250 | 5.750 | +76.9 %")
@@ -47,7 +45,6 @@ def test_a_table_has_one_regime_against_the_reference_that_was_asked_for(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """Red when: --against is ignored, or the base of another regime is a column."""
     effects = {"static-base": 0, "static-pictures": -0.3, "static-things": -0.5, "dense-base": -1}
     study = make_study(tmp_path, {name: [effect] * 3 for name, effect in effects.items()})
     changes = {"base": "static-base", "protocol": {"model.weights": ""}}
@@ -60,7 +57,6 @@ def test_a_table_has_one_regime_against_the_reference_that_was_asked_for(
 
 
 def test_a_change_has_the_interval_over_seeds_and_scenes_where_there_is_one() -> None:
-    """Red when: the narrower interval over seeds is shown, or a missing seed is not named."""
     found = {"difference": -1.0, "relative_pct": [-25, -30, -20], "by_seed": dict.fromkeys("01234")}
     assert change(found | {"crossed": {"low": -2.2, "high": 0.2}}) == "-25.0 (-55.0 to +5.0)"
     few = {"crossed": {"low": None, "high": None}, "by_seed": dict.fromkeys("012")}
@@ -68,7 +64,6 @@ def test_a_change_has_the_interval_over_seeds_and_scenes_where_there_is_one() ->
 
 
 def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
-    """Red when: ten runs count as ten samples, or a run is divided by another seed's or start's base."""
     runs = [
         {"start": start, "regime": "c", "variant": variant, "seed": seed, "metrics": {"kitti_epe": epe}}
         for seed in range(5)
@@ -80,5 +75,4 @@ def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
 
 
 def test_the_documents_have_the_numbers_of_the_results_file() -> None:
-    """Red when: runs are added and the table of `python -m benchmarks.answer_tables` is not copied."""
     assert main_table() in (RESULTS.parents[1] / "answer.md").read_text(encoding="utf-8")

@@ -26,10 +26,6 @@ WITHOUT_FLOOR = {"gradient-matching-5": "gradient-matching", "second-order-5": "
 
 
 def test_a_run_with_v1_differs_from_its_base_by_v1_alone() -> None:
-    """Red when: a fault or a suspect is missing in the base, so that it is blamed on V1, or V1 is in a base.
-
-    Labels are read by V1 alone: blended ones are no difference to a run without it.
-    """
     for variant, config in STUDY.variants.items():
         names = [term.name for term in config.loss.terms]
         if variant == "base" or variant.startswith("base-") or variant == "as-it-was-base":
@@ -45,7 +41,6 @@ def test_a_run_with_v1_differs_from_its_base_by_v1_alone() -> None:
 
 
 def test_a_fault_alone_is_one_change_of_v1() -> None:
-    """Red when: two faults come together, or a fault of the original's is in no variant."""
     alone: dict[str, set[str]] = {}
     for variant in STUDY.variants:
         if variant.startswith("v1-"):
@@ -89,8 +84,6 @@ def test_a_fault_alone_is_one_change_of_v1() -> None:
 
 
 def test_what_takes_the_floor_away_takes_nothing_else() -> None:
-    """Red when: a term without V1's floor has another weight, mask or segments than V1, so that it is not the
-    floor that the two differ by."""
     (held,) = STUDY.variants["v1-5"].loss.terms
     for variant, name in WITHOUT_FLOOR.items():
         (term,) = STUDY.variants[variant].loss.terms
@@ -107,8 +100,6 @@ def flat_terms(config: RunConfig) -> dict[str, Any]:
 
 
 def test_the_study_and_its_start_are_of_the_scenes_for_reporting() -> None:
-    """Red when: a start saw other scenes, or scenes that choices were made on: the cure's terms and weights
-    on world seed 4, with what 5 had shown."""
     seeds = {}
     for name in (name for name in STUDIES if name.startswith("divergence")):
         study = STUDIES[name]
@@ -121,7 +112,6 @@ def test_the_study_and_its_start_are_of_the_scenes_for_reporting() -> None:
 
 
 def test_more_seeds_are_of_the_same_runs() -> None:
-    """Red when: the study with more seeds takes other variants or another start than the one it follows."""
     seeds = STUDIES["divergence-seeds"]
     assert STUDY.start is not None
     assert seeds.start is not None
@@ -132,8 +122,6 @@ def test_more_seeds_are_of_the_same_runs() -> None:
 
 
 def test_the_cure_is_told_apart_by_its_terms_alone() -> None:
-    """Red when: anything but the loss could make a difference, a term acts where it should not, or one of the
-    two is not tried alone."""
     cured = STUDIES["divergence-cured"]
     base = cured.variants[cured.base]
     planes, things = ("motion-model", "static"), ("boundary-weight", "things")
@@ -148,9 +136,6 @@ def test_the_cure_is_told_apart_by_its_terms_alone() -> None:
 
 
 def test_the_three_seeds_that_were_one_are_refused(tmp_path: Path) -> None:
-    """The recipe of the original's code, with two seeds, from given weights: fingerprints tell that it is one
-    run twice, and a study does not go on. Red when: --seed reaches order or augmentation after all, or given
-    weights excuse everything."""
     config = ALTERED_RECIPES["world-as-it-was"].config
     data = replace(config.data, crop=(64, 72), world=replace(config.data.world, size=(72, 96), scenes=5))
     config = replace(config, data=data, model=replace(config.model, weights="things.pth"))

@@ -29,7 +29,6 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_layouts_and_formats(
     small: Path, tmp_path: Path, layout: str, ending: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a layout's names are written without what its code expects, or refinements get lost."""
     out = tmp_path / f"out.{ending}"
     assert run(["convert", str(small), str(out), "--layout", layout]) == 0
     printed = capsys.readouterr()
@@ -46,7 +45,6 @@ def test_layouts_and_formats(
 
 
 def test_two_networks_are_mixed(small: Path, tmp_path: Path) -> None:
-    """Red when: the shares are exchanged, or the first network's refinements get lost."""
     other, out = tmp_path / "other.pt", tmp_path / "out.pt"
     torch.save(build_model(ModelConfig(arch="small"), 2).state_dict(), other)
     assert run(["convert", str(small), str(out), "--mix-with", str(other), "--mix-frac", "0.25"]) == 0
@@ -78,7 +76,6 @@ def test_networks_that_can_not_be_mixed(
 
 
 def test_all_that_a_layout_does_not_keep_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: the copy of shipped weights gives another flow with the one option that is named."""
     assert run(["convert", "small", str(tmp_path / "out.pth"), "--layout", "princeton"]) == 0
     said = "--num-updates 12 --start coarse --finish rigid\n"
     assert capsys.readouterr().err.endswith(said)
@@ -95,7 +92,6 @@ def test_all_that_a_layout_does_not_keep_is_named(tmp_path: Path, capsys: pytest
 def test_parts_that_only_semraft_has(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], change: dict[str, Any], says: str
 ) -> None:
-    """Red when: a head is left out without a word."""
     torch.save(build_model(ModelConfig(**change), 1).state_dict(), tmp_path / "in.pt")
     out = tmp_path / "out.pth"
     assert run(["convert", str(tmp_path / "in.pt"), str(out), "--layout", "princeton"]) == 2
@@ -106,8 +102,6 @@ def test_parts_that_only_semraft_has(
 def test_a_copy_that_differs_is_removed(
     small: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: the written file is not read back."""
-
     def broken(state: dict[str, torch.Tensor], layout: Any, arch: str) -> dict[str, torch.Tensor]:
         return {name: value * 1.01 for name, value in revert(state, layout, arch).items()}
 
@@ -120,7 +114,6 @@ def test_a_copy_that_differs_is_removed(
 def test_weights_that_diverged_are_refused_and_no_source_is_written_over(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: the only copy of some weights is replaced, or removed because its flow is NaN."""
     weights = tmp_path / "mine.pth"
     state = build_model(ModelConfig(arch="tiny"), 1).state_dict()
     torch.save({name: 1e18 * value for name, value in state.items()}, weights)
@@ -151,7 +144,6 @@ def checkpoint_of_torchvision() -> dict[str, Any]:
 @pytest.mark.parametrize("prefix", ["", "module.", "_orig_mod.", "module.raft.", "model._orig_mod."])
 @pytest.mark.parametrize("wrapper", [(), ("model",), ("state_dict",), ("model_state_dict",)])
 def test_wrapped_state_dicts(small: Path, prefix: str, wrapper: tuple[str, ...]) -> None:
-    """Red when: a wrapper, or a prefix inside another one, is not taken off."""
     state = torch.load(small, weights_only=True)["model"]
     found: dict[str, Any] = {
         prefix + name: value for name, value in revert(state, "princeton", "small").items()
@@ -164,7 +156,6 @@ def test_wrapped_state_dicts(small: Path, prefix: str, wrapper: tuple[str, ...])
 
 
 def test_a_checkpoint_of_torchvisions_training(tmp_path: Path) -> None:
-    """Red when: the options in it, an argparse.Namespace, make the file unreadable."""
     checkpoint = checkpoint_of_torchvision()
     torch.save(checkpoint, tmp_path / "raft_small_1.pth")
     model = semraft.load(tmp_path / "raft_small_1.pth")

@@ -56,10 +56,6 @@ class Lookup(nn.Module):
 
 
 def test_the_graph_of_a_lookup() -> None:
-    """The part of the graph that depends on the frames' size most, at another size than the exported one.
-
-    Red when: `new_tensor` of a shape fixes a size, or the compiled loops are taken.
-    """
     rng = torch.Generator().manual_seed(0)
 
     def inputs(height: int, width: int) -> tuple[torch.Tensor, ...]:
@@ -90,7 +86,6 @@ class Difference(nn.Module):
 def test_nothing_stays_of_a_graph_that_the_disk_has_no_room_for(
     kind: Literal["onnx", "torch-export"], tmp_path: Path
 ) -> None:
-    """Red when: torch opens the file: its error is a traceback without the disk, and a cut file stays."""
     program = torch.export.export(Difference().eval(), (torch.rand(3, 100), torch.rand(3, 100)))
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (4000, limits[1]))
@@ -104,10 +99,6 @@ def test_nothing_stays_of_a_graph_that_the_disk_has_no_room_for(
 
 @pytest.mark.slow
 def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """RAFT small by the command, at a size that it was not exported with.
-
-    Red when: an operation fixes a size (`new_tensor` of a shape), or a compiled loop enters the graph.
-    """
     weights, out = tmp_path / "small.pt", tmp_path / "small.onnx"
     torch.save(build_model(ModelConfig(arch="small"), 1).state_dict(), weights)
     assert run(["export", str(weights), str(out), "--num-updates", "1"]) == 0
@@ -123,10 +114,6 @@ def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.filterwarnings("ignore::FutureWarning")  # torch's own, when it reads the graph.
 @pytest.mark.parametrize("arch", ["tiny", "small"])
 def test_torch_export(arch: Literal["tiny", "small"], tmp_path: Path) -> None:
-    """At another size than the exported one, with three and four levels of correlation.
-
-    Red when: the graph needs semraft's classes, or has fixed sizes.
-    """
     weights, out = tmp_path / "network.pt", tmp_path / "network.pt2"
     torch.save(build_model(ModelConfig(arch=arch), 1).state_dict(), weights)
     assert run(["export", str(weights), str(out), "--format", "torch-export", "--num-updates", "2"]) == 0
@@ -140,11 +127,6 @@ def test_torch_export(arch: Literal["tiny", "small"], tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.skipif(not PUBLIC_SMALL.exists(), reason=f"no public weights at {PUBLIC_SMALL}")
 def test_onnx_on_real_pairs(tmp_path: Path) -> None:
-    """Print the differences that docs/how-to/take-a-network-elsewhere.md reports.
-
-    Only the mean is checked on KITTI, because the iterations amplify rounding at a few fast pixels. The pair
-    000001 moves by 50 px on average and has so many of them that it needs a wider bound.
-    """
     out = tmp_path / "small.onnx"
     assert run(["export", str(PUBLIC_SMALL), str(out), "--num-updates", "12"]) == 0
     model = semraft.load(PUBLIC_SMALL)

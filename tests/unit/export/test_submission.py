@@ -96,7 +96,6 @@ def read_independently(benchmark: str, out: Path, name: str) -> np.ndarray:
 def test_submissions_are_read_back(
     benchmark: str, weights: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a file is called otherwise, a direction or camera is missing, or u and v are exchanged."""
     make_frames(tmp_path / "data", benchmark)
     out = tmp_path / ("out.zip" if benchmark.startswith("kitti") else "out")
     command = [
@@ -125,8 +124,6 @@ def test_submissions_are_read_back(
 
 
 def test_an_interrupted_submission_goes_on(weights: Path, tmp_path: Path) -> None:
-    """Red when: a file that is there is predicted again, an unfinished one is taken, or a folder whose
-    name has a dot is refused."""
     make_frames(tmp_path / "data", "sintel")
     out = tmp_path / "small-1.2"
     command = [
@@ -151,7 +148,6 @@ def test_an_interrupted_submission_goes_on(weights: Path, tmp_path: Path) -> Non
 def test_files_of_another_call_are_not_handed_in(
     weights: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a submission with other weights or options is that of the ones before."""
     for benchmark in ("sintel", "kitti"):
         make_frames(tmp_path / benchmark, benchmark)
     command = ["submit", "sintel", str(tmp_path / "sintel"), "--out", str(tmp_path / "s")]
@@ -175,7 +171,6 @@ def test_files_of_another_call_are_not_handed_in(
     ],
 )
 def test_a_test_set_with_a_hole_is_refused(benchmark: str, lost: str, message: str, tmp_path: Path) -> None:
-    """Red when: the flow across a missing frame is handed in as that to the next one."""
     make_frames(tmp_path, benchmark)
     first = tmp_path / "test/clean/wall/frame_0001.png"
     shutil.copy(first, first.with_name("frame_0003.png"))
@@ -194,8 +189,6 @@ def test_a_test_set_with_a_hole_is_refused(benchmark: str, lost: str, message: s
 def test_a_pair_starts_from_the_flow_before(
     benchmark: str, frames: str, files: str, weights: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: the first pair backward starts from the last one forward, which ends with its frame; a
-    submission that goes on starts from zero."""
     monkeypatch.setitem(
         FRAMES,
         benchmark,

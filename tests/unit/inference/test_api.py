@@ -46,7 +46,6 @@ def test_predict_is_the_last_refinement(model: torch.nn.Module, rng: np.random.G
 def test_padding_is_undone_where_it_was_added(
     model: torch.nn.Module, rng: np.random.Generator, top_padding: Literal["half", "none"], top: int
 ) -> None:
-    """70 x 93 is padded to 72 x 96: one left, two right. Red when the window is cut at the wrong place."""
     image1, image2 = frame(rng), frame(rng)
     padded = [
         cv2.copyMakeBorder(image, top, 2 - top, 1, 2, cv2.BORDER_REPLICATE) for image in (image1, image2)
@@ -63,7 +62,6 @@ def test_a_training_model_goes_on_training(rng: np.random.Generator) -> None:
 
 
 def test_predict_refines_as_often_as_the_weights_were_validated_with(rng: np.random.Generator) -> None:
-    """Red when: a network validated with 3 refinements is run with RAFT's 24, and drifts."""
     tensors = {
         "semraft": 1,
         "arch": "tiny",
@@ -91,7 +89,6 @@ def test_predict_refines_as_often_as_the_weights_were_validated_with(rng: np.ran
 def test_images_that_are_no_pictures_are_refused(
     model: torch.nn.Module, rng: np.random.Generator, image: object
 ) -> None:
-    """Red when: a frame in 0..1 is taken for a black one in 0..255."""
     with pytest.raises(ValueError, match=r"image2: expected a uint8 .* got"):
         inspect.unwrap(semraft.predict)(model, frame(rng), image)
 
@@ -109,14 +106,12 @@ def test_images_that_are_no_pictures_are_refused(
 def test_options_that_are_none_are_refused(
     model: torch.nn.Module, rng: np.random.Generator, option: str, value: object
 ) -> None:
-    """Red when: a misspelt option is taken for another one in silence."""
     with pytest.raises(ValueError, match=f"^{option}"):
         inspect.unwrap(semraft.predict)(model, frame(rng), frame(rng), 1, **{option: value})
 
 
 @pytest.mark.filterwarnings("error")
 def test_views_and_read_only_images_are_images(model: torch.nn.Module, rng: np.random.Generator) -> None:
-    """As Pillow and OpenCV give them. Red when: PyTorch warns, or OpenCV refuses the strides."""
     images = [frame(rng) for _ in range(2)]
     views = [np.asfortranarray(images[0]), images[1][..., ::-1].copy()[..., ::-1]]
     for image in views:
@@ -146,8 +141,6 @@ def test_half_precision_weights_of_a_safetensors_file_are_loaded(tmp_path: Path)
 
 
 def test_refinements_start_from_a_given_flow(model: torch.nn.Module, rng: np.random.Generator) -> None:
-    """Whole cells: the start is exact. Red when: it is taken for cells, exchanged, padded wrongly, or refused
-    as a mirrored or read-only view."""
     image1, image2 = frame(rng, 70, 93), frame(rng, 70, 93)
     start = np.broadcast_to(np.float32([-8.0, 16.0]), (9, 12, 2))[:, ::-1, ::-1]
     padded = [cv2.copyMakeBorder(image, 1, 1, 1, 2, cv2.BORDER_REPLICATE) for image in (image1, image2)]
@@ -162,9 +155,6 @@ def test_refinements_start_from_a_given_flow(model: torch.nn.Module, rng: np.ran
 def test_a_coarse_start_is_the_flow_of_the_frames_at_half_of_their_size(
     model: torch.nn.Module, rng: np.random.Generator
 ) -> None:
-    """Of 150 x 133 px, whose half is too small to be halved. Red when: the flow of the smaller frames is
-    not enlarged, by the real factors, or is refined more than six times; or the backward flow starts
-    elsewhere."""
     images = frame(rng, 150, 133), frame(rng, 150, 133)
     halves = [cv2.resize(image, (67, 75), interpolation=cv2.INTER_AREA) for image in images]
     found = api.estimate(model, *images, 7, start="coarse", backward=True)
@@ -181,8 +171,6 @@ def test_a_coarse_start_is_the_flow_of_the_frames_at_half_of_their_size(
 def test_the_last_flow_is_fused_where_that_is_asked_for(
     model: torch.nn.Module, rng: np.random.Generator
 ) -> None:
-    """Both ways. Red when: earlier refinements are, the backward flow gets the frames as they come, or the
-    classical flow starts from a later refinement than the sixth."""
     images = frame(rng), frame(rng)
     alone, found = (
         api.estimate(model, *images, 8, backward=True, finish=finish) for finish in ("none", "fused")
@@ -199,8 +187,6 @@ def test_the_last_flow_is_fused_where_that_is_asked_for(
 
 
 def test_flow_is_carried_forward_to_where_it_leads() -> None:
-    """A block moves right by 16 px over a still background: its flow is found 16 px further right, and what
-    it left has that of the nearest. Red when: x and y are exchanged, or flow stays at its place."""
     flow = np.zeros((96, 128, 2), np.float32)
     flow[32:64, 32:64] = 16, 0
     carried = network.carried_forward(flow)
@@ -213,8 +199,6 @@ def test_flow_is_carried_forward_to_where_it_leads() -> None:
 
 
 def test_shipped_weights_predict_as_they_were_validated(tmp_path: Path, rng: np.random.Generator) -> None:
-    """Red when: their card is not read, a converted file forgets it, or a training from them validates itself
-    otherwise than its checkpoints are scored."""
     model, images = semraft.load(), rng.integers(0, 256, (2, 128, 136, 3), dtype=np.uint8)
     coarse, zero = (semraft.predict(model, *images, 1, start=start) for start in ("coarse", "zero"))
     assert np.array_equal(semraft.predict(model, *images, 1), coarse)

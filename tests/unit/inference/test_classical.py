@@ -13,7 +13,6 @@ from semraft.metrics import evaluate_flow
 
 @pytest.mark.parametrize("index", [1, 4])
 def test_a_wrong_part_is_replaced_and_the_rest_is_kept(index: int) -> None:
-    """A third of the frame is off by 8 px. Red when: proposals are taken at random, or the first always."""
     sample = scene(0, index, (192, 384))
     flow = sample.flow.copy()
     flow[100:170, 60:300] += 8
@@ -29,7 +28,6 @@ def test_a_wrong_part_is_replaced_and_the_rest_is_kept(index: int) -> None:
 
 
 def test_a_plane_is_continued_where_it_leaves_the_frame(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: planes are no proposals, or what leaves the frame costs as much as a bad match."""
     rng = np.random.default_rng(0)
     ground = cv2.GaussianBlur(rng.integers(0, 256, (400, 400, 3), np.uint8), (0, 0), 3)
     ground = cv2.normalize(ground, None, 0, 255, cv2.NORM_MINMAX)
@@ -45,10 +43,6 @@ def test_a_plane_is_continued_where_it_leaves_the_frame(monkeypatch: pytest.Monk
 
 
 def test_the_choice_along_a_row_is_the_best_there_is() -> None:
-    """Against all sequences: messages from both ends give the least cost of every choice exactly.
-
-    Red when: a switch is not paid for, or paid at another place.
-    """
     rng = np.random.default_rng(1)
     for _ in range(5):
         costs = rng.random((3, 1, 6), dtype=np.float32)
@@ -75,7 +69,6 @@ def test_the_choice_along_a_row_is_the_best_there_is() -> None:
 
 @pytest.mark.parametrize("size", [(64, 64), (67, 101)])
 def test_frames_that_show_nothing_leave_the_flow_alone(size: tuple[int, int]) -> None:
-    """But for the border, where it leads out of the frame."""
     black = np.zeros((*size, 3), np.uint8)
     flow = np.full((*size, 2), 2.5, np.float32)
     found = classical.fuse_with_classical(black, black, flow, flow)

@@ -56,7 +56,6 @@ def test_files_can_be_read_back(tmp_path: Path, rng: np.random.Generator) -> Non
 
 
 def test_outputs_of_heads_are_written(tmp_path: Path, rng: np.random.Generator) -> None:
-    """Of 70 x 93, which is padded. Red when: the window is not cut, or frame 2's labels are written."""
     heads = build_model(ModelConfig(arch="tiny", heads=("occlusion", "decoder")), 1)
     pair = FramePair("a", picture(rng), picture(rng))
     found = estimate(heads, pair.image1, pair.image2, 2, keep="last")
@@ -71,7 +70,6 @@ def test_outputs_of_heads_are_written(tmp_path: Path, rng: np.random.Generator) 
 
 
 def test_files_of_the_user_are_not_written_over(tmp_path: Path) -> None:
-    """Red when: a prediction beside its frames replaces their truth, or can't replace an earlier one."""
     pair = FramePair("a", *np.zeros((2, 12, 17, 3), np.uint8))
     for motion in (1.0, 2.0):
         found = Estimate(flows=[np.full((12, 17, 2), motion, np.float32)])
@@ -92,7 +90,6 @@ def test_pixels_a_format_cannot_hold_are_told(tmp_path: Path) -> None:
 
 
 def test_the_backward_flow_is_that_of_the_frames_exchanged(rng: np.random.Generator) -> None:
-    """In float64. Red when: its window is cut elsewhere, or frames are mixed up."""
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(1)
         model = semraft.raft_tiny().double()
@@ -105,7 +102,6 @@ def test_the_backward_flow_is_that_of_the_frames_exchanged(rng: np.random.Genera
 
 
 def test_late_refinements_that_undo_earlier_ones_are_found(rng: np.random.Generator) -> None:
-    """Also under a change of exposure. Red when: residuals are not compared along the flow."""
     pair, truth = shifted(rng, 5)
     dark = FramePair("a", pair.image1, (0.7 * pair.image2).astype(np.uint8))
     flows = [0 * truth, truth, truth + 0.1, 3 * truth]
@@ -153,7 +149,6 @@ def run(*arguments: str | Path) -> int:
 
 
 def test_the_command_writes_a_pair(tmp_path: Path, weights: Path, rng: np.random.Generator) -> None:
-    """Weights first or by option: the same files. Red when: a format is left out of a single pair's."""
     for name in ("f1.png", "f2.png"):
         write_image(tmp_path / name, picture(rng))
     frames = tmp_path / "f1.png", tmp_path / "f2.png"
@@ -165,7 +160,6 @@ def test_the_command_writes_a_pair(tmp_path: Path, weights: Path, rng: np.random
 
 
 def test_the_finish_is_the_one_asked_for(tmp_path: Path, weights: Path, rng: np.random.Generator) -> None:
-    """In files as from Python. Red when: an option of `predict` or `evaluate` does not arrive."""
     images = picture(rng), picture(rng)
     for name, image in zip(("f1.png", "f2.png"), images, strict=True):
         write_image(tmp_path / name, image)
@@ -188,7 +182,6 @@ def test_the_finish_is_the_one_asked_for(tmp_path: Path, weights: Path, rng: np.
 def test_the_command_fails_where_nothing_is_written(
     tmp_path: Path, weights: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a folder whose frames have no partners ends with exit code 0."""
     frames = tmp_path / "frames"
     frames.mkdir()
     for name in ("000000_10.png", "000001_10.png"):
@@ -211,7 +204,6 @@ def test_unknown_weights_are_one_line(tmp_path: Path, capsys: pytest.CaptureFixt
 
 
 def test_public_weights_are_not_taken_for_shipped_ones() -> None:
-    """Red when: a name that `semraft weights` lists is unknown, and nobody says where its file is."""
     with pytest.raises(ValueError, match=r"raft-things\.pth is a public file .* get it from github"):
         shipped.weights_file("raft-things.pth")
 
@@ -225,7 +217,6 @@ def test_weights_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
 
 @pytest.mark.parametrize("name", shipped.shipped_names())
 def test_shipped_weights_load_and_say_what_they_are(name: str) -> None:
-    """Red when: a card lacks what a person needs to trust the weights, or the wheel would exceed 2.2 MB."""
     model = semraft.load(name)
     card = shipped.card(name)
     assert {"arch", "about", "recipe", "seed", "data", "hours", "scores", "limits"} <= card.keys()
@@ -234,10 +225,6 @@ def test_shipped_weights_load_and_say_what_they_are(name: str) -> None:
 
 
 def test_shipped_weights_see_motion() -> None:
-    """Alone, on eight driving scenes, they err by less than 0.3 of zero flow, after 6 refinements and 12.
-
-    Red when: the file is of another layout, its numbers are lost in half precision, or it runs away.
-    """
     model = semraft.load()
     errors_px = np.zeros((8, 3))
     for number in range(8):
@@ -253,7 +240,6 @@ def test_shipped_weights_see_motion() -> None:
 def test_weights_without_a_name_are_the_shipped_ones_and_say_what_they_are_bad_at(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: predict needs a checkpoint, or the warning of a card is lost."""
     for name in ("f1.png", "f2.png"):
         write_image(tmp_path / name, np.zeros((64, 64, 3), np.uint8))
     frames = tmp_path / "f1.png", tmp_path / "f2.png"
@@ -267,7 +253,6 @@ def test_weights_without_a_name_are_the_shipped_ones_and_say_what_they_are_bad_a
 def test_a_pair_starts_from_the_flow_before_it_in_its_sequence(
     tmp_path: Path, weights: Path, rng: np.random.Generator
 ) -> None:
-    """Red when: the first pair of the next sequence starts from the last of this one, or none does."""
     frames = {name: picture(rng) for name in ("a_1", "a_2", "a_3", "b_1", "b_2")}
     (tmp_path / "in").mkdir()
     for name, image in frames.items():

@@ -45,7 +45,6 @@ def numbers_of(pairs: list[tuple[np.ndarray, np.ndarray]]) -> list[tuple[int, in
     ],
 )
 def test_cuts(clip: Path, cut: Cut, expected: list[tuple[int, int]]) -> None:
-    """Red when: a cut begins or ends a frame beside, or the frame rate stays that of all frames."""
     found = frame_pairs([clip], cut)
     assert found.count == len(expected)
     assert found.frames_per_s == pytest.approx(RATE / cut.every)
@@ -55,13 +54,11 @@ def test_cuts(clip: Path, cut: Cut, expected: list[tuple[int, int]]) -> None:
 
 
 def test_spread_pairs(clip: Path) -> None:
-    """Red when: the pairs for the scale come from the beginning alone, or from outside the cut."""
     pairs = list(spread_pairs(clip, Cut(1, 7, 2), 2))
     assert numbers_of([(pair.image1, pair.image2) for pair in pairs]) == [(1, 3), (5, 7)]
 
 
 def test_videos_without_a_length(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """As browsers record them, and of one frame. Red when: a scale is made of no pairs, or a cut refused."""
     weights, clip = tmp_path / "tiny.pt", tmp_path / "clip.webm"
     torch.save(build_model(ModelConfig(arch="tiny"), 1).state_dict(), weights)
     for frames in (5, 1):
@@ -79,7 +76,6 @@ def test_videos_without_a_length(tmp_path: Path, capsys: pytest.CaptureFixture[s
 
 
 def test_one_scale(tmp_path: Path) -> None:
-    """Red when: a picture is scaled by its own fastest pixel."""
     overlay = Overlay(tmp_path / "a.mp4", 10.0, fastest_px=8.0)
     frame = np.full((64, 96, 3), 100, np.uint8)
     slow, fast = (
@@ -94,7 +90,6 @@ def test_one_scale(tmp_path: Path) -> None:
 def test_predict_writes_the_overlay(
     clip: Path, tmp_path: Path, ending: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: frames or the rate get lost, or files are written that were not asked for."""
     weights, out = tmp_path / "tiny.pt", tmp_path / f"out.{ending}"
     torch.save(build_model(ModelConfig(arch="tiny"), 1).state_dict(), weights)
     files = (
@@ -153,7 +148,6 @@ PLAY_TO_THE_END = """async () => {
 
 @pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium (apt-get install chromium)")
 def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
-    """Red when: the codec is one that browsers lack, or an odd size, the rate or the colors are lost."""
     from playwright.sync_api import sync_playwright
 
     frame, flow = np.full((65, 97, 3), 100, np.uint8), np.full((65, 97, 2), (8, 0), np.float32)

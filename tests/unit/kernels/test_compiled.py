@@ -28,7 +28,6 @@ def _nothing_is_writable(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> No
 def test_loops_are_kept_in_a_temporary_folder(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: `njit` is taken from numba itself: "cannot locate caching folder" ends every command."""
     with monkeypatch.context() as patch:
         _nothing_is_writable(patch, tmp_path)
         compiled.require_cache()
@@ -42,7 +41,6 @@ def test_loops_are_kept_in_a_temporary_folder(
 def test_code_is_not_loaded_from_a_folder_that_others_can_write(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """Red when: a folder is taken for its name alone: another user puts code into it that semraft runs."""
     (tmp_path / f"semraft-{os.getuid()}").mkdir(mode=0o777)
     (tmp_path / f"semraft-{os.getuid()}").chmod(0o777)
     with monkeypatch.context() as patch:

@@ -40,12 +40,6 @@ def in_float64(kernel: tuple[int, int]) -> tuple[Tensor, tuple[Tensor, ...], Ten
 @SIZES
 @pytest.mark.parametrize("threads", [1, 3])
 def test_values_and_gradients(kernel: tuple[int, int], threads: int) -> None:
-    """Relative to the largest. Most rounding is in the weights' gradient: sums of 2220 products, one after
-    the other u sqrt(n / 6) of their size (u = 2^-24, see below), magnified 4.8 times by 3x3 transforms: 6e-6.
-
-    Red when: a tile is shifted, a border repeated, a transform's constant wrong, the kernel not mirrored for
-    the gradient, a part of the tiles left out by the threads.
-    """
     expected, gradients_expected, gradient = in_float64(kernel)
     x, weight, bias = make(kernel)
     used = torch.get_num_threads()
@@ -83,8 +77,6 @@ def magnification(taps: int) -> float:
 
 
 def test_points_magnify_rounding_little() -> None:
-    """Of the matrices themselves: 2.19 and 4.37. Red when: the points for 3 taps are 0, +-1, +-2, as in the
-    paper (3.28)."""
     assert magnification(3) < 2.2
     assert magnification(5) < 4.4
 
@@ -92,13 +84,6 @@ def test_points_magnify_rounding_little() -> None:
 @pytest.mark.parametrize("channels", [32, 512])
 @pytest.mark.parametrize("kernel", winograd.KERNELS)
 def test_rounding_is_that_of_sums_of_64_channels(kernel: tuple[int, int], channels: int) -> None:
-    """Whatever the order a processor sums in. Of a sum of n random numbers, one added after the other, the
-    error is u sqrt(n / 6) of its size, u = 2^-24; a sum of sums adds theirs. The transforms, sums of up to
-    eight numbers on either side, round about 2 u more; all is magnified.
-
-    Red when: products are summed over all channels in one go (as they are told to the product's own kernel,
-    which may cut them as it likes), or are rounded to bfloat16 (2^-8 instead of 2^-24).
-    """
     generator = torch.Generator().manual_seed(5)
     x = torch.randn(1, channels, 33, 34, generator=generator)
     weight = (
@@ -129,7 +114,6 @@ class Summed(TorchDispatchMode):
 
 @pytest.mark.parametrize("kernel", winograd.KERNELS)
 def test_the_middle_tap_alone_gives_the_input_back(kernel: tuple[int, int]) -> None:
-    """Interpolation undoes evaluation."""
     weight = torch.zeros(1, 1, *kernel)
     weight[..., kernel[0] // 2, kernel[1] // 2] = 1
     x = torch.randn(2, 1, 9, 14)
@@ -138,7 +122,6 @@ def test_the_middle_tap_alone_gives_the_input_back(kernel: tuple[int, int]) -> N
 
 
 def test_small_inputs_and_half_precision_go_the_direct_way() -> None:
-    """Winograd's transforms would cost more than they save, and half precision would lose digits in them."""
     _, weight, bias = make((3, 3))
     assert prepare(weight, bias, torch.zeros(1, IN, 16, 16)).spectrum is None
     large = torch.zeros(1, IN, 64, 64)
@@ -170,7 +153,6 @@ def test_the_module_is_a_conv2d(stride: int) -> None:
 
 
 def test_gradients_accumulate_over_uses_of_one_kernel() -> None:
-    """All refinements use one kernel: its gradient is the sum. Red when: the spectrum is detached."""
     x, weight, bias = make((3, 3))
     prepared = prepare(weight, bias, x)
     (twice,) = torch.autograd.grad((convolve(x, prepared) + convolve(x, prepared)).sum(), weight)
@@ -180,7 +162,6 @@ def test_gradients_accumulate_over_uses_of_one_kernel() -> None:
 
 @pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (1, 1)])
 def test_parts_are_their_channels_one_after_the_other(kernel: tuple[int, int]) -> None:
-    """In values and gradients. Red when: a part's offset among the channels is that of another."""
     x, weight, bias = make(kernel)
     parts = [part.detach().requires_grad_() for part in x.split([20, 13], dim=1)]
     prepared = prepare(weight, bias, x)
@@ -193,10 +174,6 @@ def test_parts_are_their_channels_one_after_the_other(kernel: tuple[int, int]) -
 
 
 def test_parts_are_read_more_finely_than_half_precision() -> None:
-    """Numbers around 30, of which bfloat16 knows eight between two integers, under weights that cancel them,
-    against float32; gradients of the weights too. Red when: what is left of the numbers or of the weights is
-    dropped, or learnt from twice.
-    """
     torch.manual_seed(0)
     x = 30 + torch.rand(1, 2, 9, 11)
     layer = Convolution(2, 5, 3, reads_parts=True)
@@ -222,7 +199,6 @@ def test_autocast_is_off_in_full_precision() -> None:
 
 
 def test_algorithms_are_chosen_for_one_size_inside_only() -> None:
-    """Red when: a validation, whose images are of many sizes, times algorithms for each of them."""
     before, inside = torch.backends.cudnn.benchmark, []
 
     def stopped() -> None:

@@ -10,7 +10,6 @@ from tests.unit.ops.test_distance import slow_distance
 
 
 def test_equals_the_loop(rng: np.random.Generator) -> None:
-    """Red when: d counts from the centre of a segment, k or s change places, or weights are normalised."""
     case = make(rng)
     distance = [slow_distance(labels.numpy()) for labels in case.labels1]
     truth, valid = case.flow_gt.double().numpy(), case.valid.numpy()
@@ -27,7 +26,6 @@ def test_equals_the_loop(rng: np.random.Generator) -> None:
 
 
 def test_gradient_and_poison(rng: np.random.Generator) -> None:
-    """Red when: NaN without truth leaks. With gain 0 it is the sequence loss."""
     case = make(rng)
     truth = torch.where(case.valid[:, None], case.flow_gt, torch.nan)
     assert gradient_is_right(
@@ -39,7 +37,6 @@ def test_gradient_and_poison(rng: np.random.Generator) -> None:
 
 
 def test_far_from_every_boundary_nothing_is_added() -> None:
-    """Red when: an image of one class weighs as if it were a boundary."""
     flow, truth = torch.ones(2, 2, 9, 14), torch.zeros(2, 2, 9, 14)
     one = torch.full((2, 9, 14), 3)
     assert abs(float(boundary_weight([flow], truth, one, one == 3)) - 2) < 2 * 2 * 4e-4

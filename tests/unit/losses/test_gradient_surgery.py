@@ -49,8 +49,6 @@ def reference(flow: Sequence[float], term: Sequence[float], config: LossConfig) 
 @settings(deadline=None)
 @given(VECTORS, VECTORS, st.sampled_from(["sum", "gate", "project"]), st.sampled_from([0.0, 0.3, 2.0]))
 def test_laws(flow: np.ndarray, term: np.ndarray, combining: Combining, cap: float) -> None:
-    """Red when: the sign of the conflict is turned, the projection is divided by one norm instead of two,
-    the cap comes before the projection or lengthens what is short, or the flow gradient is written to."""
     config = LossConfig(combine=combining, share_cap=cap)
     given_flow, given_term = torch.from_numpy(flow), torch.from_numpy(term)
     left = constrain(given_flow, given_term, config)
@@ -71,7 +69,6 @@ def test_laws(flow: np.ndarray, term: np.ndarray, combining: Combining, cap: flo
 
 
 def test_what_is_not_finite_is_not_hidden() -> None:
-    """A scaler must see it and lower the loss scale. Red when: a gate chooses 0 where it can't compare."""
     flow, term = torch.tensor([1.0, 2.0]), torch.tensor([1.0, math.inf])
     for left in (constrain(flow, -term, GATE), constrain(flow, -term, PROJECT), constrain(flow, term, CAP)):
         assert not left.isfinite().all()
@@ -80,7 +77,6 @@ def test_what_is_not_finite_is_not_hidden() -> None:
 
 
 def test_without_a_flow_gradient() -> None:
-    """No pixel with truth. Red when: a norm of 0 makes NaN, or a conflict is seen where there is none."""
     flow, term = torch.zeros(2), torch.tensor([1.0, -3.0])
     assert torch.equal(constrain(flow, term, GATE), term)
     assert torch.equal(constrain(flow, term, PROJECT), term)
@@ -116,9 +112,6 @@ BOTH = {"label-warp": 1.0, "matching": 0.5}
 
 
 def test_one_cosine_for_all_that_flow_and_term_share() -> None:
-    """label-warp: -2 x 3 + 3 x 5 = 9 over both shared parameters, so that it counts though the first tensor
-    alone conflicts; matching conflicts, and its own parameter learns in full. Red when: each tensor is
-    judged alone, own parameters are gated, terms are gated against each other, or the weight is forgotten."""
     total, kept_frac = gradients_by(LossConfig(terms=TERMS, combine="gate"), BOTH)
     shared, with_flow, own = map(required, total)
     assert (shared / 8).tolist() == [[1, 1, 1], [2, 2, 2]]
@@ -128,8 +121,6 @@ def test_one_cosine_for_all_that_flow_and_term_share() -> None:
 
 
 def test_the_projection_leaves_what_a_term_alone_reaches() -> None:
-    """Flow on the tensor shared with matching: 2 everywhere. Red when: the flow's norm is taken over
-    parameters that matching does not reach, or the projection reaches into them."""
     total, kept_frac = gradients_by(
         LossConfig(terms=TERMS, combine="project"), {"label-warp": 0.0, "matching": 0.5}
     )
@@ -142,7 +133,6 @@ def test_the_projection_leaves_what_a_term_alone_reaches() -> None:
 
 
 def test_the_cap_is_of_shared_parameters() -> None:
-    """Red when: the cap counts or shortens own parameters, or is one for all terms together."""
     total, _ = gradients_by(LossConfig(terms=TERMS, share_cap=0.1), BOTH)
     shared, with_flow, own = map(required, total)
     warp = 0.1 * math.sqrt(6 * 4 + 9) / math.sqrt(3 + 25)
@@ -155,7 +145,6 @@ def test_the_cap_is_of_shared_parameters() -> None:
 
 @pytest.mark.parametrize("config", [LossConfig(combine="gate"), LossConfig(combine="project", share_cap=0.2)])
 def test_without_terms_that_weigh_the_flow_gradient_is_all(config: LossConfig) -> None:
-    """Red when: a term of weight 0 has a gradient or fills one in, or the flow loss is scaled twice."""
     total, _ = combine([torch.ones(2), None], {}, config)
     assert required(total[0]).tolist() == [1, 1]
     assert total[1] is None
@@ -167,10 +156,6 @@ def test_without_terms_that_weigh_the_flow_gradient_is_all(config: LossConfig) -
 
 
 def test_gradients_share_no_memory() -> None:
-    """Clipping writes gradients in place.
-
-    Red when: a gradient that autograd gives twice is handed on twice, or one that is a view of one number.
-    """
     first, second = nn.Parameter(torch.ones(2, 3)), nn.Parameter(torch.ones(2, 3))
     flow = batch_gradients((first + second).sum(), [first, second])
     for parts in ((flow, {}), ([None, None], {"any": flow})):
@@ -182,8 +167,6 @@ def test_gradients_share_no_memory() -> None:
 
 
 def test_processes_agree_on_what_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The other process's part reaches only the second parameter. Red when: what this one does not reach is
-    not sent, which would leave the other waiting, or sums are taken for means."""
     first, second, third = (nn.Parameter(torch.ones(size)) for size in (2, 3, 1))
 
     def with_the_other(value: Tensor) -> Tensor:

@@ -40,7 +40,6 @@ def softmax(scores: np.ndarray) -> np.ndarray:
 
 
 def test_segmentation_equals_the_loop(rng: np.random.Generator) -> None:
-    """Red when: ignored pixels count, or the labels of the frames change places."""
     case = make(rng)
     first, second = logits(rng), logits(rng)
     found = []
@@ -55,7 +54,6 @@ def test_segmentation_equals_the_loop(rng: np.random.Generator) -> None:
 
 
 def test_temporal_consistency_equals_the_loop(rng: np.random.Generator) -> None:
-    """Red when: logits are warped instead of probabilities, or what left the frame counts."""
     case = make(rng)
     scores = logits(rng), logits(rng)
     shares = [softmax(score.detach().numpy()) for score in scores]
@@ -82,7 +80,6 @@ def test_temporal_consistency_equals_the_loop(rng: np.random.Generator) -> None:
 
 @pytest.mark.parametrize("gradient", ["both", "segmentation", "flow"])
 def test_temporal_consistency_teaches_whom_it_should(rng: np.random.Generator, gradient: Any) -> None:
-    """Red when: the two are confused."""
     case = make(rng)
     scores = logits(rng), logits(rng)
     temporal_consistency(case.flows, *scores, case.mask, gradient).backward()
@@ -91,7 +88,6 @@ def test_temporal_consistency_teaches_whom_it_should(rng: np.random.Generator, g
 
 
 def test_temporal_consistency_is_finite_where_the_head_is_certain() -> None:
-    """Red when: log 0 times 0 is NaN, in value or gradient; two certain and unlike heads are log 2 apart."""
     certain = torch.zeros(2, 3, 8, 10)
     certain[:, 1] = 500.0
     other = certain.roll(1, 1).requires_grad_()
@@ -104,7 +100,6 @@ def test_temporal_consistency_is_finite_where_the_head_is_certain() -> None:
 
 
 def test_occlusion_equals_the_loop(rng: np.random.Generator) -> None:
-    """Red when: occluded and visible change places, or the prior rewards what it should cost."""
     case = make(rng)
     scores = torch.from_numpy(rng.normal(0, 2, (BATCH, HEIGHT, WIDTH))).requires_grad_()
     occluded = torch.from_numpy(rng.random((BATCH, HEIGHT, WIDTH)) > 0.7)
@@ -119,7 +114,6 @@ def test_occlusion_equals_the_loop(rng: np.random.Generator) -> None:
 
 
 def test_the_prior_makes_everything_occluded_worse_than_nothing() -> None:
-    """Red when: a head can call everything occluded for free where the check has no opinion either way."""
     half = torch.zeros(2, 8, 10, dtype=torch.bool)
     half[:, :, :5] = True
     everywhere = torch.ones_like(half)
@@ -129,7 +123,6 @@ def test_the_prior_makes_everything_occluded_worse_than_nothing() -> None:
 
 
 def test_zero_forcing_equals_the_definition(rng: np.random.Generator) -> None:
-    """Red when: components are averaged, or "occluded" is asked for. Zero at no flow."""
     case = make(rng)
     flows = arrays(case.flows)
     loops = [float(np.abs(flow).sum(1).mean()) for flow in flows]
@@ -142,7 +135,6 @@ def test_zero_forcing_equals_the_definition(rng: np.random.Generator) -> None:
 
 
 def test_transform_consistency_equals_the_definition(rng: np.random.Generator) -> None:
-    """Red when: the transformed branch gets a gradient, or NaN outside the mask leaks."""
     case = make(rng)
     target = torch.where(case.mask[:, None], case.flow_gt.double(), torch.nan).requires_grad_()
     loops = [

@@ -73,8 +73,6 @@ def by_loops(name: str, flow: np.ndarray, case: Tiny) -> float:
 
 @pytest.mark.parametrize("name", LOSSES)
 def test_equals_the_loop(rng: np.random.Generator, name: str) -> None:
-    """Red when: the class of frame 2 is asked for, u and v change places, ignored targets or pixels count,
-    or the distance is not divided by the radius."""
     case = make(rng)
     loops = [by_loops(name, flow, case) for flow in arrays(case.flows)]
     loss, options = LOSSES[name]
@@ -84,7 +82,6 @@ def test_equals_the_loop(rng: np.random.Generator, name: str) -> None:
 
 @pytest.mark.parametrize("name", LOSSES)
 def test_has_the_right_gradient(rng: np.random.Generator, name: str) -> None:
-    """Red when: the shares of the blend are detached, or |x| has no sign."""
     case = make(rng)
     loss, options = LOSSES[name]
     flow = case.flows[0]
@@ -95,10 +92,6 @@ def test_has_the_right_gradient(rng: np.random.Generator, name: str) -> None:
 
 @pytest.mark.parametrize("name", LOSSES)
 def test_least_where_a_box_went(name: str) -> None:
-    """A box of cars moved by (3, -2): the loss is 0 at its motion and pulls a wrong guess there.
-
-    Red when: the slope has the wrong sign, or does not reach far enough for the distances.
-    """
     labels1 = torch.zeros(2, 24, 40, dtype=torch.int64)
     labels1[:, 10:18, 8:20] = 10
     labels2 = labels1.roll((-2, 3), (1, 2))
@@ -117,7 +110,6 @@ def test_least_where_a_box_went(name: str) -> None:
 
 @pytest.mark.parametrize("name", LOSSES)
 def test_nothing_known_is_zero_with_a_zero_gradient(rng: np.random.Generator, name: str) -> None:
-    """Red when: an image without a label has no classes to gather from."""
     case = make(rng)
     ignored = torch.full_like(case.labels1, 255)
     loss, options = LOSSES[name]

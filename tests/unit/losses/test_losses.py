@@ -88,13 +88,11 @@ def semantic_v1_by_loops(flows: list[Tensor], batch: FlowBatch, gamma: float) ->
 def test_sequence_loss_equals_the_loop(
     flows: list[Tensor], batch: FlowBatch, gamma: float, normalize: Literal["valid", "all"]
 ) -> None:
-    """Red when: gamma's exponent is reversed, all pixels are counted, or 400 px are kept."""
     loss = sequence_loss(flows, batch.flow, batch.valid, gamma, normalize)
     assert float(loss.detach()) == pytest.approx(sequence_by_loops(flows, batch, gamma, normalize), rel=1e-6)
 
 
 def test_semantic_smoothness_equals_the_loop(flows: list[Tensor], batch: FlowBatch) -> None:
-    """Red when: ignore counts, forward differences are taken, or the mask has an axis less (broadcast)."""
     assert batch.labels1 is not None
     assert batch.labels2 is not None
     trusted = trusted_pixels(batch.flow, batch.valid)
@@ -103,7 +101,6 @@ def test_semantic_smoothness_equals_the_loop(flows: list[Tensor], batch: FlowBat
 
 
 def test_semantic_smoothness_has_the_right_gradient(batch: FlowBatch, rng: np.random.Generator) -> None:
-    """Analytic gradient against central differences in float64, away from the kinks of |x|."""
     assert batch.labels1 is not None
     assert batch.labels2 is not None
     flow = torch.from_numpy(rng.normal(0, 3, (BATCH, 2, HEIGHT, WIDTH))).requires_grad_()
@@ -120,11 +117,6 @@ def test_semantic_smoothness_has_the_right_gradient(batch: FlowBatch, rng: np.ra
 
 
 def test_semantic_smoothness_is_least_for_constant_flow_not_for_the_truth() -> None:
-    """The optimum of the study's loss, in numbers: a known fault of the term, kept as it was.
-
-    The truth is a road whose flow grows downwards, with two cars of one class on it that move apart. Red
-    when: the term is no longer the study's first-order one, or the flow loss is not least at the truth.
-    """
     rows = torch.arange(HEIGHT, dtype=torch.float32)[:, None].expand(HEIGHT, WIDTH)
     labels = torch.zeros(1, HEIGHT, WIDTH, dtype=torch.int64)
     labels[:, 4:9, 4:20] = 10
@@ -150,7 +142,6 @@ def test_relabelling_classes_changes_nothing(flows: list[Tensor], batch: FlowBat
 
 
 def test_one_sample_does_not_mask_another(flows: list[Tensor], batch: FlowBatch) -> None:
-    """The study's mask had an axis less and was broadcast: the labels of one sample masked every other."""
     assert batch.labels1 is not None
     assert batch.labels2 is not None
     other = batch.labels2.clone()
@@ -165,7 +156,6 @@ def test_one_sample_does_not_mask_another(flows: list[Tensor], batch: FlowBatch)
 def test_values_at_invalid_pixels_change_nothing(
     flows: list[Tensor], batch: FlowBatch, poison: float
 ) -> None:
-    """0 x NaN is NaN: red when a mask multiplies instead of selecting."""
     poisoned = torch.where(batch.valid[:, None], batch.flow, poison)
     results = []
     for truth in (batch.flow, poisoned):
@@ -175,7 +165,6 @@ def test_values_at_invalid_pixels_change_nothing(
 
 
 def test_empty_masks_give_zero_with_zero_gradients(flows: list[Tensor], batch: FlowBatch) -> None:
-    """A crop of sky only: sum / sum(mask) would be NaN and reach every parameter in one step."""
     assert batch.labels1 is not None
     assert batch.labels2 is not None
     nothing = torch.zeros_like(batch.valid)
@@ -223,7 +212,6 @@ def matching_by_loops(features1: Tensor, features2: Tensor, batch: FlowBatch, ma
 
 
 def test_matching_equals_the_loop(batch: FlowBatch, rng: np.random.Generator) -> None:
-    """Red when: u and v are swapped, the flow is not divided by 8, or occluded cells count."""
     features = [torch.from_numpy(rng.normal(0, 1, (BATCH, 5, 2, 3)).astype(np.float32)) for _ in range(2)]
     assert batch.occluded1 is not None
     mask = batch.valid & ~batch.occluded1
@@ -234,7 +222,6 @@ def test_matching_equals_the_loop(batch: FlowBatch, rng: np.random.Generator) ->
 
 
 def test_matching_is_least_at_the_true_target() -> None:
-    """Cells of one-hot features: correct matches cost almost nothing, shifted ones a lot."""
     identity = 40 * torch.eye(6).view(1, 6, 2, 3).repeat(2, 1, 1, 1)
     shifted = identity.roll(1, dims=3)
     right = torch.zeros(2, 2, 16, 24)
@@ -246,7 +233,6 @@ def test_matching_is_least_at_the_true_target() -> None:
 
 @pytest.mark.parametrize("nothing", ["no valid pixel", "all out of frame"])
 def test_matching_without_a_cell_is_zero_with_zero_gradients(batch: FlowBatch, nothing: str) -> None:
-    """A crop of sky only. Red when: the mean is over the selected cells, which is NaN for none."""
     features = [torch.ones(BATCH, 5, 2, 3, requires_grad=True) for _ in range(2)]
     mask = torch.full_like(batch.valid, nothing == "all out of frame")
     loss = matching(features[0], features[1], torch.full_like(batch.flow, 350), mask)
@@ -287,8 +273,6 @@ def test_objective_is_the_weighted_sum_of_its_terms(flows: list[Tensor], batch: 
 
 
 def test_matching_leaves_out_what_is_not_visible_or_not_valid(batch: FlowBatch) -> None:
-    """Every cell's centre alike, so that none is missed by chance. Red when: occluded or invalid
-    cells count, or a data set without occlusion loses its cells."""
     config = LossConfig(terms=(TermConfig(name="matching", weight=1.0),))
     everywhere, nowhere = torch.ones_like(batch.valid), torch.zeros_like(batch.valid)
     still = replace(batch, flow=torch.zeros_like(batch.flow), valid=everywhere, occluded1=nowhere)
@@ -309,7 +293,6 @@ def test_matching_leaves_out_what_is_not_visible_or_not_valid(batch: FlowBatch) 
 def test_the_objective_takes_gamma_divisor_and_limit_from_the_configuration(
     flows: list[Tensor], batch: FlowBatch
 ) -> None:
-    """Red when: one of the three is left at its default, whatever a run's record says."""
     term = (TermConfig(name="semantic-v1", weight=1.0),)
     config = LossConfig(gamma=0.5, normalize="all", max_flow_px=4.0, terms=term)
     trusted = trusted_pixels(batch.flow, batch.valid, 4.0)

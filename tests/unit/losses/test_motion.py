@@ -41,8 +41,6 @@ def homography(*, dtype: torch.dtype = torch.float32) -> torch.Tensor:
 
 
 def test_an_exact_homography_leaves_nothing() -> None:
-    """Red when: the target is not in the equations, coordinates are not normalised (float32 then loses
-    digits), or the ridge is large. Affine things and quadratic planes do leave something."""
     labels, _ = street()
     road = labels == ROAD
     flow = homography()
@@ -56,7 +54,6 @@ def test_an_exact_homography_leaves_nothing() -> None:
 
 
 def test_each_segment_has_a_motion_of_its_own() -> None:
-    """Red when: two parts of the road, two samples or two touching cars share a fit."""
     labels, instances = street()
     flow = homography()
     flow[:, :, 15:, 29:] = 3 + flow[:, :, 15:, 29:].flip(0)
@@ -96,8 +93,6 @@ def left_by_loops(flow: np.ndarray, segments: np.ndarray, mask: np.ndarray, plan
 
 @pytest.mark.parametrize("plane", get_args(PlaneModel))
 def test_equals_the_loop(rng: np.random.Generator, plane: PlaneModel) -> None:
-    """Red when: a column of the equations has the wrong sign, residuals are not scaled back to pixels, small
-    segments count, or pixels outside the mask are not fitted."""
     labels, instances = street()
     segments = segment_ids(labels, instances)
     flow = homography(dtype=torch.float64) + torch.from_numpy(rng.normal(0, 1, (2, 2, HEIGHT, WIDTH)))
@@ -109,7 +104,6 @@ def test_equals_the_loop(rng: np.random.Generator, plane: PlaneModel) -> None:
 
 @pytest.mark.parametrize("plane", get_args(PlaneModel))
 def test_has_the_right_gradient(rng: np.random.Generator, plane: PlaneModel) -> None:
-    """Red when: the fit is detached. Stopped, the gradient is another one and the value the same."""
     labels, _ = street()
     flow = homography(dtype=torch.float64) + torch.from_numpy(rng.normal(0, 1, (2, 2, HEIGHT, WIDTH)))
     flow.requires_grad_()
@@ -123,7 +117,6 @@ def test_has_the_right_gradient(rng: np.random.Generator, plane: PlaneModel) -> 
 
 
 def test_only_the_largest_segments_get_a_model() -> None:
-    """Red when: the limit is over the batch, or the smallest are kept."""
     labels, _ = street()
     flow = homography()
     for limit, found in ((1, {ROAD}), (3, {ROAD, CAR})):

@@ -23,7 +23,6 @@ MOST = {"motion-model": 400, "census": 500}
 
 @pytest.mark.skipif(importlib.util.find_spec("triton") is None, reason="triton exists for Linux alone")
 def test_terms_ask_a_device_for_little() -> None:
-    """Red when: a term goes from refinement to refinement, or from segment to segment, on a device."""
     command = [sys.executable, "benchmarks/operations.py", "--terms-only"]
     root = Path(__file__).parents[3]
     printed = subprocess.run(command, cwd=root, capture_output=True, text=True, check=True).stdout
@@ -39,8 +38,6 @@ def test_terms_ask_a_device_for_little() -> None:
 
 @pytest.mark.parametrize("term", VARIANTS, ids=lambda term: f"{term.name}-{term.where}")
 def test_flows_may_be_judged_one_after_another_or_at_once(term: TermConfig) -> None:
-    """In float64, truth unknown where it is not trusted. Red when: a refinement gets another's mask, pixels
-    or share of the gradient, or what is not known leaks."""
     prediction, batch = make(7)
     prediction.flows = [flow.detach().double().requires_grad_() for flow in prediction.flows]
     trusted = batch.valid
@@ -81,7 +78,6 @@ def exchanges(monkeypatch: pytest.MonkeyPatch) -> list[Tensor]:
 def test_a_mask_s_count_is_exchanged_once(
     term: TermConfig, exchanges: list[Tensor], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: processes ask each other anew at every refinement, or each divides by its own count."""
     prediction, batch = make(7)
     config = LossConfig(terms=(term,))
     together = objective(prediction, batch, config)

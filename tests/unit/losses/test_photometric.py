@@ -36,8 +36,6 @@ def soft_sign(d: float) -> float:
 
 
 def test_equals_the_loop(rng: np.random.Generator) -> None:
-    """Red when: opposite neighbours are shifted the wrong way, a patch that leaves a frame counts, or frame 2
-    is not warped."""
     case = make(rng)
     image1, image2 = images(rng)
     greys = [
@@ -70,7 +68,6 @@ def test_equals_the_loop(rng: np.random.Generator) -> None:
 
 
 def test_has_the_right_gradient(rng: np.random.Generator) -> None:
-    """Red when: what is made anew in the backward pass is not what was made before."""
     case = make(rng)
     image1, image2 = (image.double() for image in images(rng))
     flow = (case.flows[0].detach() / 4).requires_grad_()
@@ -78,7 +75,6 @@ def test_has_the_right_gradient(rng: np.random.Generator) -> None:
 
 
 def test_brightness_does_not_count(rng: np.random.Generator) -> None:
-    """Red when: the centre of a patch is not subtracted."""
     image1, image2 = (grey(image) for image in images(rng))
     assert torch.equal(grey(torch.full((2, 3, 2, 4), 200.0)).round(), torch.full((2, 2, 4), 200.0))
     inner = np.s_[:, 3:-3, 3:-3]
@@ -88,8 +84,6 @@ def test_brightness_does_not_count(rng: np.random.Generator) -> None:
 
 
 def test_compiled_is_the_same(rng: np.random.Generator, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two images against one by windows, image after image, and by the loop. Red when: a pair of neighbours
-    counts for one of the two, its slope is that of the other image, or a part is of other images."""
     monkeypatch.setattr("semraft.ops.census.WINDOWS_BYTES", 1)
     image1, image2 = (grey(image) for image in images(rng))
     inside = torch.zeros_like(image1)

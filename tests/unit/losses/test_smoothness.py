@@ -51,7 +51,6 @@ def by_loops(flow: np.ndarray, segments: np.ndarray, mask: np.ndarray, order: in
 def test_smoothness_equals_the_loop(
     rng: np.random.Generator, order: Any, penalty: Any, by_instance: bool
 ) -> None:
-    """Red when: one pixel of a difference may lie elsewhere, u and v are not summed, or 255 is a class."""
     case = make(rng)
     segments = segment_ids(case.labels1, case.instances1 if by_instance else None)
     loss = smoothness(case.flows, segments, case.mask, order, GAMMA, penalty)
@@ -63,7 +62,6 @@ def test_smoothness_equals_the_loop(
 
 @pytest.mark.parametrize("order", [1, 2])
 def test_smoothness_has_the_right_gradient(rng: np.random.Generator, order: Any) -> None:
-    """Red when: a difference is detached, or its neighbour gets no gradient."""
     case = make(rng)
     flow = case.flows[0]
     for penalty in ("l1", "charbonnier"):
@@ -74,7 +72,6 @@ def test_smoothness_has_the_right_gradient(rng: np.random.Generator, order: Any)
 
 
 def test_second_order_is_blind_to_a_plane_and_first_order_is_not() -> None:
-    """Red when: order 2 takes differences of differences across the wrong axes."""
     rows, columns = torch.meshgrid(torch.arange(9.0), torch.arange(14.0), indexing="ij")
     flow = torch.stack([0.5 * columns - rows, 3 + 0.25 * rows])[None].repeat(2, 1, 1, 1)
     one = torch.zeros(2, 9, 14, dtype=torch.int64)
@@ -84,7 +81,6 @@ def test_second_order_is_blind_to_a_plane_and_first_order_is_not() -> None:
 
 
 def test_gradient_matching_equals_the_loop(rng: np.random.Generator) -> None:
-    """Red when: the difference of magnitudes is taken, or one invalid pixel of two is enough."""
     case = make(rng)
     labels, valid, truth = case.labels1.numpy(), case.valid.numpy(), case.flow_gt.double().numpy()
     loops = []
@@ -108,7 +104,6 @@ def test_gradient_matching_equals_the_loop(rng: np.random.Generator) -> None:
 
 
 def test_gradient_matching_has_the_right_gradient_and_is_zero_at_the_truth(rng: np.random.Generator) -> None:
-    """Red when: the truth is not subtracted, or NaN where there is none reaches the value."""
     case = make(rng)
     truth = torch.where(case.valid[:, None], case.flow_gt, torch.nan)
     assert gradient_is_right(

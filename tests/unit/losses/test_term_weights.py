@@ -21,8 +21,6 @@ SHARED = TermConfig(name="label-warp", share=0.4)
 
 
 def test_schedules_are_functions_of_the_step() -> None:
-    """Red when: a ramp starts at 1, never ends, or decay and learning rate are not multiplied with it."""
-
     def fractions(text: str, steps: tuple[int, ...]) -> list[float]:
         return [scheduled_frac(parse_term(text), step, 1 - step / 100, 0.25, 0.6) for step in steps]
 
@@ -43,7 +41,6 @@ def config_of(*terms: TermConfig) -> RunConfig:
 
 
 def test_weights_of_a_step() -> None:
-    """Red when: a share has a weight before it is measured, or a schedule is left out."""
     config = config_of(
         TermConfig(name="matching", weight=3.0, ramp=10),
         SHARED,
@@ -63,8 +60,6 @@ def test_weights_of_a_step() -> None:
 
 
 def test_a_weight_falls_with_the_flow_loss() -> None:
-    """Red when: the first batch alone is the start, the mean does not follow, the weight rises above itself
-    with the loss, or runs without the schedule wait for the device."""
     config = config_of(TermConfig(name="matching", weight=3.0, schedule="flow-loss"))
     weights = TermWeights()
 
@@ -115,8 +110,6 @@ def measure_all(chosen: TermConfig, steps: int) -> tuple[dict[int, dict[str, flo
 
 
 def test_a_share_is_that_part_of_the_flow_gradient() -> None:
-    """Red when: parameters of the term alone count, the ratio is upside down, the loss scale does not cancel,
-    a second window forgets to start anew, or a gradient is left behind in the parameters."""
     mean_step = sum(range(1, 9)) / 8
     found, shared = measure_all(SHARED, 30)
     assert found == {8: {"label-warp": pytest.approx(0.4 * 5 * mean_step / 2)}}
@@ -130,7 +123,6 @@ def test_a_share_is_that_part_of_the_flow_gradient() -> None:
 
 
 def test_windows() -> None:
-    """Red when: a term with a weight is measured, or "never again" means step 0."""
     steps = range(1, 60)
     assert [s for s in steps if is_measured(SHARED, s)] == list(range(1, 9))
     again = replace(SHARED, measure_again=40)
@@ -139,7 +131,6 @@ def test_windows() -> None:
 
 
 def test_a_term_without_a_gradient_has_no_share() -> None:
-    """Red when: the weight becomes infinite, or one batch whose gradient overflowed spoils the window."""
     config = LossConfig(terms=(SHARED,))
     shared = nn.Parameter(torch.ones(2))
     flow = shared.sum()
@@ -172,8 +163,6 @@ LOSSES = Objective(total=torch.zeros(()), values=VALUES)
 
 
 def test_the_gradient_of_a_log_variance_is_that_of_the_formula() -> None:
-    """Against autograd of w (exp(-s) L + s/2). Red when: the half or the weight is left out, the sign is
-    turned, refinements are not weighted, or a term of weight 0 moves its variance."""
     learnt = TermWeights.initial(LEARNT.loss)
     assert learnt.known_log_variances() == {"label-warp": 0.0, "smoothness": 0.0}
     assert learnt.at(1, LEARNT) == {"label-warp": 3.0, "matching": 2.0, "smoothness": 1.0}
@@ -193,7 +182,6 @@ def test_the_gradient_of_a_log_variance_is_that_of_the_formula() -> None:
 
 
 def test_a_learnt_weight_settles_where_the_source_says() -> None:
-    """exp(-s) = 1 / (2 L). Red when: it runs away, or the weight shifts it."""
     learnt = TermWeights.initial(LEARNT.loss)
     optimizer = torch.optim.Adam(learnt.log_variances.values(), lr=0.05)
     for _ in range(400):
@@ -206,13 +194,11 @@ def test_a_learnt_weight_settles_where_the_source_says() -> None:
 
 
 def test_a_term_whose_share_is_known_too_late_is_named() -> None:
-    """Red when: a short run with a semantic loss is one without, and nobody says so."""
     config = LossConfig(terms=(parse_term("census:share=0.2,measure-after=10"), parse_term("semantic-v1:1")))
     assert never_acting(config, 18) == ["census"]
     assert never_acting(config, 19) == []
 
 
 def test_a_share_is_not_modulated() -> None:
-    """Its weight would drift from the share that was asked for."""
     with pytest.raises(ValueError, match="smoothness modulation is uncertainty: expected the default"):
         parse_term("smoothness:share=0.3,modulation=uncertainty")

@@ -31,7 +31,6 @@ def test_groups_of_classes() -> None:
 
 
 def test_regions() -> None:
-    """Red when: ignored pixels are static, or a list of classes is read as letters."""
     labels = torch.tensor([[[0, 6, 7], [8, 10, 255]]])
     trusted = torch.tensor([[[True, False, False], [True, True, False]]])
     expected = {
@@ -50,7 +49,6 @@ def test_regions() -> None:
 
 
 def test_segment_ids_and_present_classes() -> None:
-    """Red when: an instance of stuff or of an ignored pixel counts, or two classes share an id."""
     labels = torch.tensor([[[0, 0, 10], [10, 8, 255]], [[3, 255, 10], [10, 10, 10]]])
     instances = torch.tensor([[[0, 5, 1], [2, 1, 1]], [[1, 2, 2], [1, 1, 0]]])
     ids = segment_ids(labels, instances)
@@ -62,7 +60,6 @@ def test_segment_ids_and_present_classes() -> None:
 
 
 def test_largest_segments(rng: np.random.Generator) -> None:
-    """Red when: parts that touch at a corner are one, the order is not by size, or 255 is a segment."""
     ids = np.full((9, 14), 255)
     ids[0:3, 0:4], ids[3:5, 4:8], ids[6:9, 0:14], ids[0:2, 10:12] = 7, 7, 522, 7
     numbers, values = largest_segments(ids, min_pixels=5, max_segments=9)
@@ -84,7 +81,6 @@ def test_largest_segments(rng: np.random.Generator) -> None:
 
 
 def test_needs_follow_the_options() -> None:
-    """Red when: an option's need is found at step 4000."""
     needs = {
         "smoothness:1": (("labels1",), ()),
         "smoothness:1,boundary=instance": (("labels1", "instances1"), ()),
@@ -147,11 +143,6 @@ def test_options_that_make_no_sense_are_refused(text: str, complaint: str) -> No
 
 
 def test_occluded_pixels_can_be_left_out_of_the_flow_loss() -> None:
-    """By hand: the mean is over what is valid and visible, a wrong flow elsewhere costs nothing.
-
-    Red when: occluded pixels count in the divisor, visible ones that are not valid are learnt, or data that
-    do not say what is occluded are found out at the first step.
-    """
     truth = torch.zeros(2, 2, 8, 9)
     valid, occluded = torch.ones(2, 8, 9, dtype=torch.bool), torch.zeros(2, 8, 9, dtype=torch.bool)
     valid[0, :, :2], occluded[0, :4], occluded[1, :, 3:] = False, True, True
@@ -175,7 +166,6 @@ def test_occluded_pixels_can_be_left_out_of_the_flow_loss() -> None:
 
 
 def test_masks_by_name() -> None:
-    """Red when: what left the frame is visible, or a name means another mask."""
     flow = torch.zeros(2, 2, 6, 9)
     flow[:, 0, :, 8] = 3
     labels = torch.zeros(2, 6, 9, dtype=torch.int64)
@@ -213,7 +203,6 @@ def test_masks_by_name() -> None:
 
 
 def test_defaults_of_the_command_line_are_those_of_the_functions() -> None:
-    """Red when: `label-distance:1` and `losses.label_distance(...)` are two things."""
     for name, term in TERMS.items():
         function = getattr(losses, name.replace("-", "_"), None)
         if function is None:  # semantic-v1 has no options.
@@ -225,7 +214,6 @@ def test_defaults_of_the_command_line_are_those_of_the_functions() -> None:
 
 
 def test_every_option_belongs_to_a_term() -> None:
-    """Red when: a field of TermConfig is read by no term, or an own option hides one of every term."""
     places = {option for term in TERMS.values() for option in term.place}
     fields = set(TermConfig.__dataclass_fields__)
     assert places == fields - COMMON_OPTIONS
@@ -234,7 +222,6 @@ def test_every_option_belongs_to_a_term() -> None:
 
 @pytest.mark.parametrize("name", ["label-warp", "signed-distance", "smoothness", "census"])
 def test_labels_of_the_decoder_take_the_place_of_the_data_s(name: str) -> None:
-    """Red when: region, segments or mask go by the data's labels, or the decoder learns from the term."""
     torch.manual_seed(0)
     truth, seen = torch.randint(0, 12, (2, 2, 24, 40)), torch.randint(8, 12, (2, 2, 24, 40))
     flow = torch.randn(2, 2, 24, 40, requires_grad=True)
@@ -270,7 +257,6 @@ def test_labels_of_the_decoder_take_the_place_of_the_data_s(name: str) -> None:
 
 
 def test_a_head_is_taught_by_what_has_a_gradient_to_it() -> None:
-    """Red when: a decoder that only lends its labels, or its classes to the flow, counts as learning."""
     for text, heads in (
         ("segmentation:1", DECODED),
         ("temporal-consistency:1", DECODED),

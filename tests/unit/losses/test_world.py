@@ -64,10 +64,6 @@ def value(batch: FlowBatch, flow: Tensor, term: str, heads: FlowBatch | None = N
     ],
 )
 def test_the_truth_is_better_than_what_is_not(batch: FlowBatch, term: str, at_most: float) -> None:
-    """Red when: a sign or an axis of the flow is wrong, the frames are exchanged, or occlusion is not masked.
-
-    Zero, u and v exchanged, turned around, and moved by two pixels in each direction.
-    """
     truth = batch.flow
     moved = [
         truth + torch.tensor([u, v]).view(1, 2, 1, 1) for u, v in ((2.0, 0), (-2.0, 0), (0, 2.0), (0, -2.0))
@@ -81,7 +77,6 @@ def test_the_truth_is_better_than_what_is_not(batch: FlowBatch, term: str, at_mo
 
 
 def test_planes_move_as_planes(batch: FlowBatch) -> None:
-    """Red when: a road does not fit a homography, or the quadratic model fits it as well."""
     truth = torch.where(batch.valid[:, None], batch.flow, 0)
     road = "motion-model:1,where=road,boundary=instance"
     assert value(batch, truth, road) < 2e-3
@@ -91,7 +86,6 @@ def test_planes_move_as_planes(batch: FlowBatch) -> None:
 
 
 def test_smoothness_is_biased_to_standing_still_and_order_two_hardly(batch: FlowBatch) -> None:
-    """Perspective alone: at the truth order 1 is far from 0, order 2 much nearer; both are 0 at rest."""
     still = torch.zeros_like(batch.flow)
     first, second = "smoothness:1,order=1,boundary=instance", "smoothness:1,boundary=instance"
     assert (
@@ -102,7 +96,6 @@ def test_smoothness_is_biased_to_standing_still_and_order_two_hardly(batch: Flow
 
 
 def test_two_occlusion_masks_of_the_truth_agree(batch: FlowBatch) -> None:
-    """Red when: the check of true forward and backward flow is not the exact occlusion, nearly."""
     by_data = value(batch, batch.flow, "label-warp:1")
     by_check = value(batch, batch.flow, "label-warp:1,mask=forward-backward")
     assert by_check == pytest.approx(by_data, abs=0.01)
@@ -111,8 +104,6 @@ def test_two_occlusion_masks_of_the_truth_agree(batch: FlowBatch) -> None:
 
 
 def test_heads_that_say_the_truth_lose_next_to_nothing(batch: FlowBatch) -> None:
-    """Red when: the frames' labels change places, occluded is 0, or what a head says is compared with
-    another pixel. The price on occlusion is paid for what is occluded."""
     moved = replace(
         batch,
         labels1=required(batch.labels1).roll(3, 2),
@@ -129,8 +120,6 @@ def test_heads_that_say_the_truth_lose_next_to_nothing(batch: FlowBatch) -> None
 
 
 def test_no_label_disagrees_inside(batch: FlowBatch) -> None:
-    """Where a visible pixel's target has one class around it, that is its own: `zero inside`. Red when: the
-    world's labels, flow and occlusion are of different moments, or a blend reaches further than a pixel."""
     labels1, labels2 = required(batch.labels1), required(batch.labels2)
     around, seen = warp(boundary_distance(labels2, 99)[:, None], batch.flow)
     inside = batch.valid & seen & ~required(batch.occluded1) & (around[:, 0] > 1.5)
@@ -143,7 +132,6 @@ def test_no_label_disagrees_inside(batch: FlowBatch) -> None:
 @given(number=st.integers(0, 10_000), angle=st.floats(0, 6.28), length_px=st.floats(1.5, 6))
 @settings(max_examples=4, deadline=None, phases=(Phase.explicit, Phase.generate))
 def test_no_other_motion_suits_a_scene_better(term: str, number: int, angle: float, length_px: float) -> None:
-    """Any scene, moved anywhere. Red when: a term that looks into frame 2 has its least elsewhere."""
     drawn = collate([scene(4, number, (96, 192), "val"), scene(4, number + 1, (96, 192), "val")])
     step = length_px * torch.tensor([angle, angle - 1.5708]).cos().view(1, 2, 1, 1)
     assert value(drawn, drawn.flow, term) < value(drawn, drawn.flow + step, term)

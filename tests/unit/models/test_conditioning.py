@@ -44,8 +44,6 @@ def labels(height: int = 66, width: int = 93) -> tuple[Tensor, Tensor]:
 
 @pytest.mark.parametrize(("conditioning", "heads"), [("truth", ()), ("decoder", ("decoder",))])
 def test_at_first_it_changes_nothing(conditioning: Conditioning, heads: tuple[Head, ...]) -> None:
-    """Order, first weights and flow. Red when: it does not start at 0, draws from the rest's generator, or
-    comes before the rest."""
     plain, conditioned = tiny("none", *heads), tiny(conditioning, *heads)
     state = conditioned.state_dict()
     assert list(state)[: len(plain.state_dict())] == list(plain.state_dict())
@@ -60,7 +58,6 @@ def test_at_first_it_changes_nothing(conditioning: Conditioning, heads: tuple[He
 
 @pytest.mark.parametrize(("conditioning", "heads"), [("truth", ()), ("decoder", ("decoder",))])
 def test_it_learns_from_the_flow(conditioning: Conditioning, heads: tuple[Head, ...]) -> None:
-    """Red when: no gradient reaches it, or one passes through the classes to the decoder."""
     model = tiny(conditioning, *heads)
     first, second = labels()
     model(*images(), 2, labels1=first, labels2=second).flow.square().mean().backward()
@@ -74,7 +71,6 @@ def test_it_learns_from_the_flow(conditioning: Conditioning, heads: tuple[Head, 
 
 
 def test_which_labels_are_read() -> None:
-    """Red when: only frame 1's are, frames change places, or a network without conditioning reads any."""
     model, (first, second) = learnt(tiny("truth")), labels()
     with torch.no_grad():
         flow = model(*images(), 1, labels1=first, labels2=second).flow
@@ -86,7 +82,6 @@ def test_which_labels_are_read() -> None:
 
 
 def test_classes_by_other_names_are_the_same() -> None:
-    """Road and car change names in labels and weights alike. Red when: an id is read as a number."""
     model, (first, second) = learnt(tiny("truth")), labels()
     order = torch.arange(len(CLASSES))
     order[0], order[10] = 10, 0
@@ -100,8 +95,6 @@ def test_classes_by_other_names_are_the_same() -> None:
 
 
 def test_classes_of_cells() -> None:
-    """Shares of a cell, mirrored where the frame is. Red when: ignored pixels count as a class, the mean is a
-    sample, or padding shifts the cells."""
     first, _ = labels(64, 96)
     cells = classes_of_labels(first)
     assert cells.shape == (2, len(CLASSES), 8, 12)
@@ -127,7 +120,6 @@ def test_no_flow_without_the_labels_it_needs() -> None:
 def test_weights_tell_their_conditioning(
     conditioning: Conditioning, heads: tuple[Head, ...], tmp_path: Path
 ) -> None:
-    """Red when: it is lost on the way, or dropped unsaid, or taken for a head."""
     model = learnt(tiny(conditioning, *heads))
     state = model.state_dict()
     assert (conditioning_of(state), heads_of(state)) == (conditioning, heads)
@@ -146,8 +138,6 @@ def test_weights_tell_their_conditioning(
 
 @pytest.mark.parametrize("conditioning", ["none", "truth", "decoder"])
 def test_backward_flow_is_that_of_the_frames_exchanged(conditioning: Conditioning) -> None:
-    """By the features of the forward pass. Red when: features, labels or classes do not change places, or
-    the frames are encoded again."""
     model = tiny(conditioning, "occlusion", "decoder").eval()
     model = learnt(model) if conditioning != "none" else model
     (image1, image2), (labels1, labels2) = images(), labels()
@@ -164,8 +154,6 @@ def test_backward_flow_is_that_of_the_frames_exchanged(conditioning: Conditionin
 
 
 def test_batch_norm_learns_nothing_of_backward_flow() -> None:
-    """The context encoder of a small RAFT with batch norm: its own statistics, which stay. Red when: the
-    mode in which it was called is not the mode it runs in."""
     model = build_model(replace(TINY, batch_norm="train"), 0)
     norm = torch.nn.BatchNorm2d(96)
     norm.running_mean.data.normal_(0, 0.1, generator=torch.Generator().manual_seed(0))

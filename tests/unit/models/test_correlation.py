@@ -59,7 +59,6 @@ def scattered_points(generator: torch.Generator, height: int = 5, width: int = 7
 
 
 def test_all_pairs_by_loops(generator: torch.Generator) -> None:
-    """Red when: the two frames change places, or the scale is 1/C."""
     features1, features2 = make_features(generator)
     volume = correlation.all_pairs(features1, features2)
     assert volume.shape == (2, 5, 7, 5, 7)
@@ -70,10 +69,6 @@ def test_all_pairs_by_loops(generator: torch.Generator) -> None:
 
 @pytest.mark.parametrize(("height", "width", "levels"), [(5, 7, 2), (8, 9, 4)])
 def test_lookup_by_loops(height: int, width: int, levels: int, generator: torch.Generator) -> None:
-    """Four levels of 8 x 9 end in one pixel.
-
-    Red when: windows run over y then x, no 2^level, border padding.
-    """
     features1, features2 = make_features(generator, height, width)
     points = scattered_points(generator, height, width)
     volumes = correlation.pyramid(features1, features2, levels)
@@ -83,7 +78,6 @@ def test_lookup_by_loops(height: int, width: int, levels: int, generator: torch.
 
 
 def test_level_of_one_pixel_is_finite(generator: torch.Generator) -> None:
-    """Red when: coordinates are normalised by width - 1, as in public code (NaN below 128 px)."""
     features1, features2 = make_features(generator, 8, 8)
     volumes = correlation.pyramid(features1, features2, levels=4)
     assert volumes[-1].shape == (128, 1, 1, 1)
@@ -102,7 +96,6 @@ def test_gradients(generator: torch.Generator) -> None:
 
 @pytest.mark.parametrize("dtype", [torch.float16, torch.bfloat16])
 def test_half_precision_features_do_not_overflow(dtype: torch.dtype) -> None:
-    """1200 x 1200 over 64 channels is 9e7, beyond float16 (65504). Red when: computed in float16."""
     features1 = torch.full((2, 64, 3, 5), 1200.0, dtype=dtype)
     features2 = torch.full((2, 64, 3, 5), -1200.0, dtype=dtype)
     with torch.autocast("cpu", dtype=dtype):
@@ -142,9 +135,6 @@ def reference(points: list[Tensor]) -> tuple[list[Tensor], tuple[Tensor, ...], l
 @KINDS
 @pytest.mark.parametrize("threads", [1, 3])
 def test_values_and_gradients_over_refinements(kind: CorrelationKind, threads: int) -> None:
-    """Three refinements share one gradient. Red when: x and y change places; the border is repeated; a
-    refinement's gradient replaces the one before; levels are not scaled; threads write to one place.
-    """
     points = [points_of_kernels(number) for number in range(3)]
     expected, gradients_expected, weights = reference(points)
     features = features_of_kernels()
@@ -167,7 +157,6 @@ def test_values_and_gradients_over_refinements(kind: CorrelationKind, threads: i
 
 @KINDS
 def test_one_of_several_windows(kind: CorrelationKind) -> None:
-    """The gradient of one refinement's loss alone, as gradient norms per term ask for."""
     points = [points_of_kernels(number) for number in range(2)]
     features, precise = features_of_kernels(), features_of_kernels(torch.float64)
     look = make_lookup(*features, LEVELS, RADIUS, num_updates=2, kind=kind)
@@ -181,7 +170,6 @@ def test_one_of_several_windows(kind: CorrelationKind) -> None:
 
 @KINDS
 def test_not_a_number_stays_where_it_is(kind: CorrelationKind) -> None:
-    """A point that is NaN must not read or write beyond the frame; the windows of others are as before."""
     features = features_of_kernels()
     look = make_lookup(*features, LEVELS, RADIUS, num_updates=1, kind=kind)
     points = points_of_kernels(0)
@@ -206,7 +194,6 @@ def test_float64_is_sampled_by_the_definition_and_has_no_kernel_on_demand() -> N
 
 
 def test_auto_weighs_the_volume_against_the_windows() -> None:
-    """Many cells and few refinements: on demand; with gradients later than without."""
     limit = correlation.CHEAPER_ON_DEMAND_CELLS
     for work in ("inference", "training"):
         for cells, expected in ((limit[work] * 2, "all-pairs"), (limit[work] * 2 + 1, "on-demand")):

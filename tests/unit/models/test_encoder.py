@@ -18,7 +18,6 @@ def test_an_eighth_of_the_size(
 
 
 def test_initial_weights_are_kaiming_by_fan_out() -> None:
-    """Red when: fan_in, or the default uniform initialisation."""
     torch.manual_seed(0)
     encoder = Encoder(ResidualBlock, (64, 64, 96, 128), 256, "batch")
     for name, module in encoder.named_modules():
@@ -28,7 +27,6 @@ def test_initial_weights_are_kaiming_by_fan_out() -> None:
 
 
 def test_cell_covers_its_own_pixels() -> None:
-    """A shift of the image by 8 pixels is a shift of the features by one cell, away from the border."""
     torch.manual_seed(0)
     encoder = Encoder(ResidualBlock, (8, 12, 16), 7, "none").double()
     image = torch.rand(2, 3, 160, 176, dtype=torch.float64)
@@ -39,7 +37,6 @@ def test_cell_covers_its_own_pixels() -> None:
 
 @pytest.mark.parametrize(("height", "width"), [(64, 72), (65, 71), (71, 66), (1, 9)])
 def test_padding_law(height: int, width: int, generator: torch.Generator) -> None:
-    """Multiples of 8, the input where it was, its edge beyond. Red when: padded left, or on both sides."""
     images = torch.rand(2, 3, height, width, generator=generator)
     padded = pad_to_multiple(images, 8)
     assert padded.shape == (2, 3, -(-height // 8) * 8, -(-width // 8) * 8)

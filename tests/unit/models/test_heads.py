@@ -31,7 +31,6 @@ def images(generator: torch.Generator) -> tuple[Tensor, Tensor]:
 @pytest.mark.parametrize("arch", ["tiny", "small"])
 @pytest.mark.parametrize("decoder", ["decoder", "decoder-down"])
 def test_what_heads_give(arch: Literal["tiny", "small"], decoder: Head, generator: torch.Generator) -> None:
-    """Red when: padding is left on, or frame 2 is decoded from frame 1."""
     config = ModelConfig(arch=arch, heads=("occlusion", decoder))
     model = build_model(config, 0)
     assert model.heads == ("occlusion", decoder)
@@ -44,8 +43,6 @@ def test_what_heads_give(arch: Literal["tiny", "small"], decoder: Head, generato
 
 
 def test_the_network_is_the_same_without_heads(generator: torch.Generator) -> None:
-    """Order and first weights, flow and gradients. Red when: heads are made before the rest, or draw from its
-    generator, or change how flow is upsampled."""
     base, variant = tiny(), tiny(*BOTH)
     shared = [(name, value) for name, value in variant.state_dict().items() if not is_of_head(name)]
     assert [name for name, _ in shared] == list(base.state_dict())
@@ -63,7 +60,6 @@ def test_the_network_is_the_same_without_heads(generator: torch.Generator) -> No
 
 
 def test_a_heads_first_weights_are_its_own() -> None:
-    """Red when: a head's weights depend on which heads there are besides, or not on the seed."""
     alone, beside, other = tiny("decoder"), tiny(*BOTH), tiny("decoder", seed=4)
     for name, value in alone.decoder.state_dict().items():
         assert torch.equal(value, beside.decoder.state_dict()[name])
@@ -71,7 +67,6 @@ def test_a_heads_first_weights_are_its_own() -> None:
 
 
 def test_occlusion_is_upsampled_as_flow_is_without_the_factor(generator: torch.Generator) -> None:
-    """The logit of a head that gives 1 everywhere, where flow of 1 cell is 8. Red when: times 8."""
     model = tiny("occlusion")
     model.occlusion_head.layers[2].weight.data.zero_()
     model.occlusion_head.layers[2].bias.data.fill_(1.0)
@@ -80,7 +75,6 @@ def test_occlusion_is_upsampled_as_flow_is_without_the_factor(generator: torch.G
 
 
 def test_what_heads_read(generator: torch.Generator) -> None:
-    """Red when: a head is cut off from what it should teach, or the decoder reads the context encoder."""
     model = tiny(*BOTH)
     prediction = model(*images(generator), 2)
     prediction.segmentation2.square().mean().backward(retain_graph=True)
@@ -92,7 +86,6 @@ def test_what_heads_read(generator: torch.Generator) -> None:
 
 
 def test_further_stages_see_further() -> None:
-    """A cell far away matters two stages below only. Red when: the stages are not used."""
     features = torch.randn(2, 6, 13, 19, generator=torch.Generator().manual_seed(0))
     changed = features.clone()
     changed[..., -1] += 10
@@ -114,7 +107,6 @@ def test_checkpoints_tell_their_heads(heads: tuple[Head, ...]) -> None:
 
 
 def test_half_a_head_is_refused() -> None:
-    """Red when: what is missing of a head is left as it was made."""
     state = tiny(*HEADS[:2]).state_dict()
     state.pop("decoder.classify.bias")
     with pytest.raises(ValueError, match=r"missing decoder\.classify\.bias$"):
@@ -122,7 +114,6 @@ def test_half_a_head_is_refused() -> None:
 
 
 def test_weights_with_and_without_heads(tmp_path: Path) -> None:
-    """Red when: a head that weights have is dropped, made anew, or replaced by the other decoder unsaid."""
     for heads in ((), BOTH):
         torch.save(tiny(*heads, seed=1).state_dict(), tmp_path / f"{len(heads)}.pth")
     base = replace(TINY, weights=str(tmp_path / "0.pth"), heads=BOTH)

@@ -26,7 +26,6 @@ def kept(again: str, arch: str, pixels: float) -> float:
 def test_nothing_is_recomputed_until_memory_is_short(
     monkeypatch: pytest.MonkeyPatch, arch: str, dtype: torch.dtype
 ) -> None:
-    """Red when: the batch is not counted, refinements or autocast are not, or the order is another."""
     monkeypatch.setattr(memory, "computed_in", lambda images: dtype)
     images = torch.empty(6, 3, 368, 768, device=THERE)
     pixels = 6 * 368 * 768 * dtype.itemsize / 4
@@ -60,7 +59,6 @@ def test_on_the_cpu_both_ends_are_recomputed(monkeypatch: pytest.MonkeyPatch) ->
 def test_volumes_are_stored_while_they_and_their_gradient_fit(
     monkeypatch: pytest.MonkeyPatch, trains: bool
 ) -> None:
-    """Red when: the gradient of a training step, the coarser levels or the batch are forgotten."""
     height, width = 46, 96
     features = torch.empty(6, 2, height, width, device=THERE, requires_grad=trains)
     levels = sum((height * width) ** 2 / 4**level for level in range(4))

@@ -31,7 +31,6 @@ def test_published_parameter_counts(make: type[nn.Module], published: int) -> No
 
 
 def test_tiny_is_tiny_and_needs_no_batch() -> None:
-    """Well under a million parameters; a sample does not depend on its batch. Red when: batch norm."""
     torch.manual_seed(0)
     model = raft_tiny().train()
     assert 300_000 < sum(parameter.numel() for parameter in model.parameters()) < 700_000
@@ -51,7 +50,6 @@ def test_tiny_is_tiny_and_needs_no_batch() -> None:
     ),
 )
 def test_any_size_from_64(arch: str, size: tuple[int, int]) -> None:
-    """Flow of the images' own size, finite below 128 px too. Red when: coordinates divided by width - 1."""
     torch.manual_seed(0)
     model = ARCHITECTURES[arch]().eval()
     height, width = size
@@ -64,8 +62,6 @@ def test_any_size_from_64(arch: str, size: tuple[int, int]) -> None:
 
 
 def test_the_program_s_default_type_and_device_do_not_matter() -> None:
-    """Of a size that takes every fast path of the CPU. Red when: one makes a tensor without saying of which
-    type and where, so that `torch.set_default_dtype` or `set_default_device` ends in an error."""
     torch.manual_seed(0)
     model, images = raft_tiny(), make_images(128, 136, batch=1)
     expected = model(*images, num_updates=1).flow
@@ -81,7 +77,6 @@ def test_the_program_s_default_type_and_device_do_not_matter() -> None:
 
 
 def test_padding_changes_nothing_inside() -> None:
-    """An image and the same padded by hand give the same flow. Red when: the crop is taken from elsewhere."""
     torch.manual_seed(0)
     model = raft_tiny().eval()
     images = make_images(67, 90)
@@ -112,7 +107,6 @@ def test_wrong_calls_say_what_is_wrong(
 
 @ALL_ARCHS
 def test_keeping_the_last_is_the_last(arch: str) -> None:
-    """Same numbers, one flow, and the mask head run once. Red when: the first is kept."""
     torch.manual_seed(0)
     model = ARCHITECTURES[arch]().eval()
     images = make_images(64, 80)
@@ -134,7 +128,6 @@ def test_keeping_the_last_is_the_last(arch: str) -> None:
 
 @ALL_ARCHS
 def test_a_start_of_k_refinements(arch: str) -> None:
-    """A refinement from `flow_init` begins there: with a flow head of zeros it is the upsampled start."""
     torch.manual_seed(0)
     model = ARCHITECTURES[arch]().eval()
     for parameter in model.update_block.flow_head[-1].parameters():
@@ -148,7 +141,6 @@ def test_a_start_of_k_refinements(arch: str) -> None:
 
 @ALL_ARCHS
 def test_gradient_is_cut_where_it_looked(arch: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: the flow is not detached at each refinement (only the first, or not at all)."""
     seen = []
     make_lookup = raft.make_lookup
 
@@ -172,7 +164,6 @@ def test_gradient_is_cut_where_it_looked(arch: str, monkeypatch: pytest.MonkeyPa
 
 @ALL_ARCHS
 def test_every_parameter_learns_from_one_refinement(arch: str) -> None:
-    """DDP needs a gradient of every parameter, even with one refinement and `keep="last"`."""
     model = ARCHITECTURES[arch]().train()
     model(*make_images(64, 72), num_updates=1, keep="last").flow.abs().sum().backward()
     assert [name for name, parameter in model.named_parameters() if parameter.grad is None] == []
@@ -180,7 +171,6 @@ def test_every_parameter_learns_from_one_refinement(arch: str) -> None:
 
 @ALL_ARCHS
 def test_autocast_keeps_flow_in_float32(arch: str) -> None:
-    """bf16 where it may: flow, features and volume stay float32. Red when: the change is added in bf16."""
     torch.manual_seed(0)
     model = ARCHITECTURES[arch]().train()
     images = make_images(64, 72)
@@ -208,10 +198,6 @@ def test_autocast_gradients_are_float32_and_finite() -> None:
 
 
 def test_frozen_batch_norm_stays_frozen() -> None:
-    """Under `train()` the statistics do not move and the result is that of `eval()`; all else trains.
-
-    Red when: `train()` wakes the batch norm again.
-    """
     torch.manual_seed(0)
     model = raft_large().freeze_batch_norm()
     norms = [module for module in model.modules() if isinstance(module, nn.BatchNorm2d)]
@@ -233,7 +219,6 @@ def test_frozen_batch_norm_stays_frozen() -> None:
 
 
 def test_unit_features_have_one_length() -> None:
-    """|f| = sqrt(C): the correlation is sqrt(C) times a cosine, and the logits of `matching` as they are."""
     torch.manual_seed(0)
     prediction = raft_tiny()(*make_images(64, 80), num_updates=1)
     channels = prediction.features1.shape[1]
@@ -246,7 +231,6 @@ def test_unit_features_have_one_length() -> None:
 
 
 def test_cell_positions_are_x_then_y() -> None:
-    """Red when: u and v change places."""
     cells = cell_positions(torch.zeros(2, 5, 3, 4))
     assert cells.shape == (2, 2, 3, 4)
     assert cells[1, :, 2, 3].tolist() == [3, 2]
@@ -262,7 +246,6 @@ def test_cell_positions_are_x_then_y() -> None:
     ),
 )
 def test_what_is_computed_again_is_the_same(arch: str, kind: CorrelationKind) -> None:
-    """Gradients bit for bit, and batch norm's statistics moved once. Red when: they move at both times."""
     results = []
     for mode in RECOMPUTED:
         torch.manual_seed(0)
@@ -283,9 +266,6 @@ def test_what_is_computed_again_is_the_same(arch: str, kind: CorrelationKind) ->
     ),
 )
 def test_what_is_computed_again_is_the_same_in_other_types(arch: str, dtype: torch.dtype) -> None:
-    """Within rounding: in bfloat16 a weight that both frames share is rounded once or twice. Red when:
-    torch's own norms, here those of float64 and else those of a GPU, keep other tensors the second time, or
-    statistics move twice."""
     gradients, statistics = [], []
     for mode in RECOMPUTED:
         torch.manual_seed(0)
@@ -305,8 +285,6 @@ def test_what_is_computed_again_is_the_same_in_other_types(arch: str, dtype: tor
 
 
 def test_computing_again_keeps_less() -> None:
-    """Bytes kept for the gradients. Red when: the option is not followed."""
-
     def kept_mb(mode: Recompute) -> float:
         model = raft_large().train()
         model.recompute = mode
@@ -347,9 +325,6 @@ class _Layouts(TorchDispatchMode):
 @ALL_ARCHS
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
 def test_features_stay_in_one_memory_format(arch: str, dtype: torch.dtype) -> None:
-    """One image, whose format is told least surely, and a flow to start from in another one. Red when: a
-    tensor of a refinement is laid out otherwise: what it meets is copied, or added element by element, which
-    took half of the time in bfloat16."""
     model = ARCHITECTURES[arch]().eval()
     images, flow = make_images(128, 136, batch=1), torch.zeros(1, 2, 16, 17)
     half = torch.autocast("cpu", dtype=torch.bfloat16, enabled=dtype == torch.bfloat16)

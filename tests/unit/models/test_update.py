@@ -12,7 +12,6 @@ from semraft.models.update import ConvGRU, MaskHead, upsample_bilinear, upsample
 
 @pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (5, 1)])
 def test_recurrent_unit_is_the_plain_one(kernel: tuple[int, int], generator: torch.Generator) -> None:
-    """z, r from [h, c, m]; q from [r h, c, m]; h' = (1 - z) h + z q. Red when: z and r change places."""
     torch.manual_seed(1)
     unit = ConvGRU(4, 3, 5, kernel).double()
     hidden, context, motion = (
@@ -26,11 +25,6 @@ def test_recurrent_unit_is_the_plain_one(kernel: tuple[int, int], generator: tor
 
 
 def test_half_precision_sees_fast_motion_as_float32_does() -> None:
-    """A change of 0.05 cells at a flow of 30 cells (240 px) changes the features of motion and the hidden
-    state, about as much as in float32. Rounded to bfloat16, which knows steps of 0.125 there, it is none.
-
-    Red when: the flow is rounded on its way into the motion encoder, or into the recurrent units.
-    """
     torch.manual_seed(0)
     block = raft_tiny().update_block
     hidden, context = (torch.randn(1, 48, 16, 17) for _ in range(2))
@@ -53,7 +47,6 @@ def test_half_precision_sees_fast_motion_as_float32_does() -> None:
 
 
 def test_mask_head_is_damped() -> None:
-    """Red when: the factor 0.25 is missing, which published weights rely on."""
     torch.manual_seed(0)
     head = MaskHead(6, 7)
     hidden = torch.randn(2, 6, 3, 4)
@@ -78,7 +71,6 @@ def convex_in_loops(cells: Tensor, mask: Tensor) -> Tensor:
 
 
 def test_convex_upsampling_by_loops(generator: torch.Generator) -> None:
-    """Red when: neighbours column by column, pixels of a cell transposed, replicate padding."""
     cells = torch.randn(2, 3, 2, 4, generator=generator, dtype=torch.float64)
     mask = torch.randn(2, 576, 2, 4, generator=generator, dtype=torch.float64)
     torch.testing.assert_close(upsample_convex(cells, mask), convex_in_loops(cells, mask))
@@ -100,7 +92,6 @@ def test_convex_upsampling_stays_between_its_neighbours(generator: torch.Generat
 
 
 def test_bilinear_upsampling_pins_the_corners() -> None:
-    """A ramp over the cells is a ramp over the pixels, corner to corner. Red when: align_corners is False."""
     ramp = torch.linspace(-1, 1, 5) * torch.tensor([[[3.0]], [[-2.0]]]).expand(2, 2, 3, 1)
     fine = upsample_bilinear(ramp)
     expected = torch.linspace(-1, 1, 40) * torch.tensor([[[3.0]], [[-2.0]]]).expand(2, 2, 24, 1)
@@ -112,9 +103,6 @@ def test_bilinear_upsampling_pins_the_corners() -> None:
 def test_compiled_upsampling_is_the_plain_one(
     channels: int, threads: int, generator: torch.Generator
 ) -> None:
-    """float32 is compiled, float64 is not. Red when: a neighbour's gradient goes to the wrong cell, or the
-    mean share is left out of the softmax's gradient.
-    """
     cells = torch.randn(2, channels, 5, 7, generator=generator)
     mask = 3 * torch.randn(2, 576, 5, 7, generator=generator)
     weights = torch.randn(2, channels, 40, 56, generator=generator)

@@ -30,7 +30,6 @@ def make_state(arch: str) -> dict[str, Tensor]:
 
 @pytest.mark.parametrize("arch", ["large", "small"])
 def test_official_names_and_shapes(arch: str) -> None:
-    """Red when: a gate of the recurrent unit, or the shortcut's second name, is called otherwise."""
     official = revert(make_state(arch), "princeton", arch)
     assert {name: list(value.shape) for name, value in official.items()} == OFFICIAL[arch]
 
@@ -57,7 +56,6 @@ def test_our_own_layout(arch: str) -> None:
 
 
 def test_gates_go_where_they_belong() -> None:
-    """By hand, for names that could change places unseen: z is update, r is reset, q the candidate."""
     mapping = names("princeton", "large")
     assert mapping["update_block.recurrent_units.0.update_gate.weight"] == "update_block.gru.convz1.weight"
     assert mapping["update_block.recurrent_units.1.reset_gate.bias"] == "update_block.gru.convr2.bias"
@@ -72,7 +70,6 @@ def test_gates_go_where_they_belong() -> None:
 
 @pytest.mark.parametrize(("layout", "arch"), PUBLIC)
 def test_missing_and_unexpected_are_named(layout: str, arch: str) -> None:
-    """Strict both ways. Red when: `strict=False`, or only our names are gathered."""
     state = revert(make_state(arch), layout, arch)
     gone = next(name for name in state if "flow_head.conv2.bias" in name)
     with pytest.raises(ValueError, match=rf"RAFT {arch} in the {layout} layout: missing {gone}$"):
@@ -109,7 +106,6 @@ def test_other_dictionaries_are_refused(state: dict[str, object], message: str) 
 
 
 def test_a_dictionary_that_holds_itself_is_refused() -> None:
-    """A pickle can hold one. Red when: the search for the state dict inside never ends."""
     state: dict[str, object] = {}
     state["model"] = state
     with pytest.raises(ValueError, match=r"its keys are model$"):
@@ -117,21 +113,18 @@ def test_a_dictionary_that_holds_itself_is_refused() -> None:
 
 
 def test_notes_of_other_code_are_not_ours() -> None:
-    """Red when: a checkpoint of Lightning with `precision: 16` is evaluated in a precision called 16."""
     foreign = {"state_dict": make_state("tiny"), "precision": 16, "validation_updates": "every epoch"}
     model = load_model(foreign)
     assert (model.validation_precision, model.validation_updates) == ("float32", 24)
 
 
 def test_a_refusal_is_not_its_own_cause() -> None:
-    """Red when: the error of a dictionary, which has no file to name, is raised from itself."""
     with pytest.raises(ValueError, match="expected a dictionary of tensors") as refusal:
         load_model({"weights": 1})
     assert refusal.value.__cause__ is None
 
 
 def test_files(tmp_path: Path) -> None:
-    """A public file, an own checkpoint with what training adds, and damaged ones."""
     state = make_state("small")
     public = {"module." + name: value for name, value in revert(state, "princeton", "small").items()}
     torch.save(public, tmp_path / "raft-small.pth")
@@ -159,7 +152,6 @@ def test_files(tmp_path: Path) -> None:
 
 
 def test_nobody_is_advised_to_run_what_a_file_holds(tmp_path: Path) -> None:
-    """Red when: the reason is torch's own: to load the file without its safeguard "will likely succeed"."""
     torch.save({"semraft": 1, "model": tmp_path}, tmp_path / "odd.pt")
     with pytest.raises(DamagedFile, match=r"odd\.pt: is not a valid weights file: .* objects") as refused:
         load_state(tmp_path / "odd.pt")
@@ -192,7 +184,6 @@ def weights(tmp_path_factory: pytest.TempPathFactory) -> str:
 def test_batch_norm_is_frozen_in_fine_tuning(
     weights: str, batch_norm: Literal["auto", "train", "freeze"], given: bool, frozen: bool
 ) -> None:
-    """Red when: `auto` does not look at the weights, or `train()` in the loop wakes the statistics."""
     config = ModelConfig(arch="large", weights=weights if given else "", batch_norm=batch_norm)
     model = build_model(config, seed=0)
     model.eval().train()
@@ -202,7 +193,6 @@ def test_batch_norm_is_frozen_in_fine_tuning(
 
 
 def test_the_seed_decides_the_first_weights() -> None:
-    """The study's seeds changed nothing. Red when: the seed is ignored, or left in torch's own generator."""
     state = torch.get_rng_state()
     first, again, other = (build_model(ModelConfig(arch="tiny"), seed).state_dict() for seed in (1, 1, 2))
     assert torch.equal(torch.get_rng_state(), state)

@@ -23,7 +23,6 @@ def one_pixel(u: float, v: float, max_px: float | None = None) -> tuple[int, ...
 
 @pytest.mark.parametrize(("steps", "color"), CORNERS.items())
 def test_pure_colours_lie_at_the_wheels_corners(steps: int, color: tuple[int, ...]) -> None:
-    """Red when: u and v change places; the circle runs the other way (v up)."""
     angle = 2 * np.pi * steps / 55
     assert one_pixel(3 * np.cos(angle), 3 * np.sin(angle), max_px=3.0001) == pytest.approx(color, abs=1)
 
@@ -42,7 +41,6 @@ def test_speed_is_saturation_and_beyond_the_largest_it_is_darker() -> None:
 
 
 def test_the_fastest_valid_pixel_sets_the_scale() -> None:
-    """Red when: the scale is taken from invalid pixels, or a pixel that is NaN spoils it."""
     flow = np.zeros((2, 3, 2), np.float32)
     flow[0, 0], flow[0, 1], flow[1, 2], flow[1, 0] = (2, 0), (1, 0), (500, 500), (np.nan, np.inf)
     valid = np.array([[True, True, True], [True, True, False]])
@@ -54,7 +52,6 @@ def test_the_fastest_valid_pixel_sets_the_scale() -> None:
 
 
 def test_pictures_without_motion_or_without_valid_pixels() -> None:
-    """Red when: dividing by a largest speed of 0."""
     flow = np.zeros((2, 3, 2), np.float32)
     assert (flow_to_color(flow) == 255).all()
     assert (flow_to_color(flow, np.zeros((2, 3), bool)) == 0).all()
@@ -68,14 +65,12 @@ def test_the_largest_speed_must_be_positive(max_px: float) -> None:
 
 
 def test_hue_has_no_seam() -> None:
-    """Red when: the last shade does not lead back to the first, as in the published table."""
     angle = np.linspace(-np.pi, np.pi, 2001)  # Across the right, where the circle begins and ends.
     circle = flow_to_color(np.dstack([np.cos(angle), np.sin(angle)]).astype(np.float32), max_px=1.001)
     assert np.abs(np.diff(circle.astype(int), axis=1)).max() <= 2
 
 
 def test_the_legend_shows_what_a_flow_is_painted_with() -> None:
-    """Red when: the disc is mirrored or transposed."""
     legend = color_wheel_legend(101)
     assert legend.shape == (101, 101, 3)
     assert legend[50, 50].tolist() == [255, 255, 255]

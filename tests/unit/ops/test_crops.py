@@ -25,7 +25,6 @@ def source(view: View, i: int, j: int) -> tuple[float, float]:
 
 @pytest.mark.parametrize("view", VIEWS)
 def test_equals_the_loop(view: View, rng: np.random.Generator) -> None:
-    """Red when: rows and columns change places, a mirror moves the window, or the scale is upside down."""
     frame = rng.normal(0, 1, (2, 3, 11, 13))
     labels = rng.integers(0, 12, (2, 11, 13))
     image = view_image(torch.from_numpy(frame), view)
@@ -42,8 +41,6 @@ def test_equals_the_loop(view: View, rng: np.random.Generator) -> None:
 
 @pytest.mark.parametrize("view", VIEWS)
 def test_flow_leads_where_the_frame_s_flow_leads(view: View, rng: np.random.Generator) -> None:
-    """The frame's point under p + flow of the view is the frame's flow further. Red when: a component is not
-    scaled, is scaled the wrong way, or the wrong one turns around in a mirror."""
     flow = torch.from_numpy(rng.normal(0, 3, (2, 2, 11, 13)))
     seen, plain = view_flow(flow, view), view_image(flow, view)
     for i, j in ((0, 0), (4, 2), (3, 6)):
@@ -59,7 +56,6 @@ def test_flow_leads_where_the_frame_s_flow_leads(view: View, rng: np.random.Gene
 def test_a_view_of_a_mirrored_frame_is_a_mirrored_view(
     view: View, axis: int, rng: np.random.Generator
 ) -> None:
-    """Red when: a mirrored view starts elsewhere, or two mirrors do not cancel in the flow."""
     frame = torch.from_numpy(rng.normal(0, 3, (2, 2, 11, 13)))
     turn = torch.tensor([-1.0, 1.0] if axis == -1 else [1.0, -1.0]).view(1, 2, 1, 1)
     start, own, side, flag = (
@@ -74,7 +70,6 @@ def test_a_view_of_a_mirrored_frame_is_a_mirrored_view(
 
 
 def test_a_mask_holds_where_nothing_else_is_blended_in() -> None:
-    """Red when: half a pixel is enough."""
     mask = torch.ones(1, 6, 8, dtype=torch.bool)
     mask[0, 3, 4] = False
     half = View(size=(4, 5), top_px=1.5, left_px=1.0, scale=1.0)
@@ -85,7 +80,6 @@ def test_a_mask_holds_where_nothing_else_is_blended_in() -> None:
 
 @pytest.mark.parametrize("frame", [(64, 64), (64, 200), (96, 192), (288, 960), (73, 130)])
 def test_drawn_views_lie_in_the_frame(frame: tuple[int, int]) -> None:
-    """Red when: a view reaches out of a frame as small as itself, or one kind is never drawn."""
     views = [draw_view(frame, np.random.default_rng([5, step])) for step in range(200)]
     for view in views:
         for own, side in zip(view.size, frame, strict=True):

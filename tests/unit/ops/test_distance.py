@@ -25,7 +25,6 @@ def exact(mask: np.ndarray, radius_px: int) -> np.ndarray:
 @pytest.mark.parametrize("radius_px", [1, 5, 16, 127])
 @pytest.mark.parametrize("share", [0.002, 0.05, 0.5])
 def test_distance_equals_scipy(rng: np.random.Generator, radius_px: int, share: float) -> None:
-    """Red when: the cut comes before the second axis, or a distance beyond the radius is missed by one."""
     masks = rng.random((2, 3, 41, 67)) < share
     masks[1, 2] = False
     found = distance_to(torch.from_numpy(masks), radius_px)
@@ -36,7 +35,6 @@ def test_distance_equals_scipy(rng: np.random.Generator, radius_px: int, share: 
 
 
 def test_images_thinner_than_the_radius() -> None:
-    """Red when: a shift is longer than the image."""
     mask = torch.zeros(1, 3, dtype=torch.bool)
     mask[0, 0] = True
     assert distance_to(mask, 16).tolist() == [[0, 1, 2]]
@@ -46,7 +44,6 @@ def test_images_thinner_than_the_radius() -> None:
 
 
 def test_classes_and_signs(rng: np.random.Generator) -> None:
-    """Red when: inside is negative, classes change places, or an ignored region has a border."""
     labels = np.kron(rng.choice([2, 7, 7, 300, 255], (2, 5, 6)), np.ones((7, 5), np.int64))
     classes = np.array([2, 7, 11, 300])
     tensor = torch.from_numpy(labels)
@@ -62,8 +59,6 @@ def test_classes_and_signs(rng: np.random.Generator) -> None:
 
 
 def test_no_class_has_no_distances(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A batch without a known label, by the operations of a GPU too. Red when: memory is shared out among no
-    maps, and the division by zero ends the training."""
     for has_kernel in (True, False):
         monkeypatch.setattr("semraft.ops.distance.has_cpu_kernel", lambda _, found=has_kernel: found)
         none = torch.empty(0, dtype=torch.int64)
@@ -86,7 +81,6 @@ def slow_distance(labels: np.ndarray, ignore: int = 255) -> np.ndarray:
 
 
 def test_boundary_distance_equals_the_definition(rng: np.random.Generator) -> None:
-    """Red when: one side of a boundary is left out, distances are not Euclidean, or 255 counts as a label."""
     labels = np.kron(rng.choice([0, 7, 255], (2, 4, 5)), np.ones((6, 7), np.int64))
     found = boundary_distance(torch.from_numpy(labels), 20).numpy()
     for b in range(2):
@@ -94,21 +88,18 @@ def test_boundary_distance_equals_the_definition(rng: np.random.Generator) -> No
 
 
 def test_both_sides_of_a_boundary_are_zero_and_the_next_is_one() -> None:
-    """Red when: distances start at 1."""
     labels = torch.zeros(1, 3, 8, dtype=torch.int64)
     labels[..., 4:] = 300
     assert boundary_distance(labels, 9).tolist() == [[[3, 2, 1, 0, 0, 1, 2, 3]] * 3]
 
 
 def test_an_ignored_region_has_no_boundary() -> None:
-    """Red when: the edge of unlabelled pixels counts."""
     labels = torch.full((1, 5, 6), 3)
     labels[:, 1:3, 2:4] = 255
     assert (boundary_distance(labels, 4) == 4).all()
 
 
 def test_instance_255_is_an_instance() -> None:
-    """Red when: the ignored label is applied to instance numbers."""
     labels, instances = torch.full((1, 5, 6), 10), torch.zeros(1, 5, 6, dtype=torch.int64)
     instances[:, 1:3, 2:4] = 255
     assert boundary_distance(segment_ids(labels, instances), 4)[0, 1, 2] == 0

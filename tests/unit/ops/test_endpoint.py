@@ -21,8 +21,6 @@ def slow_sum(flow: torch.Tensor, flow_gt: torch.Tensor, valid: torch.Tensor) -> 
 @given(st.integers(0, 2**32 - 1), st.sampled_from([0.01, 1.0, 300.0]), st.sampled_from([0.0, 1.0, 500.0]))
 @settings(max_examples=25, deadline=None)
 def test_sums_are_those_of_the_definition(seed: int, error_px: float, length_px: float) -> None:
-    """To 1e-6, whatever the size of errors and flow. Red when: the sum runs in float32 over the whole image,
-    over invalid pixels or over some samples only, or the error is squared or is of one component."""
     rng = np.random.default_rng(seed)
     shape = (int(rng.integers(1, 4)), 2, int(rng.integers(1, 80)), int(rng.integers(1, 300)))
     flow_gt = torch.from_numpy(rng.normal(0, length_px, shape).astype(np.float32))
@@ -37,7 +35,6 @@ def test_sums_are_those_of_the_definition(seed: int, error_px: float, length_px:
 
 @pytest.mark.parametrize("poison", [math.nan, math.inf, -math.inf])
 def test_what_is_not_finite_is_an_infinite_error_where_valid_and_nothing_elsewhere(poison: float) -> None:
-    """Red when: 0 x NaN is NaN, or NaN passes for a number."""
     flow_gt, valid = torch.zeros(2, 2, 5, 7), torch.ones(2, 5, 7, dtype=torch.bool)
     valid[1, 3, 4] = False
     outside, inside = torch.full((2, 2, 2, 5, 7), 3.0).unbind(0)
@@ -50,7 +47,6 @@ def test_what_is_not_finite_is_an_infinite_error_where_valid_and_nothing_elsewhe
 
 
 def test_huge_errors_do_not_overflow_and_no_flow_has_no_sum() -> None:
-    """Red when: components are squared in float32."""
     flow, valid = torch.full((1, 2, 3, 4), 3e30), torch.ones(1, 3, 4, dtype=torch.bool)
     assert endpoint_error_sums([flow], 0 * flow, valid) == [pytest.approx(12 * 3e30 * 2**0.5, rel=1e-6)]
     assert endpoint_error_sums([], flow, valid) == []

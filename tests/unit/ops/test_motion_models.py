@@ -6,7 +6,6 @@ from semraft.ops.motion_models import model_residuals, model_segments
 
 
 def test_a_single_pixel_has_a_motion() -> None:
-    """Red when: its coordinates are divided by its size, which is 0: the whole loss is NaN."""
     segments = torch.zeros(1, 8, 9, dtype=torch.int64)
     segments[0, 3, 4] = 10
     pixels = model_segments(segments, min_pixels=1, max_segments=5)

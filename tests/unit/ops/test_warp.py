@@ -11,7 +11,6 @@ def random_image(generator: torch.Generator) -> Tensor:
 
 
 def test_zero_flow_is_identity_even_for_one_pixel(generator: torch.Generator) -> None:
-    """Red when: coordinates are divided by W - 1."""
     for height, width in ((5, 7), (1, 1), (1, 7)):
         image = torch.rand(2, 3, height, width, generator=generator)
         warped, seen = warp(image, torch.zeros(2, 2, height, width))
@@ -20,7 +19,6 @@ def test_zero_flow_is_identity_even_for_one_pixel(generator: torch.Generator) ->
 
 
 def test_whole_flow_is_an_exact_shift_and_zero_outside(generator: torch.Generator) -> None:
-    """Red when: u and v change places, the sign is turned, or the border is repeated."""
     image = random_image(generator)
     flow = torch.zeros(2, 2, 5, 7)
     flow[:, 0], flow[:, 1] = 2, -1
@@ -32,7 +30,6 @@ def test_whole_flow_is_an_exact_shift_and_zero_outside(generator: torch.Generato
 
 
 def test_bilinear_equals_a_loop(generator: torch.Generator) -> None:
-    """Red when: the shares of the four neighbours are mixed up."""
     image = random_image(generator)
     flow = torch.randn(2, 2, 5, 7, generator=generator) * 2
     warped, seen = warp(image, flow)
@@ -50,7 +47,6 @@ def test_bilinear_equals_a_loop(generator: torch.Generator) -> None:
 
 
 def test_flow_that_is_not_finite_is_out_of_frame_and_poisons_nothing(generator: torch.Generator) -> None:
-    """Red when: NaN reaches the blend, whose gradient in the image is then NaN."""
     image = random_image(generator).requires_grad_()
     flow = torch.zeros(2, 2, 5, 7)
     flow[0, 0, 1, 2], flow[1, 1, 3, 4], flow[0, 1, 0, 0] = torch.nan, torch.inf, 1e30
@@ -67,7 +63,6 @@ def test_flow_that_is_not_finite_is_out_of_frame_and_poisons_nothing(generator: 
 
 
 def test_gradients(generator: torch.Generator) -> None:
-    """Red when: the shares are detached as well as the corner they belong to."""
     image = torch.rand(2, 3, 4, 5, generator=generator, dtype=torch.float64, requires_grad=True)
     flow = torch.rand(2, 2, 4, 5, generator=generator, dtype=torch.float64) * 0.8 + 0.1
     flow.requires_grad_()
@@ -75,7 +70,6 @@ def test_gradients(generator: torch.Generator) -> None:
 
 
 def test_the_last_pixels_have_no_neighbours() -> None:
-    """Red when: what comes next in memory, the first column or another channel's first row, is read."""
     image = torch.ones(1, 2, 5, 7)
     image[:, :, 0], image[..., 0] = torch.nan, torch.nan
     warped, _ = warp(image, torch.zeros(1, 2, 5, 7))
@@ -83,8 +77,6 @@ def test_the_last_pixels_have_no_neighbours() -> None:
 
 
 def test_compiled_is_the_same(generator: torch.Generator, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In float32 on the CPU, by one thread and by two. Red when: a neighbour's share or slope is another's,
-    one beyond the edge is read, or samples share a plane."""
     image = torch.rand(2, 3, 9, 11, generator=generator)
     flow = torch.randn(2, 2, 9, 11, generator=generator) * 3
     wanted = torch.rand(2, 3, 9, 11, generator=generator)
@@ -102,7 +94,6 @@ def test_compiled_is_the_same(generator: torch.Generator, monkeypatch: pytest.Mo
 
 
 def test_arrays_and_tensors_have_one_rule(rng: np.random.Generator) -> None:
-    """Red when: rows and columns change places, the last pixel centre is outside, or NaN is inside."""
     flow = rng.integers(-6, 7, (5, 9, 2)).astype(np.float32)
     flow[0] = 0
     flow[0, [0, 1, 2, 3, 7], 0] = np.nan, np.inf, -2, -3.001, 1.001
@@ -117,7 +108,6 @@ def test_arrays_and_tensors_have_one_rule(rng: np.random.Generator) -> None:
 
 @pytest.mark.parametrize("dtype", [np.float32, np.float64])
 def test_positions_have_the_precision_of_the_flow(dtype: type) -> None:
-    """Red when: float32 flow is widened in a hot path, or a small step of float64 flow is lost."""
     flow = np.full((3, 160, 2), 1e-7, dtype)
     x, y = match_positions(flow)
     assert x.dtype == y.dtype == dtype

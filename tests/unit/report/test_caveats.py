@@ -25,10 +25,6 @@ def test_sound_runs_only_tell_what_was_left_out(tmp_path: Path) -> None:
 
 
 def test_a_study_names_runs_that_are_not_healthy(tmp_path: Path) -> None:
-    """In its caveats, which the terminal shows too, and in summary.json.
-
-    Red when: a verdict's state, step or cause is lost on the way, or a healthy run is named.
-    """
     study = make_study(tmp_path, {"base": (0.0, 0.1), "v1": (0.2, 0.3)})
     (study / "runs" / "base-seed0" / "verdict.json").write_text('{"state": "healthy", "causes": []}')
     (study / "runs" / "v1-seed1" / "verdict.json").write_text(
@@ -44,7 +40,6 @@ def test_a_study_names_runs_that_are_not_healthy(tmp_path: Path) -> None:
 
 
 def test_a_run_that_went_back_says_so(tmp_path: Path) -> None:
-    """Red when: a run that was changed on the way stands beside others as if it had not been."""
     run = make_run(tmp_path / "run")
     (run / "verdict.json").write_text(
         '{"state": "healthy", "causes": [], "rollbacks": ["went back from step 30 to 20"]}'
@@ -53,7 +48,6 @@ def test_a_run_that_went_back_says_so(tmp_path: Path) -> None:
 
 
 def test_an_extended_run_is_named_and_not_compared_with_shorter_ones(tmp_path: Path) -> None:
-    """Red when: it is paired with a run that ended where it was extended, or stands there without a word."""
     planned = make_config("world-semantic-v1")
     entry = {"after_step": 400, "steps": 600, "started": "2026-03-04T05:06:07+00:00"}
     extended = make_run(
@@ -84,7 +78,6 @@ def test_different_validation_pairs_and_data_stop_the_comparison(tmp_path: Path)
 
 
 def test_other_refinements_in_validation_are_said(tmp_path: Path) -> None:
-    """Red when: one network, validated in two ways, is better than itself without a word."""
     config = replace(make_config("world-base", 1), validation_updates=3)
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", seed=1, config=config))]
     assert "validated with 24 and 3 iterations" in texts(runs, "warning")
@@ -159,7 +152,6 @@ def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
 
 
 def test_seeds_without_fingerprints_have_a_caveat(tmp_path: Path) -> None:
-    """Red when: runs are counted once a validation split: two of two are then not every run."""
     paths = [make_run(tmp_path / f"base-seed{seed}", seed=seed) for seed in (0, 1)]
     with (paths[0] / "metrics.jsonl").open("a") as file:
         file.write('{"step": 400, "split": "kitti", "epe": 1.0}\n')

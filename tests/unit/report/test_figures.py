@@ -41,7 +41,6 @@ def test_losses_and_errors_over_a_decade_are_logarithmic_and_fractions_never() -
 
 
 def test_what_is_not_finite_breaks_the_curve() -> None:
-    """Red when: NaN is written, which is no JSON: the page's script would stop there."""
     chart = make_chart("epe", "step", "epe", [curve([3.0, math.nan, 2.0, math.inf, 1.0])])
     assert [line["y"] for line in lines(chart)] == [[3.0, None, 2.0, None, 1.0]]
     assert make_chart("epe", "step", "epe", [curve([math.nan, math.nan])]) is None
@@ -49,7 +48,6 @@ def test_what_is_not_finite_breaks_the_curve() -> None:
 
 
 def test_a_chart_has_the_marks_of_its_own_steps() -> None:
-    """Red when: a mark beyond the last validation stretches the axis."""
     marks = [Mark(step=step, label="worse", color=1) for step in (50, 200, 300)]
     chart = make_chart("epe", "step", "epe", [curve([3.0, 2.0, 1.0])], marks)
     assert chart is not None
@@ -58,7 +56,6 @@ def test_a_chart_has_the_marks_of_its_own_steps() -> None:
 
 
 def test_the_table_of_a_chart_holds_a_few_steps_of_every_curve() -> None:
-    """Red when: the last step is missing, or a curve without a value there gets another step's."""
     chart = make_chart("epe", "step", "epe", [curve([*map(float, range(9))]), curve([7.0, math.nan], "b")])
     assert chart is not None
     steps, rows = chart.table()

@@ -20,7 +20,6 @@ def numbers(tmp_path: Path) -> dict[str, Any]:
 
 
 def test_intervals_lie_in_order_and_on_one_scale(numbers: dict[str, Any]) -> None:
-    """Red when: an end is scaled without the margin, or each variant has a scale of its own."""
     (epe, *_) = forests(numbers, SPLIT)
     assert epe.metric == "epe"
     better, _ = epe.comparisons
@@ -46,7 +45,6 @@ def test_better_is_to_the_right_where_higher_is(numbers: dict[str, Any]) -> None
 
 
 def test_one_seed_has_a_point_and_no_interval(tmp_path: Path) -> None:
-    """Red when: the page fails on ends that are none, or draws an interval."""
     study = make_study(tmp_path, {"base": (0,), "v1": (-0.3,)}, scenes=3)
     write_report([study], tmp_path / "report.html")
     page = Page((tmp_path / "report.html").read_text())
@@ -71,7 +69,6 @@ def test_the_map_has_every_stratum_once_in_its_group(numbers: dict[str, Any]) ->
 
 
 def test_a_gain_of_accuracy_is_a_gain(tmp_path: Path) -> None:
-    """Red when: a higher fraction below one pixel is shown as a loss."""
     study = make_study(tmp_path, {"base": (0,) * 3, "v1": (-0.3, -0.2, -0.4)})
     numbers = compare(finished_runs(study), {}, "base")
     for entry in numbers["comparisons"]:
@@ -84,7 +81,6 @@ def test_a_gain_of_accuracy_is_a_gain(tmp_path: Path) -> None:
 
 
 def test_ticks_are_round_numbers_written_as_they_are() -> None:
-    """Red when: exponents keep two digits (1.2e-4 where 1.25e-4 is)."""
     for low, high, expected in [
         (1.3, 4.9, ["2", "3", "4"]),
         (0.0, 1e-4, ["0", "2.5e-5", "5e-5", "7.5e-5", "1e-4"]),

@@ -18,7 +18,6 @@ def decode(hover: HoverData) -> Float64[np.ndarray, "F 2 h w"]:
 
 
 def test_small_frames_are_kept_whole(rng: np.random.Generator) -> None:
-    """Red when: u and v change places, differences run over rows, or a jump of over 1000 px is lost."""
     truth = rng.uniform(-1000, 1000, (37, 53, 2)).astype(np.float32)
     flow = rng.uniform(-1000, 1000, (37, 53, 2)).astype(np.float16)
     truth[3, 4], flow[0, 0] = (-1000, 1000), (np.nan, 1)
@@ -33,7 +32,6 @@ def test_small_frames_are_kept_whole(rng: np.random.Generator) -> None:
 
 
 def test_large_frames_are_read_at_every_so_many_pixels() -> None:
-    """Red when: values are averaged, or the offset is not that of the pixels read."""
     y, x = np.mgrid[:540, :1001].astype(np.float32)
     flow = np.stack([x, -y], axis=-1)
     hover = make_hover_data(flow, np.ones((540, 1001), bool), {})

@@ -40,7 +40,6 @@ def decode(uri: str) -> UInt8[np.ndarray, "H W 3"]:
 
 
 def test_pictures_keep_their_colours_through_the_data_uri() -> None:
-    """Red when: RGB is given to OpenCV as it is."""
     image = np.zeros((5, 7, 3), np.uint8)
     image[:] = (200, 30, 90)
     assert data_uri(image, "flat").startswith("data:image/png;base64,")
@@ -77,7 +76,6 @@ def test_the_error_map_is_black_at_zero_and_grey_without_truth() -> None:
 
 
 def test_sparse_truth_does_not_fade_when_scaled_down() -> None:
-    """Red when: colours or errors are averaged with pixels that have no truth (a quarter is left)."""
     pair = saved(error_px=2.0, size=(8, 1280))
     sparse = np.zeros((8, 1280), bool)
     sparse[4::2, ::2] = True
@@ -86,7 +84,6 @@ def test_sparse_truth_does_not_fade_when_scaled_down() -> None:
 
 
 def test_nothing_is_read_where_the_truth_is_invalid() -> None:
-    """Red when: what is at invalid pixels, NaN or not, is resized into the valid ones beside them."""
     pair = saved(size=(75, 1280))
     flow_gt = np.where(pair.valid[..., None], pair.flow_gt, np.float16(np.nan))
     broken = dataclasses.replace(pair, flow_gt=flow_gt)
@@ -124,7 +121,6 @@ def test_every_run_of_a_pair_stands_side_by_side(tmp_path: Path) -> None:
 
 
 def test_variants_are_shown_by_one_seed_in_whatever_order_they_are_given(tmp_path: Path) -> None:
-    """Red when: each variant's first run stands beside the other's, which is of another seed."""
     given = [("world-base", 0), ("world-base", 1), ("world-semantic-v1", 1), ("world-semantic-v1", 0)]
     runs = [load_run(make_run(tmp_path / f"{recipe}-{seed}", recipe, seed)) for recipe, seed in given]
     pair = next(pair_pictures(runs, compare(runs, {}, "world-base")))
@@ -132,7 +128,6 @@ def test_variants_are_shown_by_one_seed_in_whatever_order_they_are_given(tmp_pat
 
 
 def test_what_heads_say_stands_below_the_flow_of_their_run(tmp_path: Path) -> None:
-    """Red when: a head's picture is the truth's, is shown for a run without it, or its class has no name."""
     paths = [make_run(tmp_path / "a"), make_run(tmp_path / "b", seed=1)]
     labels, occluded = np.full((37, 53), 10, np.uint8), np.zeros((37, 53), bool)
     labels[:9], occluded[:, :5] = 255, True

@@ -105,7 +105,6 @@ def test_curves_carry_the_values_of_the_files(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("hostile", ["<script>alert(1)</script>", "\"'><img src=x onerror=alert(1)>"])
 def test_untrusted_names_are_text(tmp_path: Path, hostile: str) -> None:
-    """Red when: the template is rendered without autoescape, or a name is marked as safe."""
     environment = make_environment() | {"warnings": [hostile], "commit": hostile[:20]}
     environment["data"]["left_out"] = [hostile]
     environment["data"]["train"][0]["name"] = hostile
@@ -125,7 +124,6 @@ def test_untrusted_names_are_text(tmp_path: Path, hostile: str) -> None:
 
 
 def test_untrusted_names_of_variants_scenes_and_causes_are_text(tmp_path: Path) -> None:
-    """Red when: a tip, a grid or a sentence is put into the page as it is."""
     pages = []
     for name in ("plain", "\"'><img src=x onerror=alert(1)>"):
         folder = tmp_path / str(len(pages))
@@ -217,7 +215,6 @@ def test_a_run_given_twice_counts_once(tmp_path: Path) -> None:
 
 
 def test_the_report_of_a_study_reads_every_run_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: whether a run is finished, its numbers and its page each parse its files anew."""
     study = make_study(tmp_path, {"base": (0.0,) * 2, "v1": (-0.3, -0.2)})
     read: list[str] = []
 
@@ -252,7 +249,6 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
 
 
 def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
-    """From one and two pairs: pictures as large as those of 1920x1080 frames, with more detail."""
     rng = np.random.default_rng(0)
     coarse = rng.integers(0, 256, (90, 160, 3), dtype=np.uint8)
     photo = cv2.resize(coarse, (640, 360), interpolation=cv2.INTER_CUBIC) // 2
@@ -276,7 +272,6 @@ def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
 
 
 def test_a_page_without_the_pictures_of_a_split_is_that_of_runs_that_saved_none(tmp_path: Path) -> None:
-    """Red when: anything of the split's pairs is on the page, or another split loses its pictures."""
     runs, out = make_four(tmp_path), tmp_path / "report.html"
     write_report(runs, out)
     before = out.read_text()

@@ -26,7 +26,6 @@ def table_of(runs: list[Run]) -> Table:
 
 @pytest.mark.parametrize(("metric", "winner"), [("epe", 1.0), ("fl", 1.0), ("1px", 1.0), ("wauc", 1.0)])
 def test_the_best_follows_the_direction_of_the_metric(tmp_path: Path, metric: str, winner: float) -> None:
-    """Red when: the lowest value is marked whatever the metric."""
     runs = two_variants(tmp_path)
     table = table_of([runs[0], runs[3]])
     marked = [row.metrics["epe"] for row in table.variant_rows if metric in row.best]
@@ -41,7 +40,6 @@ def test_equal_as_written_is_equally_best(tmp_path: Path) -> None:
 
 
 def test_nan_is_a_dash_and_never_best(tmp_path: Path) -> None:
-    """Red when: NaN is compared, which makes the first value win."""
     runs = two_variants(tmp_path)
     broken = [rewrite(runs[0], SPLIT, epe=None, fl=None), runs[1], runs[3]]
     table = table_of(broken)

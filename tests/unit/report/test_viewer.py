@@ -41,7 +41,6 @@ def test_a_study_is_shown_before_and_after_its_runs_finish(tmp_path):
     ("name", "encoding"), [("a.flo", None), ("a.png", "kitti"), ("a.png", "virtual-kitti")]
 )
 def test_flow_files_are_shown_as_color_images(tmp_path, name, encoding):
-    """Red when: a KITTI flow file is passed to the browser as it is, which shows an olive rectangle."""
     flow = np.zeros((20, 40, 2), np.float32)
     flow[:, :20, 0], flow[:, 20:, 0] = 8, -8
     flow[:, :20, 1] = 0.05  # Just below the x axis, where the color wheel starts.

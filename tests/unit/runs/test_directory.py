@@ -13,7 +13,6 @@ from semraft.runs import directory
 
 
 def test_scalars_keep_the_study_names() -> None:
-    """Old and new runs stand side by side in a tracker only while these names hold."""
     assert directory.scalar_name("train", "flow_loss_iter_000") == "flow_loss_iter_000"
     assert directory.scalar_name("viper-val", "1px") == "viper-val-1px"
     assert directory.scalar_name("kitti", "fl") == "kitti-f1"
@@ -50,9 +49,6 @@ def test_curves_that_a_full_disk_refuses_hide_no_reason(
     reason: Exception | None,
     shown: str,
 ) -> None:
-    """A limit on the size of files stands for the disk. Red when: the error that ends a training is replaced
-    by that of its curves, or comes with the traceback of a thread; or curves are lost in silence."""
-
     def draw() -> None:
         with directory.Tracker(tmp_path, 1) as tracker:
             for step in range(numbers):
@@ -71,7 +67,6 @@ def test_curves_that_a_full_disk_refuses_hide_no_reason(
 
 
 def test_a_run_is_not_overwritten(tmp_path: Path) -> None:
-    """Red when: a checkpoint is lost, or the records of another run."""
     run = tmp_path / "run"
     directory.create_run(run, "{}")
     directory.append_line(run / directory.METRICS, {"step": 1})
@@ -86,7 +81,6 @@ def test_a_run_is_not_overwritten(tmp_path: Path) -> None:
 
 
 def test_curves_stay_in_order_when_a_run_resumes_within_a_second(tmp_path, monkeypatch):
-    """TensorBoard sorts its files by name, which ends with a counter, so file 10 comes before file 9."""
     clock = SimpleNamespace(now=1e9, time=lambda: clock.now)
     monkeypatch.setattr(event_file_writer, "time", clock)
     monkeypatch.setattr(event_file_writer, "_global_uid", event_file_writer.AtomicCounter(9))

@@ -70,7 +70,6 @@ WRITERS: dict[str, Callable[[Path], object]] = {
 def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(
     tmp_path: Path, small_disk: None, name: str
 ) -> None:
-    """Red when: a writer opens its file itself: a cut one stays, the error names no file and no disk."""
     (tmp_path / name).write_text("old")
     with pytest.raises(OSError, match=rf"{name} can't be written: .* \(the disk at .* has .* MB free\)"):
         WRITERS[name](tmp_path / name)
@@ -79,7 +78,6 @@ def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(
 
 
 def test_a_line_is_appended_whole_or_not_at_all(tmp_path: Path, small_disk: None) -> None:
-    """Red when: the part of a line that fits stays: the next line is torn as well."""
     append_line(tmp_path / "a.jsonl", {"step": 1})
     with pytest.raises(OSError, match=r"a\.jsonl can't be written"):
         append_line(tmp_path / "a.jsonl", {"step": 2, "text": "x" * 9000})
@@ -87,8 +85,6 @@ def test_a_line_is_appended_whole_or_not_at_all(tmp_path: Path, small_disk: None
 
 
 def test_the_rest_of_a_line_follows_its_first_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The disk had space again. Red when: the whole line comes after the part of it that is there."""
-
     class Halting(io.FileIO):
         def write(self, data: Any) -> int:
             return super().write(data[:5])
@@ -99,7 +95,6 @@ def test_the_rest_of_a_line_follows_its_first_part(tmp_path: Path, monkeypatch: 
 
 
 def test_a_link_in_the_place_of_the_partial_file_is_not_written_through(tmp_path: Path) -> None:
-    """Red when: the partial file is opened for what its name leads to."""
     (tmp_path / "precious").write_text("precious")
     (tmp_path / ".a.txt.partial").symlink_to(tmp_path / "precious")
     write_text(tmp_path / "a.txt", "new")
@@ -108,7 +103,6 @@ def test_a_link_in_the_place_of_the_partial_file_is_not_written_through(tmp_path
 
 
 def test_two_that_write_one_file_wait_for_each_other(tmp_path: Path) -> None:
-    """Red when: the partial file is not locked: one renames what the other has only begun."""
     other = threading.Thread(target=write_bytes, args=(tmp_path / "a", b"other"))
     with atomic_write(tmp_path / "a") as file:
         file.write(b"own")
@@ -121,7 +115,6 @@ def test_two_that_write_one_file_wait_for_each_other(tmp_path: Path) -> None:
 
 
 def test_a_device_is_written_and_not_replaced(tmp_path: Path) -> None:
-    """Red when: `--json /dev/null` makes a file of the device."""
     os.mkfifo(tmp_path / "pipe")
     reader = threading.Thread(target=(tmp_path / "pipe").read_bytes)
     reader.start()

@@ -66,7 +66,6 @@ def test_runs_as_they_should_be(good: Sequence[Job]) -> None:
 
 
 def test_an_extended_run_is_none_of_its_study(good: Sequence[Job], tmp_path: Path) -> None:
-    """Red when: it is compared with those that were not extended, or called by the name of a field."""
     entry = {"after_step": 9, "steps": 12, "started": "2026-03-04T05:06:07+00:00"}
     ran = settled(replace(BASE, optim=replace(BASE.optim, steps=12)))
     longer = begin(tmp_path, "base", 2, ran=ran, extensions=[entry])
@@ -76,14 +75,12 @@ def test_an_extended_run_is_none_of_its_study(good: Sequence[Job], tmp_path: Pat
 
 @pytest.mark.parametrize("name", ["initial_weights", "sample_order", "first_batches"])
 def test_duplicate_seeds_are_no_replicates(name: str, good: Sequence[Job], tmp_path: Path) -> None:
-    """The study's three seeds were one. Red when: only one of the three digests is looked at."""
     duplicate = begin(tmp_path, "base", 2, fingerprints=prints(2, **{name: f"{name} 0"}))
     with pytest.raises(StudyStopped, match=f"base: seeds 0 and 2 have the same {name.replace('_', ' ')}"):
         check_comparable([*good, duplicate], "base")
 
 
 def test_seeds_that_start_from_given_weights_share_them(tmp_path: Path) -> None:
-    """Red when: fine-tuning from one file is taken for duplicate_seeds."""
     wanted = replace(BASE, model=ModelConfig(weights="raft-things.pth"))
     same = {"initial_weights": "given"}
     runs = [begin(tmp_path, "base", seed, wanted, fingerprints=prints(seed, **same)) for seed in (0, 1)]
@@ -94,14 +91,12 @@ def test_seeds_that_start_from_given_weights_share_them(tmp_path: Path) -> None:
 def test_variants_of_one_seed_share_what_they_start_from(
     name: str, good: Sequence[Job], tmp_path: Path
 ) -> None:
-    """Red when: a variant that draws other batches, and so is more than a variant, is compared."""
     odd = begin(tmp_path, "odd", 0, OTHER, fingerprints=prints(0, **{name: "else"}))
     with pytest.raises(StudyStopped, match="seed 0: odd and base differ"):
         check_comparable([*good, odd], "base")
 
 
 def test_another_network_or_mixture_has_its_own_digests(good: Sequence[Job], tmp_path: Path) -> None:
-    """Red when: a variant with another network must share weights, with other data batches."""
     network = replace(BASE, model=ModelConfig(arch="small"))
     small = begin(tmp_path, "small", 0, network, fingerprints=prints(0, initial_weights="small"))
     wanted = replace(BASE, data=replace(BASE.data, train="kitti"))
@@ -115,11 +110,6 @@ def test_another_network_or_mixture_has_its_own_digests(good: Sequence[Job], tmp
 def test_a_study_of_several_data_sets_is_held_to_what_each_pair_should_share(
     name: str, tmp_path: Path
 ) -> None:
-    """The original study's six variants: batches are those of the data, weights those of the seed.
-
-    Red when: variants on other data must share batches with base, or V1 on other data is held against the
-    study's base alone, with which it shares no data.
-    """
     origin = STUDIES["origin"]
     jobs = []
     for variant, config in origin.variants.items():
@@ -141,7 +131,6 @@ def test_a_study_of_several_data_sets_is_held_to_what_each_pair_should_share(
 
 
 def test_runs_of_another_protocol_are_refused(tmp_path: Path) -> None:
-    """Red when: a field is not compared, `auto` matches what the study fixed, or a run's place matters."""
     shorter = replace(settled(BASE), optim=replace(BASE.optim, steps=60))
     with pytest.raises(ValueError, match=r"run with optim\.steps 60, .* 100000"):
         check_comparable([begin(tmp_path, "short", 0, ran=shorter)], "short")
@@ -153,7 +142,6 @@ def test_runs_of_another_protocol_are_refused(tmp_path: Path) -> None:
 
 
 def test_machines_that_settle_auto_differently_are_refused(good: Sequence[Job], tmp_path: Path) -> None:
-    """Red when: half of a study runs in bfloat16 because its machine can."""
     half = begin(tmp_path, "base", 3, ran=replace(settled(BASE), precision="bfloat16"))
     with pytest.raises(ValueError, match="`precision`"):
         check_comparable([*good, half], "base")
@@ -163,7 +151,6 @@ def test_machines_that_settle_auto_differently_are_refused(good: Sequence[Job], 
 
 
 def test_different_data_under_one_name_are_refused(good: Sequence[Job], tmp_path: Path) -> None:
-    """Red when: fingerprints of the data, or the ids of the validation draw, are not compared."""
     for number, data in enumerate(
         (
             {**DATA, "validation": {"kitti": {"ids": ["2"], "fingerprint": "k"}}},
@@ -180,7 +167,6 @@ def test_a_run_without_fingerprints_proves_nothing(good: Sequence[Job], tmp_path
 
 
 def test_a_run_starts_from_the_start_of_its_own_seed(tmp_path: Path) -> None:
-    """Red when: any weights will do for a run that has a start, or a study may not be moved."""
     wanted = replace(BASE, model=ModelConfig(weights=START))
     inside = "start/runs/base-seed{}/checkpoints/last.pt"
 
@@ -199,8 +185,6 @@ def test_a_run_starts_from_the_start_of_its_own_seed(tmp_path: Path) -> None:
 def test_variants_may_train_on_fewer_pairs_or_on_validation_pictures(
     good: Sequence[Job], tmp_path: Path
 ) -> None:
-    """Red when: a study stops at its variant with --data.train-pairs, as if files were missing; or two seeds
-    of that variant may have other data."""
     few = replace(BASE, data=replace(BASE.data, train_pairs=40))
     validation = {"kitti": DATA["validation"]["kitti"] | {"trained_on": 1}}
     one, other = ({"train": [{"name": "viper", "fingerprint": x}], "validation": validation} for x in "bc")
@@ -212,7 +196,6 @@ def test_variants_may_train_on_fewer_pairs_or_on_validation_pictures(
 
 
 def test_other_pairs_by_an_option_are_not_blamed_on_files(good: Sequence[Job], tmp_path: Path) -> None:
-    """Red when: variants that hold out different pairs are told to put files back."""
     held = replace(BASE, data=replace(BASE.data, split="0.2"))
     data = DATA | {"train": [{"name": "viper", "fingerprint": "b"}]}
     with pytest.raises(ValueError, match=r"give all variants the same data\.split"):

@@ -44,7 +44,6 @@ def lines(job: Job) -> list[dict[str, float]]:
 
 
 def test_what_is_missing_is_run_and_what_is_done_is_not(tmp_path: Path) -> None:
-    """Red when: a done job is started again, or a new seed is not run."""
     jobs = runner.prepare(STUDY, tmp_path)
     assert [job.name for job in jobs] == ["base-seed0", "other-seed0", "base-seed1", "other-seed1"]
     assert runner.run_jobs(jobs, "base", engine()) == {}
@@ -58,7 +57,6 @@ def test_what_is_missing_is_run_and_what_is_done_is_not(tmp_path: Path) -> None:
 
 
 def test_an_extended_run_is_called_so(tmp_path: Path) -> None:
-    """Red when: it is called stopped, as if it had not reached the study's last step."""
     job, *_ = runner.prepare(STUDY, tmp_path)
     job.run.mkdir(parents=True)
     (job.run / "metrics.jsonl").write_text('{"step": 9, "split": "train"}\n')
@@ -66,7 +64,6 @@ def test_an_extended_run_is_called_so(tmp_path: Path) -> None:
 
 
 def test_a_run_is_judged_by_its_last_training(tmp_path: Path) -> None:
-    """Red when: a training that was killed after an earlier one failed is called failed, with its words."""
     job, *_ = runner.prepare(STUDY, tmp_path)
     failure = "\n$ python -m semraft train\nsemraft train: loss not finite at step 2\n"
     job.log.write_text(failure)
@@ -77,7 +74,6 @@ def test_a_run_is_judged_by_its_last_training(tmp_path: Path) -> None:
 
 
 def test_cells_share_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: two jobs at a time get one GPU, or a GPU is lost when its job ends."""
     jobs = runner.prepare(STUDY, tmp_path)
     runner.run_jobs(jobs, "base", engine(2, ["4", "7"]))
     saw = [json.loads((job.run / "saw.json").read_text()) for job in jobs]
@@ -90,8 +86,6 @@ def test_cells_share_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 
 
 def test_cells_are_told_their_part_of_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: every job starts loader workers for the whole machine, or `auto` ones count as jobs; or no
-    jobs at a time are as many as the cores carry."""
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(8)), raising=False)
     monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     for gpus, jobs, cores in ((["0", "1"], 2, "4"), ([], 4, "2")):
@@ -106,7 +100,6 @@ def test_cells_are_told_their_part_of_the_cores(monkeypatch: pytest.MonkeyPatch)
 
 @pytest.mark.parametrize(("asked", "threads"), [("1", "1"), ("16", "4"), ("0", "4"), ("2,1", "4")])
 def test_a_limit_of_threads_is_kept(monkeypatch: pytest.MonkeyPatch, asked: str, threads: str) -> None:
-    """Red when: a study takes all cores of a shared machine, or each job takes the threads of all jobs."""
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(8)), raising=False)
     monkeypatch.setenv("OMP_NUM_THREADS", asked)
     made = runner.engine(STUDY, jobs=2, ray="", launcher=())
@@ -115,14 +108,12 @@ def test_a_limit_of_threads_is_kept(monkeypatch: pytest.MonkeyPatch, asked: str,
 
 
 def test_a_gpu_that_is_hidden_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: -1, which hides every GPU, is taken for one, and a machine of many cores runs one job."""
     for chosen, names in (("-1", []), ("", []), ("2, 0", ["2", "0"])):
         monkeypatch.setenv("CUDA_VISIBLE_DEVICES", chosen)
         assert runner.visible_gpus() == names
 
 
 def test_a_failed_cell_is_named_and_stops_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: a failure stops the others, or is forgotten."""
     monkeypatch.setenv("FAKE", '{"fails": "base-seed1"}')
     jobs = runner.prepare(STUDY, tmp_path)
     failed = runner.run_jobs(jobs, "base", engine(1))
@@ -138,7 +129,6 @@ def test_a_failed_cell_is_named_and_stops_nobody(tmp_path: Path, monkeypatch: py
 def test_a_study_of_one_seed_twice_stops_after_the_first_steps(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: fingerprints are looked at only in the end, or the trainings go on regardless."""
     monkeypatch.setenv("FAKE", '{"duplicate_seeds": true, "step_s": 60}')
     jobs = runner.prepare(STUDY, tmp_path)
     with pytest.raises(StudyStopped, match="seeds 0 and 1"):
@@ -170,7 +160,6 @@ def wait_for(condition: Callable[[], bool]) -> None:
 def test_a_stopped_study_leaves_no_training_behind_and_goes_on(
     number: signal.Signals, tmp_path: Path
 ) -> None:
-    """Red when: children outlive a killed parent, start from the beginning, or repeat what is done."""
     study = start_study(tmp_path, json.dumps({"wait_for": str(tmp_path / "never")}))
     jobs = runner.jobs_of(STUDY, tmp_path)
     wait_for(lambda: all(last_step(job) == 2 for job in jobs[:2]))
@@ -188,7 +177,6 @@ def test_a_stopped_study_leaves_no_training_behind_and_goes_on(
 
 
 def test_a_training_that_outlives_its_study_is_waited_for(tmp_path: Path) -> None:
-    """Red when: a second training is started beside one that still writes."""
     go = tmp_path / "go"
     study = start_study(tmp_path, json.dumps({"wait_for": str(go), "step_s": 0.15, "stubborn": True}))
     jobs = runner.jobs_of(STUDY, tmp_path)
@@ -205,7 +193,6 @@ def test_a_training_that_outlives_its_study_is_waited_for(tmp_path: Path) -> Non
 
 
 def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path: Path) -> None:
-    """Red when: the folder it left makes every later start refuse."""
     job = runner.prepare(STUDY, tmp_path)[0]
     job.run.mkdir(parents=True)
     (job.run / "config.json").write_text("{}")
@@ -217,7 +204,6 @@ def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path: Path) -
 def test_a_cell_is_not_one_of_the_tasks_of_its_allocation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In a SLURM batch script of four tasks a run of its own would wait for three others for ever."""
     job = runner.prepare(STUDY, tmp_path)[0]
     monkeypatch.setenv("SLURM_NTASKS", "4")
     monkeypatch.setenv("RANK", "0")
@@ -230,7 +216,6 @@ def test_a_cell_is_not_one_of_the_tasks_of_its_allocation(
 
 
 def test_done_is_what_was_copied_too_and_not_what_was_half_linked(tmp_path: Path) -> None:
-    """Red when: a copied study runs again, or a run killed between checkpoint and link is left."""
     job = Job(study=tmp_path, variant="base", seed=0, steps=6)
     folder = job.last_checkpoint.parent
     folder.mkdir(parents=True)
@@ -246,14 +231,12 @@ def test_done_is_what_was_copied_too_and_not_what_was_half_linked(tmp_path: Path
 def test_a_study_without_a_number_of_steps_is_damaged(
     protocol: dict[str, str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: `semraft study status` ends in a traceback, or does not name the file."""
     (tmp_path / "study.json").write_text(json.dumps(STUDY.to_json() | {"protocol": protocol}))
     assert main.run(["study", "status", str(tmp_path)]) == 1
     assert str(tmp_path / "study.json") in capsys.readouterr().err
 
 
 def test_the_last_step_of_a_file_that_is_being_written(tmp_path: Path) -> None:
-    """Red when: a torn line, or one longer than what is read, hides the step before it."""
     job = Job(study=tmp_path, variant="base", seed=0, steps=6)
     assert last_step(job) == 0
     job.run.mkdir(parents=True)
@@ -267,7 +250,6 @@ def test_the_last_step_of_a_file_that_is_being_written(tmp_path: Path) -> None:
 
 
 def test_the_first_seed_is_reported_before_the_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """From the command line. Red when: the report comes once, or a failed run does not end with 1."""
     reported: list[list[str]] = []
 
     def report(folder: Path, study: Study) -> str:
@@ -283,7 +265,6 @@ def test_the_first_seed_is_reported_before_the_rest(tmp_path: Path, monkeypatch:
 
 
 def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """From the command line. Red when: others run too, or a name that none has is passed over."""
     monkeypatch.setattr(runner, "report", lambda *arguments: "")
     arguments = ["--out", str(tmp_path), "--launcher", shlex.join(FAKE), "--jobs", "2", "--optim.steps", "3"]
     assert main.run(["study", "run", "smoke", "--only", "semantic-*", *arguments]) == 0
@@ -298,7 +279,6 @@ def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 def test_a_wrong_call_is_refused_before_the_start_trains(
     only: str, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a missing root or an unknown variant is found only after the study's start has run."""
     arguments = ["--out", str(tmp_path), "--launcher", shlex.join(FAKE), "--optim.steps", "3"]
     assert main.run(["study", "run", "real", "--only", only, *arguments]) == 2
     assert said in capsys.readouterr().err
@@ -306,8 +286,6 @@ def test_a_wrong_call_is_refused_before_the_start_trains(
 
 
 def test_runs_start_from_the_run_of_their_seed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """From the command line. Red when: a run starts before what it starts from is done, or from another seed;
-    or a finished study that was moved is taken for another protocol."""
     monkeypatch.setattr(runner, "report", lambda *arguments: "")
     mine = tmp_path / "mine.py"
     mine.write_text("""
@@ -340,13 +318,11 @@ study = Study(
 
 
 def test_nothing_is_compared_with_a_base_that_is_not_there(tmp_path: Path) -> None:
-    """Red when: a failed base hides the failure behind an error of the report."""
     runner.prepare(STUDY, tmp_path)
     assert "no report yet" in runner.report(tmp_path, STUDY)
 
 
 def test_a_base_of_an_earlier_command_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: after `--only base`, `--only other` ends without a report."""
     monkeypatch.setattr(runner, "write_report", lambda folders, page: "the page")
     own = [job for job in runner.prepare(STUDY, tmp_path) if job.variant == "base"]
     assert runner.run_jobs(own, "base", engine()) == {}

@@ -25,7 +25,6 @@ def with_steps(config: RunConfig, steps: int) -> RunConfig:
 
 
 def test_variants_differ_in_what_the_study_is_about() -> None:
-    """Red when: `may_differ` is not looked at, or a prefix of a name passes for the group."""
     with pytest.raises(ValueError, match=r"base and v1 also differ in optim\.steps"):
         replace(STUDY, variants={"base": BASE, "v1": with_steps(V1, 60)})
     replace(STUDY, variants={"base": BASE, "v1": with_steps(V1, 60)}, may_differ=("loss", "optim.steps"))
@@ -55,7 +54,6 @@ def test_what_is_no_study(change: dict[str, object], says: str) -> None:
 
 
 def test_the_protocol_is_what_the_variants_share() -> None:
-    """Red when: a field of a variant's own lands in the protocol, or a machine's place does."""
     contents = STUDY.to_json()
     assert contents["protocol"]["optim.batch"] == BASE.optim.batch
     assert contents["differences"] == {
@@ -68,7 +66,6 @@ def test_the_protocol_is_what_the_variants_share() -> None:
 
 
 def test_what_a_seed_starts_from_is_no_protocol() -> None:
-    """Red when: `start` is held against runs, whose `model.weights` are a path for each seed."""
     contents = STUDIES["movers"].to_json()
     assert "model.weights" not in contents["protocol"] | contents["differences"]["base"]
     assert contents["start"]["protocol"]["model.weights"] == ""
@@ -76,7 +73,6 @@ def test_what_a_seed_starts_from_is_no_protocol() -> None:
 
 
 def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: Path) -> None:
-    """Red when: another budget, a changed variant or a seed that vanished is accepted."""
     prepare(STUDY, tmp_path)
     settle(tmp_path, override(STUDY, lambda config: replace(config, data=replace(config.data, root="/b"))))
     v2 = replace(BASE, loss=LossConfig(gamma=0.9))
@@ -129,7 +125,6 @@ def test_a_study_of_ones_own_is_a_python_file(tmp_path: Path) -> None:
 def test_a_file_of_ones_own_that_fails_is_named_with_its_error(
     code: str, line: int, says: str, tmp_path: Path
 ) -> None:
-    """Red when: only some kinds of error are caught, or where it happened is not said."""
     file = tmp_path / "mine.py"
     file.write_text(code)
     with pytest.raises(ValueError, match=rf"mine\.py:{line}: .* {says}"):
@@ -138,7 +133,6 @@ def test_a_file_of_ones_own_that_fails_is_named_with_its_error(
 
 @pytest.mark.parametrize("wish", [KeyboardInterrupt, SystemExit])
 def test_a_wish_to_stop_is_no_error_of_the_file(wish: type[BaseException], tmp_path: Path) -> None:
-    """Red when: BaseException is caught."""
     file = tmp_path / "mine.py"
     file.write_text(f"raise {wish.__name__}")
     with pytest.raises(wish):
@@ -146,7 +140,6 @@ def test_a_wish_to_stop_is_no_error_of_the_file(wish: type[BaseException], tmp_p
 
 
 def test_the_shipped_studies() -> None:
-    """The facts page's seeds and scenarios; the demo's recipes; every variant has a run of its own name."""
     assert {"smoke", "world", "origin"} <= STUDIES.keys()
     origin = STUDIES["origin"]
     assert origin.seeds == (0, 42, 1234)
@@ -178,7 +171,6 @@ def test_the_shipped_studies() -> None:
 
 @pytest.mark.parametrize("name", [name for name in RECIPES if name.startswith("world-")])
 def test_the_world_has_what_its_recipes_need(name: str) -> None:
-    """Red when: a term of a recipe lacks a head, a label, or an option: a study of hours ends at once."""
     config = RECIPES[name].config
     datasets, _ = training_data(config.data)
     provides = {dataset.name: dataset.provides for dataset in datasets}

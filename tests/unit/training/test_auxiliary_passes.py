@@ -74,8 +74,6 @@ def of_step(model: nn.Module, batch: FlowBatch, number: int, *terms: str) -> tup
 
 @pytest.mark.parametrize("number", range(12))
 def test_a_network_that_moves_with_its_pictures_is_consistent(number: int) -> None:
-    """Whatever view is drawn. Red when: u keeps its sign in a mirror or its length in a view of another
-    scale, here or in the network; when frames are seen in two views; or when steps share one."""
     batch = ramps()
     prediction, losses = of_step(Ruler(), batch, number, "transform-consistency:1")
     assert prediction.viewed is not None
@@ -94,7 +92,6 @@ def test_a_network_that_moves_with_its_pictures_is_consistent(number: int) -> No
 
 
 def test_a_network_that_knows_rest_loses_nothing() -> None:
-    """Red when: it is not given one frame twice."""
     _, losses = of_step(Still(), ramps(), 1, "zero-forcing:1")
     assert not losses.values["zero_forcing_loss"].any()
     _, losses = of_step(Ruler(), ramps(), 1, "zero-forcing:1")
@@ -102,7 +99,6 @@ def test_a_network_that_knows_rest_loses_nothing() -> None:
 
 
 def test_passes_are_made_where_terms_ask() -> None:
-    """Red when: every run pays for them, or a pass is as large as the step."""
     for terms, passes in (((), 0), (("census:1,mask=none",), 0), (("zero-forcing:0",), 1)):
         model = Ruler()
         of_step(model, ramps(), 1, *terms)
@@ -114,8 +110,6 @@ def test_passes_are_made_where_terms_ask() -> None:
 
 
 def test_batch_norm_learns_nothing_and_all_else_does() -> None:
-    """Red when: the running statistics move, the network is in another mode when its activations are made
-    again for the gradient, or a pass has no gradient."""
     torch.manual_seed(0)
     model = raft_large().train()
     image1, image2 = (torch.rand(2, 3, 64, 72) * 255 for _ in range(2))
@@ -144,7 +138,6 @@ def test_batch_norm_learns_nothing_and_all_else_does() -> None:
 
 
 def test_passes_run_in_the_precision_of_the_step() -> None:
-    """Red when: a pass is made without autocast, or a loss of it is taken in half precision."""
     torch.manual_seed(0)
     model, batch = raft_tiny().train(), ramps()
     config = RunConfig(
@@ -165,7 +158,6 @@ def test_passes_run_in_the_precision_of_the_step() -> None:
 
 
 def test_a_run_with_further_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: the loop leaves them out, or the pair's own flow learns from being the teacher."""
     seen: list[Any] = []
 
     def watched(*arguments: Any) -> Objective:

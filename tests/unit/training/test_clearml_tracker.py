@@ -84,7 +84,6 @@ def session_of(run):
 
 
 def test_the_status_follows_the_outcome(online):
-    """Fails if a task passes through Completed on its way to Stopped or Failed."""
     assert [online.codes[name] for name in ("stopped", "resumed", "diverged")] == [1, 0, 1]
     changes = [status for status in online.server.statuses if status != "in_progress"]
     assert changes[:3] == ["stopped", "completed", "failed"]
@@ -92,7 +91,6 @@ def test_the_status_follows_the_outcome(online):
 
 
 def test_a_resumed_run_continues_its_task_without_a_gap(online):
-    """SIGTERM went to the whole process group, as under SLURM."""
     lines = [json.loads(line) for line in (online.folder / "a" / "metrics.jsonl").read_text().splitlines()]
     scalars = events_of(online, "a", "training_stats_scalar")
     for name, split, metric in (("1px", "train", "1px"), ("kitti-epe", "kitti", "epe_image_mean")):
@@ -141,7 +139,6 @@ def test_an_abort_in_the_web_interface_saves_the_run(online):
 
 
 def test_only_the_configured_host_is_contacted(online):
-    """Fails if the SDK checks for updates."""
     assert online.server.hosts == {online.host}
 
 
@@ -163,7 +160,6 @@ def test_offline_mode_is_respected_and_sigterm_loses_nothing(offline):
 
 
 def test_an_open_offline_session_is_in_the_run_directory(offline):
-    """A killed run must not leave its session in the home folder of some node."""
     assert offline.codes["open sessions"] == 1
     assert not list(offline.folder.rglob("offline-*/"))
 

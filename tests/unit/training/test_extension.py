@@ -41,11 +41,6 @@ def extend_in_sittings(run: Path, minutes: float) -> None:
 
 
 def test_a_run_is_the_same_whenever_it_was_extended(tmp_path: Path) -> None:
-    """After its end or on the way, and stopped after each step; as if it had been planned so.
-
-    Red when: schedule, optimiser, average, sample order or a term's schedule start anew or are stretched; the
-    old end is validated in one case alone; a resumed extension has forgotten that it is one.
-    """
     planned, finished, stopped = (tmp_path / name for name in ("planned", "finished", "stopped"))
     loop.train(extended(PLANNED), planned)
     loop.train(PLANNED, finished)
@@ -66,8 +61,6 @@ def test_a_run_is_the_same_whenever_it_was_extended(tmp_path: Path) -> None:
 
 
 def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: the curve of a tracker starts anew or has a gap, the history of the plan is lost, or a
-    command that a queue repeats extends a run that is being extended."""
     run = tmp_path / "run"
     loop.train(replace(CONFIG, optim=replace(CONFIG.optim, steps=1), log_every=1), run)
     extend = ["train", "--resume", str(run), "--extend"]
@@ -105,7 +98,6 @@ def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.Cap
 def test_an_extension_that_can_not_be(
     options: str, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: it trains, or the line does not say what is wrong."""
     (tmp_path / "config.json").write_text(json.dumps({}))
     assert main.run(["train", "--resume", str(tmp_path), *options.split()]) == 2
     assert said in capsys.readouterr().err

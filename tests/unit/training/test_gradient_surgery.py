@@ -59,8 +59,6 @@ def distance(one: dict[str, torch.Tensor | None], other: dict[str, torch.Tensor 
 
 
 def test_a_cap_that_is_never_reached_is_the_sum(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Red when: a loss is left out, weighted twice, summed otherwise over refinements, or a head whose term
-    weighs nothing has no gradient, or one without a term has."""
     terms = ("semantic-v1:0.5", "segmentation:0.3", "occlusion:0,ramp=5", "zero-forcing:0.2")
     model = replace(CONFIG.model, heads=("occlusion", "decoder"))
     found = [
@@ -76,7 +74,6 @@ def test_a_cap_that_is_never_reached_is_the_sum(tmp_path: Path, monkeypatch: pyt
 def test_a_head_learns_whatever_its_term_does_to_the_flow(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: the decoder's own parameters are shortened with those that the flow loss reaches too."""
     model = replace(CONFIG.model, heads=("decoder",))
     plain, held = (
         first_gradients(
@@ -95,7 +92,6 @@ def test_a_head_learns_whatever_its_term_does_to_the_flow(
 
 
 def test_the_line_of_a_term_says_what_was_kept(tmp_path: Path) -> None:
-    """Red when: what the options do can't be read from the run, or a plain run is told of it."""
     loop.train(config_of("motion-model:50", share_cap=0.1, steps=3), tmp_path / "capped")
     (line,) = training_lines(tmp_path / "capped")
     assert 0 < line["motion_model_loss_kept_frac"] < 0.5
@@ -106,8 +102,6 @@ def test_the_line_of_a_term_says_what_was_kept(tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("scaled")
 def test_a_resumed_run_is_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Stopped inside the flow loss's first batches and after them. Red when: the flow loss's level, a log
-    variance or its moments start anew, or the window is not kept."""
     terms = "semantic-v1:1,modulation=uncertainty", "smoothness:1,schedule=flow-loss"
     config = config_of(*terms, combine="project", share_cap=0.5)
     whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
@@ -139,8 +133,6 @@ def test_a_resumed_run_is_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 
 def test_a_modulated_weight_is_applied_and_its_variance_alone_is_added(tmp_path: Path) -> None:
-    """Red when: the weight stays what it was given, the variance is clipped or decayed with the network, or a
-    checkpoint's network has it."""
     config = config_of("semantic-v1:2,modulation=uncertainty", steps=3)
     loop.train(replace(config, log_every=1), tmp_path / "run")
     for line in training_lines(tmp_path / "run"):

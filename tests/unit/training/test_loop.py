@@ -51,8 +51,6 @@ def last(run: Path) -> dict[str, Any]:
 def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Killed after 2 of 4 steps. Red when: any of the four starts anew (a warm restart of the warm-up), or
-    what the first two steps told of themselves is not in the line of all four."""
     monkeypatch.setattr(step_stats, "LINES", 1)
     whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
     loop.train(CONFIG, whole)
@@ -87,7 +85,6 @@ def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
 def test_a_process_that_does_not_write_keeps_nothing_to_tell(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The second of two. Red when: it writes, or what its steps told of themselves fills its memory."""
     kept: list[int] = []
 
     def counted(state: state.TrainingState, *arguments: Any) -> StepResult:
@@ -103,9 +100,6 @@ def test_a_process_that_does_not_write_keeps_nothing_to_tell(
 
 
 def test_a_run_from_given_weights_is_validated_before_its_first_step(tmp_path: Path) -> None:
-    """And resumed without them. Red when: a run can't be compared with the weights that it began with, a
-    resumed run is validated at its start again, builds it from a file that may have moved, or judges batch
-    norm anew."""
     weights, run = tmp_path / "start.pt", tmp_path / "run"
     begun = build_model(CONFIG.model, 0).state_dict()
     torch.save({"semraft": 1, "arch": "tiny", "model": begun}, weights)
@@ -135,7 +129,6 @@ def validated_at(run: Path) -> list[int]:
 def test_a_loss_that_is_not_finite_moves_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest, with_scaler: bool
 ) -> None:
-    """Red when: the weights move, or only the gradient is looked at, which a scaler passes over for ever."""
     if with_scaler:
         request.getfixturevalue("scaled")
 
@@ -152,7 +145,6 @@ def test_a_loss_that_is_not_finite_moves_nothing(
 def test_the_network_is_trained_from_frame_1_to_frame_2(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: the loop gives the network frame 2 first (every loss then learns backward flow's motion)."""
     loaded: list[TrainingBatch] = []
     seen: list[tuple[torch.Tensor, torch.Tensor]] = []
 
@@ -178,8 +170,6 @@ def test_the_network_is_trained_from_frame_1_to_frame_2(
 
 
 def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> None:
-    """Red when: fingerprints of initial weights count heads, or heads draw from what the rest is drawn from:
-    runs with and without them could not be compared seed by seed."""
     records = []
     for name, heads, conditioning in (("without", (), "none"), ("with", ("occlusion", "decoder"), "decoder")):
         model = replace(CONFIG.model, heads=heads, conditioning=conditioning)
@@ -191,11 +181,6 @@ def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> N
 
 
 def test_a_run_in_sittings_of_a_step_is_the_run_in_one(tmp_path: Path) -> None:
-    """With a moving average of the weights, and no time at all: each sitting takes the one step it began.
-
-    Red when: the average starts anew from the weights, or the weights from the average; a sitting ends
-    without its checkpoint, or its last step leaves something to resume.
-    """
     config = replace(CONFIG, optim=replace(CONFIG.optim, steps=3, ema=0.9), validate_every=2, log_every=2)
     whole, sittings = tmp_path / "whole", tmp_path / "sittings"
     loop.train(config, whole)
@@ -212,7 +197,6 @@ def test_a_run_in_sittings_of_a_step_is_the_run_in_one(tmp_path: Path) -> None:
 
 
 def test_a_sitting_ends_when_its_minutes_are_over(tmp_path: Path) -> None:
-    """Steps of 20 seconds, by a clock of our own. Red when: minutes are seconds, or are counted anew."""
     times_s = iter([100.0, 120.0, 140.0, 160.0, 180.0])
     with pytest.raises(OutOfTime, match=r"stopped after step 3"):
         loop.train(CONFIG, tmp_path / "run", max_minutes=1.0, clock=lambda: next(times_s))
@@ -221,7 +205,6 @@ def test_a_sitting_ends_when_its_minutes_are_over(tmp_path: Path) -> None:
 def test_the_average_is_what_is_scored_and_handed_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: validation or `semraft.load` take the weights that the optimiser moves, or both are one."""
     scored: list[dict[str, torch.Tensor]] = []
 
     def watched(model: RAFT, *arguments: Any) -> dict[str, Evaluation]:
@@ -239,7 +222,6 @@ def test_the_average_is_what_is_scored_and_handed_out(
 
 
 def test_the_average_of_a_fine_tuning_begins_with_the_given_weights(tmp_path: Path) -> None:
-    """Red when: it forgets them as it does random ones: they would weigh 2 / 11 after a step, not 0.9."""
     start = build_model(CONFIG.model, 5).state_dict()
     torch.save({"semraft": 1, "arch": CONFIG.model.arch, "model": start}, tmp_path / "start.pt")
     given = replace(CONFIG.model, weights=str(tmp_path / "start.pt"))
@@ -254,8 +236,6 @@ def test_the_average_of_a_fine_tuning_begins_with_the_given_weights(tmp_path: Pa
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_request_to_stop_that_comes_twice_is_one(number: signal.Signals) -> None:
-    """Red when: of several processes one is interrupted in the middle of its step because a terminal or SLURM
-    signals all of them, and torchrun those that it has started; or a person can't interrupt a run alone."""
     with session.asked_to_stop(Processes(rank=1, count=2)) as asked:
         assert not asked()
         for _ in range(2):

@@ -10,7 +10,6 @@ from semraft.training.optim import average_decay, make_optimizer, move_average
 
 @pytest.mark.parametrize("steps", [60, 937])
 def test_learning_rate_is_one_cycle(steps: int) -> None:
-    """Red when: the schedule ends with the training (no extra steps) or warms up over steps alone."""
     config = OptimConfig(steps=steps, learning_rate=4e-4, warm_up_frac=0.05)
     optimizer = torch.optim.AdamW(nn.Linear(2, 3).parameters(), lr=1.0)
     schedule = torch.optim.lr_scheduler.OneCycleLR(
@@ -28,7 +27,6 @@ def test_learning_rate_is_one_cycle(steps: int) -> None:
 
 
 def test_an_extension_has_a_cycle_of_its_own() -> None:
-    """Red when: planned steps change, the rate stays near 0, or the warm-up is that of the whole run."""
     planned = OptimConfig(steps=300, learning_rate=4e-4)
     twice = planned.extended(200).extended(100, peak=1e-4)
     rates = [twice.rate_at(step) for step in range(600)]
@@ -54,11 +52,6 @@ def test_frozen_weights_are_not_decayed() -> None:
 
 
 def test_the_average_of_a_few_steps_is_of_these_steps() -> None:
-    """Weights and batch norm statistics against the definition, a tensor at a time, over 60 moves.
-
-    Red when: the decay does not rise from little (the start would still weigh 0.94 here), the roles of
-    average and weights are exchanged, or a count of batches is averaged.
-    """
     torch.manual_seed(0)
     config = OptimConfig(ema=0.999)
     model, average = (nn.Sequential(nn.Conv2d(2, 3, 1), nn.BatchNorm2d(3)) for _ in range(2))
@@ -86,7 +79,6 @@ def test_the_average_of_a_few_steps_is_of_these_steps() -> None:
 
 
 def test_a_checkpoint_of_a_gpu_goes_on_as_its_new_device_does() -> None:
-    """Red when: a state that was saved where AdamW is fused makes it fused on the CPU, or the reverse."""
     model = nn.Linear(2, 3)
     optimizer = make_optimizer(model, OptimConfig())
     saved = optimizer.state_dict()

@@ -39,7 +39,6 @@ def make_run(run: Path, step: int, steps: int) -> TrainingState:
 
 
 def test_the_chain_goes_on_where_it_stopped(tmp_path: Path) -> None:
-    """Red when: a finished stage is resumed, the next one starts from scratch, or from too early a stage."""
     first, second, third = STAGES
 
     def command(weights: str = "", stage: str = first) -> list[str]:
@@ -62,7 +61,6 @@ def test_the_chain_goes_on_where_it_stopped(tmp_path: Path) -> None:
 
 
 def test_one_small_file_carries_a_stage_to_another_machine(tmp_path: Path) -> None:
-    """Red when: it is larger than 16 MB, weights or their average are rounded, or moments are exchanged."""
     here, there, carried = tmp_path / "here", tmp_path / "there", tmp_path / "carried.pt"
     state = make_run(here / STAGES[1], 7, 9)
     assert state.average is not None
@@ -100,8 +98,6 @@ def test_one_small_file_carries_a_stage_to_another_machine(tmp_path: Path) -> No
 def test_a_training_that_fails_still_leaves_what_it_had(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: minutes of a GPU are lost with a machine that keeps nothing, or the failure is not told."""
-
     def fails(command: list[str], minutes: float, every_minutes: float, keep: Callable[[], None]) -> int:
         keep()  # Nothing to keep yet.
         assert minutes == pytest.approx(8, abs=0.5)
@@ -120,10 +116,6 @@ def test_a_training_that_fails_still_leaves_what_it_had(
 
 
 def test_milestones_are_kept_while_a_training_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of a stand-in for the training, which waits for a milestone, then for SIGTERM, and ends with 75.
-
-    Red when: the training is stopped for a milestone, is not told that it is to stop, or its code is lost.
-    """
     script = tmp_path / "training.py"
     script.write_text(
         "import pathlib, signal, sys, time\n"
@@ -150,7 +142,6 @@ def test_milestones_are_kept_while_a_training_runs(tmp_path: Path, monkeypatch: 
 
 @pytest.mark.parametrize("chain", CHAINS)
 def test_frames_motion_and_refinements_grow_and_the_shares_are_right(chain: str) -> None:
-    """Red when: a stage asks for less than the one before, or does not end with the refinements of use."""
     stages = list(CHAINS[chain].values())
     for before, after in pairwise(stages):
         assert before.data.crop < after.data.crop

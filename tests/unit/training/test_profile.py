@@ -56,8 +56,6 @@ def profiled(config: RunConfig) -> dict[str, float]:
 
 
 def test_the_parts_of_a_step() -> None:
-    """Red when: a part has no range in the step, a head's time is the network's too, or a term's backward is
-    the network's."""
     parts = profiled(VARIANT)
     names = [chosen.name for chosen in VARIANT.loss.terms]
     assert set(parts) == {*BASE, *names, *READ}
@@ -65,7 +63,6 @@ def test_the_parts_of_a_step() -> None:
 
 
 def test_gradients_that_are_taken_apart_are_counted() -> None:
-    """Red when: `--loss.combine gate` looks as cheap as the sum."""
     loss = replace(VARIANT.loss, terms=VARIANT.loss.terms[:3], combine="gate")
     parts = profiled(replace(VARIANT, loss=loss))
     assert parts[APART] > parts["network backward"]
@@ -82,8 +79,6 @@ def event(
 
 
 def test_a_backward_operation_counts_for_the_range_that_recorded_it() -> None:
-    """Red when: nested ranges are counted twice, an operation inside another is not found, or the network's
-    own backward pass is moved."""
     forward, flow_loss, backward = (event(name, ms) for name, ms in zip(BASE[:3], (10, 3, 20), strict=True))
     heads = event("heads", 2, forward)
     convolution = event("aten::conv2d", 1, heads)
@@ -111,7 +106,6 @@ def test_a_backward_operation_counts_for_the_range_that_recorded_it() -> None:
 
 
 def test_what_is_printed() -> None:
-    """Red when: heads or passes are taken for terms, or a share is not of the whole step."""
     seconds = {"network forward": 3.0, "flow loss": 1.0, "network backward": 5.0, "optimiser": 1.0}
     found = Profile(clock="wall time", parts=seconds | {"heads": 2.0, "smoothness": 4.0, "matching": 1.0})
     values = found.to_json()
@@ -127,7 +121,6 @@ def test_what_is_printed() -> None:
 def test_from_the_command_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a run folder is left, or options that make no sense are passed over."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(profile, "STEPS", 1)
     monkeypatch.setattr(profile, "WARM_UP_STEPS", 1)

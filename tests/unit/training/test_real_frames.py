@@ -20,10 +20,6 @@ def make_middlebury(folder: Path, rng: np.random.Generator) -> None:
 
 
 def test_pairs_are_found_once_and_scored(tmp_path: Path, rng: np.random.Generator) -> None:
-    """A network that says zero: EPE is the length of the truth, after every number of refinements.
-
-    Red when: a pair that lies there twice counts twice, refinement 6 is another, or a mean is over data sets.
-    """
     for name in ("a/Urban9", "b/Grove9", "copy/Urban9"):
         make_middlebury(tmp_path / name, rng)
     samples = real_pairs(tmp_path, [""])

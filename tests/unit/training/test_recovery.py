@@ -58,7 +58,6 @@ def test_a_sound_run_goes_on(run: Path, state: TrainingState) -> None:
 def test_a_symptom_that_was_not_validated_over_such_runs_is_only_printed(
     run: Path, state: TrainingState, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Of 2000 steps. Red when: it stops, or goes on without a word that --when-worse did not act."""
     monitor = monitor_of(run, state, "stop")
     for step in range(1, 61):
         error_px = 1.0 if step < 31 else 9.0
@@ -84,8 +83,6 @@ def test_it_stops_where_that_was_asked_for(run: Path, state: TrainingState) -> N
 def test_it_goes_back_to_the_last_sound_checkpoint(
     run: Path, state: TrainingState, linked: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The best one is of step 30. Red when: a later checkpoint is left, a sound one goes, or the best one is
-    left where it is a copy, as on a file system without hard links."""
     checkpoints(run, ("sound-000000", "sound-000010", "step-000020", "sound-000030", "last"))
     best, of_step_30 = run / "checkpoints" / "best.pt", run / "checkpoints" / "sound-000030.pt"
     if linked:
@@ -111,7 +108,6 @@ def test_the_best_checkpoint_stays_if_it_is_sound(run: Path, state: TrainingStat
 def test_a_best_checkpoint_that_went_wrong_is_replaced_by_the_best_before(
     run: Path, state: TrainingState
 ) -> None:
-    """Red when: there is none from then on, as no later validation is better; or the last one is taken."""
     checkpoints(run, ("sound-000005", "step-000010", "step-000020", "step-000030", "last"))
     (run / "checkpoints" / "best.pt").hardlink_to(run / "checkpoints" / "step-000030.pt")
     for step, epe in ((10, 2.0), (20, 3.0), (30, 1.0)):
@@ -123,9 +119,6 @@ def test_a_best_checkpoint_that_went_wrong_is_replaced_by_the_best_before(
 
 
 def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> None:
-    """One with a head and one with a learnt weight; resumed twice. Red when: its checkpoint is taken for
-    another run's, as its optimiser had more parameters; or the mean of a window has the steps after the
-    rollback as steps without a loss."""
     run, terms = tmp_path / "run", ("occlusion:1", "semantic-v1:1,modulation=uncertainty")
     config = replace(
         test_loop.CONFIG,
@@ -148,7 +141,6 @@ def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> No
 
 
 def test_a_run_that_went_back_to_its_start_is_not_validated_there(tmp_path: Path) -> None:
-    """Red when: it is, although random weights were not validated before the first step either."""
     run, config = tmp_path / "run", replace(test_loop.CONFIG, when_worse="lower-rate")
     with pytest.raises(OutOfTime):
         loop.train(config, run, max_minutes=0.0)
@@ -159,7 +151,6 @@ def test_a_run_that_went_back_to_its_start_is_not_validated_there(tmp_path: Path
 
 
 def test_it_gives_up_where_nothing_helps(run: Path, state: TrainingState) -> None:
-    """Red when: it goes back for ever, or to weights that went wrong."""
     checkpoints(run, ("sound-000026", "last"))
     with pytest.raises(TrainingStopped, match="no earlier checkpoint"):
         goes_back(monitor_of(run, state, "lower-rate", 25), state)
@@ -173,7 +164,6 @@ def test_it_gives_up_where_nothing_helps(run: Path, state: TrainingState) -> Non
 
 
 def test_the_start_and_the_last_three_are_kept(run: Path, state: TrainingState) -> None:
-    """Red when: disks fill up, or what a run may have to go back to is thrown away."""
     lower = replace(CONFIG, when_worse="lower-rate")
     for config in (replace(CONFIG, when_worse="stop"), CONFIG):
         checkpoints(run, ("last",))
@@ -188,7 +178,6 @@ def test_the_start_and_the_last_three_are_kept(run: Path, state: TrainingState) 
 
 
 def test_the_latest_are_kept_beyond_a_million_steps(run: Path) -> None:
-    """Whose names are longer. Red when: they are sorted as text, and the checkpoint just made is removed."""
     checkpoints(run, ("last", "sound-000000", "sound-999997", "sound-999998", "sound-999999"))
     keep_sound(run, 1_000_000, replace(CONFIG, when_worse="lower-rate"))
     assert kept(run) == ["last", "sound-000000", "sound-1000000", "sound-999998", "sound-999999"]

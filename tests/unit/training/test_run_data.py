@@ -33,7 +33,6 @@ STUDY = DataConfig(train="viper", validation=("viper", "kitti"), validation_pair
 
 
 def test_each_set_has_a_root_of_its_own(folders: Path) -> None:
-    """Red when only the roots of training sets are looked up: KITTI was left out although it was named."""
     config = replace(STUDY, root=f"viper={folders / 'viper'},kitti={folders / 'kitti'}")
     drawn, left_out = validation_data(config)
     assert {split: len(indices) for split, (_, indices) in drawn.items()} == {"viper-val": 1, "kitti": 2}
@@ -47,7 +46,6 @@ def test_one_folder_above_them_all(folders: Path) -> None:
 
 
 def test_a_validation_set_that_is_not_there_is_left_out_and_named(folders: Path) -> None:
-    """The folder of the training data must not be mistaken for KITTI's."""
     drawn, left_out = validation_data(replace(STUDY, root=str(folders / "viper")))
     assert list(drawn) == ["viper-val"]
     assert len(left_out) == 1
@@ -75,7 +73,6 @@ def test_the_record_names_every_pair_of_the_draw(folders: Path) -> None:
 def test_damaged_files_are_refused_or_skipped_and_missing_ones_reported(
     folders: Path, tmp_path: Path
 ) -> None:
-    """Red when an empty file is passed over in silence, or a missing partner stops a VIPER run."""
     root = tmp_path / "viper"
     shutil.copytree(folders / "viper", root)
     images = sorted((root / "train" / "img").rglob("*_00011.*"))
@@ -94,7 +91,6 @@ def test_damaged_files_are_refused_or_skipped_and_missing_ones_reported(
 
 
 def test_a_damaged_first_frame_does_not_stop_the_record(folders: Path, tmp_path: Path) -> None:
-    """Red when: the fingerprint decodes a frame that `damaged="skip"` would have passed over."""
     shutil.copytree(folders / "viper", tmp_path / "viper")
     training, _ = training_data(replace(STUDY, root=str(tmp_path / "viper")))
     before = fingerprint(training[0])
@@ -113,7 +109,6 @@ def test_the_fingerprint_tells_data_apart(folders: Path) -> None:
 
 
 def test_a_condition_without_truth_must_be_there() -> None:
-    """Red when: a word that no id has hides nothing, and the study of a domain has truth of all of it."""
     world = WorldConfig(size=(64, 96), scenes=20)
     with pytest.raises(ValueError, match=r"--data\.no-truth-in rain: .* conditions are clear, .*night"):
         training_data(DataConfig(world=world, no_truth_in=("night", "rain")))
@@ -122,7 +117,6 @@ def test_a_condition_without_truth_must_be_there() -> None:
 def test_a_run_is_resumed_on_the_data_it_began_with(
     folders: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a pair less is validated or trained on, and nothing says so."""
     shutil.copytree(folders / "viper", tmp_path / "viper")
     config = replace(STUDY, root=str(tmp_path), validation=("viper", "world"), validation_pairs=2)
     training, drawn = training_data(config)[0], validation_data(config)[0]
@@ -144,7 +138,6 @@ def test_a_run_is_resumed_on_the_data_it_began_with(
 def test_resuming_asks_for_the_same_data(
     folders: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """From the command line. Red when: nobody compares the data of a resumed run."""
     shutil.copytree(folders / "viper", tmp_path / "viper")
     small = (
         "--data.train viper --data.validation viper --data.crop 64 64 --data.validation-pairs 2 --device cpu"
@@ -159,7 +152,6 @@ def test_resuming_asks_for_the_same_data(
 
 
 def test_a_set_gives_its_pictures_only_and_the_other_keeps_its_labels(folders: Path) -> None:
-    """Red when: truth of KITTI reaches the training, or the mixture has no labels as KITTI lacks some."""
     whole = DataConfig(train="viper,kitti", root=str(folders), crop=(64, 64), workers=0)
     before, after = (
         next(training_batches(*training_data(config), config, 0, OptimConfig(steps=1, batch=8))).batch

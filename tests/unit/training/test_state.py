@@ -26,8 +26,6 @@ CPU, ELSEWHERE = torch.device("cpu"), torch.device("meta")
 def test_a_second_name_where_there_are_no_hard_links(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hard_links: bool
 ) -> None:
-    """Red when: a run ends at its first validation on gcsfuse, SMB or exFAT; a name is for a moment that of
-    half a file; the old file of the name is changed; or something is left beside it."""
     if not hard_links:
 
         def refused(source: Path, name: Path) -> None:
@@ -63,9 +61,6 @@ def devices(tree: Any) -> Any:
 
 @pytest.mark.filterwarnings("ignore:.*copying from a non-meta parameter:UserWarning")
 def test_what_a_checkpoint_holds_comes_back_where_it_belongs(tmp_path: Path) -> None:
-    """On a device that is not the CPU, where AdamW is fused and counts steps beside its weights. Red when: a
-    checkpoint is read to the device, and sums of the CPU then meet those of the device; or AdamW's moments or
-    counters stay on the CPU."""
     (tmp_path / directory.CHECKPOINTS).mkdir()
     saved = initial_state(CONFIG, CPU)
     for group in saved.optimizer.param_groups:

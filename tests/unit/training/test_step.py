@@ -19,7 +19,6 @@ SOURCE = Path(semraft.__file__).parent
 
 
 def test_a_step_runs_no_monitor_or_fault_code() -> None:
-    """Red when: the step calls code that observes it, or code that injects faults."""
     config = replace(RECIPES["world-base"].config, precision="float32")
     state = initial_state(config, torch.device("cpu"))
     state.model.train()

@@ -31,8 +31,6 @@ def lines(path: Path) -> list[dict[str, Any]]:
 def test_a_share_is_measured_recorded_and_survives_a_resume(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Stopped in the middle of the window. Red when: what is measured is not in the checkpoint, the weight is
-    not applied, or a resumed run tells its line twice."""
     config = config_of("smoothness:share=0.3,ramp=2", steps=STEPS)
     whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
     loop.train(config, whole)
@@ -67,7 +65,6 @@ def test_a_share_is_measured_recorded_and_survives_a_resume(
 
 
 def test_a_share_of_nothing_stops_the_run(tmp_path: Path) -> None:
-    """No flow truth is trusted. Red when: the weight is infinite, or 0 for the rest of the run."""
     config = config_of("label-warp:share=0.3", steps=STEPS)
     untrusted = replace(config, loss=replace(config.loss, max_flow_px=1e-9))
     with pytest.raises(TrainingStopped, match="cannot be weighted by share"):
@@ -77,7 +74,6 @@ def test_a_share_of_nothing_stops_the_run(tmp_path: Path) -> None:
 def test_backward_flow_is_computed_where_a_term_reads_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: the frames are not exchanged, a gradient passes, or every run pays for the second pass."""
     seen: list[Any] = []
 
     def watched(*arguments: Any) -> Objective:
@@ -105,8 +101,6 @@ def test_a_term_that_needs_a_head_is_refused_before_the_first_step(tmp_path: Pat
 
 
 def test_the_motion_model_is_told_by_class(tmp_path: Path) -> None:
-    """Red when: a run without the term pays for it, classes are told in which nothing is modelled, or their
-    values are not those the term has."""
     loop.train(config_of("motion-model:1", steps=1), tmp_path / "with")
     first, _ = lines(tmp_path / "with" / "metrics.jsonl")
     told = {name: value for name, value in first.items() if name.startswith("motion_model_loss_")}
@@ -119,8 +113,6 @@ def test_the_motion_model_is_told_by_class(tmp_path: Path) -> None:
 
 
 def test_a_head_stands_still_until_its_term_weighs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its weight is still being measured. Red when: a head that learns gets no gradient at all, for which
-    other processes would wait."""
     seen: list[list[torch.Tensor | None]] = []
     config = config_of("occlusion:share=0.3", steps=1)
     config = replace(config, model=replace(config.model, heads=("occlusion", "decoder")))

@@ -154,8 +154,6 @@ def test_the_last_whole_step_is_saved_whatever_ends_the_training(
     saved: int,
     says: str,
 ) -> None:
-    """Red when: the steps since the last checkpoint are lost; a step that was not done leaves its trace in
-    the statistics of the next ones; a validation that was cut off is left out, or its lines are doubled."""
     run = tmp_path / "run"
     with monkeypatch.context() as patch:
         options = disturb(patch)
@@ -171,7 +169,6 @@ def test_the_last_whole_step_is_saved_whatever_ends_the_training(
 def test_a_validation_that_left_lines_but_no_checkpoint_is_repeated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, undisturbed: Path
 ) -> None:
-    """Killed in the validation that a resumed run repeats. Red when: its lines are there twice."""
     run = tmp_path / "run"
     with monkeypatch.context() as patch:
         asked_in_validation(patch)
@@ -188,11 +185,6 @@ def test_a_validation_that_left_lines_but_no_checkpoint_is_repeated(
 
 
 def test_a_step_that_failed_takes_back_what_it_moved() -> None:
-    """Batch norm's statistics, which the forward pass moves, and the best score, which a validation moves.
-
-    Red when: they are saved as the failed step left them; or a state whose weights have begun to move is
-    taken for whole.
-    """
     config = RunConfig(model=ModelConfig(arch="large"), precision="float32", device="cpu")
     found = state.initial_state(config, torch.device("cpu"))
     found.end_step()
@@ -209,8 +201,6 @@ def test_a_step_that_failed_takes_back_what_it_moved() -> None:
 
 
 def test_a_checkpoint_that_the_disk_has_no_room_for_is_named_and_leaves_nothing(tmp_path: Path) -> None:
-    """A limit on the size of files stands for the disk. Red when: the message lacks the file or the disk, or
-    half a checkpoint stays and fills the disk."""
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, limits[1]))
     try:
@@ -224,8 +214,6 @@ def test_a_checkpoint_that_the_disk_has_no_room_for_is_named_and_leaves_nothing(
 def test_loader_processes_end_where_a_training_fails_before_its_first_step(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: they are left to the garbage collector: the error keeps them, and Python waits for them at
-    its end."""
     ended: list[bool] = []
 
     def batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
@@ -256,8 +244,6 @@ def test_a_run_without_a_checkpoint_begins_again(
     undisturbed: Path,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """By --resume and by the same configuration. Red when: either sends to the other; records of the first
-    try stay; or the records of another run are removed."""
     run = tmp_path / "run"
     killed_before_a_checkpoint(run, monkeypatch)
     other = replace(CONFIG, optim=replace(CONFIG.optim, learning_rate=2e-3))
@@ -271,8 +257,6 @@ def test_a_run_without_a_checkpoint_begins_again(
 
 
 def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
-    """Red when: two processes write into one folder; the lock outlives its process; or a lock that is held
-    for no reason any more has to be removed by hand."""
     holder = (
         "import sys; from pathlib import Path; from semraft.runs.lock import lock_run; "
         "lock = lock_run(Path(sys.argv[1])); print('held', flush=True); sys.stdin.read()"
@@ -295,7 +279,6 @@ def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_damaged_last_checkpoint_names_the_sound_one_before(tmp_path: Path, undisturbed: Path) -> None:
-    """Red when: it is a traceback, or the sound checkpoint is one that is damaged too."""
     checkpoints = tmp_path / "run" / "checkpoints"
     checkpoints.mkdir(parents=True)
     sound = (undisturbed / "checkpoints" / "step-000002.pt").read_bytes()
@@ -311,7 +294,6 @@ def test_a_damaged_last_checkpoint_names_the_sound_one_before(tmp_path: Path, un
 
 
 def test_a_training_with_nothing_to_learn_from_ends_with_a_line(tmp_path: Path) -> None:
-    """No valid pixel is shorter than the limit. Red when: it ends as if all were well."""
     config = replace(CONFIG, log_every=1, loss=replace(CONFIG.loss, max_flow_px=1e-6))
     seen: list[StepResult] = []
     with pytest.raises(TrainingFailed, match="no training signal: the gradient of 4 steps up to step 4 is 0"):

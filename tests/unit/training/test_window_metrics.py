@@ -16,10 +16,6 @@ from tests.helpers import collate, make_sample, result_of
 
 @pytest.mark.parametrize("poison", [1e6, math.nan])
 def test_batch_metrics_see_valid_pixels_only(rng: np.random.Generator, poison: float) -> None:
-    """Red when: the zeros stored at invalid pixels are scored as if they were truth, or the mean is over all.
-
-    The prediction is off by 3-4-5 triangles, at invalid pixels by anything.
-    """
     batch = collate([make_sample(rng), make_sample(rng)])
     assert not batch.valid.all()
     off = torch.tensor([3.0, -4.0]).view(1, 2, 1, 1)
@@ -34,8 +30,6 @@ def test_batch_metrics_see_valid_pixels_only(rng: np.random.Generator, poison: f
 
 
 def test_means_over_steps_and_refinements() -> None:
-    """Two steps of two refinements. Red when: a window is not emptied, gamma weights the wrong refinement, or
-    a term that surgery left alone counts as cut."""
     config = LossConfig(gamma=0.5, share_cap=0.1, terms=(parse_term("matching:1"), parse_term("census:1")))
     window: dict[str, torch.Tensor] = {}
     for factor in (1.0, 3.0):

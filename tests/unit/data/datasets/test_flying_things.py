@@ -14,7 +14,6 @@ from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_m
 
 
 def test_pairs(tmp_path: Path) -> None:
-    """Red when: past flow is paired with the frame after, or the last frame's flow counts as a problem."""
     write_flying_things(tmp_path, "TRAIN", "A/0000", [6, 7, 8])
     write_flying_things(tmp_path, "TRAIN", "C/0042", [6, 7])
     write_flying_things(tmp_path, "TEST", "A/0000", [6, 7])
@@ -48,7 +47,6 @@ def test_right_camera(tmp_path: Path) -> None:
 
 
 def test_values(tmp_path: Path) -> None:
-    """Red when: pfm rows are not turned over, or NaN is valid."""
     write_flying_things(tmp_path, "TRAIN", "A/0000", [6, 7])
     dataset = flying_things.index(tmp_path, "train", renderings=("clean",))
     future, past = dataset[0], dataset[1]
@@ -61,7 +59,6 @@ def test_values(tmp_path: Path) -> None:
 
 
 def test_missing_empty_damaged_and_wrong_size_files_are_named(tmp_path: Path) -> None:
-    """Red when: a missing last image makes the frame before it the last, and its pair is forgotten."""
     write_flying_things(tmp_path, "TRAIN", "A/0000", [6, 7, 8, 9, 10])
     images, flows = tmp_path / "frames_cleanpass/TRAIN/A/0000/left", tmp_path / "optical_flow/TRAIN/A/0000"
     (images / "0010.png").unlink()

@@ -25,7 +25,6 @@ def root(tmp_path: Path) -> Path:
 
 
 def test_pairs(root: Path) -> None:
-    """Red when: a pair reaches into the next sequence, or past flow is paired with the frame after."""
     dataset = flying_things_subset.index(root, "train")
     assert {pair.id: (pair.files["image2"].name, pair.scene[-7:]) for pair in dataset.pairs} == {
         "clean/left/future/0000000": ("0000001.png", "0000000"),
@@ -49,7 +48,6 @@ def test_other_renderings_cameras_and_directions(root: Path) -> None:
 
 
 def test_values(root: Path) -> None:
-    """Red when: NaN is valid, or what leaves the frame is not occluded."""
     dataset = flying_things_subset.index(root, "train")
     for sample, shift_px, numbers in ((dataset[0], 0.0, (0, 1)), (dataset[3], 0.5, (1, 0))):
         np.testing.assert_array_equal(sample.flow, np.where(valid_mask()[..., None], flow_field(shift_px), 0))
@@ -76,7 +74,6 @@ def test_missing_and_damaged_files_are_named(root: Path) -> None:
 
 
 def test_wrong_root(root: Path) -> None:
-    """Red when: whoever has the subset and asks for the whole, or the reverse, is not told the other name."""
     with pytest.raises(ValueError, match=r"no folder .*nowhere/train/flow"):
         flying_things_subset.index(root / "nowhere", "train")
     with pytest.raises(ValueError, match=r"flying-things: .* holds the subset: .* flying-things-subset"):

@@ -11,7 +11,6 @@ from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_m
 
 
 def test_pairs(tmp_path: Path) -> None:
-    """Red when: the last frame of a drive is paired with the first of the next, or counts as a problem."""
     write_hd1k(tmp_path, 0, [0, 1, 2])
     write_hd1k(tmp_path, 2, [10, 11])  # Drive 1 is not there: those after it count all the same.
     (tmp_path / "hd1k_challenge/image_2").mkdir(parents=True)
@@ -28,7 +27,6 @@ def test_pairs(tmp_path: Path) -> None:
 
 
 def test_frames_numbered_in_steps(tmp_path: Path) -> None:
-    """Red when: the partner is always the next number; or a pair is formed over a missing frame."""
     write_hd1k(tmp_path, 0, [0, 5, 15, 20])
     dataset = hd1k.index(tmp_path, "train")
     assert [pair.id for pair in dataset.pairs] == ["000000_0000", "000000_0015"]
@@ -36,7 +34,6 @@ def test_frames_numbered_in_steps(tmp_path: Path) -> None:
 
 
 def test_values(tmp_path: Path) -> None:
-    """Red when: u and v are exchanged, or the encoding is Virtual KITTI's."""
     write_hd1k(tmp_path, 0, [10, 11])
     sample = hd1k.index(tmp_path, "val")[0]
     assert (sample.dataset, sample.sparse) == ("hd1k", True)

@@ -15,7 +15,6 @@ from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_m
 
 
 def test_pairs_2015(tmp_path: Path) -> None:
-    """Red when: any image of the folder starts a pair (the multi-view extension has 21 a pair)."""
     write_kitti(tmp_path / "training", [3, 10, 199])
     for number in range(21):
         write_image(tmp_path / f"training/image_2/000003_{number:02d}.png", color_image(number))
@@ -35,7 +34,6 @@ def test_pairs_2015(tmp_path: Path) -> None:
 
 
 def test_values_2015(tmp_path: Path) -> None:
-    """Red when: flow is read in Virtual KITTI's encoding, semantic as trainIds, obj_map as 0/1 only."""
     write_kitti(tmp_path / "training", [10])
     sample = kitti.index(tmp_path, "val")[0]
     assert sample.sparse
@@ -76,7 +74,6 @@ def test_sizes_vary_between_pairs(tmp_path: Path) -> None:
 
 
 def test_a_missing_label_file_is_named_and_costs_its_pair(tmp_path: Path) -> None:
-    """Red when: it costs all other pairs their labels, and nobody says so."""
     write_kitti(tmp_path / "training", [1, 2])
     (tmp_path / "training/semantic/000001_10.png").unlink()
     dataset = kitti.index(tmp_path, "val")
@@ -88,7 +85,6 @@ def test_a_missing_label_file_is_named_and_costs_its_pair(tmp_path: Path) -> Non
 
 
 def test_missing_empty_damaged_and_wrong_size_files_are_named(tmp_path: Path) -> None:
-    """Red when: a pair whose flow is missing is not noticed, because only flow files are listed."""
     training = tmp_path / "training"
     write_kitti(training, [1, 2, 3, 4, 5, 6])
     (training / "flow_occ/000001_10.png").unlink()
@@ -112,7 +108,6 @@ def test_missing_empty_damaged_and_wrong_size_files_are_named(tmp_path: Path) ->
 
 
 def test_flow_noc_must_be_a_part_of_flow_occ(tmp_path: Path) -> None:
-    """Red when: exchanged folders, or flow_noc of another pair, are read without a word."""
     training = tmp_path / "training"
     write_kitti(training, [1])
     occ, noc = training / "flow_occ/000001_10.png", training / "flow_noc/000001_10.png"

@@ -78,7 +78,6 @@ def opened(root: Path, split: str = "train") -> FlowDataset:
 
 
 def test_the_table_is_read(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: a column goes into another field, or pixels of what is no thing keep an instance."""
     dataset = opened(write(tmp_path, drive))
     assert [pair.id for pair in dataset.pairs] == ["frames/0", "frames/1"]
     assert [pair.scene for pair in dataset.pairs] == ["files/drive 0", "files/drive 1"]
@@ -96,7 +95,6 @@ def test_the_table_is_read(tmp_path: Path, drive: Sequence) -> None:
 
 
 def test_semicolons_a_spreadsheets_mark_and_json_lines_are_read(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: a table that a spreadsheet has saved is none."""
     whole = write(tmp_path, drive) / "pairs.csv"
     first = opened(tmp_path).pairs
     whole.write_text("\ufeff" + whole.read_text().replace(",", ";"), encoding="utf-8")
@@ -108,7 +106,6 @@ def test_semicolons_a_spreadsheets_mark_and_json_lines_are_read(tmp_path: Path, 
 
 
 def test_a_pair_without_a_file_that_others_have_is_unknown_there(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: one frame without labels takes the labels of all away, or a pair without flow is an error."""
     rewrite(write(tmp_path, drive), 1, flow="", labels2="", instances1="", occlusion="")
     dataset = opened(tmp_path)
     assert dataset.provides == {"labels1", "labels2", "instances1"}
@@ -120,14 +117,12 @@ def test_a_pair_without_a_file_that_others_have_is_unknown_there(tmp_path: Path,
 
 
 def test_labels_of_second_frames_alone_are_read(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: a table that has labels2 but no labels1 can't be read."""
     write(tmp_path, drive)
     (tmp_path / "pairs.csv").write_text("image1,image2,labels2\nframes/0.png,frames/1.png,labels/1.png\n")
     np.testing.assert_array_equal(opened(tmp_path)[0].labels2, np.array([7, 3, 6, 0, 10])[drive.classes[1]])
 
 
 def test_a_name_may_have_a_line_separator(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: a line of JSON ends at a character that only Unicode takes for the end of a line."""
     write(tmp_path, drive)
     (tmp_path / "pairs.csv").unlink()
     write_image(tmp_path / "a\u2028b.png", drive.images[0])
@@ -171,7 +166,6 @@ FAULTS = {
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_wrong_line_is_named(fault: str, tmp_path: Path, drive: Sequence) -> None:
-    """Red when: a mistake in the table is passed over, or ends in a traceback."""
     changed, message = FAULTS[fault]
     rewrite(write(tmp_path, drive), **changed)
     with pytest.raises(ValueError, match=message):
@@ -179,7 +173,6 @@ def test_a_wrong_line_is_named(fault: str, tmp_path: Path, drive: Sequence) -> N
 
 
 def test_files_that_are_wrong_are_named(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: a file that is not there, or of another size, is found in training alone."""
     write_ids(write(tmp_path, drive) / "small.png", np.zeros((8, 8), np.uint8))
     rewrite(tmp_path, labels1="small.png", flow="flow/none.flo")
     report = check_dataset(open_dataset("files", tmp_path, "train", WorldConfig(), may_be_empty=True))
@@ -193,7 +186,6 @@ def test_files_that_are_wrong_are_named(tmp_path: Path, drive: Sequence) -> None
 
 
 def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: classes.csv is believed against the files, or a table that was edited is accused."""
     root = write(tmp_path, drive)
     for number, classes in enumerate(drive.classes):
         write_ids(root / "labels" / f"{number}.png", LABEL_IDS[classes])
@@ -206,7 +198,6 @@ def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive:
 
 
 def test_what_is_not_there_has_a_way_out(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: the line does not name the command or option that helps."""
     with pytest.raises(ValueError, match="semraft data describe"):
         opened(tmp_path)
     root = write(tmp_path / "own", drive)
@@ -228,7 +219,6 @@ CLASSES = """id,color,name,common,thing,moves
 
 
 def test_classes_of_ones_own(tmp_path: Path) -> None:
-    """Red when: an id is read by its row, or colours need numbers."""
     (tmp_path / "classes.csv").write_text(CLASSES)
     table = read_classes(tmp_path / "classes.csv")
     ids = np.array([[3, 11, 12, 255]], np.uint8)
@@ -266,7 +256,6 @@ def test_a_wrong_class_is_named(line: str, message: str, tmp_path: Path) -> None
 
 
 def test_label_files_have_up_to_255_colours(tmp_path: Path) -> None:
-    """Red when: the 255th colour is called unknown, or one more gives an IndexError."""
     lines = ["color,name,common", *(f"#0000{number:02x},class {number},sky" for number in range(256))]
     (tmp_path / "classes.csv").write_text("\n".join(lines[:-1]))
     write_image(tmp_path / "a.png", np.full((2, 3, 3), (0, 0, 254), np.uint8))
@@ -277,7 +266,6 @@ def test_label_files_have_up_to_255_colours(tmp_path: Path) -> None:
 
 
 def test_another_mapping_is_other_data(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: a report compares runs with different classes as if they had seen the same."""
     public = fingerprint(opened(write(tmp_path, drive)))
     text = (tmp_path / "classes.csv").read_text()
     (tmp_path / "classes.csv").write_text(text.replace("building,building", "building,barrier"))
@@ -288,7 +276,6 @@ def test_another_mapping_is_other_data(tmp_path: Path, drive: Sequence) -> None:
 
 
 def test_a_pack_does_not_go_on_after_a_correction(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: pairs packed before a class was corrected keep the wrong one."""
     root = write(tmp_path / "own", drive)
 
     def stop(results: Iterable[Any], total: int) -> list[Any]:
@@ -306,7 +293,6 @@ def test_a_pack_does_not_go_on_after_a_correction(tmp_path: Path, drive: Sequenc
 
 
 def test_runs_mix_hold_out_and_pack_them(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: mixtures, --data.split or packs treat a table unlike a public data set."""
     root = write(tmp_path / "own", drive)
     config = DataConfig(train="files:0.5,world:0.5", root=str(root), validation=("files",))
     assert training_data(config)[1] == [0.5, 0.5]
@@ -327,8 +313,6 @@ def test_runs_mix_hold_out_and_pack_them(tmp_path: Path, drive: Sequence) -> Non
 
 
 def test_a_pack_keeps_apart_what_pairs_say_for_themselves(tmp_path: Path, drive: Sequence) -> None:
-    """Red when: one sparse pair makes all others of a pack sparse, also in one that was interrupted; pairs
-    without flow that begin with one frame share the occlusion of the first of them."""
     root, out = write(tmp_path / "own", drive), tmp_path / "pack"
     pairs = ["frames/0.png,frames/1.png,occ/0.png,yes", "frames/0.png,frames/2.png,occ/1.png,"]
     (root / "pairs.csv").write_text("\n".join(["image1,image2,occlusion,sparse", *pairs]))

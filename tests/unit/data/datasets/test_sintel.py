@@ -20,7 +20,6 @@ def training(tmp_path: Path) -> Path:
 
 
 def test_pairs(training: Path) -> None:
-    """Red when: the last pair of a scene is dropped, or pairs reach over the end of a scene."""
     expected = [
         "alley_1/frame_0001",
         "alley_1/frame_0002",
@@ -38,7 +37,6 @@ def test_pairs(training: Path) -> None:
 
 
 def test_values(training: Path) -> None:
-    """Red when: invalid pixels keep their flow, or what leaves the frame is not occluded."""
     sample = sintel.index(training, "val")[1]
     assert (sample.id, sample.dataset) == ("alley_1/frame_0002", "sintel")
     np.testing.assert_array_equal(sample.valid, valid_mask())

@@ -22,7 +22,6 @@ from tests.unit.data.fake_trees import (
 
 
 def test_pairs(tmp_path: Path) -> None:
-    """Red when: backward flow is paired with the frame after, or a camera or direction is forgotten."""
     write_spring(tmp_path / "spring", "0001", frames=3)
     write_spring(tmp_path / "spring", "0005", frames=2)
     dataset = spring.index(tmp_path / "spring", "train")
@@ -42,8 +41,6 @@ def test_pairs(tmp_path: Path) -> None:
 
 
 def test_values(tmp_path: Path) -> None:
-    """Red when: flow is halved with its resolution; the four values of a pixel are averaged; a pixel whose
-    first value is unknown is lost; red and blue of the maps are exchanged."""
     write_spring(tmp_path, "0001", frames=2)
     forward, backward = spring.index(tmp_path, "train", cameras=("left",))
     for sample, shift_px, numbers in ((forward, 0.0, (1, 2)), (backward, 0.5, (2, 1))):
@@ -59,7 +56,6 @@ def test_values(tmp_path: Path) -> None:
 
 
 def test_partial_downloads(tmp_path: Path) -> None:
-    """Red when: an archive that was not downloaded is taken for missing files."""
     write_spring(tmp_path, "0001", frames=2)
     scene = tmp_path / "train/0001"
     for folder in ("maps", "flow_BW_left", "flow_FW_right", "flow_BW_right", "frame_right"):

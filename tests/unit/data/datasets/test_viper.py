@@ -29,7 +29,6 @@ def root(tmp_path: Path) -> Path:
 
 
 def test_every_tenth_frame(root: Path) -> None:
-    """Red when: the last pair of a sequence is dropped as if it had no partner."""
     dataset = viper.index(root, "train")
     assert ids(dataset.pairs) == ["train/001_00010", "train/001_00020", "train/012_00010"]
     assert [pair.scene for pair in dataset.pairs] == ["viper/train/001"] * 2 + ["viper/train/012"]
@@ -44,14 +43,12 @@ def test_every_tenth_frame(root: Path) -> None:
 
 
 def test_sequence_numbers_repeat_between_splits(root: Path) -> None:
-    """Red when: ids or scenes leave the split out."""
     train, val = viper.index(root, "train"), viper.index(root, "val")
     assert ids(val.pairs) == ["val/001_00010"]
     assert not {pair.scene for pair in val.pairs} & {pair.scene for pair in train.pairs}
 
 
 def test_full_download(tmp_path: Path) -> None:
-    """Red when: the partner is the name with its last digit replaced by 1 (00015 -> 00011)."""
     write_viper(tmp_path, "train", "003", [9, 10, 15])
     partners = {pair.id: pair.files["labels2"].name for pair in viper.index(tmp_path, "train").pairs}
     assert partners == {
@@ -62,7 +59,6 @@ def test_full_download(tmp_path: Path) -> None:
 
 
 def test_values(root: Path) -> None:
-    """Red when: u, v, R or B change places, or one frame's labels are taken for both."""
     sample = viper.index(root, "train")[1]
     assert (sample.id, sample.scene, sample.dataset) == ("train/001_00020", "viper/train/001", "viper")
     np.testing.assert_array_equal(sample.flow, flow_field())
@@ -83,7 +79,6 @@ def test_values(root: Path) -> None:
 
 
 def test_validity_needs_both_components(root: Path) -> None:
-    """Red when: only u is tested, or Inf becomes a number."""
     path = root / "train/flow/001/001_00010.npz"
     u, v = (flow_field()[..., axis].astype(np.float16) for axis in (0, 1))
     v[2, 3], v[4, 5], u[5, 1] = np.nan, np.inf, -np.inf
@@ -94,7 +89,6 @@ def test_validity_needs_both_components(root: Path) -> None:
 
 
 def test_missing_and_empty_files_are_named(root: Path) -> None:
-    """Red when: partners are taken by place in the folder, so that a gap shifts every pair after it."""
     (root / "train/img/001/001_00011.jpg").unlink()
     (root / "train/cls/001/001_00021.png").unlink()
     (root / "train/flow/012/012_00010.npz").write_bytes(b"")
@@ -120,7 +114,6 @@ def test_damaged_and_wrong_size_files_are_named(root: Path) -> None:
 
 
 def test_jpg_or_png_file_by_file(root: Path) -> None:
-    """Red when: the first image's type is taken for all."""
     (root / "train/img/001/001_00021.jpg").unlink()
     write_image(root / "train/img/001/001_00021.png", color_image(21))
     pair = viper.index(root, "train").pairs[1]
@@ -128,7 +121,6 @@ def test_jpg_or_png_file_by_file(root: Path) -> None:
 
 
 def test_without_labels(tmp_path: Path) -> None:
-    """Red when: labels that nobody downloaded are reported missing, or promised."""
     write_viper(tmp_path, "train", "001", [10])
     for kind in ("cls", "inst"):
         (tmp_path / "train" / kind).rename(tmp_path / kind)
@@ -140,7 +132,6 @@ def test_without_labels(tmp_path: Path) -> None:
 
 
 def test_a_missing_instance_file_costs_its_pair_and_not_the_field(root: Path) -> None:
-    """Red when: it costs every pair of the set its instances, and nobody says so."""
     (root / "train/inst/001/001_00021.png").unlink()
     dataset = viper.index(root, "train")
     assert ids(dataset.pairs) == ["train/001_00010", "train/012_00010"]
@@ -149,7 +140,6 @@ def test_a_missing_instance_file_costs_its_pair_and_not_the_field(root: Path) ->
 
 
 def test_instances_of_first_frames_alone_are_left_out(root: Path) -> None:
-    """Red when: a download of every tenth instance map costs all pairs."""
     for path in (root / "train/inst").rglob("*1.png"):
         path.unlink()
     dataset = viper.index(root, "train")
@@ -158,7 +148,6 @@ def test_instances_of_first_frames_alone_are_left_out(root: Path) -> None:
 
 
 def test_files_that_are_not_frames_are_ignored(root: Path) -> None:
-    """Red when: an id is searched for anywhere in a path instead of read from the whole name."""
     flow = root / "train/flow/001"
     for name in ("._001_00040.npz", "001_00050.npz.part", "002_00010.npz", "001_0030.npz", "Thumbs.db"):
         (flow / name).write_bytes(b"x")
@@ -177,7 +166,6 @@ def test_root_may_be_the_folder_of_the_split(root: Path) -> None:
 
 @needs_real_data
 def test_the_real_ids(tmp_path: Path) -> None:
-    """One real disk: flow of 13 367 frames, 13 282 of them with a partner. Stub files, real names."""
     lists = REAL_DATA / "viper" / "lists"
     with_flow = [line.split("/")[1] for line in (lists / "train_every10.txt").read_text().split()]
     usable = (lists / "train_pairs_seen.txt").read_text().split()

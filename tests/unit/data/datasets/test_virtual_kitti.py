@@ -44,7 +44,6 @@ def ids(dataset: FlowDataset) -> list[str]:
 
 @pytest.mark.parametrize("unpack", [one_root, root_for_each])
 def test_pairs(tmp_path: Path, unpack: object) -> None:
-    """Red when: the last flow of a drive is dropped, as if there were one a frame."""
     write_tree(unpack(tmp_path))
     dataset = virtual_kitti.index(tmp_path, "train")
     assert ids(dataset) == [
@@ -58,7 +57,6 @@ def test_pairs(tmp_path: Path, unpack: object) -> None:
 
 
 def test_split_is_by_scene(tmp_path: Path) -> None:
-    """Red when: a scene is in both splits, or its variants count as independent."""
     write_tree(one_root(tmp_path))
     train, val = (virtual_kitti.index(tmp_path, split) for split in ("train", "val"))
     assert {pair.scene for pair in train.pairs} == {"virtual-kitti/Scene01"}
@@ -66,7 +64,6 @@ def test_split_is_by_scene(tmp_path: Path) -> None:
 
 
 def test_values(tmp_path: Path) -> None:
-    """Red when: the backward flow is that of frame i (absent for the first), or u and v change places."""
     write_tree(one_root(tmp_path))
     sample = virtual_kitti.index(tmp_path, "train")[2]
     assert (sample.id, sample.dataset) == ("Scene01/clone/Camera_0/00001", "virtual-kitti")
@@ -87,7 +84,6 @@ def test_values(tmp_path: Path) -> None:
 
 
 def test_flow_is_not_read_as_kitti(tmp_path: Path) -> None:
-    """Red when: the KITTI encoding, u = (R - 32768) / 64, is used: same container, other numbers."""
     write_tree(one_root(tmp_path))
     dataset = virtual_kitti.index(tmp_path, "train")
     with pytest.raises(DamagedFile, match="third channel"):
@@ -96,7 +92,6 @@ def test_flow_is_not_read_as_kitti(tmp_path: Path) -> None:
 
 
 def test_moving_is_by_frame_camera_and_track(tmp_path: Path) -> None:
-    """Red when: instance values are compared with trackID, not trackID + 1; or the camera is left out."""
     write_tree(one_root(tmp_path))
     clone = virtual_kitti.index(tmp_path, "train")
     moving = [clone[index].moving1 for index in (1, 2)]
@@ -138,7 +133,6 @@ def test_missing_and_empty_files_are_named(tmp_path: Path) -> None:
 
 
 def test_last_frame_missing_is_a_missing_partner(tmp_path: Path) -> None:
-    """Red when: the highest image left over is taken for the last of the drive, and its flow is forgotten."""
     write_virtual_kitti(one_root(tmp_path), "Scene18", "fog", 0, frames=3)
     (tmp_path / "Scene18/fog/frames/rgb/Camera_0/rgb_00002.jpg").unlink()
     assert [bad.path.name for bad in virtual_kitti.index(tmp_path, "train").problems] == ["rgb_00002.jpg"]

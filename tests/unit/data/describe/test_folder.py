@@ -140,7 +140,6 @@ LAYOUTS: dict[Callable[[Path, list[Sequence]], None], Expected] = {
 def test_a_layout_is_found(
     layout: Callable[[Path, list[Sequence]], None], tmp_path: Path, drives: list[Sequence]
 ) -> None:
-    """Red when: the cameras are taken for a pair, backward flow for forward, or labels of other frames."""
     layout(tmp_path, drives)
     expected = LAYOUTS[layout]
     found = describe(tmp_path)
@@ -155,7 +154,6 @@ def test_a_layout_is_found(
 
 
 def test_what_is_not_known_is_said(tmp_path: Path, drives: list[Sequence]) -> None:
-    """Red when: own ids get classes by chance, or files are passed over without a word."""
     both_ways_and_pictures(tmp_path, drives)
     found = describe(tmp_path)
     text = as_text(found, tmp_path)
@@ -171,7 +169,6 @@ def pairs_of(found: Description) -> list[tuple[str, str]]:
 
 
 def test_without_flow_eyes_are_no_pair(tmp_path: Path, drives: list[Sequence]) -> None:
-    """Red when: left and right are paired as if time had passed."""
     for number, image in enumerate(drives[0].images[:3]):
         put(tmp_path / "left" / f"{number}.png", image)
         put(tmp_path / "right" / f"{number}.png", np.roll(image, 7, axis=1))
@@ -181,7 +178,6 @@ def test_without_flow_eyes_are_no_pair(tmp_path: Path, drives: list[Sequence]) -
 
 
 def test_flow_of_another_size_makes_no_pairs(tmp_path: Path, drives: list[Sequence]) -> None:
-    """Red when: the two eyes of one moment are a pair because there is flow, though none of it fits them."""
     for number, image in enumerate(drives[0].images[:3]):
         put(tmp_path / "left" / f"{number}.png", image)
         put(tmp_path / "right" / f"{number}.png", np.roll(image, 7, axis=1))
@@ -190,7 +186,6 @@ def test_flow_of_another_size_makes_no_pairs(tmp_path: Path, drives: list[Sequen
 
 
 def test_three_frames_leave_a_pair_to_train_on(tmp_path: Path, drives: list[Sequence]) -> None:
-    """Red when: the only pair that is not held out is left out for the frame that it shares."""
     for number, image in enumerate(drives[0].images[:3]):
         put(tmp_path / f"{number}.png", image)
     assert [row["split"] for row in describe(tmp_path).rows] == ["train", "val"]
@@ -199,7 +194,6 @@ def test_three_frames_leave_a_pair_to_train_on(tmp_path: Path, drives: list[Sequ
 def test_nothing_is_overwritten(
     tmp_path: Path, drives: list[Sequence], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Red when: a table that a user has corrected is guessed anew."""
     folders_by_kind(tmp_path / "own", drives)
     assert main.run(["data", "describe", str(tmp_path / "own")]) == 0
     table = tmp_path / "own" / "pairs.csv"
@@ -215,7 +209,6 @@ def test_nothing_is_overwritten(
 
 
 def test_colours_and_predicted_labels(tmp_path: Path, drives: list[Sequence]) -> None:
-    """Red when: colours of Cityscapes are no public table, or what semraft predicts has to be named."""
     colors = {entry.id: entry.color for entry in CITYSCAPES_CLASSES}
     palette = np.array([colors[number] for number in LABEL_IDS.tolist()], np.uint8)
     for name, folder in (("colours", tmp_path / "a"), ("predicted", tmp_path / "b")):
@@ -265,12 +258,10 @@ def test_folders_without_a_pair_are_named(tmp_path: Path) -> None:
     ],
 )
 def test_the_frames_of_a_file(path: str, frames: list[str], owners: list[str]) -> None:
-    """Red when: a number of a folder is taken for that of a frame, or another drive's frame for one's own."""
     assert FrameNames([Path(frame) for frame in frames]).of(Path(path)) == [Path(owner) for owner in owners]
 
 
 def test_frames_in_a_folder_called_color_are_frames(tmp_path: Path, drives: list[Sequence]) -> None:
-    """As of ScanNet and TUM. Red when: they are taken for pictures of a flow or of labels."""
     for number, image in enumerate(drives[0].images[:3]):
         put(tmp_path / "color" / f"{number}.png", image)
     assert len(describe(tmp_path).rows) == 2

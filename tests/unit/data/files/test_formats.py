@@ -45,7 +45,6 @@ def valid(rng: np.random.Generator) -> np.ndarray:
 def test_round_trip_keeps_validity_and_zeroes_the_rest(
     tmp_path: Path, flow: np.ndarray, valid: np.ndarray, name: str, encoding: Encoding | None
 ) -> None:
-    """Red when: invalid pixels keep the format's own sign for unknown (1e10, NaN, -512)."""
     flow[~valid] = np.nan
     assert write_flow(tmp_path / name, flow, valid, encoding) == valid.sum()
     got, got_valid = read_flow(tmp_path / name, encoding)
@@ -66,7 +65,6 @@ def test_flo_and_pfm_are_exact(tmp_path: Path, flow: np.ndarray, name: str) -> N
 def test_kitti_is_exact_on_its_grid_and_within_half_a_step_off_it(
     tmp_path: Path, rng: np.random.Generator
 ) -> None:
-    """Red when: the writer truncates instead of rounding (a bias of -1/128 px)."""
     on_grid = rng.integers(-32768, 32768, (HEIGHT, WIDTH, 2)).astype(np.float32) / 64
     write_flow(tmp_path / "a.png", on_grid, encoding="kitti")
     np.testing.assert_array_equal(read_flow(tmp_path / "a.png", "kitti")[0], on_grid)
@@ -79,7 +77,6 @@ def test_kitti_is_exact_on_its_grid_and_within_half_a_step_off_it(
 
 
 def test_virtual_kitti_is_within_half_a_step(tmp_path: Path, rng: np.random.Generator) -> None:
-    """Red when: the writer truncates; the reader scales by W instead of W - 1."""
     height, width = 61, 1242
     flow = rng.uniform(-1, 1, (height, width, 2)) * (width - 1, height - 1)
     write_flow(tmp_path / "a.png", flow.astype(np.float32), encoding="virtual-kitti")
@@ -125,8 +122,6 @@ def test_what_an_encoding_can_not_hold_is_written_as_invalid(
     too_low: float,
     too_high: float,
 ) -> None:
-    """Red when: out-of-range flow is clipped to a wrong value called valid, or wraps around (RAFT's writer);
-    only u is tested."""
     flow = np.ones((HEIGHT, WIDTH, 2), np.float32)
     flow[0, 1, 0], flow[0, 2, 0] = lowest, highest
     flow[1, 3, 0], flow[2, 4, 1], flow[3, 5, 0], flow[4, 6, 1] = too_low, too_low, too_high, too_high
@@ -163,7 +158,6 @@ def test_a_second_round_trip_changes_nothing(
 
 
 def test_flo_bytes(tmp_path: Path) -> None:
-    """Red when: u and v, or width and height, change places."""
     path = tmp_path / "a.flo"
     path.write_bytes(struct.pack("<fii", 202021.25, 3, 2) + np.arange(12, dtype="<f4").tobytes())
     flow, valid = read_flow(path)
@@ -176,7 +170,6 @@ def test_flo_bytes(tmp_path: Path) -> None:
 @pytest.mark.parametrize("unknown", [1e10, 1.67e9, -1.1e9, np.nan, np.inf])
 @pytest.mark.parametrize("component", [0, 1])
 def test_flo_unknown_in_either_component_is_invalid(tmp_path: Path, unknown: float, component: int) -> None:
-    """Red when: only u is tested; NaN compares its way through."""
     values = np.full((2, 3, 2), 5, "<f4")
     values[1, 2, component] = unknown
     (tmp_path / "a.flo").write_bytes(b"PIEH" + struct.pack("<ii", 3, 2) + values.tobytes())
@@ -211,7 +204,6 @@ def test_written_invalid_pixels_use_each_formats_own_sign(
 def test_pfm_has_its_rows_bottom_to_top(
     tmp_path: Path, magic: str, channels: int, scale: str, kind: str
 ) -> None:
-    """Red when: the rows are not turned over; the sign of the scale is not read as the byte order."""
     values = np.arange(2 * 4 * channels, dtype=kind)
     (tmp_path / "a.pfm").write_bytes(f"{magic}\n4 2\n{scale}\n".encode() + values.tobytes())
     got = read_pfm(tmp_path / "a.pfm")
@@ -224,14 +216,12 @@ def test_pfm_has_its_rows_bottom_to_top(
 
 
 def test_kitti_png_values(tmp_path: Path) -> None:
-    """Red when: blue and red change places, as OpenCV orders them; 16 bits are cut to 8."""
     flow, valid = read_flow(png16(tmp_path / "a.png", red=32768 + 130, green=32768 - 67, blue=1), "kitti")
     np.testing.assert_array_equal(flow, np.broadcast_to(np.float32((130 / 64, -67 / 64)), (5, 8, 2)))
     assert valid.all()
 
 
 def test_virtual_kitti_png_values(tmp_path: Path) -> None:
-    """Red when: W stands for W - 1, or width and height change places."""
     path = png16(tmp_path / "a.png", red=65535, green=13107, blue=7, height=11, width=21)
     flow, valid = read_flow(path, "virtual-kitti")
     np.testing.assert_allclose(flow, np.broadcast_to((20, (2 / 5 - 1) * 10), (11, 21, 2)), rtol=1e-6)
@@ -251,14 +241,12 @@ def test_virtual_kitti_png_values(tmp_path: Path) -> None:
 def test_png_validity_is_a_third_channel_that_is_not_zero(
     tmp_path: Path, encoding: Encoding, blue: int, expected: bool
 ) -> None:
-    """Red when: an invalid (0, 0, 0) comes back as -512 px; only 1, or only 65535, counts as valid."""
     flow, valid = read_flow(png16(tmp_path / "a.png", red=0, green=0, blue=blue), encoding)
     assert (valid == expected).all()
     assert (flow == 0).all() == (not expected)
 
 
 def test_viper_npz_validity_needs_both_components_finite(tmp_path: Path) -> None:
-    """Red when: only u is tested; Inf becomes 65504; fast flow is dropped; NaN is zero and valid."""
     u, v = np.full((2, 3, 3), 2.5, np.float16)
     v[:] = -7.5
     u[0] = np.nan, np.inf, -np.inf
@@ -273,7 +261,6 @@ def test_viper_npz_validity_needs_both_components_finite(tmp_path: Path) -> None
 
 
 def test_reading_one_png_encoding_as_the_other_goes_wrong(tmp_path: Path, flow: np.ndarray) -> None:
-    """The container is the same, so a reader can't notice KITTI's file: the caller has to know."""
     write_flow(tmp_path / "a.png", flow, encoding="kitti")
     got, valid = read_flow(tmp_path / "a.png", "virtual-kitti")
     assert valid.all()
@@ -281,7 +268,6 @@ def test_reading_one_png_encoding_as_the_other_goes_wrong(tmp_path: Path, flow: 
 
 
 def test_a_kitti_png_with_another_validity_is_refused(tmp_path: Path, flow: np.ndarray) -> None:
-    """Virtual KITTI's file, and one whose channels were written in OpenCV's order: red when it is read."""
     write_flow(tmp_path / "a.png", flow, encoding="virtual-kitti")
     with pytest.raises(DamagedFile, match=r"a\.png: its third channel holds 65535.*KITTI"):
         read_flow(tmp_path / "a.png", "kitti")
@@ -330,7 +316,6 @@ def test_flow_that_is_not_finite_can_not_be_called_valid(
 
 
 def test_writing_leaves_the_callers_arrays_alone(tmp_path: Path, flow: np.ndarray, valid: np.ndarray) -> None:
-    """Red when: out-of-range pixels are struck from the caller's own mask."""
     valid[0, 0] = True
     flow[0, 0] = 600
     before, valid_before = flow.copy(), valid.copy()
@@ -367,7 +352,6 @@ def test_a_scalar_pfm_is_no_flow(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("shape", "dtype"), [((5, 8, 3), "u1"), ((5, 8), "u2"), ((5, 8, 4), "u2")])
 def test_flow_png_must_be_16_bit_rgb(tmp_path: Path, shape: tuple[int, ...], dtype: str) -> None:
-    """Red when: an 8-bit png is taken for flow."""
     cv2.imwrite(str(tmp_path / "a.png"), np.ones(shape, dtype))
     with pytest.raises(DamagedFile, match=r"expected flow in 16-bit RGB, got an? (8|16)-bit"):
         read_flow(tmp_path / "a.png", "kitti")
@@ -401,7 +385,6 @@ def test_a_bare_npy_is_no_npz(tmp_path: Path) -> None:
 
 
 def test_an_array_is_flow_in_either_order(tmp_path: Path, rng: np.random.Generator) -> None:
-    """Red when: `2 H W` is read as `H W 2`, what is not finite is valid, or float64 beyond float32 warns."""
     flow = rng.normal(0, 600, (5, 7, 2)).astype(np.float32)
     flow[0, 1, 0] = np.nan
     np.save(tmp_path / "a.npy", flow)

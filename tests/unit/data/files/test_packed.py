@@ -72,7 +72,6 @@ def assert_same(one: FlowSample, other: FlowSample) -> None:
 
 @pytest.mark.parametrize("name", LAYOUTS)
 def test_a_pack_is_its_source(name: str, trees: dict[str, Path], packs: dict[str, Path]) -> None:
-    """Red when: ids, fields, sparseness or fingerprint of a pack are its own, or a value is rounded."""
     source, copy = index(name, trees[name]), index(name, packs[name])
     assert [(pair.id, pair.scene) for pair in copy.pairs] == [(pair.id, pair.scene) for pair in source.pairs]
     for field in ("name", "split", "provides", "sparse", "problems"):
@@ -88,7 +87,6 @@ def test_a_pack_is_its_source(name: str, trees: dict[str, Path], packs: dict[str
 def test_batches_are_the_same_from_files_and_pack(
     name: str, trees: dict[str, Path], packs: dict[str, Path]
 ) -> None:
-    """Red when: the window of a pack or of any reader is a row off, or a draw depends on what is read."""
     optim = OptimConfig(steps=6, batch=2)
     whole = dataclasses.replace(index(name, trees[name]), read_window=None)
     sources = [whole, index(name, trees[name]), index(name, packs[name])]
@@ -105,7 +103,6 @@ def test_batches_are_the_same_from_files_and_pack(
 
 
 def test_images_may_stay_as_their_files_have_them(trees: dict[str, Path], tmp_path: Path) -> None:
-    """Red when: keeping the files' bytes changes a sample, or is no smaller."""
     for images in ("files", "pixels"):
         make_pack("viper", trees["viper"], tmp_path / images, images=images)
     source, copy = index("viper", trees["viper"]), index("viper", tmp_path / "files")
@@ -120,7 +117,6 @@ def test_images_may_stay_as_their_files_have_them(trees: dict[str, Path], tmp_pa
 
 
 def test_a_frame_of_two_pairs_is_stored_once(packs: dict[str, Path]) -> None:
-    """Red when: every pair brings its own copy of its frames."""
     copy = index("viper", packs["viper"])
     first, second = (pair for pair in copy.pairs if pair.id in ("train/001_00010", "train/001_00011"))
     assert first.files["image2"] == second.files["image1"]
@@ -131,10 +127,6 @@ def test_a_frame_of_two_pairs_is_stored_once(packs: dict[str, Path]) -> None:
 def test_a_check_of_a_pack_reads_like_one_of_the_files(
     name: str, trees: dict[str, Path], packs: dict[str, Path]
 ) -> None:
-    """Red when: a pack hides from the alignment test how its flow was encoded.
-
-    It holds common classes: the names of the data set's own are gone.
-    """
     source, copy = (check_dataset(index(name, root[name])).to_json() for root in (trees, packs))
     assert source.pop("label_table") is not None
     assert source.pop("source_class_frac") is not None
@@ -146,7 +138,6 @@ def test_a_check_of_a_pack_reads_like_one_of_the_files(
 
 
 def test_an_interrupted_pack_says_so_and_goes_on(trees: dict[str, Path], tmp_path: Path) -> None:
-    """Red when: half a pack is read as a data set of half the pairs, or is begun from the start."""
     root, out = trees["virtual-kitti"], tmp_path / "pack"
 
     class Interrupted(Exception):
@@ -175,7 +166,6 @@ def test_an_interrupted_pack_says_so_and_goes_on(trees: dict[str, Path], tmp_pat
 
 
 def test_a_pack_that_lost_a_file_names_it(packs: dict[str, Path], tmp_path: Path) -> None:
-    """Red when: a cut or missing file of a pack is found by the crop that needs it, steps later."""
     out = tmp_path / "pack"
     shutil.copytree(packs["viper"], out)
     pairs = index("viper", out).pairs
@@ -191,7 +181,6 @@ def test_a_pack_that_lost_a_file_names_it(packs: dict[str, Path], tmp_path: Path
 
 @pytest.mark.parametrize("role", ["flow", "image1", "image2"])
 def test_a_damaged_byte_of_a_pack_is_named(role: str, packs: dict[str, Path], tmp_path: Path) -> None:
-    """Red when: checksums are not looked at, or a header that is no JSON ends in a traceback."""
     out = tmp_path / "pack"
     shutil.copytree(packs["viper"], out)
     dataset = index("viper", out)
@@ -209,7 +198,6 @@ def test_a_damaged_byte_of_a_pack_is_named(role: str, packs: dict[str, Path], tm
 
 
 def test_a_damaged_source_is_refused_or_left_out_by_name(trees: dict[str, Path], tmp_path: Path) -> None:
-    """Red when: a damaged pair is packed as something, ends in a traceback, or vanishes from the count."""
     root = tmp_path / "viper"
     shutil.copytree(trees["viper"], root)
     bad = root / "train" / "flow" / "002" / "002_00010.npz"
@@ -227,7 +215,6 @@ def test_a_damaged_source_is_refused_or_left_out_by_name(trees: dict[str, Path],
 def test_a_file_that_cannot_be_opened_is_left_out_as_a_damaged_one(
     trees: dict[str, Path], tmp_path: Path
 ) -> None:
-    """No permission, or a disk that fails. Red when: it ends a packing that skips damaged pairs."""
     source = index("viper", trees["viper"])
     bad = source.pairs[1].files["image2"]
 
@@ -244,7 +231,6 @@ def test_a_file_that_cannot_be_opened_is_left_out_as_a_damaged_one(
 
 
 def test_a_pack_is_of_one_data_set_and_has_the_splits_asked_for(packs: dict[str, Path]) -> None:
-    """Red when: a pack of one data set is opened as another, or a split it lacks comes out empty."""
     with pytest.raises(ValueError, match="is a pack of viper, not of kitti"):
         index("kitti", packs["viper"])
     with pytest.raises(ValueError, match="only train"):
@@ -260,7 +246,6 @@ def test_packing_overwrites_nothing(trees: dict[str, Path], tmp_path: Path) -> N
 
 
 def test_the_command(trees: dict[str, Path], tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: the command packs other splits than asked for, or what a user can cause is a traceback."""
     arguments = ["data", "pack", str(trees["viper"]), "--dataset", "viper", "--out", str(tmp_path / "pack")]
     assert main.run([*arguments, "--split", "val"]) == 0
     assert "(1 val pairs)" in capsys.readouterr().out
@@ -274,8 +259,6 @@ def test_the_command(trees: dict[str, Path], tmp_path: Path, capsys: pytest.Capt
 
 @pytest.mark.parametrize("window", [Window(0, 0, 70, 33), Window(31, 5, 2, 7), Window(33, 0, 37, 1)])
 def test_any_window_of_any_array_comes_back(window: Window, tmp_path: Path) -> None:
-    """Red when: a band is placed a row off, a type narrowed that its values do not fit (or NumPy warns),
-    or -0 becomes 0."""
     rng = np.random.default_rng(0)
     flow = rng.normal(0, 300, (70, 33, 2)).astype(np.float32)
     arrays = {

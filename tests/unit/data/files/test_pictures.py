@@ -45,7 +45,6 @@ def test_images_round_trip_exactly(tmp_path: Path, image: np.ndarray, suffix: st
 
 
 def test_images_are_rgb(tmp_path: Path) -> None:
-    """Red when: OpenCV's B, G, R is passed on (a reader and a writer wrong alike would agree)."""
     (tmp_path / "a.ppm").write_bytes(b"P6\n2 1\n255\n" + bytes([200, 100, 50, 7, 8, 9]))
     np.testing.assert_array_equal(read_image(tmp_path / "a.ppm"), [[(200, 100, 50), (7, 8, 9)]])
     write_image(tmp_path / "b.ppm", read_image(tmp_path / "a.ppm"))
@@ -66,13 +65,11 @@ def test_grey_is_repeated_and_alpha_dropped(tmp_path: Path, image: np.ndarray) -
 
 
 def test_a_16_bit_picture_is_refused(tmp_path: Path) -> None:
-    """Red when: 16 bits are cut to 8 in silence."""
     with pytest.raises(DamagedFile, match="has uint16 values"):
         read_image(png16(tmp_path / "a.png", 1000, 2000, 3000))
 
 
 def test_exif_orientation_does_not_turn_the_grid(tmp_path: Path) -> None:
-    """Red when: OpenCV applies the orientation, so that height and width no longer fit flow and labels."""
     write_image(tmp_path / "a.jpg", np.full((16, 24, 3), 90, np.uint8))
     plain = (tmp_path / "a.jpg").read_bytes()
     tiff = b"MM\0*\0\0\0\x08" + struct.pack(">HHHIHHI", 1, 0x0112, 3, 1, 6, 0, 0)  # 6: turned by 90 degrees.
@@ -107,7 +104,6 @@ def indexed_png(path: Path, ids: np.ndarray, depth: int, color_type: int, extra:
 def test_ids_are_what_is_stored(
     tmp_path: Path, rng: np.random.Generator, depth: int, color_type: int
 ) -> None:
-    """Red when: the palette is expanded to colours, as OpenCV does; a 1-bit 1 comes back as 255."""
     ids = rng.integers(0, 2**depth, (HEIGHT, WIDTH), dtype=np.uint8)
     path = indexed_png(tmp_path / "a.png", ids, depth, color_type)
     assert holds_ids(path)
@@ -118,7 +114,6 @@ def test_ids_are_what_is_stored(
 
 
 def test_a_palette_with_transparency_still_gives_ids(tmp_path: Path) -> None:
-    """Red when: the palette is expanded, here to four channels."""
     ids = np.arange(6, dtype=np.uint8).reshape(2, 3)
     body = b"tRNS" + bytes(
         [0, 3]
@@ -159,7 +154,6 @@ def test_ids_beyond_16_bits_are_refused(tmp_path: Path, wrong: int) -> None:
 
 
 def test_colours_are_no_ids_and_ids_no_colours(tmp_path: Path, image: np.ndarray) -> None:
-    """Red when: RGB labels are read as gray levels, in which classes collide."""
     write_image(tmp_path / "colors.png", image)
     write_ids(tmp_path / "ids.png", image[..., 0])
     assert not holds_ids(tmp_path / "colors.png")
@@ -171,7 +165,6 @@ def test_colours_are_no_ids_and_ids_no_colours(tmp_path: Path, image: np.ndarray
 
 
 def test_label_colours_of_16_bits_are_refused(tmp_path: Path) -> None:
-    """Red when: a flow png is read as colours, cut to 8 bits."""
     with pytest.raises(DamagedFile, match="16-bit RGB"):
         read_colors(png16(tmp_path / "a.png", 1000, 2000, 3000))
 
@@ -184,7 +177,6 @@ def test_label_colours_are_not_read_from_lossy_files(tmp_path: Path, image: np.n
 
 
 def test_masks_round_trip_and_colour_masks_are_read(tmp_path: Path, mask: np.ndarray) -> None:
-    """Red when: only one channel of a colour mask is looked at."""
     write_mask(tmp_path / "a.png", mask)
     np.testing.assert_array_equal(read_mask(tmp_path / "a.png"), mask)
     assert set(np.unique(read_ids(tmp_path / "a.png"))) == {0, 255}
@@ -213,7 +205,6 @@ def test_unknown_suffixes_are_refused(tmp_path: Path, image: np.ndarray) -> None
 
 
 def test_a_jpg_without_its_end_is_refused_whatever_opencv_does(tmp_path: Path, image: np.ndarray) -> None:
-    """Red when: the end marker is not looked for (OpenCV 4.10 then makes up the missing rows)."""
     path = tmp_path / "a.jpg"
     write_image(path, image)
     path.write_bytes(path.read_bytes()[:-2])

@@ -47,7 +47,6 @@ def chunks_of(pixels: np.ndarray, color_type: int, data: bytes, interlace: int =
 @settings(max_examples=150, deadline=None)
 @given(data=st.data())
 def test_every_filter_and_any_window(data: st.DataObject) -> None:
-    """Red when: a filter is undone wrongly, by a row that was left out, or with another pixel's bytes."""
     height, width = data.draw(st.integers(1, 7)), data.draw(st.integers(1, 6))
     color_type, dtype = data.draw(st.sampled_from(list(CHANNELS))), data.draw(st.sampled_from(["u1", "u2"]))
     rng = np.random.default_rng(data.draw(st.integers(0, 2**32)))
@@ -66,7 +65,6 @@ def test_every_filter_and_any_window(data: st.DataObject) -> None:
 
 @pytest.mark.parametrize(("color_type", "dtype"), [(png.RGB, "u2"), (png.RGB, "u1"), (png.PALETTE, "u1")])
 def test_interlaced_files_are_read_too(rng: np.random.Generator, color_type: int, dtype: str) -> None:
-    """By OpenCV, and as stored. Red when: it gives B, G, R, or colours of a palette."""
     pixels = rng.integers(0, 256, (9, 11, CHANNELS[color_type])).astype(dtype)
     passes = [pixels[top::down, left::right] for top, left, down, right in ADAM7]
     data = b"".join(filtered(part, [0] * len(part)) for part in passes if part.size)
@@ -79,7 +77,6 @@ def test_interlaced_files_are_read_too(rng: np.random.Generator, color_type: int
 
 @pytest.mark.parametrize("filters", [cv2.IMWRITE_PNG_FAST_FILTERS, cv2.IMWRITE_PNG_ALL_FILTERS])
 def test_large_files_are_as_opencv_reads_them(rng: np.random.Generator, filters: int) -> None:
-    """Its own rows of all filters. Red when: only small numbers and sizes come out right."""
     rough = rng.normal(128, 60, (40, 60, 3)).clip(0, 255).astype(np.uint8)
     image = cv2.resize(rough, (611, 403)) + rng.integers(0, 9, (403, 611, 3), dtype=np.uint8)
     data = cv2.imencode(".png", image, [cv2.IMWRITE_PNG_FILTER, filters])[1].tobytes()
@@ -91,7 +88,6 @@ def test_large_files_are_as_opencv_reads_them(rng: np.random.Generator, filters:
 
 
 def test_what_is_wrong_with_the_data_is_damage(rng: np.random.Generator) -> None:
-    """Checksums of chunks are right in all of them. Red when: what is missing becomes pixels."""
     pixels = rng.integers(0, 256, (6, 5, 3)).astype("u1")
     sound = zlib.compress(filtered(pixels, [1] * 6), 0)
     whole, upper = Window(0, 0, 6, 5), Window(1, 0, 2, 5)
@@ -114,7 +110,6 @@ def test_what_is_wrong_with_the_data_is_damage(rng: np.random.Generator) -> None
 
 @pytest.mark.parametrize("window", [Window(0, 3, 2, 3), Window(5, 0, 2, 2)])
 def test_a_window_beyond_the_picture_is_refused(window: Window) -> None:
-    """Red when: compiled loops, which check no index, read the memory behind it."""
     pixels = np.zeros((6, 5, 3), np.uint8)
     chunks = chunks_of(pixels, png.RGB, zlib.compress(filtered(pixels, [0] * 6)))
     with pytest.raises(ValueError, match=r"beyond .* 5x6"):
@@ -122,7 +117,6 @@ def test_a_window_beyond_the_picture_is_refused(window: Window) -> None:
 
 
 def test_a_chunk_below_the_window_is_proven_too() -> None:
-    """Red when: reading less of a file means checking less of it."""
     pixels = np.zeros((64, 64, 3), np.uint8)
     chunks = chunks_of(pixels, png.RGB, zlib.compress(filtered(pixels, [0] * 64), 0))
     data = bytearray(png.join_png(chunks))
@@ -151,7 +145,6 @@ def real_files_as_stored() -> list[Path]:
 @needs_real_data
 @pytest.mark.parametrize("path", real_files_as_stored(), ids=lambda path: path.name)
 def test_real_files_are_as_opencv_reads_them(path: Path) -> None:
-    """Frames, flow and labels of the public data sets. Red when: their filters or depths come out wrong."""
     data = path.read_bytes()
     chunks = png.split_png(path, data)
     height, width = png.header_of(chunks).size

@@ -32,7 +32,6 @@ def matched(folder: Path, files: list[str]) -> list[tuple[str, str]]:
 
 
 def test_a_folder_is_taken_in_numerical_order(tmp_path: Path) -> None:
-    """Red when sorted as text: frame10 would come before frame9."""
     files = ["frame10.png", "frame9.png", "frame8.png"]
     assert matched(tmp_path, files) == [("frame8.png", "frame9.png"), ("frame9.png", "frame10.png")]
 
@@ -156,7 +155,6 @@ SEQUENCES = {
 
 @pytest.mark.parametrize("layout", SEQUENCES)
 def test_pairs_stay_inside_a_sequence(tmp_path: Path, layout: str) -> None:
-    """Red when: pictures of two scenes, cameras or sides are paired, or a lone one is not named."""
     files, pairs, alone = SEQUENCES[layout]
     assert matched(tmp_path, files) == pairs
     found = listed(tmp_path, files)
@@ -166,7 +164,6 @@ def test_pairs_stay_inside_a_sequence(tmp_path: Path, layout: str) -> None:
 
 
 def test_files_of_one_stem_get_names_of_their_own(tmp_path: Path) -> None:
-    """Red when two pairs would write one file."""
     assert names(tmp_path, ["f1.jpg", "f1.png", "f2.jpg", "f2.png"]) == ["f1_jpg", "f1_png"]
 
 
@@ -183,7 +180,6 @@ def test_pairs_of_folders_keep_the_folder_in_their_name(tmp_path: Path) -> None:
     ids=["KITTI", "Spring"],
 )
 def test_truth_beside_the_frames_is_no_frame(tmp_path: Path, frames: tuple[str, ...], truth: str) -> None:
-    """Red when: label and flow pngs of a whole data set are taken for frames, or each is reported."""
     numbers, kinds = (10, 11), ("flow_occ", "semantic", "obj_map")
     files = [name.format(number) for name in frames for number in numbers]
     files += [truth.format(kind, number) for kind in kinds for number in numbers]
@@ -193,7 +189,6 @@ def test_truth_beside_the_frames_is_no_frame(tmp_path: Path, frames: tuple[str, 
 
 
 def test_own_outputs_and_hidden_files_are_no_frames(tmp_path: Path) -> None:
-    """Red when: a second run takes the flow pictures of the first for frames, or `._f1.png` counts."""
     (tmp_path / "._f1.png").write_bytes(b"\0\5\026\7")
     outputs = ["f1_flow.png", "f1_kitti.png", "f1_labels.png", "f1_occlusion.png", "f1_sheet.png"]
     assert matched(tmp_path, ["f1.png", "f2.png", *outputs]) == [("f1.png", "f2.png")]
@@ -216,7 +211,6 @@ def test_frames_of_two_sizes_are_no_pair(tmp_path: Path) -> None:
 
 
 def test_two_pictures_of_one_name_have_files_of_their_own(tmp_path: Path) -> None:
-    """Red when: the classes of frame 2 are written over those of frame 1."""
     paths = [tmp_path / folder / "car.png" for folder in ("before", "after")]
     for path in paths:
         path.parent.mkdir()
@@ -243,7 +237,6 @@ def test_a_video_gives_its_consecutive_frames(tmp_path: Path) -> None:
 
 
 def test_frames_of_a_video_that_are_lost_are_said(tmp_path: Path) -> None:
-    """A hole in the middle: frames on both sides of it are no pair. Red when: decoding stops at the hole."""
     path = video_of(tmp_path / "drive.avi", (10, 60, 110, 160, 210))
     data = path.read_bytes()
     starts = [at for at in range(len(data)) if data.startswith(b"\xff\xd8\xff", at)]
@@ -272,7 +265,6 @@ def test_a_folder_without_pictures_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_linked_folder_and_a_lost_link_are_seen(tmp_path: Path) -> None:
-    """Red when: frames behind a link are passed over in silence, or a link in a circle never ends."""
     assert len(list(listed(tmp_path / "disk", ["a/1.png", "a/2.png"]).pairs)) == 1
     (tmp_path / "links").mkdir()
     (tmp_path / "links" / "drive").symlink_to(tmp_path / "disk" / "a")
@@ -285,7 +277,6 @@ def test_a_linked_folder_and_a_lost_link_are_seen(tmp_path: Path) -> None:
 
 
 def test_frames_missing_between_others_are_said(tmp_path: Path) -> None:
-    """Red when: a place without flow is not named, or two sequences are called a gap."""
     found = listed(tmp_path / "gap", ["f1.png", "f2.png", "f4.png", "f5.png"])
     assert "between f2.png and f4.png" in found.gaps
     found = listed(tmp_path / "two", ["a/1.png", "a/2.png", "b/5.png", "b/6.png"])
@@ -294,14 +285,12 @@ def test_frames_missing_between_others_are_said(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("changed", ["a/3.png", "a/1.png"])
 def test_outputs_in_another_folder_below_the_frames_are_no_frames(tmp_path: Path, changed: str) -> None:
-    """Red when: a second run into a folder beside the frames makes flow of flow pictures."""
     listed(tmp_path, ["a/1.png", "a/2.png", "a/3.png", "a/4.png", "out/a/1_flow.png", "out/a/2_flow.png"])
     (tmp_path / changed).unlink()
     assert all(pair.name.startswith("a/") for pair in frame_pairs([tmp_path]).pairs)
 
 
 def test_frames_are_counted_from_0(tmp_path: Path) -> None:
-    """Red when: frame -1 of a video is the first one again."""
     with pytest.raises(ValueError, match="counted from 0"):
         frame_pairs([video_of(tmp_path / "drive.avi", (40, 120, 200))], Cut(-1, 2))
 

@@ -65,7 +65,6 @@ def test_an_impossible_scene_is_refused(seed: int, index: int, size: tuple[int, 
 
 
 def test_a_scene_is_a_function_of_its_arguments_alone() -> None:
-    """Red when: a scene is drawn from a generator that lives on between calls."""
     first = driving_scene.scene(3, 5, SIZE, "val")
     others = [
         driving_scene.scene(3, 6, SIZE, "val"),
@@ -82,10 +81,6 @@ def test_a_scene_is_a_function_of_its_arguments_alone() -> None:
 
 
 def test_the_size_does_not_change_the_street() -> None:
-    """Flow in pixels grows with the size, classes stay where they are.
-
-    Red when: something is drawn in a number that depends on the size.
-    """
     small, large = driving_scene.scene(0, 1, (90, 150)), driving_scene.scene(0, 1, (270, 450))
     assert np.mean(small.labels1 == large.labels1[1::3, 1::3]) > 0.98
     both = small.valid & large.valid[1::3, 1::3] & (small.instances1 == large.instances1[1::3, 1::3])
@@ -110,11 +105,6 @@ def test_any_size(size: tuple[int, int], split: driving_scene.Split) -> None:
 
 @pytest.mark.parametrize("direction", ["forward", "backward"])
 def test_warping_reproduces_the_frame_outside_occlusions(direction: str) -> None:
-    """Bilinear warping, every visible valid pixel, edges included.
-
-    Red when: textures slide with the camera; u is written over v. An error of 5 per cent is left to the ray
-    caster below.
-    """
     psnrs = []
     for index in range(12):
         sample = rendered(index, "val" if index % 2 else "train")
@@ -131,10 +121,6 @@ def test_warping_reproduces_the_frame_outside_occlusions(direction: str) -> None
 
 
 def test_labels_and_instances_agree_at_the_match() -> None:
-    """Away from borders they must agree but for objects narrower than a pixel or so.
-
-    Red when: frame 2's maps are frame 1's; instances are numbered anew in frame 2.
-    """
     for index in range(8):
         sample = rendered(index, "val" if index % 2 else "train")
         code1 = sample.labels1.astype(np.int32) * 1000 + sample.instances1
@@ -148,11 +134,6 @@ def test_labels_and_instances_agree_at_the_match() -> None:
 
 
 def test_forward_and_backward_flow_agree_on_visible_pixels() -> None:
-    """Where the four pixels around the match see the same patch, flow there and back is zero.
-
-    Bilinear reading of the backward flow leaves the second order of perspective, a few hundredths of a pixel.
-    Red when: the backward flow uses the forward focal lengths and the forward planes.
-    """
     for index in range(6):
         stage = driving_scene.stage(0, index, "train" if index % 2 == 0 else "val")
         second = geometry.view(stage.patches, 2, driving_scene.cameras(stage.ego, (128, 256))[1])
@@ -228,12 +209,6 @@ class RayCaster:
     [(0, "train", "forward"), (6, "train", "backward"), (2, "val", "forward"), (14, "val", "backward")],
 )
 def test_truth_equals_slow_ray_casting(index: int, split: driving_scene.Split, direction: str) -> None:
-    """Labels, flow and occlusion of random pixels, and of pixels at occlusions, against a second renderer.
-
-    It shares nothing with the first but the list of patches. Pixels so close to an edge that rounding decides
-    are left out. Red when: the depth buffer keeps the farther patch; no pixel is uncertain (EDGE_BAND = 0);
-    a match is rounded before it is tested; a body stays in its first position.
-    """
     height, width = 64, 112
     sample = driving_scene.scene(0, index, (height, width), split)
     stage = driving_scene.stage(0, index, split)
@@ -281,7 +256,6 @@ def test_truth_equals_slow_ray_casting(index: int, split: driving_scene.Split, d
 
 
 def test_moving_is_what_changes_its_place_in_the_world() -> None:
-    """Red when: people who stand still swing their legs; parked cars are marked as moving."""
     moving, parked = 0, 0
     for index in range(40):
         patches = driving_scene.stage(0, index, "train").patches
@@ -299,7 +273,6 @@ def test_moving_is_what_changes_its_place_in_the_world() -> None:
 
 
 def test_neighbours_of_one_class_move_differently() -> None:
-    """Scenes that mislead V1 must occur: two instances of one class touch, and their flows differ."""
     touching = 0
     for index in range(12):
         sample = rendered(index, "val" if index % 2 else "train")
@@ -317,7 +290,6 @@ def test_neighbours_of_one_class_move_differently() -> None:
 
 
 def test_motion_is_that_of_driving() -> None:
-    """Red when: the ego speed is doubled; the camera stands still."""
     samples = [rendered(index, "val" if index % 2 else "train") for index in range(24)]
     speed = np.mean([np.hypot(*sample.flow[sample.valid].T).mean() for sample in samples])
     assert 4.5 < speed < 7.5
@@ -327,7 +299,6 @@ def test_motion_is_that_of_driving() -> None:
 
 
 def test_scenes_come_in_every_light() -> None:
-    """Red when: the condition is drawn from the first of them only."""
     conditions = {
         driving_scene.scene_name(0, index, "train").split("/")[1].split("-")[0] for index in range(60)
     }
@@ -335,10 +306,6 @@ def test_scenes_come_in_every_light() -> None:
 
 
 def test_no_texture_is_shared_between_the_splits() -> None:
-    """No texture, and no 8 x 8 block of texture that is not one flat grey, occurs in both.
-
-    Red when: both splits have the same seeds and the same family of noise.
-    """
     blocks = {}
     for split in ("train", "val"):
         bank = texture_bank(split)
@@ -351,7 +318,6 @@ def test_no_texture_is_shared_between_the_splits() -> None:
 
 
 def test_every_texture_level_is_the_mean_of_the_finer_one() -> None:
-    """Red when: the levels of the two axes change places."""
     bank = texture_bank("train")
     x, y = bank.origins[bank.kinds["facade"][0]].astype(int)
     full = base_texture(bank, bank.kinds["facade"][0]).astype(float)
@@ -362,7 +328,6 @@ def test_every_texture_level_is_the_mean_of_the_finer_one() -> None:
 
 
 def test_the_data_set_reads_scenes_in_any_order() -> None:
-    """Red when: the scene is drawn by position in the list of reads instead of by its id."""
     config = WorldConfig(size=(64, 96), seed=7, scenes=5)
     train, val = world_dataset.index(config, "train"), world_dataset.index(config, "val")
     assert (train.name, train.split, len(train)) == ("world", "train", 5)

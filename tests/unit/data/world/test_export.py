@@ -50,7 +50,6 @@ def test_a_wrong_call_writes_nothing(tmp_path: Path, layout: str, change: dict[s
 
 
 def test_nothing_is_overwritten(tmp_path: Path) -> None:
-    """Red when: the check looks only for known_answers.json."""
     (tmp_path / "mine.txt").write_text("precious")
     with pytest.raises(ValueError, match="not empty"):
         write(tmp_path, "kitti")
@@ -60,8 +59,6 @@ def test_nothing_is_overwritten(tmp_path: Path) -> None:
 def test_an_interrupted_writing_leaves_nothing_behind(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Red when: what was begun is not removed."""
-
     def interrupted(seed: int, index: int, size: tuple[int, int], split: Split) -> FlowSample:
         if index == 2:
             raise KeyboardInterrupt
@@ -74,8 +71,6 @@ def test_an_interrupted_writing_leaves_nothing_behind(
 
 
 def test_an_empty_folder_is_filled(tmp_path: Path) -> None:
-    """A mount point can't be removed or replaced, and may hold the file system's own folder. Red when:
-    everything is made and then thrown away."""
     (tmp_path / "lost+found").mkdir()
     before = tmp_path.stat().st_ino
     write(tmp_path, "kitti", train=1, val=0)
@@ -88,7 +83,6 @@ def test_an_empty_folder_is_filled(tmp_path: Path) -> None:
 def test_the_loader_finds_every_pair_and_the_known_answers(
     roots: dict[str, Path], layout: str, split: str
 ) -> None:
-    """Red when: the answers are counted before the encoding drops pixels; a colour of a class is wrong."""
     dataset = opened(roots, layout, split)
     assert dataset.problems == ()
     answers = json.loads((roots[layout] / ANSWERS).read_text())["splits"][
@@ -110,7 +104,6 @@ def test_the_loader_finds_every_pair_and_the_known_answers(
 @pytest.mark.parametrize("layout", ["viper", "virtual-kitti"])
 @pytest.mark.parametrize("split", ["train", "val"])
 def test_both_frames_come_back(roots: dict[str, Path], layout: str, split: driving_scene.Split) -> None:
-    """Red when: frame 1's labels are written for both frames; R and B change places in the instances."""
     dataset = opened(roots, layout, split)
     if layout == "virtual-kitti":  # Train pairs go round four scenes, and the loader sorts by scene.
         assert {pair.id.split("/")[0] for pair in dataset.pairs} == (
@@ -140,7 +133,6 @@ def test_both_frames_come_back(roots: dict[str, Path], layout: str, split: drivi
 
 
 def test_kitti_is_sparse_low_and_dense_on_moving_vehicles(roots: dict[str, Path]) -> None:
-    """Red when: the truth is dense; people that move have truth; the sizes are all one."""
     dataset = opened(roots, "kitti", "val")
     samples = [dataset[number] for number in range(len(dataset))]
     assert len({sample.image1.shape for sample in samples}) == 5
@@ -167,10 +159,6 @@ def test_kitti_is_sparse_low_and_dense_on_moving_vehicles(roots: dict[str, Path]
 
 
 def test_viper_files_are_as_awkward_as_the_real_ones(roots: dict[str, Path]) -> None:
-    """NaN in the sky and some Inf, float16, a palette with van and train among the ids.
-
-    Red when: invalid flow is written as 0; every car has one id.
-    """
     folder = roots["viper"] / "train"
     ids = set()
     for path in sorted((folder / "flow").rglob("*.npz")):
@@ -186,7 +174,6 @@ def test_viper_files_are_as_awkward_as_the_real_ones(roots: dict[str, Path]) -> 
 
 
 def test_virtual_kitti_has_its_text_files(roots: dict[str, Path]) -> None:
-    """Red when: a box is taken from the other frame; rows and columns change places."""
     boxes = 0
     for drive in sorted(roots["virtual-kitti"].glob("Scene*/*")):
         colors = (drive / "colors.txt").read_text().splitlines()
@@ -205,7 +192,6 @@ def test_virtual_kitti_has_its_text_files(roots: dict[str, Path]) -> None:
 
 
 def test_more_pairs_than_viper_has_sequence_numbers(tmp_path: Path) -> None:
-    """Pair 999 is a later frame of sequence 001. Red when: sequence numbers get a fourth digit."""
     sample = driving_scene.scene(SEED, 0, (64, 64))
     for place in (0, 998, 999):
         export._write_viper(tmp_path, "train", place, sample, set())

@@ -24,10 +24,6 @@ def test_photographs_have_the_truth_of_their_street() -> None:
 
 
 def test_shadows_lie_on_the_ground() -> None:
-    """They move as the ground under them does, or warping the second frame would not give the first.
-
-    Red when: shadows go with the camera, or the second camera's place is that of the first.
-    """
     errors, depths = [], []
     for index in range(8):
         stage = driving_scene.stage(0, index, "train")
@@ -52,10 +48,6 @@ def test_shadows_lie_on_the_ground() -> None:
 
 
 def test_a_wet_road_mirrors_the_sky_above_it() -> None:
-    """A level camera sees a light quarter above the horizon on the left: the road below it is as light.
-
-    Red when: the picture is turned about its middle column, or read in the other direction.
-    """
     stage = driving_scene.stage(0, 1, "train")
     level = geometry.Camera(size=SIZE, focal_px=150.0, position=np.array([0, -1.5, 0]), rotation=np.eye(3))
     view = geometry.view(stage.patches, 1, level)
@@ -72,7 +64,6 @@ def test_a_wet_road_mirrors_the_sky_above_it() -> None:
 
 
 def test_contrast_is_that_of_the_surfaces() -> None:
-    """A patch without contrast has its texture's mean colour: smooth, and as bright as before."""
     stage = driving_scene.stage(0, 2, "train")
     looks = photograph.draw(random.Random(0), stage.patches)
     assert 0.3 < np.median(looks.contrast) < 0.6
@@ -96,7 +87,6 @@ def test_contrast_is_that_of_the_surfaces() -> None:
 
 
 def test_motion_grows_with_the_interval() -> None:
-    """Red when: only the camera, or only the other things, go on."""
     still, short, twice = (
         driving_scene.scene(0, 4, SIZE, interval_s=interval_s) for interval_s in (0.0, 0.02, 0.04)
     )

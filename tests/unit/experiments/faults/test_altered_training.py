@@ -72,7 +72,6 @@ def lines_of(fault: Fault, batch: FlowBatch, steps: int, run: Path) -> list[dict
     "fault", ["learning-rate", "normalization", "no-clipping", "v1-weight", "v1-constant"]
 )
 def test_what_the_configuration_becomes(fault: Fault) -> None:
-    """Red when: a fault acts too early, or changes another field."""
     config = config_of(fault)
     state = initial_state(config, torch.device("cpu"))
     assert inject(fault_of(config.altered), config, state) == config
@@ -92,7 +91,6 @@ def test_what_the_configuration_becomes(fault: Fault) -> None:
 
 
 def test_step_statistics_show_them(batch: FlowBatch, tmp_path: Path) -> None:
-    """Red when: the monitor goes by the faulty configuration instead of the run's own."""
     rates = lines_of("learning-rate", batch, 3, tmp_path / "rate")
     assert [line["rate_ratio"] for line in rates] == pytest.approx([1, 30, 30])
     losses = lines_of("normalization", batch, 3, tmp_path / "mean")
@@ -108,8 +106,6 @@ def test_step_statistics_show_them(batch: FlowBatch, tmp_path: Path) -> None:
 def test_the_mean_that_the_flow_loss_should_be(
     batch: FlowBatch, normalize: Literal["all", "valid"], truth_frac: float, tmp_path: Path
 ) -> None:
-    """Truth as a laser scanner leaves it included. Red when: the mean of the step statistics is over other
-    pixels than the loss is, as when it was over every fourth in each direction."""
     drawn = torch.rand(batch.valid.shape, generator=torch.Generator().manual_seed(1)) < truth_frac
     batch = replace(batch, valid=batch.valid & drawn)
     config = config_of("normalization")
@@ -125,7 +121,6 @@ def test_the_gradient_after_clipping_is_looked_at(batch: FlowBatch, tmp_path: Pa
 
 
 def test_batch_norm_learns_again(batch: FlowBatch, tmp_path: Path) -> None:
-    """Red when: frozen statistics are not distinguished from moving ones."""
     sums = [line["batch_norm_sum"] for line in lines_of("batch-norm", batch, 3, tmp_path / "large")]
     assert math.isfinite(sums[0])
     assert len(set(sums)) == 3
@@ -134,7 +129,6 @@ def test_batch_norm_learns_again(batch: FlowBatch, tmp_path: Path) -> None:
 
 
 def test_an_overflow_moves_no_weight_and_leaves_its_line(batch: FlowBatch, tmp_path: Path) -> None:
-    """Red when: the step that was not done leaves no statistics, or they are of the sound correlations."""
     ending, lines = observed(config_of("half-overflow"), batch, 2, tmp_path)
     assert ending is StopReason.NOT_FINITE
     assert [line["step"] for line in lines] == [1, 2]
@@ -145,7 +139,6 @@ def test_an_overflow_moves_no_weight_and_leaves_its_line(batch: FlowBatch, tmp_p
 
 @pytest.mark.parametrize("fault", ["label-resize", "learning-rate"])
 def test_a_training_has_its_fault(fault: Fault, tmp_path: Path) -> None:
-    """Of batches, and of the step. Red when: the loop is not wrapped, or the fault begins with the run."""
     config = config_of(fault)
     world = replace(config.data.world, scenes=4)
     data = replace(config.data, workers=0, world=world, validation_pairs=1)
@@ -169,7 +162,6 @@ def test_an_alteration_that_does_not_exist_is_refused(text: str) -> None:
 
 
 def test_blended_labels_are_no_classes_to_learn(tmp_path: Path) -> None:
-    """Red when: a cross-entropy is asked for class 143, at the first step and with a traceback."""
     config = replace(config_of("no-clipping"), altered=("grey-labels",))
     learning = replace(config.loss, terms=(parse_term("segmentation:1"),))
     for learns in (

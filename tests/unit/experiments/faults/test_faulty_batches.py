@@ -53,7 +53,6 @@ def changed(one: TrainingBatch, two: TrainingBatch) -> set[str]:
 def test_it_begins_at_its_step_and_touches_what_it_should(
     kind: Fault, touches: set[str], sound: list[TrainingBatch]
 ) -> None:
-    """Red when: a fault begins a step off, or spoils more than it says."""
     fault = replace(SOUND, kind=kind, step=3)
     found = batches(fault)
     assert [changed(one, two) for one, two in zip(sound[:2], found[:2], strict=True)] == [set()] * 2
@@ -63,8 +62,6 @@ def test_it_begins_at_its_step_and_touches_what_it_should(
 
 
 def test_flow_stays_in_pixels_of_the_old_size() -> None:
-    """40x60 pixels become 80x90. Red when: the factor is taken the wrong way round, or is that of the other
-    axis, or the sound resize is spoiled too."""
     grey = np.full((40, 60, 3), 90, np.uint8)
     flow = np.broadcast_to(np.array([3, 5], np.float32), (40, 60, 2)).copy()
     sample = FlowSample(
@@ -84,7 +81,6 @@ def test_labels_become_classes_between_two(sound: list[TrainingBatch]) -> None:
 
 
 def test_one_in_a_hundred_is_swapped_and_the_first_of_its_step(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Counted with one in twelve. Red when: the rate, the step, or the first sample is another."""
     assert faults.SWAPPED_ONE_IN == 100
     monkeypatch.setattr(faults, "SWAPPED_ONE_IN", 12)
     steps = 12 // 4 + 3

@@ -113,12 +113,10 @@ def repaired(flows: list[Tensor], batch: FlowBatch) -> float:
 
 
 def test_the_repaired_flow_loss_by_loops(flows: list[Tensor], batch: FlowBatch) -> None:
-    """Red when: a sample is masked by its own mask alone, or the sum is divided by pairs of samples."""
     assert repaired(flows, batch) == pytest.approx(repaired_by_loops(flows, batch), rel=1e-6)
 
 
 def test_the_repaired_flow_loss_grows_with_the_batch(flows: list[Tensor], batch: FlowBatch) -> None:
-    """Facts of the original study, finding 4: "grew more than expected". Red when: it does not."""
     still = replace(batch, valid=torch.ones_like(batch.valid), flow=torch.zeros_like(batch.flow))
     right = sequence_loss(flows, still.flow, still.valid, GAMMA)
     assert repaired(flows, still) == pytest.approx(BATCH * float(right))
@@ -128,15 +126,12 @@ def test_the_repaired_flow_loss_grows_with_the_batch(flows: list[Tensor], batch:
 @pytest.mark.parametrize("masked_by", ["own", "broadcast"])
 @pytest.mark.parametrize("mean", ["mask", "all"])
 def test_v1_by_loops(flows: list[Tensor], batch: FlowBatch, mean: str, masked_by: str, mask: str) -> None:
-    """Red when: validity is broadcast too, no mask has an axis less, or an alteration is not read."""
     altered = ["v1-mean-all"] * (mean == "all") + ["v1-broadcast-mask"] * (masked_by == "broadcast")
     found = total_of(flows, batch, f"semantic-v1:1,mask={mask}", *altered)
     assert found == pytest.approx(v1_by_loops(flows, batch, mean, masked_by, mask), rel=1e-5)
 
 
 def test_an_alteration_changes_its_own_loss_alone(flows: list[Tensor], batch: FlowBatch) -> None:
-    """Red when: an alteration of resizing reaches the losses, V1's own reaches the flow loss, or a weight of
-    0 counts."""
     plain = total_of(flows, batch, "semantic-v1:1", "as-zero", "fixed-draws")
     assert plain == pytest.approx(v1_by_loops(flows, batch, "mask", "own", "same-label"), rel=1e-5)
     assert total_of(flows, batch, "semantic-v1:0", "v1-mean-all") == 0
@@ -155,7 +150,6 @@ def test_an_alteration_changes_its_own_loss_alone(flows: list[Tensor], batch: Fl
 def test_a_batch_without_truth_is_zero_under_every_alteration(
     flows: list[Tensor], batch: FlowBatch, altered: tuple[str, ...]
 ) -> None:
-    """The original's sum / sum(mask) would be NaN here. Red when: an alteration divides by nothing."""
     nothing = replace(batch, valid=torch.zeros_like(batch.valid))
     assert total_of(flows, nothing, "semantic-v1:1", *altered) == 0
     assert repaired(flows, nothing) == 0
@@ -169,7 +163,6 @@ def test_no_term_has_such_an_option(option: str) -> None:
 
 
 def test_v1_needs_what_its_mask_reads() -> None:
-    """Red when: V1 with mask=exact is refused for lack of frame 2's labels, or taken without occlusion."""
     exact = LossConfig(terms=(parse_term("semantic-v1:5,mask=exact"),))
     check_terms(exact, {"some": frozenset({"labels1", "occluded1"})})
     with pytest.raises(ValueError, match="needs occluded1, which dataset 'viper' does not have"):

@@ -48,7 +48,6 @@ def shares(crop: tuple[int, int]) -> Iterator[tuple[int, int, list[tuple[int, in
 def test_targets_blended_with_what_is_not_known_by_loops(
     resized: Resize, nothing_px: float, crop: tuple[int, int], rng: np.random.Generator
 ) -> None:
-    """Red when: the mask comes from the nearest pixel, a blend is left out, or NaN is multiplied."""
     sample = make_sample(rng, *SIZE)
     sample = replace(sample, flow=np.where(sample.valid[..., None], sample.flow, np.float32(np.nan)))
     result = resized(sample, crop)
@@ -66,7 +65,6 @@ def test_targets_blended_with_what_is_not_known_by_loops(
 
 
 def test_only_a_resize_blends_and_only_dense_truth(rng: np.random.Generator) -> None:
-    """Red when: a crop at its own size loses a pixel, or KITTI's measurements are spread."""
     sample = make_sample(rng, *SIZE)
     for resized in (ZEROS, HUGE):
         same = resized(sample, SIZE)
@@ -79,7 +77,6 @@ def test_only_a_resize_blends_and_only_dense_truth(rng: np.random.Generator) -> 
 
 
 def test_other_alterations_blend_nothing(rng: np.random.Generator) -> None:
-    """Red when: an alteration of the losses reaches the resize, or one of labels the targets."""
     sample = make_sample(rng, *SIZE)
     plain = resize(sample, (24, 31))
     other = resize_as_it_was(frozenset({"fixed-draws", "v1-mean-all"}), sample, (24, 31))
@@ -90,8 +87,6 @@ def test_other_alterations_blend_nothing(rng: np.random.Generator) -> None:
 
 @pytest.mark.parametrize("crop", CROPS)
 def test_labels_blended_as_greys_by_loops(crop: tuple[int, int], rng: np.random.Generator) -> None:
-    """Red when: ids are blended instead of greys, a level of a class is not that class, or a new level is
-    ignored, or one with another."""
     sample = make_sample(rng, *SIZE)
     grey_of = {c.id: 0.299 * c.color[0] + 0.587 * c.color[1] + 0.114 * c.color[2] for c in CLASSES}
     class_at = {round(level): number for number, level in grey_of.items()} | {0: 255}
@@ -115,10 +110,6 @@ def test_labels_blended_as_greys_by_loops(crop: tuple[int, int], rng: np.random.
 
 
 def test_which_classes_have_one_grey() -> None:
-    """The effect of grey levels alone: nothing to the common classes, next to nothing to VIPER's.
-
-    Red when: a colour or the rounding changes so that more of them collide.
-    """
     by_level: dict[int, list[str]] = {}
     for entry in VIPER_CLASSES:
         by_level.setdefault(round(float(np.dot([0.299, 0.587, 0.114], entry.color))), []).append(entry.name)
@@ -156,8 +147,6 @@ def trained_on(
 def test_alterations_reach_the_batches_that_are_trained_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Order, augmentation and targets. Red when: the loader resizes as it always does, or fixed draws still
-    move with the seed. Truth is missing in the world's sky."""
     config = ALTERED_RECIPES["world-as-it-was"].config
     one, two, sound, other = (
         trained_on(replace(config, seed=seed, altered=altered), tmp_path / name, monkeypatch)

@@ -21,7 +21,6 @@ def out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_sparse_truth_is_as_sparse_as_asked(out: Path) -> None:
-    """Red when: truth is thinned from another part, or flow_noc has pixels that flow_occ has not."""
     root = fault_data.data_root(out, "kitti", CROP, 0.03)
     dataset = open_dataset("kitti", root, "train", WorldConfig())
     samples = [dataset[index] for index in range(2)]
@@ -33,7 +32,6 @@ def test_sparse_truth_is_as_sparse_as_asked(out: Path) -> None:
 
 
 def test_a_standing_camera_stands(out: Path) -> None:
-    """Red when: its background moves, nothing moves before it, or both frames are exposed alike."""
     root = fault_data.data_root(out, "standing", CROP, 1.0)
     dataset = open_dataset("flying-chairs", root, "train", WorldConfig())
     samples = [dataset[index] for index in range(2)]
@@ -51,7 +49,6 @@ def test_a_standing_camera_stands(out: Path) -> None:
 def test_wide_draws_are_functions_of_their_number(
     out: Path, monkeypatch: pytest.MonkeyPatch, fault: Fault
 ) -> None:
-    """Red when: a resumed set draws other runs, or a fault is planted where its layout can't show it."""
     monkeypatch.setattr(faults, "data_root", lambda out, layout, crop, truth_frac: out / layout)
     draws = [faults.drawn_wide(number, fault, out, "start.pt", "tiny") for number in range(20)]
     assert draws == [faults.drawn_wide(number, fault, out, "start.pt", "tiny") for number in range(20)]

@@ -166,7 +166,6 @@ def test_fast_runs_the_network_only_where_the_scene_is_not_rigid(monkeypatch, rn
 
 @pytest.mark.skipif(not REAL_DATA.exists(), reason="needs real frames")
 def test_real_kitti_pairs_gain_from_geometry_and_from_labels():
-    """The start is DIS, so that the test needs no network. `benchmarks/scene_geometry.py` has all figures."""
     scores = []
     for sample in semraft.open_dataset("kitti", REAL_DATA / "kitti2015_pairs", "val"):
         images = sample.image1, sample.image2

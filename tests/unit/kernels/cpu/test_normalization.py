@@ -27,9 +27,6 @@ def make(dtype: torch.dtype, offset: float = 0.0) -> tuple[Tensor, Tensor, Tenso
 @pytest.mark.parametrize("rectify", [True, False])
 @pytest.mark.parametrize("threads", [1, 4])
 def test_values_statistics_and_gradients(per_image: bool, rectify: bool, threads: int) -> None:
-    """Red when: the rectifier does not stop gradients; a mean of the gradient is left out; the statistics of
-    images and batch change places.
-    """
     x, weight, bias = make(torch.float64)
     norm = F.instance_norm if per_image else F.batch_norm
     arguments = {"use_input_stats": True} if per_image else {"training": True}
@@ -55,10 +52,6 @@ def test_values_statistics_and_gradients(per_image: bool, rectify: bool, threads
 
 
 def test_a_large_mean_costs_few_digits() -> None:
-    """Mean 30 times the deviation: torch's group norm in channels_last is off by 2e-2 there.
-
-    Red when: squares are summed without taking the first pixel off.
-    """
     x, one, zero = make(torch.float32, 60.0)[0].detach(), torch.ones(CHANNELS), torch.zeros(CHANNELS)
     y = normalize(x, one, zero, 1e-5, True, False)[0]
     torch.testing.assert_close(y, F.instance_norm(x.double()).float(), rtol=0, atol=5e-5)
@@ -67,8 +60,6 @@ def test_a_large_mean_costs_few_digits() -> None:
 @pytest.mark.parametrize("per_image", [True, False])
 @pytest.mark.parametrize("rectify", [True, False])
 def test_bfloat16_is_rounded_once(per_image: bool, rectify: bool) -> None:
-    """Of the same numbers in float32: exactly what that gives, rounded. Red when: a sum is made in bfloat16,
-    a row is another one's, a gradient or a value is rounded before the end."""
     x, weight, bias = make(torch.float32, 3.0)
     half = x.detach().bfloat16().contiguous(memory_format=torch.channels_last).requires_grad_()
     whole = half.detach().float().requires_grad_()
@@ -87,7 +78,6 @@ def test_bfloat16_is_rounded_once(per_image: bool, rectify: bool) -> None:
 
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
 def test_inplace_writes_over_what_it_reads(dtype: torch.dtype) -> None:
-    """Red when: pixels are read after they were written; a view forgets that its memory is channels_last."""
     x, weight, bias = (value.detach() for value in make(torch.float32))
     x = x[:1].to(dtype).contiguous(memory_format=torch.channels_last)
     expected = normalize(x, weight, bias, 1e-3, True, True)
@@ -97,7 +87,6 @@ def test_inplace_writes_over_what_it_reads(dtype: torch.dtype) -> None:
 
 
 def test_not_a_number_comes_through() -> None:
-    """A broken value must reach the loss, where it is refused. Red when: the rectifier makes it zero."""
     x, weight, bias = (value.detach() for value in make(torch.float32))
     x[1, 4, 5, 6] = torch.nan
     y = normalize(x, weight, bias, 1e-5, True, True)[0]
@@ -108,7 +97,6 @@ def test_not_a_number_comes_through() -> None:
 @pytest.mark.parametrize("training", [True, False])
 @pytest.mark.parametrize("stride", [1, 2])
 def test_batch_norm_behind_a_convolution(training: bool, stride: int) -> None:
-    """As the two modules one after the other, running statistics too; fixed ones go into the weights."""
     torch.manual_seed(2)
     convolution, norm = Convolution(5, 8, 3, stride).double(), nn.BatchNorm2d(8).double()
     for value in (norm.running_mean, norm.running_var, norm.weight.data, norm.bias.data):
@@ -146,8 +134,6 @@ def _copy(source, target):
 
 @pytest.mark.parametrize("copy", [_copy, _copy.py_func], ids=["compiled", "python"])
 def test_conversions_are_torchs(copy: Callable[[np.ndarray, np.ndarray], None]) -> None:
-    """Every bfloat16 to float32; float32 of all sizes to the nearest bfloat16, ties, infinity and what is not
-    a number among them. Red when: digits are cut off, ties go up, or the largest become something else."""
     every = torch.arange(2**16, dtype=torch.int32).to(torch.uint16).view(torch.bfloat16).view(256, 256)
     wide = torch.empty(256, 256)
     copy(as_array(every), as_array(wide))

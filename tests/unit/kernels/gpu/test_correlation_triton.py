@@ -114,7 +114,6 @@ def make_volumes(generator: torch.Generator, height: int, width: int, levels: in
 def test_look_up(
     height: int, width: int, levels: int, radius: int, run: Run, generator: torch.Generator
 ) -> None:
-    """Red when: x and y change places, a border is one off, a far point wraps, a level is not halved."""
     volumes = make_volumes(generator, height, width, levels)
     points = make_points(generator, height, width)
     expected = rows(correlation.lookup(volumes, reference_points(points), radius)).flatten(0, 1)
@@ -128,7 +127,6 @@ def test_look_up(
 def test_look_up_backward_adds_in_place(
     height: int, width: int, levels: int, radius: int, run: Run, generator: torch.Generator
 ) -> None:
-    """Red when: the gradient is stored rather than added, or a sample's share goes to the wrong side."""
     volumes = make_volumes(generator, height, width, levels)
     points = make_points(generator, height, width)
     samples = rows(correlation.lookup(volumes, reference_points(points), radius)).flatten(0, 1)
@@ -144,7 +142,6 @@ def test_look_up_backward_adds_in_place(
 
 
 def test_no_window_around_nan(run: Run, generator: torch.Generator) -> None:
-    """Zeros, and no gradient. Red when: NaN is cast to an integer, or its fraction weighs the zeros."""
     volumes = [guarded(volume.detach()[:, 0].float()) for volume in make_volumes(generator, 4, 5, 2)]
     points = make_points(generator, 4, 5).view(-1, 2)
     points[3, 0], points[11, 1] = math.nan, math.nan
@@ -185,7 +182,6 @@ ON_DEMAND = [(*CASES[0], 3), (*CASES[1], 20), (*CASES[2], 17)]
 def test_correlate(
     height: int, width: int, levels: int, radius: int, channels: int, run: Run, generator: torch.Generator
 ) -> None:
-    """Red when: the second image reads the first's features, or channels are left out or read beyond."""
     features1, averaged = make_features(generator, height, width, levels, channels)
     points = make_points(generator, height, width)
     volumes = correlation.pyramid(features1, averaged[0], levels)
@@ -199,10 +195,6 @@ def test_correlate(
 def test_correlate_backward_adds_in_place(
     height: int, width: int, levels: int, radius: int, channels: int, run: Run, generator: torch.Generator
 ) -> None:
-    """The gradient of the features as they came from the encoder, through the averaging of frame 2.
-
-    Red when: neighbours' shares overwrite each other, a level's share of frame 1 is lost, or 1 / sqrt(C) is.
-    """
     features1, averaged = make_features(generator, height, width, levels, channels)
     points = make_points(generator, height, width)
     volumes = correlation.pyramid(features1, averaged[0], levels)
@@ -230,7 +222,6 @@ def test_correlate_backward_adds_in_place(
 def test_half_precision_features_are_summed_in_float32(
     dtype: torch.dtype, run: Run, generator: torch.Generator
 ) -> None:
-    """1200 x 1200 over 64 channels is beyond float16. Red when: the products or their sum are in half."""
     features1, features2 = torch.full((1, 6, 64), 1200.0, dtype=dtype), torch.full((1, 2, 3, 64), 1200.0)
     points = torch.tensor([[x, y] for y in range(2) for x in range(3)], dtype=torch.float32)[None]
     found, _ = run("correlate", features1, [features2.to(dtype)], points, 1)
@@ -244,7 +235,6 @@ def test_half_precision_features_are_summed_in_float32(
 
 
 def test_errors(run: Run) -> None:
-    """Red when: a transposed tensor is read as if it were not, or a level of another size is."""
     points = torch.zeros(6, 2)
     with pytest.raises(ValueError, match="not contiguous"):
         run("look_up", [torch.zeros(6, 3, 2).transpose(1, 2)], points, 1)
@@ -285,11 +275,6 @@ print(*sorted({kernel.metadata.target.arch for kernel in compiled}))
 
 
 def test_the_kernels_compile_once_for_all_sizes(tmp_path: Path) -> None:
-    """The kernels compile to machine code for Turing, Ampere and Hopper, which needs no GPU.
-
-    Red when: a kernel uses what the interpreter, which is Python, takes and the compiler does not (a global
-    variable, an annotation's name, a type that changes in a branch), or its variants depend on the image.
-    """
     environment = {**os.environ, "TRITON_INTERPRET": "0", "TRITON_CACHE_DIR": str(tmp_path)}
     done = subprocess.run([sys.executable, "-c", COMPILE], env=environment, capture_output=True, text=True)
     assert (done.returncode, done.stdout) == (0, "12 True\n75 80 90\n"), done.stderr

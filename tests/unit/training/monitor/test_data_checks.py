@@ -64,7 +64,6 @@ def by_hand(batch: FlowBatch, number: int, change: str, factor: float = 1.0) -> 
 
 @pytest.mark.parametrize("way", [read, read_by_tensors])
 def test_against_point_by_point(batch: FlowBatch, way: Callable[..., Readings]) -> None:
-    """Red when: u and v, rows and columns, the grid, or what leaves the frame are mistaken."""
     found = way(batch.image1, batch.image2, batch.flow, batch.valid)
     for number in range(3):
         points, given = by_hand(batch, number, "given")
@@ -91,7 +90,6 @@ def test_a_misread_flow_fits_worse_than_its_reading(batch: FlowBatch) -> None:
 
 
 def test_both_ways_see_the_same_standstill(batch: FlowBatch) -> None:
-    """With flow that is no number among the rest. Red when: the compiled loop counts other pixels."""
     flow = torch.where(batch.valid[:, None], batch.flow, torch.nan)
     flow[:, :, 20:50, 30:80] = 0
     results = [way(batch.image1, batch.image2, flow, batch.valid) for way in (read, read_by_tensors)]
@@ -102,7 +100,6 @@ def test_both_ways_see_the_same_standstill(batch: FlowBatch) -> None:
 
 
 def test_pixels_that_seem_to_stand_still(batch: FlowBatch) -> None:
-    """Red when: the misfit of pixels without motion is not that of the pictures, or hidden pixels count."""
     hidden = torch.zeros_like(batch.valid)
     hidden[:, 20:50, 30:80] = True
     flow = torch.where(hidden[:, None], 0, batch.flow)
@@ -118,7 +115,6 @@ def test_pixels_that_seem_to_stand_still(batch: FlowBatch) -> None:
 
 
 def test_classes_between_others() -> None:
-    """Red when: a border is anything but a change along the row, or equal classes count as between."""
     labels = torch.tensor([[[1, 1, 5, 5, 5], [1, 3, 5, 5, 5], [1, 9, 5, 5, 5]]])
     # Borders: row 0 at columns 1 and 2 (1|5 with 1 and 5 between: none), row 1 twice (3 is between once),
     # row 2 twice; none at column 3.

@@ -85,8 +85,6 @@ def separated(
 
 
 def test_gradients_by_loss_and_module(model: RAFT, batch: FlowBatch) -> None:
-    """Against a backward pass of every loss. Red when: a weight or the gradient scale is left in or out,
-    modules are mixed, heads are counted, or the flow's gradient is not what terms leave of the whole."""
     _, losses = losses_of(model, batch)
     values = separated(losses, model)
     named = dict(model.named_parameters())
@@ -116,7 +114,6 @@ def test_gradients_by_loss_and_module(model: RAFT, batch: FlowBatch) -> None:
 
 
 def test_a_batch_without_flow_truth_has_no_flow_gradient(model: RAFT, batch: FlowBatch) -> None:
-    """Red when: rounding of a difference is taken for a gradient, with cosines that mean nothing."""
     blind = replace(batch, valid=torch.zeros_like(batch.valid))
     prediction = model(batch.image1, batch.image2, 2)
     config = LossConfig(terms=(parse_term("matching:0.5"), parse_term("signed-distance:3,where=things")))
@@ -136,7 +133,6 @@ def length(gradients: Gradients) -> float:
 
 
 def test_what_rounding_leaves_is_no_gradient() -> None:
-    """Two terms and no flow loss. Red when: the difference's last digits are taken for a flow gradient."""
     generator = torch.Generator().manual_seed(0)
     terms = {name: [torch.randn(1000, generator=generator)] for name in ("one", "other")}
     total = terms["other"][0] * (1 + 1e-6) + terms["one"][0]
@@ -147,7 +143,6 @@ def test_what_rounding_leaves_is_no_gradient() -> None:
 
 
 def test_a_term_that_is_held_has_the_share_it_is_let(model: RAFT, batch: FlowBatch) -> None:
-    """Red when: a capped term is called too large for what it asks, or a norm is no longer what it asks."""
     _, losses = losses_of(model, batch)
     free, held = (separated(losses, model, replace(LOSS, share_cap=cap)) for cap in (0.0, 0.01))
     for name in WEIGHTS:
@@ -166,8 +161,6 @@ def test_a_term_without_weight_has_no_gradient(model: RAFT, batch: FlowBatch) ->
 
 
 def test_flow_against_the_truth(batch: FlowBatch) -> None:
-    """Half of the truth after the last refinement, exact before. Red when: invalid pixels count, the speeds
-    are those of the prediction, or the order of refinements is lost."""
     invalid = batch.flow + 1e6 * (~batch.valid[:, None]).float()
     flows = [torch.zeros_like(batch.flow), invalid, 0.5 * invalid]
     prediction = Prediction(flows=flows, features1=batch.flow, features2=batch.flow)
@@ -187,8 +180,6 @@ def test_flow_against_the_truth(batch: FlowBatch) -> None:
 
 
 def test_floors_are_the_terms_on_the_true_flow(batch: FlowBatch) -> None:
-    """Red when: a floor is measured on the prediction, the unknown is taken for zero flow, or a class's floor
-    is that of all."""
     off = batch.flow + 40 * torch.rand(batch.flow.shape, generator=torch.Generator().manual_seed(0))
     prediction = Prediction(flows=[off + 1, off], features1=off, features2=off)
     floors = gradient_stats.floors(prediction, batch, LOSS, by_class=True)
@@ -217,7 +208,6 @@ def one_pair() -> FlowBatch:
 
 @pytest.mark.parametrize("name", LOSSES.values())
 def test_every_recipe_has_gradient_statistics(name: str, one_pair: FlowBatch, tmp_path: Path) -> None:
-    """Red when: a recipe's losses can't be separated, or a term that is not of the flow has a floor."""
     recipe = RECIPES[name].config
     config = replace(recipe, data=replace(recipe.data, crop=(64, 72)), num_updates=2, precision="float32")
     state = initial_state(config, CPU)
@@ -256,13 +246,6 @@ def monitor_of(state: TrainingState, config: RunConfig, run: Path) -> Monitor:
 def test_all_that_monitoring_costs_is_counted(
     batch: FlowBatch, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """By a clock that goes on by a second whenever it is read.
-
-    A look at each of three refinements; beside it the whole of `observe`, and what separating terms took: a
-    span without another reading in it takes one second. In steps with gradient statistics the hidden state
-    and, once, the context are looked at too, and the clock is read once more for the share of the time.
-    Red when: one of them is left out, or one is counted twice.
-    """
     base = RECIPES["world-base"].config
     data = replace(base.data, crop=(64, 104))
     config = replace(base, data=data, num_updates=3, precision="float32", health_every=3)
@@ -280,10 +263,6 @@ def test_all_that_monitoring_costs_is_counted(
 
 
 def test_inactive_channels_are_those_that_no_cell_of_the_batch_uses() -> None:
-    """Of four context channels one is negative everywhere, one 0, one positive in a single cell.
-
-    Red when: a channel counts by its mean, by one sample, or channels of the hidden state count.
-    """
     encoded = torch.ones(2, 6, 3, 3)
     encoded[:, :3] = -1.0
     encoded[:, 3] = 0.0
@@ -293,7 +272,6 @@ def test_inactive_channels_are_those_that_no_cell_of_the_batch_uses() -> None:
 
 
 def test_activations_and_updates(model: RAFT, batch: FlowBatch) -> None:
-    """Red when: only the last refinement is seen, or updates are not relative to the weights."""
     model.train()
     ranges = gradient_stats.ActivationRanges(model)
     ranges.sees_hidden = True
@@ -315,7 +293,6 @@ def test_activations_and_updates(model: RAFT, batch: FlowBatch) -> None:
 
 
 def test_when_there_are_statistics() -> None:
-    """Red when: a run with more terms, each of which costs a backward pass, has them as often."""
     assert [step for step in range(1, 200) if gradient_stats.has_statistics(RunConfig(), step)] == [
         1,
         60,

@@ -80,8 +80,6 @@ def state_of(run: Path) -> str:
 
 
 def test_a_line_of_as_many_steps_as_it_is_the_mean_of(run: Path, state: TrainingState) -> None:
-    """Two in a run of 2000. Red when: steps are lost or counted twice, a line has another step, or a line of
-    health.jsonl is of another step."""
     monitor = monitor_of(run, state, replace(CONFIG, health_every=3))
     tracker = cast(Mock, monitor.tracker)
     for step in range(1, 5):
@@ -97,7 +95,6 @@ def test_a_line_of_as_many_steps_as_it_is_the_mean_of(run: Path, state: Training
 
 
 def test_a_process_that_does_not_write_keeps_nothing(run: Path, state: TrainingState) -> None:
-    """It observes for the sums that processes exchange. Red when: it writes, or fills its memory."""
     monitor = monitor_of(run, state, writes=False)
     for step in (1, 2, 20):
         observe(monitor, step, 1.0)
@@ -107,7 +104,6 @@ def test_a_process_that_does_not_write_keeps_nothing(run: Path, state: TrainingS
 
 
 def test_a_verdict_every_ten_lines(run: Path, state: TrainingState) -> None:
-    """Red when: lines are taken for steps, or no verdict is written in time."""
     assert [step for step in range(1, 61) if is_judged(step, CONFIG)] == [20, 40, 60]
     monitor = monitor_of(run, state)
     observe(monitor, 20, 1.0)
@@ -118,7 +114,6 @@ def test_a_verdict_every_ten_lines(run: Path, state: TrainingState) -> None:
 
 
 def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.CaptureFixture[str]) -> None:
-    """Red when: every verdict names it again, a second cause is left out, or rollbacks are forgotten."""
     rollback = {"step": 1, "seen_at": 2, "first_step": 2, "cause": "spike", "evidence": "it jumped"}
     directory.append_line(run / "rollbacks.jsonl", rollback)
     monitor = monitor_of(run, state)
@@ -137,7 +132,6 @@ def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.C
 
 
 def test_a_step_that_moved_no_weight_leaves_its_line(run: Path, state: TrainingState) -> None:
-    """Red when: it is lost, or has no verdict."""
     monitor = monitor_of(run, state)
     observe(monitor, 7, 3.0, ending=StopReason.NOT_FINITE)
     (line,) = lines_of(run)
@@ -146,8 +140,6 @@ def test_a_step_that_moved_no_weight_leaves_its_line(run: Path, state: TrainingS
 
 
 def test_ranges_are_of_the_training_alone(run: Path, state: TrainingState) -> None:
-    """Red when: a validation between two steps counts, the hidden state is looked at in every step, or hooks
-    stay after the training."""
     monitor = monitor_of(run, state, replace(CONFIG, health_every=2))
     image = torch.rand(1, 3, 64, 64)
     seen = []

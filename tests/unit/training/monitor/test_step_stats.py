@@ -41,11 +41,6 @@ def moved(count: int, **parts: Tensor) -> FlowBatch:
 
 
 def test_samples_that_fit_better_otherwise_are_counted() -> None:
-    """As given, swapped, too short, swapped where hardly a point has truth, swapped where all is hidden, and
-    swapped in somewhat more than a half: by chance one reading is often a little better than the other.
-
-    Red when: counts are mixed up, a few points decide, hidden pixels do, or any advantage is enough.
-    """
     sound = moved(6)
     flow, valid = sound.flow.clone(), sound.valid.clone()
     flow[[1, 3, 4]] = flow[[1, 3, 4]].flip(1)
@@ -68,10 +63,6 @@ def test_samples_that_fit_better_otherwise_are_counted() -> None:
 
 @needs_real_data
 def test_real_pictures_are_read_as_they_are() -> None:
-    """Crops of a KITTI pair as a training of the study sees them, sparse truth and uneven colours included.
-
-    Red when: a threshold that the world's pictures allow is none for real ones, either way.
-    """
     config = RunConfig(data=DataConfig(crop=(288, 960)))
     kitti = open_dataset("kitti", REAL_DATA / "kitti2015", "train", config.data.world)
     crops = [training_sample(number, 0, [kitti], [1.0], config.data).sample for number in range(12)]
@@ -112,11 +103,6 @@ def standing(noise: float, exposure: float, seed: int = 0, count: int = 6) -> Fl
 
 @pytest.mark.parametrize(("noise", "exposure"), [(0, 1.0), (3, 0.8), (15, 1.2)])
 def test_a_standing_camera_is_no_fault(noise: float, exposure: float) -> None:
-    """Pixels that stand still differ by noise and exposure as much as those that move along their flow.
-
-    Red when: any difference of still pixels counts, as it did, or pixels without truth, which are somewhere
-    else in frame 2, are not seen because still ones may differ.
-    """
     batch = standing(noise, exposure)
     found = batch_statistics(batch, CONFIG)
     assert (found["seen_samples"], found["false_still_samples"], found["trusted_frac"]) == (6, 0, 1)
@@ -138,10 +124,6 @@ def flowing(flow: tuple[float, float]) -> Tensor:
 
 
 def test_errors_lengths_and_losses() -> None:
-    """12 pixels, of which one has no truth and one moves too far; one is predicted as it is.
-
-    Red when: refinements, lengths or kinds of distance are mixed up, or what has no truth counts.
-    """
     truth, last = flowing((3.0, 4.0)), flowing((6.0, 0.0))
     valid = torch.ones(2, 2, 3, dtype=torch.bool)
     truth[0, :, 0, 0], valid[0, 0, 0] = math.nan, False
@@ -179,8 +161,6 @@ def test_errors_lengths_and_losses() -> None:
 
 
 def test_what_a_step_did_with_its_gradient() -> None:
-    """Red when: the rate is that of another step, the optimiser's steps are taken for the missing ones, or
-    the norm after clipping is not over what it may be."""
     model = nn.Sequential(nn.Conv2d(3, 2, 1), nn.BatchNorm2d(2), nn.BatchNorm2d(3))
     model[1].running_mean, model[2].running_mean = torch.tensor([1.0, 2.0]), torch.tensor([3.0, 4.0, 5.0])
     optimizer = torch.optim.AdamW(model.parameters(), lr=2 * CONFIG.optim.rate_at(4))
@@ -210,7 +190,6 @@ def test_what_a_step_did_with_its_gradient() -> None:
 
 
 def test_a_line_of_several_steps() -> None:
-    """Red when: a largest number is averaged away, counts are, or a number that steps lack counts as 0."""
     told = [
         {"a_px": 1.0, "b_max": 2.0, "c_samples": 3.0},
         {"a_px": 4.0, "b_max": 1.0, "c_samples": 4.0},
@@ -221,7 +200,6 @@ def test_a_line_of_several_steps() -> None:
 
 
 def test_numbers_from_a_checkpoint_meet_those_of_the_device(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A line half of which was before a resume. Red when: numbers of the CPU meet a GPU's."""
     met: list[str] = []
 
     def cat(values: list[Tensor]) -> Tensor:  # Tensors of `meta` are not the CPU's, and hold nothing.
