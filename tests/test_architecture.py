@@ -26,6 +26,7 @@ LAYERS = [
     ["data", "models", "losses", "metrics"],
     ["runtime", "plugins"],
     ["inference", "diagnosis"],
+    ["sequence"],
     ["evaluation", "export"],
     ["training"],
     ["analysis"],

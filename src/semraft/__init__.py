@@ -23,7 +23,7 @@ _HOMES = {
     "load": "semraft.inference",
     "open_dataset": "semraft.api",
     "predict": "semraft.inference",
-    "predict_files": "semraft.inference.predict_files",
+    "predict_files": "semraft.sequence.predict_files",
     "raft_large": "semraft.models.raft",
     "raft_small": "semraft.models.raft",
     "raft_tiny": "semraft.models.raft",

@@ -22,6 +22,7 @@ from semraft.cli.listings import print_recipes
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.plugin_option import command_plugins, split_plugins
+from semraft.cli.predict_command import predict
 from semraft.cli.train_command import TRAIN_HELP as TRAIN_HELP
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
@@ -112,7 +113,7 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
     "study status": study_commands.status,
     "study list": study_commands.shipped,
     "evaluate": network_commands.evaluate,
-    "predict": network_commands.predict,
+    "predict": predict,
     "label": label,
     "weights": network_commands.weights,
     "convert": export_commands.convert,

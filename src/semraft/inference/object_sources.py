@@ -16,10 +16,10 @@ from semraft.data.label_images import count_colors, identify_classes, is_panopti
 from semraft.data.taxonomy import CITYSCAPES_CLASSES, VIPER_CLASSES, common_ids, read_labels, viper_instances
 from semraft.inference.label_files import LabelFiles
 from semraft.inference.labeling.labeler import Labeler, instances_of_classes
-from semraft.inference.output_folder import written_before
 from semraft.inference.rigid.objects import ObjectIds
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample, Image, spread
+from semraft.storage.output_folder import written_before
 
 INSTANCES_FOLDER = "instances"
 """The folder in which `semraft label` writes the instance images."""

@@ -9,7 +9,7 @@ from semraft.data.frames import Frames
 from semraft.data.taxonomy import PALETTE
 from semraft.inference.labeling.labeler import Labeler
 from semraft.inference.object_sources import INSTANCES_FOLDER
-from semraft.inference.output_folder import OutputFolder
+from semraft.storage.output_folder import OutputFolder
 
 
 def write_labels(labeler: Labeler, frames: Frames, out: Path) -> int:

@@ -16,18 +16,18 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image, write_mask, write_palette
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.taxonomy import PALETTE
-from semraft.inference.contact_sheet import SHEET_WIDTH_PX as SHEET_WIDTH_PX
-from semraft.inference.contact_sheet import contact_sheet, untrusted
 from semraft.inference.network import carried_forward
 from semraft.inference.object_sources import ObjectSource
-from semraft.inference.output_folder import RECORD as RECORD
-from semraft.inference.output_folder import OutputFolder, written_before
-from semraft.inference.output_folder import WrittenFile as WrittenFile
-from semraft.inference.overlay import Overlay
 from semraft.inference.rigid.objects import ObjectIds
 from semraft.ops.color import flow_to_color
 from semraft.ops.warp import warp
 from semraft.sample import Estimate, Flow, Image, Mask
+from semraft.sequence.contact_sheet import SHEET_WIDTH_PX as SHEET_WIDTH_PX
+from semraft.sequence.contact_sheet import contact_sheet, untrusted
+from semraft.sequence.overlay import Overlay
+from semraft.storage.output_folder import RECORD as RECORD
+from semraft.storage.output_folder import OutputFolder, written_before
+from semraft.storage.output_folder import WrittenFile as WrittenFile
 
 Format = Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted", "moving"]
 BOTH_WAYS: set[Format] = {"sheet", "backward", "untrusted"}

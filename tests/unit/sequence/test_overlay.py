@@ -14,8 +14,8 @@ from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_mask
 from semraft.data.frames import Cut, frame_pairs, spread_pairs
-from semraft.inference.overlay import Overlay
 from semraft.models.weights import build_model
+from semraft.sequence.overlay import Overlay
 
 FRAMES, RATE = 9, 12.0
 

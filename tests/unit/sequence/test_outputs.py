@@ -18,15 +18,15 @@ from semraft.data.files.pictures import read_ids, read_image, read_mask, write_i
 from semraft.data.frames import FramePair
 from semraft.data.world.driving_scene import scene
 from semraft.inference import carried_forward, estimate
-from semraft.inference.outputs import (
+from semraft.models.weights import build_model
+from semraft.sample import Estimate
+from semraft.sequence.outputs import (
     contact_sheet,
     undone_refinements,
     untrusted,
     write_prediction,
     written_before,
 )
-from semraft.models.weights import build_model
-from semraft.sample import Estimate
 
 
 def picture(rng: np.random.Generator, height: int = 70, width: int = 93) -> np.ndarray:
