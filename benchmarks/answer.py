@@ -29,7 +29,7 @@ from semraft.config import load_config
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.validate import network_predictor
 from semraft.export.conversion import mix_weights
-from semraft.inference.api import load
+from semraft.inference.loading import load
 from semraft.training.run_data import validation_data
 
 WORLD, KITTI = "world-val", "kitti"

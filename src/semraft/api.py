@@ -25,7 +25,7 @@ from semraft.evaluation.geometry import open_sample_objects, score_other_method
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.experiments.faults import altered_training
 from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.inference.api import load
+from semraft.inference.loading import load
 from semraft.inference.settings import Finish, NamedStart, require_one_of
 from semraft.models.custom import as_network
 from semraft.models.weights import resolve_arch

@@ -20,7 +20,7 @@ import semraft
 from semraft.cli.completion import completion_script
 from semraft.cli.main import COMMANDS, GROUPS, main
 from semraft.config import ModelConfig
-from semraft.inference.api import FlowArray
+from semraft.inference.conversions import FlowArray
 from semraft.models.weights import build_model
 from semraft.report.viewer import Pages, make_server
 from tests.unit.analysis.fake_runs import make_run

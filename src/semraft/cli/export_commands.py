@@ -44,7 +44,7 @@ def convert(
     """
     require_writable(out, source, mix_with)
     from semraft.export.conversion import convert_weights, mix_weights
-    from semraft.inference.api import load
+    from semraft.inference.loading import load
 
     model = load(source)
     if mix_with:

@@ -12,7 +12,8 @@ import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
-from semraft.inference.api import load, predict
+from semraft.inference.api import predict
+from semraft.inference.loading import load
 from semraft.models.custom import CustomNetwork
 from semraft.models.network import FlowNetwork
 from semraft.models.weights import CHECKPOINT_VERSION, Layout, revert

@@ -1,7 +1,9 @@
 """Inference: load a network, predict the flow of two images, and post-process it."""
 
-from semraft.inference.api import FlowArray, estimate, load, predict, refine_flow
+from semraft.inference.api import estimate, predict, refine_flow
+from semraft.inference.conversions import FlowArray
 from semraft.inference.finishing import finished
+from semraft.inference.loading import load
 from semraft.inference.network import EARLY_UPDATES, carried_forward, run_model, to_estimate
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, precision_of
 

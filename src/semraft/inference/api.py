@@ -1,19 +1,17 @@
-"""Load a network, predict the flow of two images, and refine the flow of any method."""
+"""Predict the flow of two images, and refine the flow of any method."""
 
 from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any, Literal
 
 import numpy as np
 import torch
 from torch import nn
 
-from semraft import runtime
-from semraft.config import CorrelationKind, Precision
-from semraft.data.files.pictures import encode
+from semraft.config import Precision
 from semraft.inference.conversions import (
     AnyImage,
+    FlowArray,
     require_image_array,
     to_flow_arrays,
     to_image_pairs,
@@ -21,68 +19,14 @@ from semraft.inference.conversions import (
     to_tensor_like,
 )
 from semraft.inference.finishing import apply_finish, estimate_fast
+from semraft.inference.loading import load as load
 from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
 from semraft.inference.object_sources import number_objects
 from semraft.inference.rigid.refine import refine
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
-from semraft.models.network import FlowNetwork
-from semraft.models.raft import MIN_SIZE_PX, RAFT
-from semraft.models.weights import load_model
-from semraft.ops.color import flow_to_color
-from semraft.plugins.loading import Plugins
-from semraft.plugins.registry import use_plugins
+from semraft.models.raft import MIN_SIZE_PX
 from semraft.sample import Estimate, Image
-
-
-class FlowArray(np.ndarray):
-    """A flow (H, W, 2) in pixels. It is a plain array that a notebook displays in the Middlebury colors."""
-
-    def _repr_png_(self) -> bytes | None:
-        """Return the color-coded flow as PNG, or None if the array is only a slice, such as one component."""
-        if self.ndim != 3 or self.shape[2] != 2:
-            return None
-        return encode(".png", flow_to_color(np.asarray(self))[..., ::-1])
-
-
-def load(
-    path_or_state_dict: str | Path | dict[str, Any] | None = None,
-    arch: str | None = None,
-    correlation: CorrelationKind = "auto",
-    *,
-    plugins: Plugins = (),
-) -> FlowNetwork:
-    """Load a network on the CPU, in evaluation mode.
-
-    Loading is strict: every weight must be present and have the right shape. It never runs code that the
-    file names.
-
-    Args:
-        path_or_state_dict: A name that `semraft weights` lists, a file (a semraft checkpoint, or weights of
-            the original RAFT or of torchvision), or the contents of such a file. Default: the included
-            weights.
-        arch: The architecture is read from the weights. This argument only checks it.
-        correlation: Whether RAFT stores the all-pairs volume, computes correlations on demand, or chooses
-            the faster of the two. The flow is the same up to rounding.
-        plugins: The plugin that defines the architecture, for a checkpoint of a custom network.
-
-    Returns:
-        A `RAFT`, or a `CustomNetwork` whose attribute `module` is the plugin's network.
-
-    Raises:
-        ValueError: The weights do not exist, belong to an unknown network, or do not match `arch`.
-
-    Examples:
-        >>> semraft.load().arch
-        'small'
-    """
-    require_one_of("correlation", correlation, CorrelationKind)
-    runtime.bound_kernel_caches()
-    with use_plugins(plugins):
-        model = load_model("" if path_or_state_dict is None else path_or_state_dict, arch=arch).eval()
-    if isinstance(model, RAFT):
-        model.correlation = correlation
-    return model
 
 
 def predict(

@@ -8,8 +8,27 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from semraft.data.files.pictures import read_image
+from semraft.data.files.pictures import encode, read_image
+from semraft.ops.color import flow_to_color
 from semraft.sample import Flow, Image
+
+
+class FlowArray(np.ndarray):
+    """A flow (H, W, 2) in pixels. It is a plain array that a notebook displays in the Middlebury colors."""
+
+    def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False) -> Any:
+        """Return a plain scalar or array from a NumPy function, unless the result is a flow too."""
+        result = np.asarray(array)
+        if result.ndim == 0:
+            return result[()]
+        is_flow = result.ndim == 3 and result.shape[2] == 2 and result.dtype.kind == "f"
+        return result.view(FlowArray) if is_flow else result
+
+    def _repr_png_(self) -> bytes | None:
+        """Return the color-coded flow as PNG, or None if the array is only a slice, such as one component."""
+        if self.ndim != 3 or self.shape[2] != 2:
+            return None
+        return encode(".png", flow_to_color(np.asarray(self))[..., ::-1])
 
 
 @runtime_checkable
