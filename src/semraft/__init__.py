@@ -15,6 +15,7 @@ _HOMES = {
     "FlowSample": "semraft.sample",
     "Pair": "semraft.sample",
     "Prediction": "semraft.sample",
+    "SemraftWarning": "semraft.notices",
     "Term": "semraft.losses.auxiliary_term",
     "collate": "semraft.data.torch_data",
     "evaluate": "semraft.api",

@@ -19,6 +19,7 @@ from semraft.cli import data_commands, export_commands, network_commands, stop, 
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
 from semraft.cli.listings import print_recipes
+from semraft.cli.messages import command_messages, show_warning
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.plugin_option import command_plugins, split_plugins
@@ -146,7 +147,7 @@ def main() -> None:
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
     if sys.argv[1:2] != ["train"]:  # Training installs a handler that saves a checkpoint.
         signal.signal(signal.SIGTERM, stop)
-    warnings.formatwarning = _format_warning
+    warnings.showwarning = show_warning  # type: ignore[assignment]
     try:
         code = run(sys.argv[1:])
         sys.stdout.flush()
@@ -154,13 +155,6 @@ def main() -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = 1
     sys.exit(code)
-
-
-def _format_warning(
-    message: Warning | str, category: type[Warning], filename: str, lineno: int, line: str | None = None
-) -> str:
-    """Format a warning as one line like the other notices, without the source code that raised it."""
-    return f"! {message}\n" if category is UserWarning else f"! {category.__name__}: {message}\n"
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -181,7 +175,7 @@ def run(arguments: Sequence[str]) -> int:
         return 2
     try:
         plugins, options = split_plugins(arguments[words:])
-        with command_plugins(command, plugins, options):
+        with command_messages(), command_plugins(command, plugins, options):
             if command in ("train", "study run"):  # These options depend on the recipe or study.
                 return COMMANDS[command](options) or 0
             return (

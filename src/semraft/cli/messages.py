@@ -1,0 +1,41 @@
+"""Show the library's notices and progress messages on standard error while a command runs."""
+
+import logging
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from semraft import notices
+
+
+class _StderrHandler(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        _write_line(record.getMessage())
+
+
+def _write_line(text: str) -> None:
+    """Write a line to standard error, above any progress bar."""
+    if "tqdm" in sys.modules:  # Otherwise there is no bar, and importing tqdm would slow the command down.
+        sys.modules["tqdm"].tqdm.write(text, file=sys.stderr)
+    else:
+        print(text, file=sys.stderr)
+
+
+def show_warning(message: Warning | str, category: type[Warning], *location: object) -> None:
+    """Print a warning as one line, without its source code. This replaces `warnings.showwarning`."""
+    is_notice = category in (UserWarning, notices.SemraftWarning)
+    _write_line(f"! {message}" if is_notice else f"! {category.__name__}: {message}")
+
+
+@contextmanager
+def command_messages() -> Iterator[None]:
+    """Make the library name options instead of arguments, and print its progress messages."""
+    logger, handler = notices.logger, _StderrHandler()
+    before = notices.is_command_line, logger.level, logger.propagate, logger.handlers
+    notices.is_command_line, logger.propagate, logger.handlers = True, False, [handler]
+    logger.setLevel(logging.INFO)
+    try:
+        yield
+    finally:
+        notices.is_command_line, level, logger.propagate, logger.handlers = before
+        logger.setLevel(level)
