@@ -35,9 +35,9 @@ from semraft.data import open_dataset
 from semraft.data.files import packed
 from semraft.data.files.pictures import read_image, write_image
 from semraft.data.loader import training_batches, training_sample
-from semraft.data.shapes.shapes_dataset import scene as layered_scene
-from semraft.data.world.driving_scene import scene
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.shapes.shapes_dataset import scene as layered_scene
+from semraft.data.synthetic.world.driving_scene import scene
+from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import FlowDataset, Pair
 
 CROP = (288, 960)

@@ -15,7 +15,7 @@ from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import write_image
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import FlowSample
 
 Layout = Literal["kitti", "viper", "standing", "world"]

@@ -25,7 +25,7 @@ from scipy import stats
 
 import semraft
 from semraft import runtime
-from semraft.data.world.driving_scene import scene
+from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import estimate
 from semraft.inference.classical import opencv_flow
 from semraft.inference.finishing import apply_finish

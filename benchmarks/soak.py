@@ -32,7 +32,7 @@ import torch
 import torch._dynamo  # Import what every training run needs once, so that all trials inherit it.
 
 from semraft.cli import main as command_line
-from semraft.data.world.textures import texture_bank
+from semraft.data.synthetic.world.textures import texture_bank
 from semraft.training import loop as loop
 
 STEPS = 16

@@ -23,7 +23,7 @@ from semraft.config import WorldConfig
 from semraft.config.recipes import STUDY
 from semraft.data import open_dataset
 from semraft.data.loader import training_batches
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import readers, score_pairs, scorers
 from semraft.evaluation.validate import network_predictor
 from semraft.sample import Estimate, FlowDataset

@@ -9,7 +9,7 @@ from benchmarks.gpu_check.setting import Row, Setting, full_float32, in_turn
 
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import FlowBatch
 from semraft.training import run_data
 from semraft.training.state import initial_state

@@ -14,8 +14,8 @@ from semraft import data, runtime
 from semraft.config import RunConfig, ShapesConfig, WorldConfig, load_config, parse_term
 from semraft.config.data import IdTable
 from semraft.config.recipes import RECIPES
+from semraft.data.checks.requirements import refuse_doubtful_table, require_labels
 from semraft.data.loader import validation_draw
-from semraft.data.requirements import refuse_doubtful_table, require_labels
 from semraft.data.torch_data import Transform, with_transform
 from semraft.evaluation import evaluate as scoring
 from semraft.evaluation.baselines import BASELINES, baseline

@@ -42,7 +42,7 @@ LabelTable = Literal[
     "bdd100k-panoptic",
     "common-ids",
 ]
-"""The names of the tables that map the values in label files to classes (`data.taxonomy.LABEL_TABLES`)."""
+"""The names of the tables that map the values in label files to classes (see `LABEL_TABLES`)."""
 
 
 class SourceClass(NamedTuple):

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from semraft.data.class_table import COMMON, read_classes, write_classes
 from semraft.data.datasets.pair_table import read_pair_table
 from semraft.data.held_out import part_of_split
+from semraft.data.labels.class_table import COMMON, read_classes, write_classes
 from semraft.sample import FlowDataset, Pair, SourceClass
 from semraft.storage.records import read_table
 from semraft.storage.spreadsheet import format_csv

@@ -38,7 +38,7 @@ def synthesize(
         size: Height and width of the frames in pixels.
         seed: Random seed of the synthetic scenes.
     """
-    from semraft.data.world.export import synthesize as write
+    from semraft.data.synthetic.world.export import synthesize as write
 
     write(root, layout, train=train, val=val, size=size, seed=seed)
     print(f"data: {root}")
@@ -69,8 +69,8 @@ def check(
     from tqdm import tqdm
 
     from semraft.data import open_dataset
-    from semraft.data.check import as_text, check_dataset
-    from semraft.data.overlap import split_overlaps
+    from semraft.data.checks.check import as_text, check_dataset
+    from semraft.data.checks.overlap import split_overlaps
 
     where = Path(root) if root else None
     found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
@@ -200,8 +200,8 @@ def pack(
     from tqdm import tqdm
 
     from semraft.data import open_dataset
+    from semraft.data.checks.requirements import refuse_doubtful_table
     from semraft.data.files.packed import pack as write
-    from semraft.data.requirements import refuse_doubtful_table
     from semraft.sample import FlowDataset
 
     def source(name: str) -> FlowDataset:

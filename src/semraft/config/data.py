@@ -20,7 +20,7 @@ IdTable = Literal[
     "common-ids",
 ]
 ID_TABLES: tuple[IdTable, ...] = get_args(IdTable)
-"""Names of the public tables of label ids. `semraft.data.taxonomy` holds their classes."""
+"""Names of the public tables of label ids. `semraft.data.labels.taxonomy` holds their classes."""
 FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "relative", "grid-sample"]
 """Names of the encodings of flow files. `semraft.data.files.flow_units` converts them to pixels."""
 

@@ -22,8 +22,8 @@ from semraft.data.datasets import (
     virtual_kitti,
 )
 from semraft.data.files import packed
-from semraft.data.shapes import shapes_dataset as shapes_scenes
-from semraft.data.world import world_dataset
+from semraft.data.synthetic.shapes import shapes_dataset as shapes_scenes
+from semraft.data.synthetic.world import world_dataset
 from semraft.sample import FlowDataset
 from semraft.storage.user_code import describe_missing
 

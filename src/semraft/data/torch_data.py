@@ -10,7 +10,7 @@ from torch.utils.data._utils.collate import default_collate_fn_map
 from semraft.config import AugmentConfig
 from semraft.data.augment import augment, draw_window, resize
 from semraft.data.block import block_of
-from semraft.data.sample_checks import find_sample_fault
+from semraft.data.checks.sample_checks import find_sample_fault
 from semraft.sample import FlowBatch, FlowDataset, FlowSample, Pair
 
 Transform = Callable[[FlowSample], FlowSample]

@@ -18,7 +18,7 @@ from jaxtyping import Bool, Float32, UInt8
 from tqdm import tqdm
 
 from semraft.data.datasets.pairs import WrongSize
-from semraft.data.taxonomy import CLASSES, SKY
+from semraft.data.labels.taxonomy import CLASSES, SKY
 from semraft.evaluation.photometric import photometric_error
 from semraft.metrics import (
     ALL,

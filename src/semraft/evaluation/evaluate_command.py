@@ -11,9 +11,9 @@ from semraft.config import DataConfig, ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.data import open_dataset
+from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
 from semraft.data.held_out import part_of_split
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, validation_draw
-from semraft.data.requirements import refuse_doubtful_table, refuse_problems, require_labels
 from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files

@@ -12,8 +12,14 @@ from semraft.config.data import ID_TABLES, IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.data.describe.names import files_in
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.label_images import count_colors, identify_classes, is_panoptic
-from semraft.data.taxonomy import CITYSCAPES_CLASSES, VIPER_CLASSES, common_ids, read_labels, viper_instances
+from semraft.data.labels.label_images import count_colors, identify_classes, is_panoptic
+from semraft.data.labels.taxonomy import (
+    CITYSCAPES_CLASSES,
+    VIPER_CLASSES,
+    common_ids,
+    read_labels,
+    viper_instances,
+)
 from semraft.inference.label_files import LabelFiles
 from semraft.inference.labeling.labeler import Labeler, instances_of_classes
 from semraft.inference.rigid.objects import ObjectIds

@@ -1,4 +1,4 @@
-"""The semantic classes common to all datasets. `data.taxonomy` maps each dataset's labels to them."""
+"""The semantic classes common to all datasets. `data.labels.taxonomy` maps each dataset's labels to them."""
 
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from semraft.data.sample_checks import find_sample_fault
+from semraft.data.checks.sample_checks import find_sample_fault
 from semraft.plugins.loading import Plugin, import_plugin
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair
 from semraft.storage.user_code import PluginError, locate, report_errors

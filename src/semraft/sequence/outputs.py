@@ -15,7 +15,7 @@ from tqdm import tqdm
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image, write_mask, write_palette
 from semraft.data.frames import FramePair, FramePairs
-from semraft.data.taxonomy import PALETTE
+from semraft.data.labels.taxonomy import PALETTE
 from semraft.inference.network import carried_forward
 from semraft.inference.object_sources import ObjectSource
 from semraft.inference.rigid.objects import ObjectIds

@@ -11,18 +11,18 @@ from typing import Any, Literal
 from semraft.config import HEADS, DataConfig, RunConfig
 from semraft.config.data import by_name, is_by_name, parse_mixture, parse_roots
 from semraft.data import MADE, needs_root, open_dataset
-from semraft.data.held_out import part_of_split
-from semraft.data.hidden_truth import hide_truth, pictures_only
-from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, limit_pairs, validation_draw
-from semraft.data.merged_splits import merge_splits
-from semraft.data.overlap import split_overlaps
-from semraft.data.requirements import (
+from semraft.data.checks.overlap import split_overlaps
+from semraft.data.checks.requirements import (
     doubtful_table,
     refuse_doubtful_table,
     refuse_problems,
     require_labels,
 )
-from semraft.data.taxonomy import CLASSES
+from semraft.data.held_out import part_of_split
+from semraft.data.hidden_truth import hide_truth, pictures_only
+from semraft.data.labels.taxonomy import CLASSES
+from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, limit_pairs, validation_draw
+from semraft.data.merged_splits import merge_splits
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES

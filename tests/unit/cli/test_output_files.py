@@ -10,7 +10,7 @@ import pytest
 
 from semraft.cli.main import main, run
 from semraft.cli.options import require_writable
-from semraft.data.world import export
+from semraft.data.synthetic.world import export
 
 
 def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import numpy as np
 
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
-from semraft.data.taxonomy import VIPER_PALETTE
+from semraft.data.labels.taxonomy import VIPER_PALETTE
 
 HEIGHT, WIDTH = 6, 9
 

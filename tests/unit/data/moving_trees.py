@@ -13,7 +13,7 @@ import numpy as np
 
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
-from semraft.data.taxonomy import VIPER_PALETTE, VIRTUAL_KITTI_CLASSES
+from semraft.data.labels.taxonomy import VIPER_PALETTE, VIRTUAL_KITTI_CLASSES
 
 HEIGHT, WIDTH = 96, 160
 SKY, BUILDING, TREE, ROAD, CAR = range(5)

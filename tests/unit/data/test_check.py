@@ -9,7 +9,7 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.data.check import Report, as_text, check_dataset
+from semraft.data.checks.check import Report, as_text, check_dataset
 from semraft.data.datasets import kitti, viper, virtual_kitti
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import read_image, write_image

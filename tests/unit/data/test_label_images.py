@@ -4,9 +4,15 @@ import numpy as np
 import pytest
 
 from semraft.data.files.pictures import write_palette
-from semraft.data.label_images import identify_classes, read_label_image
-from semraft.data.label_tables import IdCounts, count_by_thirds, recognize_table
-from semraft.data.taxonomy import CITYSCAPES_TRAIN_CLASSES, LABEL_TABLES, PALETTE, common_ids, read_labels
+from semraft.data.labels.label_images import identify_classes, read_label_image
+from semraft.data.labels.label_tables import IdCounts, count_by_thirds, recognize_table
+from semraft.data.labels.taxonomy import (
+    CITYSCAPES_TRAIN_CLASSES,
+    LABEL_TABLES,
+    PALETTE,
+    common_ids,
+    read_labels,
+)
 from semraft.sample import DamagedFile
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.data.streets import COLORS, COMMON, IDS, instances, labels, save, save_indexed

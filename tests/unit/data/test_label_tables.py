@@ -7,10 +7,10 @@ import pytest
 
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
-from semraft.data.check import as_text, check_dataset
+from semraft.data.checks.check import as_text, check_dataset
+from semraft.data.checks.requirements import doubtful_table, refuse_doubtful_table
 from semraft.data.files.pictures import write_ids
-from semraft.data.label_tables import IdCounts, contradiction, count_ids, recognize_table
-from semraft.data.requirements import doubtful_table, refuse_doubtful_table
+from semraft.data.labels.label_tables import IdCounts, contradiction, count_ids, recognize_table
 from tests.unit.data.fake_trees import write_kitti, write_viper
 
 STREETS = {

@@ -9,7 +9,7 @@ import pytest
 
 from semraft.data.files.formats import read_flow, read_pfm
 from semraft.data.files.pictures import read_image, read_mask
-from semraft.data.taxonomy import VIPER_CLASSES
+from semraft.data.labels.taxonomy import VIPER_CLASSES
 from tests.helpers import REAL_DATA, needs_real_data
 
 pytestmark = needs_real_data

@@ -15,7 +15,7 @@ from semraft.data import open_dataset
 from semraft.data.files import packed
 from semraft.data.hidden_truth import hide_truth
 from semraft.data.loader import keep_in_memory, limit_pairs, training_batches
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import FlowDataset
 from tests.helpers import PATIENCE_S
 from tests.unit.data.test_loader import assert_same

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from semraft.data.files.pictures import write_ids, write_image, write_palette
-from semraft.data.taxonomy import (
+from semraft.data.labels.taxonomy import (
     CITYSCAPES_CLASSES,
     CLASSES,
     LABEL_TABLES,

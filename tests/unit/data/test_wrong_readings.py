@@ -12,8 +12,9 @@ import numpy as np
 import pytest
 
 from semraft.config import WorldConfig
-from semraft.data import alignment, open_dataset
-from semraft.data.check import Report, as_text, check_dataset
+from semraft.data import open_dataset
+from semraft.data.checks import alignment
+from semraft.data.checks.check import Report, as_text, check_dataset
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import (
     read_ids,
@@ -22,8 +23,8 @@ from semraft.data.files.pictures import (
     write_image,
     write_palette,
 )
-from semraft.data.taxonomy import VIPER_PALETTE
-from semraft.data.world.export import synthesize
+from semraft.data.labels.taxonomy import VIPER_PALETTE
+from semraft.data.synthetic.world.export import synthesize
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.data.moving_trees import (
     HEIGHT,

@@ -276,8 +276,8 @@ def test_every_experiment_is_a_command_that_works(
         ("evaluation.evaluate_command.score", []),
         ("evaluation.evaluate_command.table", ""),
         ("data.open_dataset", None),
-        ("data.check.check_dataset", SimpleNamespace(sound=True, bad_ids=())),
-        ("data.check.as_text", ""),
+        ("data.checks.check.check_dataset", SimpleNamespace(sound=True, bad_ids=())),
+        ("data.checks.check.as_text", ""),
     ):
         monkeypatch.setattr(f"semraft.{name}", noted(name, result))
     run = write_run(tmp_path / "my run", config=config, pulses=pulse(), healths=health(), metrics=HEALTHY)

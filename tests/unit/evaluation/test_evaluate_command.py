@@ -12,7 +12,7 @@ from semraft.config import DataConfig, ModelConfig, RunConfig, ShapesConfig, Wor
 from semraft.config.run import to_json
 from semraft.data import open_dataset
 from semraft.data.held_out import part_of_split
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import Evaluation, evaluate
 from semraft.evaluation.evaluate_command import score, table, write_json
 from semraft.evaluation.validate import network_predictor

@@ -11,7 +11,7 @@ from semraft.cli import main
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.data.files.formats import write_flow
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.evaluate_command import table
 from semraft.evaluation.flow_files import flow_files

@@ -5,7 +5,7 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from semraft.data.taxonomy import CLASSES
+from semraft.data.labels.taxonomy import CLASSES
 from semraft.evaluation.evaluate import evaluate
 from semraft.metrics import METRICS, split_metric_name
 from semraft.sample import Estimate, FlowSample

@@ -11,7 +11,7 @@ import semraft
 from semraft.cli import main
 from semraft.config import RunConfig, WorldConfig, changed, to_json
 from semraft.data import open_dataset
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.models import correlation
 from semraft.sample import FlowDataset

@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.data.world.driving_scene import scene
+from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import classical
 from semraft.metrics import evaluate_flow
 

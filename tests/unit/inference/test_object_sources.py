@@ -12,7 +12,7 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_mask, write_ids, write_image, write_palette
-from semraft.data.taxonomy import CITYSCAPES_CLASSES, PALETTE
+from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, PALETTE
 from semraft.inference.label_files import LabelFiles
 from semraft.inference.object_sources import number_objects, open_object_source
 from tests.unit.inference.rigid.street import HEIGHT, WIDTH, degraded, street

@@ -10,7 +10,7 @@ from scipy.ndimage import label as connected
 
 from semraft import losses
 from semraft.config import LossConfig, TermConfig, parse_term
-from semraft.data.taxonomy import CLASSES
+from semraft.data.labels.taxonomy import CLASSES
 from semraft.losses.auxiliary_term import COMMON_OPTIONS, DECODED, PASSES, own_options
 from semraft.losses.masks import occluded_pixels, region
 from semraft.losses.objective import objective, term_inputs

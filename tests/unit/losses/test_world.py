@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from torch import Tensor
 
 from semraft.config import LossConfig, parse_term
-from semraft.data.world.driving_scene import scene
+from semraft.data.synthetic.world.driving_scene import scene
 from semraft.losses.label_consistency import label_warp
 from semraft.losses.objective import objective
 from semraft.losses.terms import TERMS

@@ -16,7 +16,7 @@ from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, read_mask, write_image
 from semraft.data.frames import FramePair
-from semraft.data.world.driving_scene import scene
+from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import carried_forward, estimate
 from semraft.models.weights import build_model
 from semraft.sample import Estimate

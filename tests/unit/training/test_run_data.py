@@ -10,7 +10,7 @@ import torch
 from semraft.cli import main
 from semraft.config import DataConfig, OptimConfig, WorldConfig
 from semraft.data.loader import training_batches
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import IGNORE_LABEL, DamagedFile, required
 from semraft.training.run_data import (
     data_record,

@@ -14,7 +14,6 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Int32
 
-from semraft.data.class_table import read_classes, stuff_of
 from semraft.data.datasets.pair_table import COLUMNS as COLUMNS
 from semraft.data.datasets.pair_table import FILES as FILES
 from semraft.data.datasets.pair_table import TABLES as TABLES
@@ -31,9 +30,10 @@ from semraft.data.files.channels import (
 )
 from semraft.data.files.flow_units import FLOW_ENCODINGS
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.label_images import all_hold_ids, identify_classes
-from semraft.data.label_tables import LOOKED_AT
-from semraft.data.taxonomy import classes_of, common_ids, read_source_ids
+from semraft.data.labels.class_table import read_classes, stuff_of
+from semraft.data.labels.label_images import all_hold_ids, identify_classes
+from semraft.data.labels.label_tables import LOOKED_AT
+from semraft.data.labels.taxonomy import classes_of, common_ids, read_source_ids
 from semraft.sample import (
     IGNORE_LABEL,
     AnyTable,

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from semraft.data.datasets import pairs
-from semraft.data.taxonomy import LabelTable, read_labels, viper_instances
+from semraft.data.labels.taxonomy import LabelTable, read_labels, viper_instances
 from semraft.sample import FlowDataset, Pair
 
 WITHOUT_SECOND_FRAME = {

@@ -11,7 +11,7 @@ import numpy as np
 
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
-from semraft.data.taxonomy import LabelTable, read_labels, virtual_kitti_instances
+from semraft.data.labels.taxonomy import LabelTable, read_labels, virtual_kitti_instances
 from semraft.sample import Choose, DamagedFile, FlowDataset, Pair
 from semraft.storage.records import read_text
 

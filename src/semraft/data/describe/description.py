@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.data.class_table import write_classes
 from semraft.data.datasets.own_files import CLASSES_FILE, COLUMNS, FILES, TABLES
 from semraft.data.files.locate import protect_path
-from semraft.data.label_images import ClassGuess, Sure
+from semraft.data.labels.class_table import write_classes
+from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.storage.atomic import write_text
 from semraft.storage.quoting import shell_command
 from semraft.storage.spreadsheet import format_csv

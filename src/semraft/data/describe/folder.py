@@ -24,7 +24,7 @@ from semraft.data.describe.scenes import assign_splits, group_scenes
 from semraft.data.describe.stated import Role, Stated
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.data.label_images import Sure, has_common_palette
+from semraft.data.labels.label_images import Sure, has_common_palette
 from semraft.sample import DamagedFile, spread
 
 LOOKED_AT = 3

@@ -18,7 +18,7 @@ from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.data.frames import IMAGES
 from semraft.data.frames.folders import MIN_FLAT_FRAC as MIN_FLAT_FRAC
-from semraft.data.label_images import count_colors, has_common_palette, is_panoptic
+from semraft.data.labels.label_images import count_colors, has_common_palette, is_panoptic
 from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import DamagedFile
 

@@ -18,7 +18,7 @@ from semraft.data.describe.pairing import Family, Fit
 from semraft.data.describe.stated import Role, Stated
 from semraft.data.files.arrays import read_mask_file
 from semraft.data.files.channels import CHANNELS, Channels, alpha_holds_ids, join_channels, read_samples
-from semraft.data.label_images import ClassGuess, Sure, identify_classes, shared_palette
+from semraft.data.labels.label_images import ClassGuess, Sure, identify_classes, shared_palette
 from semraft.sample import DamagedFile, spread
 
 LABELS_LOOKED_AT = 12

@@ -15,9 +15,9 @@ import numpy as np
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
+from semraft.data.checks.overlap import MIN_CORRELATION, appearance, file_digest, flow_varies
 from semraft.data.datasets.pair_table import SPLITS
 from semraft.data.describe.pairing import Candidate, Fit, Pairs
-from semraft.data.overlap import MIN_CORRELATION, appearance, file_digest, flow_varies
 from semraft.sample import DamagedFile
 
 HELD_OUT_FRAC = 0.2

@@ -12,7 +12,7 @@ from torch import Tensor
 
 from semraft.config import LossConfig
 from semraft.data.augment import GREY, resize
-from semraft.data.taxonomy import CLASSES
+from semraft.data.labels.taxonomy import CLASSES
 from semraft.losses.objective import Objective, objective, supervised_pixels, term_inputs
 from semraft.losses.reduction import distance_from, iterate_flows, refinement_sum, stack_unless_cpu
 from semraft.losses.terms import TERMS

@@ -13,13 +13,13 @@ import pytest
 
 from semraft.config import DataConfig, WorldConfig
 from semraft.data import open_dataset
-from semraft.data.check import as_text, check_dataset
-from semraft.data.class_table import read_classes, write_classes
+from semraft.data.checks.check import as_text, check_dataset
+from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.files import packed
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask
-from semraft.data.requirements import refuse_doubtful_table
-from semraft.data.taxonomy import CITYSCAPES_TRAIN_CLASSES, read_labels
+from semraft.data.labels.class_table import read_classes, write_classes
+from semraft.data.labels.taxonomy import CITYSCAPES_TRAIN_CLASSES, read_labels
 from semraft.sample import DamagedFile, FlowDataset
 from semraft.training.run_data import fingerprint, training_data, validation_data
 from tests.unit.data.moving_trees import CAR, LABEL_IDS, TRAIN_IDS, Sequence, make_sequence

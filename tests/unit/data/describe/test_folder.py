@@ -9,12 +9,12 @@ import numpy as np
 import pytest
 
 from semraft.cli import main
-from semraft.data.class_table import read_classes
 from semraft.data.describe.folder import Description, as_text, describe, write
 from semraft.data.describe.names import FrameNames
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
-from semraft.data.taxonomy import CITYSCAPES_CLASSES, PALETTE
+from semraft.data.labels.class_table import read_classes
+from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, PALETTE
 from tests.unit.data.moving_trees import LABEL_IDS, TRAIN_IDS, VIPER_IDS, Sequence, make_sequence
 
 FRAMES = 6

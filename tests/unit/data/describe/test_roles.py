@@ -11,7 +11,7 @@ from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.data.describe.folder import as_text, describe, write
 from semraft.data.files.pictures import write_ids, write_palette
-from semraft.data.taxonomy import PALETTE
+from semraft.data.labels.taxonomy import PALETTE
 from tests.unit.data.streets import (
     COLORS,
     COMMON,

@@ -15,12 +15,12 @@ import torch
 from semraft.cli import main
 from semraft.config import AugmentConfig, DataConfig, OptimConfig, WorldConfig
 from semraft.data import open_dataset
-from semraft.data.check import check_dataset
+from semraft.data.checks.check import check_dataset
+from semraft.data.checks.requirements import refuse_problems
 from semraft.data.files import packed
 from semraft.data.files.packed_arrays import PackedFile, to_bytes
 from semraft.data.loader import training_batches, training_sample
-from semraft.data.requirements import refuse_problems
-from semraft.data.world.export import synthesize
+from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import DamagedFile, FlowDataset, FlowSample, Pair, Window
 from semraft.training.run_data import fingerprint
 

@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from semraft.config import WorldConfig
-from semraft.data.world import bodies, driving_scene, geometry, world_dataset
-from semraft.data.world.geometry import Camera
-from semraft.data.world.textures import LEVEL_STARTS, SIDE, TextureBank, texture_bank
+from semraft.data.synthetic.world import bodies, driving_scene, geometry, world_dataset
+from semraft.data.synthetic.world.geometry import Camera
+from semraft.data.synthetic.world.textures import LEVEL_STARTS, SIDE, TextureBank, texture_bank
 from semraft.sample import OPTIONAL_FIELDS, FlowSample
 
 SIZE = (96, 160)

@@ -10,10 +10,10 @@ import pytest
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.data.files.pictures import read_ids
-from semraft.data.world import driving_scene, export
-from semraft.data.world.bodies import CAR, LARGE_VEHICLE, PERSON, SIDEWALK, TERRAIN, TWO_WHEELER
-from semraft.data.world.export import ANSWERS
-from semraft.data.world.textures import Split
+from semraft.data.synthetic.world import driving_scene, export
+from semraft.data.synthetic.world.bodies import CAR, LARGE_VEHICLE, PERSON, SIDEWALK, TERRAIN, TWO_WHEELER
+from semraft.data.synthetic.world.export import ANSWERS
+from semraft.data.synthetic.world.textures import Split
 from semraft.sample import FlowDataset, FlowSample
 
 SIZE = (96, 176)

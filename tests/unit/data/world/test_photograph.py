@@ -6,9 +6,9 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.data.shapes.palettes import draw_light
-from semraft.data.world import driving_scene, geometry, photograph
-from semraft.data.world.bodies import ROAD, SIDEWALK, TERRAIN
+from semraft.data.synthetic.shapes.palettes import draw_light
+from semraft.data.synthetic.world import driving_scene, geometry, photograph
+from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK, TERRAIN
 from semraft.ops.warp import match_positions
 
 SIZE = (128, 256)

@@ -12,7 +12,7 @@ import torch
 
 from semraft.config import RunConfig
 from semraft.data.augment import Resize, resize
-from semraft.data.taxonomy import CLASSES, VIPER_CLASSES
+from semraft.data.labels.taxonomy import CLASSES, VIPER_CLASSES
 from semraft.experiments.faults import altered_training
 from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.experiments.faults.altered_training import altered_step

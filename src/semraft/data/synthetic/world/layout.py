@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float64, Shaped
 
-from semraft.data.world.bodies import (
+from semraft.data.synthetic.world.bodies import (
     BARRIER,
     BUILDING,
     ROAD,
@@ -29,8 +29,8 @@ from semraft.data.world.bodies import (
     scale_color,
     upright,
 )
-from semraft.data.world.geometry import PATCH
-from semraft.data.world.textures import SIDE, Number, TextureBank
+from semraft.data.synthetic.world.geometry import PATCH
+from semraft.data.synthetic.world.textures import SIDE, Number, TextureBank
 
 SKY_DISTANCE_M = 5000.0
 

@@ -8,7 +8,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, UInt8
 
-from semraft.data.shapes.palettes import Light
+from semraft.data.synthetic.shapes.palettes import Light
 from semraft.kernels.compiled import njit
 
 _NOISE_LENGTH = 1 << 19

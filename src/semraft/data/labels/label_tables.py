@@ -15,7 +15,7 @@ from jaxtyping import Int64, Integer
 
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.taxonomy import CLASSES, LABEL_TABLES, TABLE_NAMES, SourceClass, common_ids
+from semraft.data.labels.taxonomy import CLASSES, LABEL_TABLES, TABLE_NAMES, SourceClass, common_ids
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, spread
 
 LOOKED_AT = 12

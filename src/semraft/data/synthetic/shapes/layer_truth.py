@@ -5,10 +5,10 @@ from typing import no_type_check
 import numpy as np
 from jaxtyping import Bool, Float32
 
-from semraft.data.shapes.layer_render import Rendered
-from semraft.data.shapes.layered_scene import Layers
-from semraft.data.shapes.outlines import OutlineBank
-from semraft.data.shapes.points import distances, move, onto_surface, project
+from semraft.data.synthetic.shapes.layer_render import Rendered
+from semraft.data.synthetic.shapes.layered_scene import Layers
+from semraft.data.synthetic.shapes.outlines import OutlineBank
+from semraft.data.synthetic.shapes.points import distances, move, onto_surface, project
 from semraft.kernels.compiled import njit
 
 

@@ -14,13 +14,13 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 from jaxtyping import Int64, Integer
 
-from semraft.data import alignment
-from semraft.data.alignment import Alignment, Sums
-from semraft.data.class_table import COMMON
+from semraft.data.checks import alignment
+from semraft.data.checks.alignment import Alignment, Sums
 from semraft.data.datasets.pairs import WrongSize
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.data.label_tables import contradiction, count_ids, label_files
-from semraft.data.taxonomy import CLASSES, classes_of, read_source_ids, table_name
+from semraft.data.labels.class_table import COMMON
+from semraft.data.labels.label_tables import contradiction, count_ids, label_files
+from semraft.data.labels.taxonomy import CLASSES, classes_of, read_source_ids, table_name
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, spread
 
 LABEL_FILES = 50

@@ -16,8 +16,8 @@ from pathlib import Path
 from semraft.config.data import IdTable
 from semraft.data.files.channels import CHANNELS
 from semraft.data.files.table_rows import Row, keyword, read_rows
-from semraft.data.label_images import needs_colors
-from semraft.data.taxonomy import CLASSES, classes_of, stuff_ids
+from semraft.data.labels.label_images import needs_colors
+from semraft.data.labels.taxonomy import CLASSES, classes_of, stuff_ids
 from semraft.ops.classes import THINGS, Color
 from semraft.sample import IGNORE_LABEL, AnyTable, OwnTable, SourceClass
 from semraft.storage.atomic import write_text

@@ -7,7 +7,7 @@ from typing import no_type_check
 
 import numpy as np
 
-from semraft.data.shapes.outlines import BARS, EVERYWHERE, SIDE
+from semraft.data.synthetic.shapes.outlines import BARS, EVERYWHERE, SIDE
 from semraft.kernels.compiled import njit
 
 inlined = njit(cache=True, nogil=True, error_model="numpy", forceinline=True)

@@ -18,16 +18,16 @@ from tqdm import tqdm
 
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
-from semraft.data.taxonomy import (
+from semraft.data.labels.taxonomy import (
     CITYSCAPES_CLASSES,
     VIPER_CLASSES,
     VIPER_PALETTE,
     VIRTUAL_KITTI_CLASSES,
     common_ids,
 )
-from semraft.data.world.bodies import CAR, LARGE_VEHICLE
-from semraft.data.world.driving_scene import scene, stage
-from semraft.data.world.textures import Split
+from semraft.data.synthetic.world.bodies import CAR, LARGE_VEHICLE
+from semraft.data.synthetic.world.driving_scene import scene, stage
+from semraft.data.synthetic.world.textures import Split
 from semraft.sample import FlowSample, Image, Labels, Mask, required
 from semraft.storage.atomic import atomic_write, write_text
 

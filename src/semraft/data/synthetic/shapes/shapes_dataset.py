@@ -7,13 +7,13 @@ from pathlib import Path
 import numpy as np
 
 from semraft.config import ShapesConfig
-from semraft.data.shapes.layer_render import render
-from semraft.data.shapes.layer_textures import texture_bank
-from semraft.data.shapes.layer_truth import flow_and_occlusion
-from semraft.data.shapes.layered_scene import draw_scene
-from semraft.data.shapes.outlines import outline_bank
-from semraft.data.shapes.photo import develop
-from semraft.data.shapes.shadows import cast
+from semraft.data.synthetic.shapes.layer_render import render
+from semraft.data.synthetic.shapes.layer_textures import texture_bank
+from semraft.data.synthetic.shapes.layer_truth import flow_and_occlusion
+from semraft.data.synthetic.shapes.layered_scene import draw_scene
+from semraft.data.synthetic.shapes.outlines import outline_bank
+from semraft.data.synthetic.shapes.photo import develop
+from semraft.data.synthetic.shapes.shadows import cast
 from semraft.sample import OPTIONAL_FIELDS, FlowDataset, FlowSample, Pair
 
 VALIDATION_SCENES = 1000

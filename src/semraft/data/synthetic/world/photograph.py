@@ -14,11 +14,11 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Float64, Shaped, UInt8
 
-from semraft.data.shapes.palettes import Light, draw_light, with_effects
-from semraft.data.shapes.photo import develop
-from semraft.data.world.bodies import ROAD, SIDEWALK, SKY, TERRAIN
-from semraft.data.world.geometry import Camera, View
-from semraft.data.world.textures import SIDE, Split, noise, texture_bank
+from semraft.data.synthetic.shapes.palettes import Light, draw_light, with_effects
+from semraft.data.synthetic.shapes.photo import develop
+from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK, SKY, TERRAIN
+from semraft.data.synthetic.world.geometry import Camera, View
+from semraft.data.synthetic.world.textures import SIDE, Split, noise, texture_bank
 
 _SHADOWS_END_M = 15.0
 """Distance beyond which shadows fade, because a pixel there covers more than one shadow edge."""

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import numpy as np
 from jaxtyping import Bool, Float32, Float64, Int, Shaped
 
-from semraft.data.world.visibility import find_nearest, follow
+from semraft.data.synthetic.world.visibility import find_nearest, follow
 
 PATCH = np.dtype(
     [

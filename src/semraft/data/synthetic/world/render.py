@@ -6,8 +6,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Shaped
 
-from semraft.data.world.geometry import View, centred_axes
-from semraft.data.world.textures import LEVELS, SIDE, TextureBank
+from semraft.data.synthetic.world.geometry import View, centred_axes
+from semraft.data.synthetic.world.textures import LEVELS, SIDE, TextureBank
 from semraft.kernels.compiled import njit
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from semraft.config import Conditioning
-from semraft.data.label_tables import contradiction, count_ids, label_files
+from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.sample import DamagedFile, FlowDataset
 
 

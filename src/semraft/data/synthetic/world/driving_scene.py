@@ -14,12 +14,12 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, Float64, Shaped
 
-from semraft.data.world import geometry, layout, photograph
-from semraft.data.world.bodies import SKY, Vector
-from semraft.data.world.geometry import Camera, View
-from semraft.data.world.layout import Ego
-from semraft.data.world.render import shade
-from semraft.data.world.textures import Split, texture_bank
+from semraft.data.synthetic.world import geometry, layout, photograph
+from semraft.data.synthetic.world.bodies import SKY, Vector
+from semraft.data.synthetic.world.geometry import Camera, View
+from semraft.data.synthetic.world.layout import Ego
+from semraft.data.synthetic.world.render import shade
+from semraft.data.synthetic.world.textures import Split, texture_bank
 from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import FlowSample
 

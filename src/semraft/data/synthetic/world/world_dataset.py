@@ -6,8 +6,8 @@ Every pair is an independent scene: a street that is generated for these two fra
 from functools import partial
 
 from semraft.config import WorldConfig
-from semraft.data.world.driving_scene import scene, scene_name
-from semraft.data.world.textures import Split
+from semraft.data.synthetic.world.driving_scene import scene, scene_name
+from semraft.data.synthetic.world.textures import Split
 from semraft.sample import OPTIONAL_FIELDS, FlowDataset, FlowSample, Pair
 
 VALIDATION_SCENES = 1000

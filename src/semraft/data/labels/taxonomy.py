@@ -11,9 +11,9 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Int32, Integer, UInt8
 
-from semraft.data import public_classes
 from semraft.data.files.channels import read_channels
 from semraft.data.files.pictures import holds_ids, read_colors, read_ids
+from semraft.data.labels import public_classes
 from semraft.ops.classes import CLASSES as CLASSES
 from semraft.ops.classes import SKY as SKY
 from semraft.ops.classes import THINGS, CommonClass

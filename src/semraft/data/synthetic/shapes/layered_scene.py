@@ -12,12 +12,12 @@ from typing import NamedTuple, no_type_check
 import numpy as np
 from jaxtyping import Bool, Float32, Float64, Int64
 
-from semraft.data.shapes import layer_motion
-from semraft.data.shapes.layer_textures import SIDE as TEXTURE_SIDE
-from semraft.data.shapes.layer_textures import TextureBank
-from semraft.data.shapes.outlines import BARS, EVERYWHERE, REACH, OutlineBank
-from semraft.data.shapes.palettes import Light, apply_light, draw_light, draw_palette, with_effects
-from semraft.data.shapes.shadows import Shadows, draw_shadows
+from semraft.data.synthetic.shapes import layer_motion
+from semraft.data.synthetic.shapes.layer_textures import SIDE as TEXTURE_SIDE
+from semraft.data.synthetic.shapes.layer_textures import TextureBank
+from semraft.data.synthetic.shapes.outlines import BARS, EVERYWHERE, REACH, OutlineBank
+from semraft.data.synthetic.shapes.palettes import Light, apply_light, draw_light, draw_palette, with_effects
+from semraft.data.synthetic.shapes.shadows import Shadows, draw_shadows
 from semraft.kernels.compiled import njit
 
 SHEARS = 2

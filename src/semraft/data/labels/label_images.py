@@ -17,7 +17,7 @@ from semraft.config.data import ID_TABLES, IdTable
 from semraft.data.files import png
 from semraft.data.files.channels import CHANNELS, read_samples
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.label_tables import (
+from semraft.data.labels.label_tables import (
     RECOGNIZABLE,
     IdCounts,
     allows_table,
@@ -28,8 +28,8 @@ from semraft.data.label_tables import (
     misplaced_classes,
     recognize_table,
 )
-from semraft.data.taxonomy import CLASSES, LABEL_TABLES, PALETTE, TABLE_NAMES, read_labels, stuff_ids
-from semraft.data.taxonomy import COMMON_CLASSES as COMMON_CLASSES
+from semraft.data.labels.taxonomy import CLASSES, LABEL_TABLES, PALETTE, TABLE_NAMES, read_labels, stuff_ids
+from semraft.data.labels.taxonomy import COMMON_CLASSES as COMMON_CLASSES
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, DamagedFile, LabelTable, OwnTable, SourceClass
 from semraft.storage.records import read_bytes

@@ -10,8 +10,8 @@ import random
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from semraft.data.taxonomy import CLASSES
-from semraft.data.world.textures import SIDE, Number, TextureBank
+from semraft.data.labels.taxonomy import CLASSES
+from semraft.data.synthetic.world.textures import SIDE, Number, TextureBank
 
 _IDS = [entry.id for entry in CLASSES]
 ROAD, SIDEWALK, TERRAIN, BUILDING, BARRIER, THIN, VEGETATION, SKY = _IDS[:8]
