@@ -54,7 +54,7 @@ demo: install
 weights: setup
 	$(BIN)/python benchmarks/pretrain.py --out $(WEIGHTS) --milestone-minutes 15
 
-# Pre-train on a GPU for eight minutes, resuming from the file CARRY if it exists (docs/gpu.md).
+# Pre-train on a GPU for eight minutes, resuming from the file CARRY if it exists (docs/how-to/gpu.md).
 weights-gpu:
 	PYTHONPATH=src $(GPU_PYTHON) benchmarks/pretrain.py --chain gpu --out $(WEIGHTS) --minutes 8 --carry $(CARRY)
 
@@ -65,7 +65,7 @@ test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev,ray]'
 	$(PYTEST) --jaxtyping-packages=semraft,beartype.beartype -m 'slow or not slow' --hypothesis-profile default
 
-# The scripts of docs/slurm.md on a real SLURM of one node. Needs root and `apt-get install slurm-wlm iproute2`.
+# The scripts of docs/how-to/slurm.md on a real SLURM of one node. Needs root and `apt-get install slurm-wlm iproute2`.
 # The namespaces keep the daemons on loopback and end them with the tests. Without a second address, glibc
 # would not resolve any host name there.
 test-slurm: setup
@@ -105,7 +105,7 @@ benchmark: setup
 	$(BIN)/python benchmarks/scaling.py --markdown $(BENCHMARK)/scaling.md
 	$(BIN)/python benchmarks/data_loading.py --markdown $(BENCHMARK)/data.md
 
-# Check correctness and speed on a GPU, in eight minutes (docs/gpu.md).
+# Check correctness and speed on a GPU, in eight minutes (docs/how-to/gpu.md).
 gpu-check:
 	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.gpu_check --out gpu-check $(GPU_CHECK)
 

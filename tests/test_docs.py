@@ -199,7 +199,7 @@ def test_commands_on_two_frames(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     models = save_tiny_models(tmp_path / "models")
     commands = [
         command
-        for page in ("look-at-flow.md", "take-a-network-elsewhere.md")
+        for page in ("predict.md", "export.md")
         for command in commands_of(DOCS / "how-to" / page)
         if command[0] != "export"
     ]
@@ -229,7 +229,7 @@ def test_the_example_for_onnxruntime(tmp_path: Path) -> None:
     import onnx.parser
     import onnxruntime
 
-    example = imported("onnx_flow", (DOCS / "examples" / "onnx_flow.py").read_text(), tmp_path)
+    example = imported("onnx_flow", (ROOT / "examples" / "onnx_flow.py").read_text(), tmp_path)
     network, clip, out = (str(tmp_path / name) for name in ("a.onnx", "clip.avi", "out.mp4"))
     onnx.save(onnx.parser.parse_model(DIFFERENCE), network)
     frames = np.random.default_rng(0).integers(0, 256, (2, 66, 70, 3), dtype=np.uint8)

@@ -67,7 +67,7 @@ def done_on_less(command: list[str]) -> list[str]:
         "check-data.md",
         "train-on-public-data.md",
         "extend-a-run.md",
-        "find-out-why.md",
+        "diagnose.md",
         "submit.md",
         pytest.param("../weights.md", marks=pytest.mark.slow),
     ],
@@ -83,7 +83,7 @@ def test_the_commands_of_a_page_do_what_it_says(
     if page == "submit.md":
         Path("runs/mine/checkpoints").mkdir(parents=True)
         shutil.copy("mine.pth", "runs/mine/checkpoints/best.pt")
-    if page in ("extend-a-run.md", "find-out-why.md"):
+    if page in ("extend-a-run.md", "diagnose.md"):
         needed = ("viper-baseline-seed0", "suspect", "one-that-went-well")
         begin = done_on_less(shlex.split("train viper-baseline --model.arch tiny --data.root /data/viper"))
         for run in needed[:1] if page == "extend-a-run.md" else needed[1:]:

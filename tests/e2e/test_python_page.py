@@ -41,7 +41,7 @@ def test_the_page_on_python_runs_from_top_to_bottom(tmp_path, monkeypatch):
     assert "sky_loss" in Path("runs/sky/metrics.jsonl").read_text()
 
 
-@pytest.mark.parametrize("page", ["how-to/add-a-loss.md", "how-to/add-a-data-set.md", "reference/plugins.md"])
+@pytest.mark.parametrize("page", ["how-to/add-a-loss.md", "how-to/add-a-dataset.md", "reference/plugins.md"])
 def test_a_page_shows_the_tested_example(page):
     ((name, text),) = files_of(DOCS / page).items()
     assert text == (ROOT / "examples" / name).read_text()

@@ -1,4 +1,4 @@
-"""The script of docs/slurm.md that srun starts once a node, with SLURM's variables given by hand."""
+"""The script of docs/how-to/slurm.md that srun starts once a node, with SLURM's variables given by hand."""
 
 import os
 import re

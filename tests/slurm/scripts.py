@@ -1,11 +1,11 @@
-"""The shell scripts of docs/slurm.md, and what tests need to interrupt them."""
+"""The shell scripts of docs/how-to/slurm.md, and what tests need to interrupt them."""
 
 import re
 from pathlib import Path
 
 import torch
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "slurm.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "how-to" / "slurm.md"
 PAUSE = Path(__file__).parents[1] / "pause"
 """The folder for PYTHONPATH that makes a run wait after the steps in PAUSE_AT."""
 RECIPE = "viper-baseline --data.root /data --model.weights raft-things"

@@ -1,4 +1,4 @@
-"""The scripts of docs/slurm.md on a real SLURM. Only the recipe and the allocation differ from the page."""
+"""The scripts of docs/how-to/slurm.md on a real SLURM, with another recipe and allocation."""
 
 import re
 

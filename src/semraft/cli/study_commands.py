@@ -44,7 +44,7 @@ class RunOptions:
     ray: Annotated[str, tyro.conf.arg(metavar="ADDRESS")] = ""
     """Address of a Ray cluster that shares the study's folder, or `auto` for this machine's cluster."""
     launcher: Annotated[str, tyro.conf.arg(metavar="COMMAND")] = ""
-    """Command that starts each run as several processes, such as torchrun or srun (see docs/slurm.md)."""
+    """Command that starts each run as several processes, such as torchrun or srun (docs/how-to/slurm.md)."""
 
 
 def run(arguments: Sequence[str]) -> int:

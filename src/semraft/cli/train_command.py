@@ -139,7 +139,7 @@ TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--model.weights 
        ... --max-minutes M                       save a checkpoint after M minutes and exit with code 75
 
 `semraft train RECIPE --help` lists the common options with the recipe's values, and --help-all lists
-every option. Under torchrun, the same command trains on several GPUs or machines (docs/slurm.md).
+every option. Under torchrun, the same command trains on several GPUs or machines (docs/how-to/slurm.md).
 
 A resumed run is bit-identical to an uninterrupted one on a CPU, and on a GPU with --deterministic.
 
