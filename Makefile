@@ -52,11 +52,11 @@ demo: install
 
 # Pre-train from scratch, which takes many hours. Repeat the command to resume (docs/weights.md).
 weights: setup
-	$(BIN)/python benchmarks/pretrain.py --out $(WEIGHTS) --milestone-minutes 15
+	$(BIN)/python -m benchmarks.tools.pretrain --out $(WEIGHTS) --milestone-minutes 15
 
 # Pre-train on a GPU for eight minutes, resuming from the file CARRY if it exists (docs/how-to/gpu.md).
 weights-gpu:
-	PYTHONPATH=src $(GPU_PYTHON) benchmarks/pretrain.py --chain gpu --out $(WEIGHTS) --minutes 8 --carry $(CARRY)
+	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.tools.pretrain --chain gpu --out $(WEIGHTS) --minutes 8 --carry $(CARRY)
 
 test: setup
 	$(PYTEST)
@@ -79,13 +79,13 @@ test-processors: setup
 
 # Kill and stop runs and studies at random times, for hours. Repeat the command to resume (docs/reliability.md).
 soak: setup
-	$(BIN)/python benchmarks/soak.py kills --count 100 --out $(SOAK)
-	$(BIN)/python benchmarks/soak.py stops --count 50 --out $(SOAK)
-	$(BIN)/python benchmarks/soak.py workers --count 10 --out $(SOAK)
-	test "$$(id -u)" -ne 0 || $(BIN)/python benchmarks/soak.py disks --count 10 --out $(SOAK)
-	test "$$(id -u)" -ne 0 || $(BIN)/python benchmarks/soak.py studies --count 30 --out $(SOAK)
+	$(BIN)/python -m benchmarks.tools.soak kills --count 100 --out $(SOAK)
+	$(BIN)/python -m benchmarks.tools.soak stops --count 50 --out $(SOAK)
+	$(BIN)/python -m benchmarks.tools.soak workers --count 10 --out $(SOAK)
+	test "$$(id -u)" -ne 0 || $(BIN)/python -m benchmarks.tools.soak disks --count 10 --out $(SOAK)
+	test "$$(id -u)" -ne 0 || $(BIN)/python -m benchmarks.tools.soak studies --count 30 --out $(SOAK)
 	$(BIN)/python -m tests.mutations --count 20000
-	$(BIN)/python -m benchmarks.memory_growth
+	$(BIN)/python -m benchmarks.timing.memory_growth
 
 lint: setup
 	$(BIN)/ruff check .
@@ -101,13 +101,13 @@ fmt: setup
 # Write the speed tables to BENCHMARK, in half an hour. PEERS holds options such as --official PATH.
 benchmark: setup
 	mkdir -p $(BENCHMARK)
-	$(BIN)/python benchmarks/peers.py $(PEERS) --markdown $(BENCHMARK)/peers.md
-	$(BIN)/python benchmarks/scaling.py --markdown $(BENCHMARK)/scaling.md
-	$(BIN)/python benchmarks/data_loading.py --markdown $(BENCHMARK)/data.md
+	$(BIN)/python -m benchmarks.timing.peers $(PEERS) --markdown $(BENCHMARK)/peers.md
+	$(BIN)/python -m benchmarks.timing.scaling --markdown $(BENCHMARK)/scaling.md
+	$(BIN)/python -m benchmarks.timing.data_loading --markdown $(BENCHMARK)/data.md
 
 # Check correctness and speed on a GPU, in eight minutes (docs/how-to/gpu.md).
 gpu-check:
-	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.gpu_check --out gpu-check $(GPU_CHECK)
+	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.tools.gpu_check --out gpu-check $(GPU_CHECK)
 
 # Build the documentation into site/. A broken link is an error.
 docs: setup

@@ -10,7 +10,7 @@ from itertools import takewhile
 from pathlib import Path
 from types import ModuleType
 
-import benchmarks.torchvision_here  # noqa: F401
+import benchmarks.tools.torchvision_here  # noqa: F401
 import cv2
 import numpy as np
 import pytest

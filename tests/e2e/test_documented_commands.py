@@ -10,7 +10,7 @@ import cv2
 import numpy as np
 import pytest
 import torch
-from benchmarks.wheel_check import first_block
+from benchmarks.tools.wheel_check import first_block
 
 from semraft.cli import main
 from semraft.config import ModelConfig

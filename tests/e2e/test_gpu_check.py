@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 import torch
-from benchmarks.gpu_check import resuming
-from benchmarks.gpu_check.__main__ import PARTS, environment_of, main, outcome, parsed
-from benchmarks.gpu_check.setting import Setting
-from benchmarks.gpu_check.table import table
+from benchmarks.tools.gpu_check import resuming
+from benchmarks.tools.gpu_check.__main__ import PARTS, environment_of, main, outcome, parsed
+from benchmarks.tools.gpu_check.setting import Setting
+from benchmarks.tools.gpu_check.table import table
 
 from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD
@@ -25,7 +25,7 @@ SLOW = ("lookups", "resume", "compiled", "speed", "feeding")
 
 @pytest.mark.parametrize("part", sorted(PARTS))
 def test_every_part_is_found(part: str) -> None:
-    module = importlib.import_module(f"benchmarks.gpu_check.{PARTS[part].module}")
+    module = importlib.import_module(f"benchmarks.tools.gpu_check.{PARTS[part].module}")
     assert callable(module.measure)
 
 
@@ -36,7 +36,7 @@ def small_setting(folder: Path) -> Setting:
 
 @pytest.mark.parametrize("part", ["facts", "tests", "agreement", "steps", "feeding", "speed"])
 def test_a_part_runs_in_miniature(part: str, tmp_path: Path) -> None:
-    module = importlib.import_module(f"benchmarks.gpu_check.{PARTS[part].module}")
+    module = importlib.import_module(f"benchmarks.tools.gpu_check.{PARTS[part].module}")
     rows = json.loads(json.dumps(list(module.measure(small_setting(tmp_path)))))
     assert rows
     assert not [row for row in rows if "error" in row]
@@ -55,7 +55,7 @@ def test_the_command_of_the_part_resume_trains(tmp_path: Path) -> None:
 @pytest.mark.parametrize("device", ["cpu", "standin"])
 def test_every_part_runs_or_says_why_not(device: str, tmp_path: Path) -> None:
     parts = [name for name in PARTS if device == "standin" or name not in SLOW]
-    command = [sys.executable, "-m", "benchmarks.gpu_check", "--out", str(tmp_path), "--device", device]
+    command = [sys.executable, "-m", "benchmarks.tools.gpu_check", "--out", str(tmp_path), "--device", device]
     command += ["--small", "--minutes", "60", "--workers", "1", "--parts", *parts]
     done = subprocess.run(command, env=ONE_THREAD, capture_output=True, text=True)
     results = json.loads((tmp_path / "results.json").read_text())
@@ -96,7 +96,9 @@ time.sleep(600)
 """
     for ending, state, why in (("breaks", "failed", "illegal memory access"), ("hangs", "cut", "after 6 s")):
         command = [sys.executable, "-c", code, str(tmp_path / "facts.jsonl"), ending]
-        monkeypatch.setattr("benchmarks.gpu_check.__main__.command_of", lambda *_, command=command: command)
+        monkeypatch.setattr(
+            "benchmarks.tools.gpu_check.__main__.command_of", lambda *_, command=command: command
+        )
         found = outcome("facts", 6.0 if ending == "hangs" else 60.0, options)
         assert (found["state"], found["rows"]) == (state, [{"measured": 1}])
         assert why in found["why"]

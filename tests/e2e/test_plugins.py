@@ -11,7 +11,7 @@ import time
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
-import benchmarks.torchvision_here  # noqa: F401
+import benchmarks.tools.torchvision_here  # noqa: F401
 import cv2
 import numpy as np
 import pytest

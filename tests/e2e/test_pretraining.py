@@ -11,7 +11,7 @@ import semraft
 from tests.e2e.test_training import ONE_THREAD
 from tests.helpers import PATIENCE_S
 
-SCRIPT = Path(__file__).parents[2] / "benchmarks" / "pretrain.py"
+SCRIPT = Path(__file__).parents[2] / "benchmarks" / "tools" / "pretrain.py"
 SMALL = [
     *("--data.crop", "64", "96", "--data.shapes.size", "64", "96", "--data.world.size", "64", "96"),
     *("--optim.steps", "2", "--optim.batch", "1", "--num-updates", "2", "--validation-updates", "2"),

@@ -4,7 +4,7 @@ import re
 import sys
 from pathlib import Path
 
-import benchmarks.torchvision_here  # noqa: F401
+import benchmarks.tools.torchvision_here  # noqa: F401
 import pytest
 
 from tests.test_docs import DOCS, ROOT, files_of

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 import safetensors.torch
 import torch
-from benchmarks.pretrain import half_precision
+from benchmarks.tools.pretrain import half_precision
 from torch import Tensor, nn
 
 from semraft.models.raft import ARCHITECTURES, RAFT

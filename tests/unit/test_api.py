@@ -8,7 +8,7 @@ import numpy as np
 import PIL.Image
 import pytest
 import torch
-from benchmarks.torchvision_here import torchvision
+from benchmarks.tools.torchvision_here import torchvision
 from torch import nn
 from torch.utils.data import DataLoader
 

@@ -5,7 +5,7 @@ from stage to stage. The motion and the number of iterations grow too, because a
 iterations diverges when it runs many. The first stage warms up slowly: with twice the learning rate after 100
 steps, the context features became permanently inactive (`inactive-context` in `semraft diagnose`).
 
-`benchmarks/pretrain.py` runs the stages in order. The `cpu` chain takes some hours on one core. The `gpu`
+`make weights` runs the stages in order. The `cpu` chain takes some hours on one core. The `gpu`
 chain runs as several jobs of a few minutes each, on a GPU with 16 CPU cores that render the scenes.
 """
 

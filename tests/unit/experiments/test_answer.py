@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 from benchmarks import answer
-from benchmarks.answer import add_results, runs_of
-from benchmarks.answer_tables import RESULTS, change, main_table, pooled_change
-from benchmarks.late import course, late_change
+from benchmarks.results.answer import add_results, runs_of
+from benchmarks.results.answer_tables import RESULTS, change, main_table, pooled_change
+from benchmarks.results.late import course, late_change
 
 from semraft.analysis.runs import load_run
 from semraft.experiments.answer import ANSWER, REAL

@@ -23,7 +23,7 @@ MOST = {"motion-model": 400, "census": 500}
 
 @pytest.mark.skipif(importlib.util.find_spec("triton") is None, reason="triton exists for Linux alone")
 def test_terms_ask_a_device_for_little() -> None:
-    command = [sys.executable, "benchmarks/operations.py", "--terms-only"]
+    command = [sys.executable, "-m", "benchmarks.timing.operations", "--terms-only"]
     root = Path(__file__).parents[3]
     printed = subprocess.run(command, cwd=root, capture_output=True, text=True, check=True).stdout
     rows = [line.strip("| ").split(" | ") for line in printed.splitlines()[2:]]

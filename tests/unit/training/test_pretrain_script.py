@@ -1,4 +1,4 @@
-"""benchmarks/pretrain.py: which stage is next, what a sitting leaves, what is carried to another machine."""
+"""The stages and milestones of benchmarks/tools/pretrain.py."""
 
 import json
 import subprocess
@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import torch
 from benchmarks import pretrain
-from benchmarks.pretrain import MILESTONE, next_command, pack, read_card, unpack, write_milestone
+from benchmarks.tools.pretrain import MILESTONE, next_command, pack, read_card, unpack, write_milestone
 
 from semraft.config import to_json
 from semraft.config.pretraining import CHAINS

@@ -1,4 +1,4 @@
-"""benchmarks.fault_data and the wide draws of benchmarks.faults: layouts that are what they are called."""
+"""The data and the sampled runs of `python -m benchmarks.results.faults --wide`."""
 
 from pathlib import Path
 

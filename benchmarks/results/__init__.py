@@ -1,0 +1,1 @@
+"""The scripts that compute the results in the manual."""

@@ -1,0 +1,54 @@
+"""Find the real pairs with ground truth under a folder: KITTI 2015, Middlebury and FlyingChairs."""
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import numpy as np
+
+from semraft.data.datasets import kitti
+from semraft.data.files.formats import read_flow
+from semraft.data.files.pictures import read_image
+from semraft.sample import FlowSample
+
+
+def real_pairs(folder: Path, wanted: Sequence[str]) -> list[FlowSample]:
+    """Find the pairs with ground truth under a folder whose names contain one of the `wanted` texts."""
+    found: dict[str, FlowSample] = {}
+    for sample in (*_kitti(folder), *_middlebury(folder), *_chairs(folder)):
+        if any(text in sample.id for text in wanted):
+            found.setdefault(sample.id, sample)
+    return [found[name] for name in sorted(found)]
+
+
+def _kitti(folder: Path) -> Iterator[FlowSample]:
+    for flow_occ in sorted(folder.rglob("flow_occ")):
+        dataset = kitti.index(flow_occ.parent, "val")
+        for pair in dataset.pairs:
+            sample = dataset.read(pair)
+            yield _sample("kitti", pair.id, sample.image1, sample.image2, sample.flow, sample.valid)
+
+
+def _middlebury(folder: Path) -> Iterator[FlowSample]:
+    for path in sorted(folder.rglob("flow10.flo")):
+        images = (read_image(path.with_name(name)) for name in ("frame10.png", "frame11.png"))
+        yield _sample("middlebury", path.parent.name, *images, *read_flow(path))
+
+
+def _chairs(folder: Path) -> Iterator[FlowSample]:
+    for path in sorted(folder.rglob("*_flow.flo")):
+        number = path.name.removesuffix("_flow.flo")
+        images = (read_image(path.with_name(f"{number}_img{frame}.ppm")) for frame in (1, 2))
+        yield _sample("chairs", number, *images, *read_flow(path))
+
+
+def _sample(dataset: str, name: str, *arrays: np.ndarray) -> FlowSample:
+    image1, image2, flow, valid = arrays
+    return FlowSample(
+        id=f"{dataset}/{name}",
+        scene=name,
+        dataset=dataset,
+        image1=image1,
+        image2=image2,
+        flow=flow,
+        valid=valid,
+    )
