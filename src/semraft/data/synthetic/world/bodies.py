@@ -146,14 +146,14 @@ def _vehicle(scene: Scene, street: Street, lane: int, z: Number, speed: Number, 
         x += (-1 if lane == 0 else 1) * (street.lane_width / 2 - 1.15)
     sort = rng.choices(("car", "large", "two-wheeler"), (0.68, 0.12, 0.2))[0]
     if sort == "car":
-        _car(scene, _moving_body(scene, x, z, heading, advance, turn, CAR))
+        add_car(scene, moving_body(scene, x, z, heading, advance, turn, CAR))
     elif sort == "large":
-        _large_vehicle(scene, _moving_body(scene, x, z + 3, heading, advance, turn, LARGE_VEHICLE))
+        add_large_vehicle(scene, moving_body(scene, x, z + 3, heading, advance, turn, LARGE_VEHICLE))
     else:
-        _two_wheeler(scene, _moving_body(scene, x, z, heading, 0.6 * advance, turn, TWO_WHEELER))
+        _two_wheeler(scene, moving_body(scene, x, z, heading, 0.6 * advance, turn, TWO_WHEELER))
 
 
-def _moving_body(
+def moving_body(
     scene: Scene, x: Number, z: Number, heading: Number, advance: Number, turn: Number, label: int
 ) -> Body:
     """Create a body that moves `advance` meters along its heading and turns by `turn` radians per frame."""
@@ -174,7 +174,7 @@ def _box(
         scene.place(body, edges, kinds.get(face, sides), tint=tint, closed=True)
 
 
-def _car(scene: Scene, body: Body) -> None:
+def add_car(scene: Scene, body: Body) -> None:
     rng = scene.rng
     width, length, height = rng.uniform(1.7, 1.95), rng.uniform(3.7, 4.8), rng.uniform(0.62, 0.78)
     dark = rng.choice((0.3, 0.85))  # Colorful or nearly gray.
@@ -197,7 +197,7 @@ def _wheels(scene: Scene, body: Body, width: Number, places: tuple[Number, Numbe
             scene.place(body, edges, "wheel", tint=(200, 200, 200), ellipse=True, closed=True)
 
 
-def _large_vehicle(scene: Scene, body: Body) -> None:
+def add_large_vehicle(scene: Scene, body: Body) -> None:
     rng = scene.rng
     width, length, height = rng.uniform(2.2, 2.5), rng.uniform(6, 10), rng.uniform(2.2, 3.0)
     tint = scene.color((0.6, 0.6, 0.6), (1, 1, 1), rng.uniform(100, 270))

@@ -33,8 +33,25 @@ _LIGHT: dict[str, tuple[float, Vector, float, float, Vector]] = {
     "night": (0.6, (0.9, 0.95, 1.15), 0.7, 1 / 120, (0.06, 0.07, 0.11)),
     "fog": (1.1, (1.0, 1.0, 1.0), 0.85, 1 / 80, (0.74, 0.75, 0.77)),
 }
-_CAMERA_PASSED_M = 0.1
+CAMERA_PASSED_M = 0.1
 """A point that ends closer than this to the second camera's plane has no valid flow."""
+
+
+class Daylight(NamedTuple):
+    """The light and the fog of a scene."""
+
+    brightness: float
+    color: Vector
+    ambient: float
+    toward_sun: Float64[np.ndarray, "3"]
+    fog_color: Float64[np.ndarray, "3"]
+    fog_per_m: float
+
+    def tints(self, patches: Shaped[np.ndarray, " Q"]) -> Float64[np.ndarray, "Q 3"]:
+        """Compute the factor by which this light multiplies the texture of each patch."""
+        lit = layout.sunlight(patches, self.toward_sun, self.ambient)
+        lit[patches["label"] == SKY] = min(1 / self.brightness, 1.0)
+        return np.asarray(self.brightness * lit[:, None] * patches["tint"] / 255 * self.color)
 
 
 class Stage(NamedTuple):
@@ -58,22 +75,19 @@ def scene_name(seed: int, index: int, split: Split) -> str:
 def stage(seed: int, index: int, split: Split, interval_s: float = 0.1) -> Stage:
     """Sample all properties of a scene that do not depend on the image size."""
     rng, condition, name = _begin(seed, index, split)
+    light = draw_daylight(rng, condition)
+    exposures = (1.0, rng.uniform(0.985, 1.015))
+    patches, ego = layout.rescale_motion(interval_s, *layout.build(rng, texture_bank(split)))
+    return Stage(name, patches, ego, light.tints(patches), light.fog_color, light.fog_per_m, exposures)
+
+
+def draw_daylight(rng: random.Random, condition: str) -> Daylight:
+    """Sample the light of one of the `CONDITIONS`."""
     brightness, light, ambient, fog_per_m, fog_color = _LIGHT[condition]
     brightness *= rng.uniform(0.85, 1.1)
     toward_sun = np.array([rng.gauss(0, 1), -1.2, rng.gauss(0, 1)])
-    exposures = (1.0, rng.uniform(0.985, 1.015))
-    patches, ego = layout.rescale_motion(interval_s, *layout.build(rng, texture_bank(split)))
-    lit = layout.sunlight(patches, toward_sun / np.linalg.norm(toward_sun), ambient)
-    lit[patches["label"] == SKY] = min(1 / brightness, 1.0)
-    return Stage(
-        name=name,
-        patches=patches,
-        ego=ego,
-        tints=brightness * lit[:, None] * patches["tint"] / 255 * light,
-        fog_color=255 * np.array(fog_color),
-        fog_per_m=fog_per_m,
-        exposures=exposures,
-    )
+    toward_sun /= np.linalg.norm(toward_sun)
+    return Daylight(brightness, light, ambient, toward_sun, 255 * np.array(fog_color), fog_per_m)
 
 
 def cameras(ego: Ego, size: tuple[int, int]) -> tuple[Camera, Camera]:
@@ -156,7 +170,7 @@ def _truth(
     other."""
     flow, stretch, occluded = geometry.flow_and_occlusion(first, second, patches["ellipse"])
     valid = patches["label"][first.patch] != SKY
-    valid &= stretch > first.inverse_depth * _CAMERA_PASSED_M
+    valid &= stretch > first.inverse_depth * CAMERA_PASSED_M
     flow[~valid] = 0
     return flow, valid, occluded
 

@@ -49,11 +49,11 @@ def build(rng: random.Random, bank: TextureBank) -> tuple[Shaped[np.ndarray, " Q
     scene = Scene(rng, bank)
     ego = _ego(rng)
     speed = ego.position2[2] - ego.position1[2]
-    street = _street(rng)
+    street = draw_street(rng)
     kind = rng.choices(("city", "suburb", "country"), (0.45, 0.35, 0.2))[0]
-    _sky_and_ground(scene, street, ego)
+    add_sky_and_ground(scene, street, ego)
     for side in (-1, 1):
-        _roadside(scene, street, side, kind)
+        add_roadside(scene, street, side, kind)
     add_traffic(scene, street, speed, kind)
     if kind != "country":
         add_people(scene, street)
@@ -96,7 +96,7 @@ def _ego(rng: random.Random) -> Ego:
     )
 
 
-def _street(rng: random.Random) -> Street:
+def draw_street(rng: random.Random) -> Street:
     lanes = rng.choices((2, 3, 4), (0.3, 0.4, 0.3))[0]
     width = rng.uniform(3.0, 3.6)
     own = rng.randrange(lanes // 2, lanes)
@@ -106,11 +106,11 @@ def _street(rng: random.Random) -> Street:
     )
 
 
-def _static(x: Number, z: Number, label: int) -> Body:
+def static_body(x: Number, z: Number, label: int) -> Body:
     return Body((x, 0.0, z), (0.0, 0.0), (x, 0.0, z), (0.0, 0.0), label, 0, False)
 
 
-def _sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
+def add_sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
     """Add the sky, which moves with the camera, and the road, which hides the terrain slightly below it."""
     sky = Body(ego.position1, (0.0, 0.0), ego.position2, (0.0, 0.0), SKY, 0, False)
     edges = ((-25_000.0, -5_500.0, SKY_DISTANCE_M), (50_000.0, 0.0, 0.0), (0.0, 5_700.0, 0.0))
@@ -118,12 +118,12 @@ def _sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
     scene.rows[-1] = _with_start(scene.rows[-1], (scene.rng.random() * SIDE, 0.0))
     ground = ((-2_000.0, 0.06, 2_000.0), (4_000.0, 0.0, 0.0), (0.0, 0.0, -2_010.0))
     tint = scene.color((170, 180, 120), (250, 240, 200))
-    scene.place(_static(0, 0, TERRAIN), ground, "terrain", tint=tint, tile_m=5)
+    scene.place(static_body(0, 0, TERRAIN), ground, "terrain", tint=tint, tile_m=5)
     width = street.right - street.left
     road = ((street.left, 0.0, 500.0), (width, 0.0, 0.0), (0.0, 0.0, -510.0))
     tint = scene.color((0.95, 0.95, 0.93), (1, 1, 1), scene.rng.uniform(170, 250))
     kind = f"road{len(street.lane_x)}"
-    scene.place(_static(0, 0, ROAD), road, kind, tint=tint, tile_m=(width, 11))
+    scene.place(static_body(0, 0, ROAD), road, kind, tint=tint, tile_m=(width, 11))
     scene.rows[-1] = _with_start(scene.rows[-1], (0.0, scene.rng.random() * SIDE))
 
 
@@ -134,7 +134,7 @@ def _with_start(row: tuple[object, ...], start: tuple[Number, Number]) -> tuple[
     return (*row[:place], start, *row[place + 1 :])
 
 
-def _roadside(scene: Scene, street: Street, side: int, kind: str) -> None:
+def add_roadside(scene: Scene, street: Street, side: int, kind: str) -> None:
     """Add one side of the street, from the curb outward: sidewalk or barrier, poles, trees, buildings,
     hills."""
     rng = scene.rng
@@ -161,7 +161,7 @@ def _roadside(scene: Scene, street: Street, side: int, kind: str) -> None:
         _bush(scene, verge + side * rng.uniform(0.5, 5), rng.uniform(5, 50))
     if kind == "city" or (kind == "suburb" and rng.random() < 0.6):
         _buildings(scene, verge, side, dense=kind == "city")
-    hill = _static(side * rng.uniform(60, 160), 0, VEGETATION)
+    hill = static_body(side * rng.uniform(60, 160), 0, VEGETATION)
     height = rng.uniform(8, 30)
     edges = ((-200.0, -height, rng.uniform(180, 400)), (400.0, 0.0, 0.0), (0.0, height + 1, 0.0))
     scene.place(hill, edges, "foliage", tint=(150, 170, 150), tile_m=25)
@@ -169,7 +169,7 @@ def _roadside(scene: Scene, street: Street, side: int, kind: str) -> None:
 
 def _pavement(scene: Scene, edge: Number, side: int, width: Number) -> None:
     near = edge if side > 0 else edge - width
-    body = _static(0, 0, SIDEWALK)
+    body = static_body(0, 0, SIDEWALK)
     tint = scene.color((0.95, 0.95, 0.93), (1, 1, 1), scene.rng.uniform(170, 260))
     top = ((near, -0.14, 300.0), (width, 0.0, 0.0), (0.0, 0.0, -310.0))
     scene.place(body, top, "slabs", tint=tint, tile_m=4.0)
@@ -181,12 +181,12 @@ def _barrier_line(scene: Scene, x: Number, height: Number) -> None:
     start, length = scene.rng.uniform(-5, 10), scene.rng.uniform(30, 120)
     edges = ((x, -height, start), (0.0, 0.0, length), (0.0, height + 0.05, 0.0))
     tint = scene.color((0.8, 0.8, 0.8), (1, 1, 1), scene.rng.uniform(150, 260))
-    scene.place(_static(0, 0, BARRIER), edges, "barrier", tint=tint, tile_m=(4, height))
+    scene.place(static_body(0, 0, BARRIER), edges, "barrier", tint=tint, tile_m=(4, height))
 
 
 def _tree(scene: Scene, x: Number, z: Number) -> None:
     rng = scene.rng
-    body = _static(x, z, VEGETATION)
+    body = static_body(x, z, VEGETATION)
     trunk, crown = rng.uniform(1.8, 3.2), rng.uniform(1.3, 2.6)
     edges = upright(0, -0.1, rng.uniform(0.2, 0.45), trunk + crown)
     scene.place(body, edges, "plain", tint=(120, 95, 75), tile_m=2)
@@ -204,7 +204,7 @@ def _bush(scene: Scene, x: Number, z: Number) -> None:
     tint = scene.color((130, 160, 110), (230, 240, 190))
     for _ in range(2):
         width, height = rng.uniform(1.0, 3.5), rng.uniform(0.8, 2.0)
-        body = _static(x + rng.uniform(-1, 1), z + rng.uniform(-0.6, 0.6), VEGETATION)
+        body = static_body(x + rng.uniform(-1, 1), z + rng.uniform(-0.6, 0.6), VEGETATION)
         edges = upright(0, -0.3 * height, width, height * 1.2)
         scene.place(body, edges, "foliage", tint=tint, tile_m=2.5, ellipse=True)
 
@@ -212,7 +212,7 @@ def _bush(scene: Scene, x: Number, z: Number) -> None:
 def _pole(scene: Scene, x: Number, z: Number, side: int) -> None:
     """Add a lamp post, a sign or a traffic light."""
     rng = scene.rng
-    body = _static(x, z, THIN)
+    body = static_body(x, z, THIN)
     grey = scale_color((220, 220, 220), rng.uniform(0.4, 1))
     sort = rng.randrange(3)
     height = (rng.uniform(5, 8), rng.uniform(2.2, 3.2), rng.uniform(3, 4.5))[sort]
@@ -237,7 +237,7 @@ def _buildings(scene: Scene, verge: Number, side: int, *, dense: bool) -> None:
     while z < 140:
         length, height, depth = rng.uniform(8, 22), rng.uniform(4, 22 if dense else 9), rng.uniform(8, 14)
         front = verge + side * (rng.uniform(0, 1.5) if dense else rng.uniform(2, 9))
-        body = _static(front + side * depth / 2, z, BUILDING)
+        body = static_body(front + side * depth / 2, z, BUILDING)
         faces = box_faces(depth, -0.1, height, 0.0, length)
         tint = scene.color((0.75, 0.75, 0.75), (1.05, 1.05, 1.05), rng.uniform(150, 270))
         tile_m = rng.uniform(9, 13), rng.uniform(8, 11)

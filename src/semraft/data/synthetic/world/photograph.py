@@ -16,7 +16,7 @@ from jaxtyping import Float32, Float64, Shaped, UInt8
 
 from semraft.data.synthetic.shapes.palettes import Light, draw_light, with_effects
 from semraft.data.synthetic.shapes.photo import develop
-from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK, SKY, TERRAIN
+from semraft.data.synthetic.world.bodies import CAR, ROAD, SIDEWALK, SKY, TERRAIN
 from semraft.data.synthetic.world.geometry import Camera, View
 from semraft.data.synthetic.world.textures import SIDE, Split, noise, texture_bank
 
@@ -39,6 +39,8 @@ class Looks(NamedTuple):
     shadow_turn: float
     mirrored: tuple[float, float]
     """Reflectivity of the road and of glass, from 0 to 1."""
+    gloss: float = 0.0
+    """Reflectivity of the vehicles' paint, from 0 to 1."""
 
 
 def draw(rng: random.Random, patches: Shaped[np.ndarray, " Q"]) -> Looks:
@@ -67,6 +69,18 @@ def take(
     split: Split,
 ) -> UInt8[np.ndarray, "H W 3"]:
     """Turn the rendered `color` of frame 0 or 1 into a photograph. `color` is modified in place."""
+    add_shadows_and_reflections(looks, color, view, patches, split)
+    return develop(color, looks.light, frame)
+
+
+def add_shadows_and_reflections(
+    looks: Looks,
+    color: Float32[np.ndarray, "H W 3"],
+    view: View,
+    patches: Shaped[np.ndarray, " Q"],
+    split: Split,
+) -> None:
+    """Darken the ground, and mirror the distance in wet roads, glass and paint, in place."""
     seen = patches["label"][view.patch]
     if looks.shadow_left < 1:
         level = _seen_by(view.camera, _shadow_noise(split), _onto_ground(view.camera, looks), cv2.BORDER_WRAP)
@@ -76,11 +90,11 @@ def take(
         color *= (1 - (1 - np.float32(looks.shadow_left)) * depth)[..., None]
     glass = np.isin(patches["texture"], texture_bank(split).kinds["cabin"])[view.patch]
     light = color.copy()
-    for share, surface, axis in zip(looks.mirrored, (seen == ROAD, glass), (1, 0), strict=True):
+    shiny = (seen == ROAD, glass, (seen >= CAR) & ~glass)
+    for share, surface, axis in zip((*looks.mirrored, looks.gloss), shiny, (1, 0, 0), strict=True):
         if share > 0 and surface.any():
             mirror = _seen_by(view.camera, light, _mirrored(view.camera, axis), cv2.BORDER_REFLECT)
             color[surface] += np.float32(share) * (mirror - color)[surface]
-    return develop(color, looks.light, frame)
 
 
 def _seen_by(

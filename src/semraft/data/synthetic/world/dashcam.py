@@ -1,0 +1,105 @@
+"""What a dashcam adds to the street: the car, a reflecting windshield, text, bars and compression."""
+
+import random
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from jaxtyping import Float32
+
+from semraft.sample import Image, Mask
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Dashcam:
+    """The parts that are fixed to the camera, and the quality of its recording.
+
+    Attributes:
+        hood: Whether a glossy hood covers the bottom of the image.
+        body: Whether a part of the car's body covers a side or a corner.
+        reflections: The brightness of the dashboard's reflection in the windshield, from 0 to 1.
+        text: Whether a time stamp is printed on the image.
+        bars: Whether the image has black bars along two edges.
+        quality: The JPEG quality from 1 to 100, or None for no compression.
+    """
+
+    hood: bool = False
+    body: bool = False
+    reflections: float = 0.0
+    text: bool = False
+    bars: bool = False
+    quality: int | None = None
+
+
+class Cockpit(NamedTuple):
+    """The layers that a `Dashcam` puts over every frame."""
+
+    car: Mask
+    paint: Float32[np.ndarray, "H W 3"]
+    mirror: Float32[np.ndarray, "H W 2"]
+    """The position in the street's image that each pixel of the paint reflects."""
+    gloss: float
+    reflection: Float32[np.ndarray, "H W 1"]
+    text: Mask
+    bars: Mask
+    quality: int | None
+
+    @property
+    def fixed(self) -> Mask:
+        """The opaque pixels, which have no flow."""
+        return np.asarray(self.car | self.text | self.bars)
+
+    def cover(self, color: Float32[np.ndarray, "H W 3"]) -> Float32[np.ndarray, "H W 3"]:
+        """Put the car and the windshield in front of the street's light."""
+        if self.car.any():
+            mirrored = cv2.remap(color, self.mirror, None, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REFLECT)  # type: ignore[call-overload]
+            paint = self.paint * np.float32(color[::8, ::8].mean() / 128) + np.float32(self.gloss) * mirrored
+            color = np.where(self.car[..., None], paint, color)
+        return np.asarray(color + self.reflection * (255 - color) if self.reflection.any() else color)
+
+    def record(self, image: Image) -> Image:
+        """Print the text and the bars on an image in place, and return it compressed."""
+        image[self.bars], image[self.text] = 0, 240
+        if self.quality is None:
+            return image
+        encoded = cv2.imencode(".jpg", image[..., ::-1], (cv2.IMWRITE_JPEG_QUALITY, self.quality))[1]
+        return np.ascontiguousarray(np.asarray(cv2.imdecode(encoded, cv2.IMREAD_COLOR))[..., ::-1])
+
+
+def draw_cockpit(rng: random.Random, dashcam: Dashcam, size: tuple[int, int]) -> Cockpit:
+    """Sample the shapes and colors of a dashcam's fixed parts for frames of the given height and width."""
+    height, width = size
+    rows, columns = np.indices(size, np.float32)
+    x, y = columns / width, rows / height
+    edge = rng.uniform(0.76, 0.92) + rng.uniform(0.05, 0.4) * (x - rng.uniform(0.35, 0.65)) ** 2
+    car = (y > edge) & dashcam.hood
+    corner_x, corner_y = rng.choice((0, 1)), rng.choice((0, 0.7, 1, 1))
+    part = ((x - corner_x) / rng.uniform(0.1, 0.4)) ** 2 + ((y - corner_y) / rng.uniform(0.2, 0.45)) ** 2
+    car |= (part < 1) & dashcam.body
+    mirror = np.dstack([columns + 0.01 * width * np.sin(9 * x), height * (0.55 - 2.2 * np.abs(y - edge))])
+    tint = np.float32(rng.uniform(10, 110)) * np.array([rng.uniform(0.7, 1) for _ in range(3)], np.float32)
+    paint = (0.7 + 0.6 * _shapes(rng, size, 6))[..., None] * tint
+    reflection = dashcam.reflections * _shapes(rng, size, 30) * np.clip(2.5 * y - 0.5, 0, 1)
+    text, bars = np.zeros(size, np.uint8), np.zeros(size, bool)
+    if dashcam.text:
+        stamp = f"{rng.randrange(2010, 2030)}/{rng.randrange(1, 13):02d}/17 08:{rng.randrange(60):02d} 54km/h"
+        place = (round(rng.uniform(0.02, 0.4) * width), round(rng.choice((0.14, 0.9)) * height))
+        cv2.putText(text, stamp, place, cv2.FONT_HERSHEY_SIMPLEX, width / 1100, (255,), max(width // 400, 1))
+    if dashcam.bars:
+        bars = np.abs(rng.choice((x, y)) - 0.5) > rng.uniform(0.41, 0.47)
+    return Cockpit(
+        car, paint, mirror, rng.uniform(0.05, 0.5), reflection[..., None], text > 127, bars, dashcam.quality
+    )
+
+
+def _shapes(rng: random.Random, size: tuple[int, int], count: int) -> Float32[np.ndarray, "H W"]:
+    """Draw slightly blurred boxes and lines with values from 0 to 1, like the vents of a dashboard."""
+    height, width = size
+    layer = np.zeros(size, np.float32)
+    for _ in range(count):
+        x, y = rng.randrange(width), rng.randrange(height // 3, height)
+        end = (x + round(rng.gauss(0, 0.15) * width), y + round(rng.gauss(0, 0.06) * height))
+        draw = cv2.rectangle if rng.random() < 0.4 else cv2.line
+        draw(layer, (x, y), end, (rng.random(),), rng.randrange(1, 2 + width // 60))
+    return np.asarray(cv2.GaussianBlur(layer, (0, 0), width * rng.uniform(0.001, 0.004)), np.float32)

@@ -1,0 +1,191 @@
+"""The street of a drive, its traffic, and the camera's path along it as a function of time."""
+
+import math
+import random
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Float64, Shaped
+
+from semraft.data.synthetic.world import bodies, layout
+from semraft.data.synthetic.world.bodies import (
+    BUILDING,
+    CAR,
+    LARGE_VEHICLE,
+    PERSON,
+    ROAD,
+    SKY,
+    THIN,
+    VEGETATION,
+)
+from semraft.data.synthetic.world.geometry import PATCH, camera_rotation
+from semraft.data.synthetic.world.textures import TextureBank
+
+_BLOCK_M = 75.0
+"""Length of the roadside that `layout` fills with poles and trees."""
+_STEP_S = 0.1
+"""The time between the two poses of a patch."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Motion:
+    """How the car drives and where its camera looks.
+
+    Attributes:
+        speed: The speed at the first frame, in meters per second.
+        acceleration: The change of speed in meters per second squared. A car that brakes comes to a stop.
+        turn_rate: The largest rate of turning at that speed, in radians per second.
+        yaw_deg: The camera's direction: 0 is forward, 90 is to the right and 180 is backward.
+    """
+
+    speed: float = 12.0
+    acceleration: float = 0.0
+    turn_rate: float = 0.02
+    yaw_deg: float = 0.0
+
+    def distance_m(self, time_s: float) -> float:
+        """Compute the distance that the car has driven after `time_s` seconds."""
+        if self.acceleration < 0:
+            time_s = min(time_s, self.speed / -self.acceleration)
+        return time_s * (self.speed + self.acceleration * time_s / 2)
+
+
+class Route(NamedTuple):
+    """A street with its traffic at time 0, and the camera's path."""
+
+    patches: Shaped[np.ndarray, " Q"]
+    motion: Motion
+    height_m: float
+    tilt: tuple[float, float]
+    """The pitch and roll of the camera's mounting, in radians."""
+    phases: tuple[float, ...]
+
+    def pose(self, time_s: float) -> tuple[Float64[np.ndarray, "3"], Float64[np.ndarray, "3 3"]]:
+        """Return the camera's position and its world-to-camera rotation."""
+        z, speed = self.motion.distance_m(time_s), max(self.motion.speed, 3.0)
+        bend = abs(self.motion.turn_rate) / speed
+        sway_m = min(0.6, 0.05 / max(bend, 1e-9))
+        per_m = math.sqrt(bend / sway_m)
+        winding = per_m * z + self.phases[0]
+        # The suspension swings with the distance, so that a standing car is still.
+        lift, pitch, roll = (
+            size * math.sin(rate * z / speed + phase)
+            for size, rate, phase in zip((0.008, 0.003, 0.002), (9, 7, 5), self.phases[1:], strict=True)
+        )
+        car = camera_rotation(math.atan(sway_m * per_m * math.cos(winding)), pitch, roll)
+        mounting = camera_rotation(math.radians(self.motion.yaw_deg), *self.tilt)
+        return np.array([sway_m * math.sin(winding), lift - self.height_m, z]), mounting @ car
+
+    def patches_at(self, time_s: float) -> Shaped[np.ndarray, " Q"]:
+        """Return the patches with their first pose at the given time."""
+        now = self.patches.copy()
+        now["position1"] += (now["position2"] - now["position1"]) * time_s / _STEP_S
+        rates = np.array([0.5, 4.0])  # Vehicles sway slowly about their heading, and legs swing.
+        now["turn1"] += (now["turn2"] - now["turn1"]) * np.sin(rates * time_s) / (rates * _STEP_S)
+        now["position1"][now["label"] == SKY] = self.pose(time_s)[0]
+        return now
+
+
+def build(rng: random.Random, bank: TextureBank, motion: Motion, duration_s: float, *, dashes: bool) -> Route:
+    """Sample a street that is long enough for a drive. With `dashes`, markings are separate patches."""
+    scene, street = bodies.Scene(rng, bank), layout.draw_street(rng)
+    kind = "country" if motion.speed > 20 else rng.choice(("city", "city", "suburb", "suburb", "country"))
+    yaw, length = math.radians(motion.yaw_deg), motion.distance_m(duration_s)
+    start, end = (-_BLOCK_M * (2 if math.cos(yaw) < -0.3 else 1), length + _BLOCK_M * (1 + math.cos(yaw)))
+    origin = (0.0, 0.0, 0.0)
+    layout.add_sky_and_ground(scene, street, layout.Ego(origin, origin, origin, origin))
+    ground = np.array(scene.rows, dtype=PATCH)
+    ground["turn1"][0, 0] = ground["turn2"][0, 0] = yaw
+    ground["texel_count"][1:, 1] *= (length + 4_000) / -ground["down"][1:, 2]
+    ground["corner"][1:, 2], ground["down"][1:, 2] = length + 2_000, -length - 4_000
+    blocks = [
+        _block(scene, street, kind, z, yaw) for z in np.arange(start, end, _BLOCK_M) + rng.uniform(0, 30)
+    ]
+    scene.rows.clear()
+    _add_traffic(scene, street, motion, duration_s)
+    if dashes:
+        _add_markings(scene, street, start, end)
+    patches = np.concatenate([ground, *blocks, np.array(scene.rows, dtype=PATCH)])
+    phases = tuple(rng.uniform(0, 2 * math.pi) for _ in range(4))
+    return Route(
+        patches, motion, rng.uniform(1.15, 1.9), (rng.gauss(-0.02, 0.05), rng.gauss(0, 0.015)), phases
+    )
+
+
+def _block(
+    scene: bodies.Scene, street: bodies.Street, kind: str, z: float, yaw: float
+) -> Shaped[np.ndarray, " Q"]:
+    """Sample both roadsides from `z` on, for a camera that looks in the direction `yaw`."""
+    scene.rows.clear()
+    for side in (-1, 1):
+        layout.add_roadside(scene, street, side, kind)
+    if kind != "country":
+        bodies.add_people(scene, street)
+    block = np.array(scene.rows, dtype=PATCH)
+    block = block[block["position1"][:, 2] < _BLOCK_M - 10]
+    hills = block["right"][:, 0] > 100
+    for edge, axis in (("right", 0), ("down", 1)):  # Sidewalks and barriers end where the next block starts.
+        share = np.minimum(_BLOCK_M / np.maximum(np.abs(block[edge][:, 2]), 1e-9), 1)
+        block["corner"][:, 2] += np.minimum(block[edge][:, 2], 0) * (1 - share)
+        block[edge][:, 2] *= share
+        block["texel_count"][:, axis] *= share
+    flat = np.isin(block["label"], (VEGETATION, THIN, PERSON))
+    for frame in "12":
+        block[f"position{frame}"][:, 2] += z
+        block[f"turn{frame}"][flat, 0] += yaw
+        # A hill stands parallel to the street, so that the car never reaches it.
+        block[f"turn{frame}"][hills, 0] = np.sign(block["position1"][hills, 0]) * math.pi / 2
+    sides = np.flatnonzero(block["label"] == BUILDING)[::2]
+    far_ends = block[sides + 1]
+    far_ends["corner"][:, 2] += np.abs(block["right"][sides, 2])
+    far_ends["closed"] = False
+    return np.concatenate([block, far_ends])
+
+
+def _add_traffic(scene: bodies.Scene, street: bodies.Street, motion: Motion, duration_s: float) -> None:
+    """Add oncoming, overtaking and preceding vehicles, and crossing ones in front of a standing car."""
+    rng, length = scene.rng, motion.distance_m(duration_s)
+
+    def add(x: float, z: float, heading: float, speed: float) -> None:
+        large = rng.random() < 0.12
+        turn = rng.gauss(0, 0.002) * (speed > 0)
+        body = bodies.moving_body(scene, x, z, heading, speed * _STEP_S, 0.0, LARGE_VEHICLE if large else CAR)
+        (bodies.add_large_vehicle if large else bodies.add_car)(
+            scene, body._replace(turn2=(heading + turn, 0.0))
+        )
+
+    for lane, x in enumerate(street.lane_x):
+        if lane == street.own_lane:
+            gap = rng.uniform(10, 45)
+            if rng.random() < 0.6:
+                closing = min(rng.uniform(-2, 6), (gap - 8) / duration_s)
+                add(x, gap, 0.0, max(motion.speed - closing, length / duration_s - closing, 0.0))
+            continue
+        oncoming = lane < len(street.lane_x) // 2
+        speed = max(rng.uniform(0.6, 1.4) * motion.speed, rng.uniform(2, 9))
+        if lane in (0, len(street.lane_x) - 1) and motion.speed < 15 and rng.random() < 0.25:
+            speed = 0.0
+        passed = length - (-speed if oncoming else speed) * duration_s
+        z, spacing = min(passed, 0) - rng.uniform(20, 45), rng.uniform(15, 70)
+        while z < max(passed, 0) + 60:
+            add(x + rng.uniform(-0.2, 0.2), z, math.pi * oncoming, speed)
+            z += rng.uniform(10, spacing)
+    if not length or (duration_s < 0.5 and motion.speed < 12 and rng.random() < 0.2):
+        for side in rng.sample((-1, 1), rng.randrange(1, 3)):
+            z = math.copysign(
+                length + 12 + 2 * side + rng.uniform(-3, 3), math.cos(math.radians(motion.yaw_deg))
+            )
+            add(-side * rng.uniform(-3, 8), z, side * math.pi / 2, rng.uniform(3, 12))
+
+
+def _add_markings(scene: bodies.Scene, street: bodies.Street, start: float, end: float) -> None:
+    """Paint a solid line along each edge of the road and dashes between the lanes."""
+    body, period = layout.static_body(0, 0, ROAD), scene.rng.uniform(9, 15)
+    lines = [(x, start - 200, end - start + 400) for x in (street.left + 0.2, street.right - 0.2)]
+    for x in street.lane_x[1:]:
+        places = np.arange(start + scene.rng.uniform(0, period), end, period)
+        lines += [(x - street.lane_width / 2, z, period / 4) for z in places]
+    for x, z, length in lines:
+        edges = ((x - 0.07, -0.002, z + length), (0.14, 0.0, 0.0), (0.0, 0.0, -length))
+        scene.place(body, edges, "plain", tint=(400, 410, 420), tile_m=4)
