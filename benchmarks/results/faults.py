@@ -3,8 +3,7 @@
     python -m benchmarks.results.faults --out FOLDER --wide [--weights FILE --arch small] [--minutes 60]
     python -m benchmarks.results.faults --out FOLDER [--draws judging] [--jobs 2] [--sound 60] [--each 10]
 
-`--wide` samples varied settings (`benchmarks.results.fault_data`): KITTI's layout with ground truth at 1 to 25% o
-        `--wide` samples varied settings (`benchmarks.results.fault_data`): KITTI's layout with ground truth at 1 to 25% of
+`--wide` samples varied settings (`fault_data.py`): KITTI's layout with ground truth at 1 to 25% of
 the pixels, VIPER's layout, static cameras, datasets of 20 pairs, batches of 1 to 6, crops of 96x192 to
 288x960, pretrained weights and bfloat16. It trains the ruined runs first, and then interleaves the healthy
 runs and the runs with an injected fault, so that any prefix is a fair sample. Without `--wide`, all runs use

@@ -1,9 +1,7 @@
 """Kill and stop training runs and studies at random times, and compare them with uninterrupted ones.
 
-    python -m benchmarks.tools.soak kills
-        --count 100     # SIGKILL; one and two processes, with and without workers
-    python -m benchmarks.tools.soak stops
-        --count 50      # SIGTERM and Ctrl-C, to the process and to its group
+    python -m benchmarks.tools.soak kills --count 100     # SIGKILL; one and two processes
+    python -m benchmarks.tools.soak stops --count 50      # SIGTERM and Ctrl-C
     python -m benchmarks.tools.soak workers --count 10    # SIGKILL to a loader worker
     python -m benchmarks.tools.soak disks --count 10      # full disks; mounting them needs root
     python -m benchmarks.tools.soak studies --count 30    # ten failures per study; needs root
