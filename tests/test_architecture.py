@@ -25,6 +25,7 @@ LAYERS = [
     ["ops", "runs"],
     ["data", "models", "losses", "metrics"],
     ["runtime", "plugins"],
+    ["objects", "scene"],
     ["inference", "diagnosis"],
     ["sequence"],
     ["evaluation", "export"],

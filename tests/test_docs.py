@@ -24,7 +24,7 @@ from semraft.data import DATASETS
 from semraft.models.weights import build_model
 from semraft.studies import Study
 from tests.unit.analysis.page import Page
-from tests.unit.inference.labeling.tiny_models import save_tiny_models
+from tests.unit.objects.labeling.tiny_models import save_tiny_models
 
 ROOT = Path(__file__).parents[1]
 DOCS = ROOT / "docs"

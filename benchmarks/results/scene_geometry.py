@@ -30,9 +30,9 @@ from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import estimate
 from semraft.inference.classical import opencv_flow
 from semraft.inference.finishing import apply_finish
-from semraft.inference.labeling.labeler import Labeler
 from semraft.inference.network import EARLY_UPDATES
-from semraft.inference.object_sources import objects_of_sample
+from semraft.objects.labeling.labeler import Labeler
+from semraft.objects.object_sources import objects_of_sample
 from semraft.sample import Estimate, FlowSample
 
 WORLD_SEED, WORLD_SIZE = 43, (192, 512)

@@ -13,6 +13,7 @@ _HOMES = {
     "Augment": "semraft.data.torch_data",
     "FlowDataset": "semraft.sample",
     "FlowSample": "semraft.sample",
+    "Instances": "semraft.objects",
     "Pair": "semraft.sample",
     "Prediction": "semraft.sample",
     "SemraftWarning": "semraft.notices",

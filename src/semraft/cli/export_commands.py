@@ -127,7 +127,7 @@ def submit(
     from semraft import inference, runtime
     from semraft.export.benchmark_files import identify_benchmark
     from semraft.export.submission import packing_command, write_submission
-    from semraft.inference.object_sources import open_object_source
+    from semraft.objects.object_sources import open_object_source
 
     require_detection(objects, model, mask_model)
     if out.suffix == ".zip":

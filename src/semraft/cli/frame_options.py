@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 from tyro.conf import arg
 
-from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
+from semraft.config.label_models import LabelModel as LabelModel
+from semraft.config.label_models import MaskModel as MaskModel
 
 if TYPE_CHECKING:
     from semraft.data.frames import Cut
@@ -34,30 +36,15 @@ Fast = Annotated[
         "are not rigid. On driving scenes this is several times as fast and nearly as accurate."
     ),
 ]
-LabelModel = Annotated[
-    str,
-    arg(
-        help="The model that labels the frames: a name on Hugging Face or a folder. It may detect boxes, or "
-        "do semantic or panoptic segmentation.",
-        metavar="NAME|FOLDER",
-    ),
-]
-MaskModel = Annotated[
-    str,
-    arg(
-        help="The Segment Anything model that turns a detector's boxes into masks. With `none`, each object "
-        "fills its box, which is faster and less accurate.",
-        metavar="NAME|FOLDER|none",
-    ),
-]
+ObjectFlags = Annotated[ObjectOptions, arg(name="")]
 
 
-def model_or_none(name: str) -> str | None:
+def model_or_none(name: str | None) -> str | None:
     """Convert the value of `--mask-model` to the argument of `Labeler`."""
     return None if name == "none" else name
 
 
-def require_detection(objects: str, model: str, mask_model: str) -> None:
+def require_detection(objects: str, model: str, mask_model: str | None) -> None:
     """Raise a ValueError if a labeling model is named but would not be used."""
     if objects != "detect" and (model, mask_model) != (DETECTOR, MASK_MODEL):
         raise ValueError(

@@ -12,10 +12,10 @@ from semraft.config.data import IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.classical import fuse_with_classical
-from semraft.inference.object_sources import objects_of_sample, open_object_source
 from semraft.inference.rigid.objects import ObjectIds
 from semraft.inference.rigid.refine import refine
 from semraft.inference.settings import Finish, resolve_finish
+from semraft.objects.object_sources import objects_of_sample, open_object_source
 from semraft.sample import Estimate, FlowDataset, FlowSample
 
 

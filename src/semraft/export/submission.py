@@ -21,10 +21,10 @@ from semraft.export.benchmark_files import Wanted as Wanted
 from semraft.export.benchmark_files import wanted_files as wanted_files
 from semraft.inference.api import predict
 from semraft.inference.network import carried_forward
-from semraft.inference.object_sources import ObjectSource
 from semraft.inference.settings import Finish, Start, resolve_finish
 from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import digest_of
+from semraft.objects.object_sources import ObjectSource
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write, write_text
 from semraft.storage.quoting import shell_command

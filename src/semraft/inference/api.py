@@ -21,11 +21,11 @@ from semraft.inference.conversions import (
 from semraft.inference.finishing import apply_finish, estimate_fast
 from semraft.inference.loading import load as load
 from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
-from semraft.inference.object_sources import number_objects
 from semraft.inference.rigid.refine import refine
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.raft import MIN_SIZE_PX
+from semraft.objects.object_sources import number_objects
 from semraft.sample import Estimate, Image
 
 

@@ -17,8 +17,8 @@ from semraft.data.files.pictures import write_image, write_mask, write_palette
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.labels.taxonomy import PALETTE
 from semraft.inference.network import carried_forward
-from semraft.inference.object_sources import ObjectSource
 from semraft.inference.rigid.objects import ObjectIds
+from semraft.objects.object_sources import ObjectSource
 from semraft.ops.color import flow_to_color
 from semraft.ops.warp import warp
 from semraft.sample import Estimate, Flow, Image, Mask

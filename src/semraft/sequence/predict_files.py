@@ -13,10 +13,10 @@ from semraft.config.data import IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.data.frames import WHOLE, Cut, FramePairs, frame_pairs, spread_pairs
 from semraft.inference.api import estimate
-from semraft.inference.object_sources import open_object_source
 from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.objects.object_sources import open_object_source
 from semraft.sequence import outputs
 from semraft.sequence.outputs import Format
 from semraft.sequence.overlay import Overlay

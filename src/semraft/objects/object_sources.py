@@ -20,13 +20,13 @@ from semraft.data.labels.taxonomy import (
     read_labels,
     viper_instances,
 )
-from semraft.inference.label_files import LabelFiles
-from semraft.inference.labeling.labeler import Labeler, instances_of_classes
-from semraft.inference.rigid.objects import ObjectIds
+from semraft.objects.label_files import LabelFiles
+from semraft.objects.labeling.labeler import Labeler, instances_of_classes
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample, Image, spread
 from semraft.storage.output_folder import written_before
 
+ObjectIds = np.ndarray
 INSTANCES_FOLDER = "instances"
 """The folder in which `semraft label` writes the instance images."""
 MIN_BACKGROUND_FRAC = 0.5

@@ -9,9 +9,9 @@ import torch
 from jaxtyping import Float, Int32
 
 from semraft.config.label_models import DETECTOR, MASK_MODEL
-from semraft.inference.labeling.box_masks import masks_of_boxes
-from semraft.inference.labeling.class_names import class_lookup
-from semraft.inference.labeling.pretrained import load_pretrained
+from semraft.objects.labeling.box_masks import masks_of_boxes
+from semraft.objects.labeling.class_names import class_lookup
+from semraft.objects.labeling.pretrained import load_pretrained
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
 

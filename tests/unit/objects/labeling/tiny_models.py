@@ -2,7 +2,7 @@
 
 import torch
 
-from semraft.inference.labeling import pretrained
+from semraft.objects.labeling import pretrained
 
 NAMES = {0: "Road", 1: "car, automobile", 2: "spaceship"}
 SIZE = {"height": 64, "width": 96}

@@ -14,14 +14,14 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, write_image
-from semraft.inference.labeling import pretrained
-from semraft.inference.labeling.box_masks import _embed_without_padding
-from semraft.inference.labeling.class_names import class_lookup
-from semraft.inference.labeling.labeler import Labeler
-from semraft.inference.object_sources import open_object_source
+from semraft.objects.labeling import pretrained
+from semraft.objects.labeling.box_masks import _embed_without_padding
+from semraft.objects.labeling.class_names import class_lookup
+from semraft.objects.labeling.labeler import Labeler
+from semraft.objects.object_sources import open_object_source
 from tests.helpers import PATIENCE_S, REAL_DATA
-from tests.unit.inference.labeling.tiny_models import save_tiny_models
 from tests.unit.inference.rigid.street import street
+from tests.unit.objects.labeling.tiny_models import save_tiny_models
 
 
 @pytest.fixture(scope="module")

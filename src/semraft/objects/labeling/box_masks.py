@@ -10,7 +10,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.inference.labeling.pretrained import Pretrained
+from semraft.objects.labeling.pretrained import Pretrained
 from semraft.sample import Image, Mask
 
 

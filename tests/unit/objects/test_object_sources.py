@@ -13,8 +13,8 @@ import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_mask, write_ids, write_image, write_palette
 from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, PALETTE
-from semraft.inference.label_files import LabelFiles
-from semraft.inference.object_sources import number_objects, open_object_source
+from semraft.objects.label_files import LabelFiles
+from semraft.objects.object_sources import number_objects, open_object_source
 from tests.unit.inference.rigid.street import HEIGHT, WIDTH, degraded, street
 
 CPU = torch.device("cpu")

@@ -1,0 +1,86 @@
+"""The objects of one frame."""
+
+from dataclasses import dataclass
+from functools import cached_property
+
+import cv2
+import numpy as np
+from jaxtyping import Float, Int32, Integer
+
+from semraft.sample import Mask
+
+Size = tuple[int, ...]
+"""The height and width of a frame. Further entries, as in the shape of an image, are ignored."""
+
+
+@dataclass(frozen=True, eq=False)
+class Instances:
+    """The objects of one frame. Entry `i` of `classes`, `scores` and `track_ids` belongs to object `i + 1`.
+
+    Examples:
+        >>> ids = np.zeros((4, 6), np.int32)
+        >>> ids[1:3, 2:5] = 1
+        >>> semraft.Instances(ids, classes=("car",)).boxes.tolist()
+        [[2, 1, 5, 3]]
+    """
+
+    ids: np.ndarray
+    """An int32 array (H, W) with 0 for the background and 1 to N for the objects."""
+    classes: tuple[str, ...] | None = None
+    """The name of each object's class, or its number if the source has no names."""
+    scores: np.ndarray | None = None
+    """The detector's confidence in each object."""
+    track_ids: np.ndarray | None = None
+    """A number for each object that stays the same from frame to frame. It is negative where unknown."""
+
+    @classmethod
+    def empty(cls, size: Size) -> "Instances":
+        """Return the objects of a frame that has none."""
+        return cls(np.zeros(size[:2], np.int32))
+
+    @cached_property
+    def count(self) -> int:
+        """The number of objects."""
+        return int(self.ids.max())
+
+    @cached_property
+    def boxes(self) -> Integer[np.ndarray, "N 4"]:
+        """The left, top, right and bottom edge of each object. Right and bottom lie just outside it."""
+        from scipy import ndimage  # The import takes half a second, and only labeled frames need it.
+
+        found = [box or (slice(0, 0),) * 2 for box in ndimage.find_objects(self.ids)]
+        return np.array([(x.start, y.start, x.stop, y.stop) for y, x in found], np.int64).reshape(-1, 4)
+
+    def select(self, keep: np.ndarray | None = None) -> "Instances":
+        """Return the objects that have a pixel and for which `keep` is true, numbered from 1 again."""
+        present = np.bincount(self.ids.ravel())[1:] > 0
+        kept = np.flatnonzero(present if keep is None else present & keep[: len(present)])
+        numbers = np.zeros(len(present) + 1, np.int32)
+        numbers[kept + 1] = np.arange(1, len(kept) + 1)
+        return Instances(
+            numbers[self.ids],
+            None if self.classes is None else tuple(self.classes[at] for at in kept),
+            None if self.scores is None else np.asarray(self.scores)[kept],
+            None if self.track_ids is None else np.asarray(self.track_ids)[kept],
+        )
+
+
+def number_values(values: np.ndarray) -> tuple[Int32[np.ndarray, "H W"], np.ndarray]:
+    """Number the values of an image other than 0 from 1. Return the numbers and the value of each."""
+    ids, labeled = np.zeros(values.shape, np.int32), values != 0
+    found, inverse = np.unique(values[labeled], return_inverse=True)
+    ids[labeled] = inverse + 1
+    return ids, found
+
+
+def number_parts(mask: Mask) -> Int32[np.ndarray, "H W"]:
+    """Number the connected parts of a mask from 1."""
+    return np.asarray(cv2.connectedComponents(mask.astype(np.uint8, order="C"))[1], np.int32)
+
+
+def box_overlaps(one: Float[np.ndarray, "N 4"], other: Float[np.ndarray, "M 4"]) -> Float[np.ndarray, "N M"]:
+    """Return the intersection over union of each pair of boxes."""
+    sides = np.minimum(one[:, None, 2:], other[:, 2:]) - np.maximum(one[:, None, :2], other[:, :2])
+    shared = sides.clip(min=0).prod(axis=2)
+    areas = [(boxes[:, 2:] - boxes[:, :2]).prod(axis=1) for boxes in (one, other)]
+    return np.asarray(shared / np.maximum(areas[0][:, None] + areas[1] - shared, 1e-9))

@@ -1,0 +1,188 @@
+"""Stable ids for the objects of a sequence, and their masks between the frames on which a detector runs."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.objects.instances import Instances, box_overlaps, number_parts
+from semraft.objects.matching import FrameKey
+from semraft.objects.sources import ObjectSource
+from semraft.sample import Image, Mask
+
+FIRST_DISCOVERED_ID = 1_000_001
+"""The first track id of moving regions that no label covers, which keeps them apart from labeled objects."""
+MIN_REGION_FRAC = 0.0005
+"""Minimum size of a discovered object, as a fraction of the frame."""
+MIN_OVERLAP = 0.2
+"""Minimum intersection over union of the boxes of a detection and of the track that it continues."""
+MAX_MISSES = 3
+"""A track ends when it is missing from more than this many detected frames in a row."""
+FLOW_PIXELS = 480 * 270
+"""The tracker's own flow is computed at about this many pixels."""
+_GRID, _MIN_POINTS = 12, 6
+_NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
+
+
+class _Track(NamedTuple):
+    number: int
+    name: str
+    score: float
+    misses: int
+    mask: np.ndarray
+    """The mask within its box, as it was last detected. It is never resampled twice, so it does not erode."""
+    motion: np.ndarray
+    """The affine map (2, 3) from the pixels of `mask` to those of the latest frame."""
+
+    @property
+    def box(self) -> np.ndarray:
+        height, width = self.mask.shape
+        corners = np.array([[0, 0], [width, 0], [0, height], [width, height]]) - 0.5
+        moved = corners @ self.motion[:, :2].T + self.motion[:, 2] + 0.5
+        return np.concatenate([moved.min(axis=0), moved.max(axis=0)])
+
+
+class Tracker:
+    """Follows the objects of one sequence, whose frames it must be given in order.
+
+    It keeps only the latest frame and the present objects, and its result depends on nothing else.
+
+    Args:
+        first_id: The track id of the first new object.
+    """
+
+    def __init__(self, first_id: int = 1) -> None:
+        self.next_id = first_id
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget the objects, as after a cut. Their ids are not used again."""
+        self.gray = np.zeros((0, 0), np.uint8)
+        self.tracks: list[_Track] = []
+        self.carried = 0
+        """The number of frames since the last detections."""
+
+    def follow(self, source: ObjectSource, frame: FrameKey, image: Image) -> Instances:
+        """Return the objects of the next frame, and ask the source for them only if it is a key frame."""
+        is_key = self.gray.shape != image.shape[:2] or self.carried + 1 >= source.every
+        return self.update(image, source.instances(frame, image) if is_key else None)
+
+    def update(self, image: Image, detections: Instances | None) -> Instances:
+        """Return the objects of the next frame with their track ids.
+
+        Args:
+            image: The frame.
+            detections: Its objects, whose own track ids are kept. With None, the objects of the preceding
+                frame are carried along the flow.
+        """
+        gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
+        if gray.shape != self.gray.shape:
+            self.reset()
+        given = None if detections is None else detections.track_ids
+        if given is not None and (np.asarray(given) >= 0).all():
+            self.tracks = []
+        if self.tracks:
+            flow = _coarse_flow(self.gray, gray)
+            moved = (_move(track, self.gray, gray, flow) for track in self.tracks)
+            self.tracks = [track for track in moved if track is not None]
+        self.gray, self.carried = gray, self.carried + 1 if detections is None else 0
+        return self._paint() if detections is None else self._assign(detections.select())
+
+    def state(self) -> dict[str, np.ndarray]:
+        """Return all that the tracker knows, as arrays that `numpy.savez` stores without pickling."""
+        state = {"gray": self.gray, "counts": np.array([self.next_id, self.carried, len(self.tracks)])}
+        for at, track in enumerate(self.tracks):
+            state |= {f"{field}_{at}": np.asarray(value) for field, value in track._asdict().items()}
+        return state
+
+    @classmethod
+    def from_state(cls, state: Mapping[str, np.ndarray]) -> "Tracker":
+        """Return a tracker that continues exactly as the one that gave this state."""
+        tracker = cls()
+        tracker.gray, (tracker.next_id, tracker.carried, count) = state["gray"], state["counts"].tolist()
+        for at in range(count):
+            values: list[Any] = [state[f"{field}_{at}"] for field in _Track._fields]
+            tracker.tracks.append(_Track._make(value if value.ndim else value.item() for value in values))
+        return tracker
+
+    def _assign(self, found: Instances) -> Instances:
+        """Give each detection the id of the track that it overlaps most, or a new one."""
+        numbers = np.full(found.count, -1) if found.track_ids is None else found.track_ids.astype(np.int64)
+        boxes = np.array([track.box for track in self.tracks]).reshape(-1, 4)
+        overlaps = box_overlaps(found.boxes.astype(float), boxes.clip(0, self.gray.shape[::-1] * 2))
+        taken = set(numbers.tolist())
+        pairs = np.argwhere(overlaps >= MIN_OVERLAP)
+        for at, track in pairs[np.argsort(-overlaps[*pairs.T], kind="stable")]:
+            if numbers[at] < 0 and self.tracks[track].number not in taken:
+                numbers[at] = self.tracks[track].number
+                taken.add(self.tracks[track].number)
+        self.next_id = max(self.next_id, int(numbers.max(initial=-1)) + 1)
+        new = np.flatnonzero(numbers < 0)
+        numbers[new], self.next_id = self.next_id + np.arange(len(new)), self.next_id + len(new)
+        missed = [track for track in self.tracks if track.number not in taken and track.misses < MAX_MISSES]
+        self.tracks = [track._replace(misses=track.misses + 1) for track in missed]
+        for at, (left, top, right, bottom) in enumerate(found.boxes):
+            name = found.classes[at] if found.classes else ""
+            score = np.nan if found.scores is None else float(found.scores[at])
+            mask = found.ids[top:bottom, left:right] == at + 1
+            motion = np.array([[1.0, 0, left], [0, 1, top]])
+            self.tracks.append(_Track(int(numbers[at]), name, score, 0, mask, motion))
+        return replace(found, track_ids=numbers)
+
+    def _paint(self) -> Instances:
+        """Draw the objects of the last detections where they are now, from far to near."""
+        tracks = sorted((track for track in self.tracks if not track.misses), key=lambda track: track.box[3])
+        ids = np.zeros(self.gray.shape, np.int32)
+        for number, track in enumerate(tracks, 1):
+            left, top, right, bottom = np.rint(track.box).astype(int).clip(0, ids.shape[::-1] * 2).tolist()
+            if left < right and top < bottom:
+                motion = track.motion - [[0, 0, left], [0, 0, top]]
+                mask = cv2.warpAffine(track.mask * np.uint8(255), motion, (right - left, bottom - top))
+                ids[top:bottom, left:right][mask > 127] = number
+        names, scores = tuple(track.name for track in tracks), np.array([track.score for track in tracks])
+        numbers = np.array([track.number for track in tracks], np.int64)
+        return Instances(
+            ids, names if any(names) else None, None if np.isnan(scores).all() else scores, numbers
+        ).select()
+
+
+def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
+    """Return the connected parts of a mask of moving pixels that lie mostly outside the labeled objects."""
+    parts = number_parts(moving)
+    sizes = np.bincount(parts.ravel())
+    if labeled is not None:
+        parts[labeled.ids > 0] = 0
+    own = np.bincount(parts.ravel(), minlength=len(sizes))
+    return Instances(parts).select(((2 * own > sizes) & (own >= MIN_REGION_FRAC * moving.size))[1:])
+
+
+def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
+    """Return DIS flow at a reduced size, in the pixels of the full size."""
+    scale = min((FLOW_PIXELS / gray1.size) ** 0.5, 1.0)
+    size = [max(round(side * scale), 32) for side in gray1.shape[::-1]]
+    small1, small2 = (cv2.resize(gray, size, interpolation=cv2.INTER_AREA) for gray in (gray1, gray2))
+    dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
+    dis.setFinestScale(1)
+    return np.asarray(dis.calc(small1, small2, _NOTHING) * np.divide(gray1.shape[::-1], size), np.float32)
+
+
+def _move(track: _Track, gray1: np.ndarray, gray2: np.ndarray, flow: np.ndarray) -> _Track | None:
+    """Move a track by the similarity that fits the flow of its pixels. Return None if it left the frame."""
+    steps = np.maximum(np.array(track.mask.shape) // _GRID, 1)
+    grid = track.mask[steps[0] // 2 :: steps[0], steps[1] // 2 :: steps[1]]
+    starts = (np.argwhere(grid) * steps + steps // 2)[:, ::-1] @ track.motion[:, :2].T + track.motion[:, 2]
+    size = np.array(gray1.shape[::-1])
+    starts = np.ascontiguousarray(starts[((starts >= 0) & (starts <= size - 1)).all(axis=1)], np.float32)
+    if not len(starts):
+        return None
+    x, y = (starts * flow.shape[1::-1] / size).astype(int).T
+    ends = starts + flow[y, x]
+    step = np.hstack([np.eye(2), np.median(ends - starts, axis=0)[:, None]])
+    if len(starts) >= _MIN_POINTS:
+        tolerance_px = 1 + 0.02 * max(track.mask.shape)
+        fitted, _ = cv2.estimateAffinePartial2D(starts, ends, ransacReprojThreshold=tolerance_px)
+        if fitted is not None and 0.7 < np.hypot(*fitted[0, :2]) < 1.4:
+            step = np.asarray(fitted)
+    return track._replace(motion=step @ np.vstack([track.motion, [0, 0, 1]]))
