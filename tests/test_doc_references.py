@@ -75,11 +75,14 @@ def test_python_names_in_backticks_exist(page: Path) -> None:
 
 @each_page
 def test_options_in_backticks_exist(page: Path) -> None:
+    """This covers single options and scripts; test_docs.py parses whole `semraft` commands."""
     for code in code_of(page):
         options = set(OPTION.findall(code))
         if code.startswith("--"):
             assert options <= options_of_semraft() | OF_OTHER_PROGRAMS, code
-        elif script := re.match(r"(?:python (?:-m )?)?((?:benchmarks|examples)(?:/\w+|\.(?!py\b)\w+)+)", code):
+        elif script := re.match(
+            r"(?:python (?:-m )?)?((?:benchmarks|examples)(?:/\w+|\.(?!py\b)\w+)+)", code
+        ):
             files = ROOT.glob(f"{script[1].replace('.', '/')}*")
             source = "".join(file.read_text() for file in files if file.is_file())
             assert all(option in source or f"{option[2:]}:" in source for option in options), code

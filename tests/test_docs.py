@@ -182,6 +182,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_commands_on_two_frames(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """ONNX exports take longer, so they have separate tests."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "runs/mine/checkpoints").mkdir(parents=True)
     for name in ("runs/mine/checkpoints/best.pt", "raft-small.pth"):

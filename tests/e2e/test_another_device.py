@@ -125,6 +125,7 @@ def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: 
 
 
 def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) -> None:
+    """In half precision, convolutions return channels_last gradients for contiguous weights."""
     options = (*SMALL, "--optim.steps", "1", "--precision", "bfloat16", "--device", "standin")
     commands = [
         ("train", "world-semantic-v1", *options, *limit, "--output", str(tmp_path / limit[0]))
@@ -145,6 +146,7 @@ def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) 
 
 
 def test_a_step_and_a_prediction_on_fake_cuda_tensors() -> None:
+    """The sizes are those of the recipe viper-semantic-v1 and of a 1080p pair on a 16 GB card."""
     done = subprocess.run([sys.executable, "-m", "tests.fake_cuda"], env=ONE_THREAD, capture_output=True)
     assert done.returncode == 0, done.stderr.decode()[-3000:]
     found = json.loads(done.stdout)
@@ -157,6 +159,7 @@ def test_a_step_and_a_prediction_on_fake_cuda_tensors() -> None:
 
 
 def test_flow_by_the_kernels_of_a_gpu(tmp_path: Path) -> None:
+    """The Triton kernels run in Triton's interpreter, so no GPU is needed."""
     checkpoint, rng = tmp_path / "tiny.pt", np.random.default_rng(0)
     model = build_model(ModelConfig(arch="tiny"), seed=0)
     torch.save({"semraft": 1, "arch": "tiny", "model": model.state_dict()}, checkpoint)
@@ -205,6 +208,7 @@ def test_a_step_gives_a_device_fewer_operations_than_torchvisions(told: Told) ->
 
 
 def test_a_step_waits_for_its_device_once(told: Told) -> None:
+    """A step reads one flag from the device; monitoring, logging and label lookups each add one read."""
     found = told(
         """
         from dataclasses import fields, replace
@@ -268,6 +272,7 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
 
 @pytest.mark.parametrize("archs", [("tiny", "small"), pytest.param(("large",), marks=pytest.mark.slow)])
 def test_a_step_keeps_what_the_rule_for_recomputing_believes(told: Told, archs: tuple[str, ...]) -> None:
+    """The weights are not counted, because they do not grow with the image."""
     kept = told(
         f"""
         from semraft.models.raft import ARCHITECTURES
@@ -304,6 +309,7 @@ def test_a_step_keeps_what_the_rule_for_recomputing_believes(told: Told, archs: 
 
 
 def test_tensors_of_the_cpu_are_refused_where_cuda_refuses_them(told: Told) -> None:
+    """The other tests of this file are valid only if the simulated device is as strict as CUDA."""
     refused = told(
         """
         there, number = torch.ones(3, device="standin"), torch.tensor(1.0)

@@ -136,6 +136,7 @@ def test_a_canceled_job_saves_and_stays_canceled(script, tmp_path, cluster):
 
 @pytest.mark.parametrize("launcher", [["srun"], ["sh", "-c", 'srun "$@"; exit', "wrapper"]])
 def test_a_study_lets_a_job_step_save(launcher, tmp_path, cluster, monkeypatch):
+    """SIGTERM makes srun kill its tasks at once, so the study must not send it."""
     install_fake_semraft(tmp_path)
     monkeypatch.setattr("semraft.studies.job.training_command", lambda _: ["semraft"])
     job = Job(study=tmp_path, variant="base", seed=0, steps=6)
@@ -172,6 +173,7 @@ def test_a_training_goes_on_in_the_next_job(tmp_path: Path, cluster: dict[str, s
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="looks for processes in /proc")
 def test_one_of_two_machines_is_lost(tmp_path: Path, cluster: dict[str, str]) -> None:
+    """The two machines are two torchrun processes on this host."""
     (typed,) = re.findall(r"^```sh\n(export TORCH_.*?)^```$", DOCUMENT.read_text(), re.MULTILINE | re.DOTALL)
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))

@@ -42,6 +42,7 @@ def test_the_study_has_enough_seeds_and_scenes_for_a_verdict():
 
 @pytest.mark.slow
 def test_the_recommended_loss_lowers_the_error_on_moving_objects(tmp_path):
+    """Only the sign of the difference is checked, because other processors round differently."""
     assert run(["study", "run", "demo", "--out", str(tmp_path), "--device", "cpu"]) == 0
     comparisons = json.loads((tmp_path / "summary.json").read_text())["comparisons"]
     (found,) = [e for e in comparisons if (e["variant"], e["metric"]) == ("signed-distance", "epe_moving")]

@@ -76,6 +76,7 @@ def done_on_less(command: list[str]) -> list[str]:
 def test_the_commands_of_a_page_do_what_it_says(
     page: str, made: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The commands run in order in one folder, because later commands read the files of earlier ones."""
     shutil.copytree(made, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
     for name in ("raft-kitti", "raft-large", "raft-things", "raft-small"):  # A file replaces the download.

@@ -51,6 +51,7 @@ def test_an_overflow_ends_the_run_with_its_cause(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_what_helps_nothing_ends(tmp_path: Path) -> None:
+    """The fault returns after each of the three allowed rollbacks."""
     run = tmp_path / "run"
     options = [*SHORT, "--optim.steps", "30", "--altered", "half-overflow@12", "--when-worse", "lower-rate"]
     done = semraft("train", "fault-half-overflow", *options, "--output", str(run), check=False)

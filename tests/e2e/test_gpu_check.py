@@ -43,6 +43,7 @@ def test_a_part_runs_in_miniature(part: str, tmp_path: Path) -> None:
 
 
 def test_the_command_of_the_part_resume_trains(tmp_path: Path) -> None:
+    """Only the command is checked here, because the whole part starts four training runs."""
     setting, run = small_setting(tmp_path), tmp_path / "run"
     arguments = ["train", *resuming.RUNS["semantic-v1"], *resuming.options_of(setting), "--output", str(run)]
     assert resuming.started(arguments, run, setting).wait() == 0, resuming.log_of(run).read_text()

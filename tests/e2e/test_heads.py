@@ -48,6 +48,7 @@ def test_heads_are_trained_and_scored(run: Path, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_two_processes_train_heads_as_one(tmp_path: Path) -> None:
+    """At first neither head receives a gradient, which can make DistributedDataParallel wait forever."""
     options = [*SMALL, *DESCENT, "--optim.steps", "10", "--seed", "5", "--validate-every", "10"]
     options += ["--model.heads", "occlusion", "decoder", "--model.conditioning", "decoder"]
     options += ["--loss.terms", "occlusion:share=0.3", "temporal-consistency:0.1,gradient=flow"]

@@ -73,6 +73,7 @@ def wait_for(condition, study=None):
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
 def test_runs_save_when_the_study_ends(cluster, tmp_path, number):
+    """If Ray's workers exited first, they would kill the runs before these have saved."""
     study, runs = start_until_paused(cluster, tmp_path)
     study.send_signal(number)
     code = study.wait(PATIENCE_S)

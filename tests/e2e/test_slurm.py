@@ -44,6 +44,7 @@ def step_of(script: Path, number: int, nodes: str) -> dict[str, str]:
 
 
 def test_each_step_of_a_job_meets_at_its_own_first_host_and_port(script: Path) -> None:
+    """Two runs of a study share a job of four nodes, so they must not use the same host and port."""
     torchrun = script.parent / "torchrun"
     torchrun.write_text('#!/bin/sh\nprintf "%s\\n" "$@"\n')
     torchrun.chmod(0o755)

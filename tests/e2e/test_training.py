@@ -277,6 +277,7 @@ def test_a_wrong_call_ends_the_process_without_a_traceback() -> None:
 
 
 def test_a_reader_that_has_had_enough_ends_it_quietly() -> None:
+    """This imitates `semraft recipes | head -1`."""
     command = [sys.executable, "-m", "semraft", "recipes"]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     assert process.stdout is not None
@@ -323,6 +324,7 @@ def test_a_report_of_real_runs(undisturbed: Path, tmp_path: Path) -> None:
 
 
 def test_half_precision_trains(tmp_path: Path) -> None:
+    """bfloat16 has 8 significant bits, and the first loss accumulates about ten roundings."""
     curves = []
     for precision in ("float32", "bfloat16"):
         run = tmp_path / precision

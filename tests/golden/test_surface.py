@@ -81,6 +81,7 @@ def test_public_names_are_frozen(request: pytest.FixtureRequest) -> None:
 
 
 def test_the_samples_of_training(request: pytest.FixtureRequest) -> None:
+    """The tolerances allow one gray level, because OpenCV and NumPy round differently on each processor."""
     config = RECIPES["world-semantic-v1"].config
     world = replace(config.data.world, size=(80, 120), scenes=6)
     data = replace(config.data, crop=(64, 96), world=world, workers=0)
@@ -117,6 +118,11 @@ def quarters(picture: torch.Tensor) -> list[float]:
 
 
 def test_the_first_steps_of_training(request: pytest.FixtureRequest) -> None:
+    """In float64, processors differ by 1e-16 per step, and 12 steps amplify that less than 1e5 times.
+
+    Float32 is compared only at the first step, where the rounding error of the largest convolution (a sum of
+    9 x 160 products) is at most 9e-5.
+    """
     curve = first_steps(torch.float64, 12)
     golden = compare("loss_curve_cpu.json", curve, request)
     assert len(golden) == len(curve)

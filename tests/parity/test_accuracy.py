@@ -93,6 +93,7 @@ def roundings(
     combinations_of(TORCHVISION, ("textures", "kitti"), short=[("large", "kitti"), ("small", "textures")]),
 )
 def test_float32_is_float64_but_for_rounding(arch: str, frames: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Gradients get a wider tolerance, because one ReLU that flips by rounding changes them by 1e-3."""
     images = textures(*SIZE, batch=1) if frames == "textures" else real_frames(SIZE, 1.0)
     used = []
     convolve = winograd.convolve

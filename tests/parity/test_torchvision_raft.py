@@ -97,6 +97,7 @@ def in_float64(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     combinations_of(TORCHVISION, ("textures", "kitti"), short=[("large", "textures"), ("small", "kitti")]),
 )
 def test_every_refinement_in_float32(arch: str, frames: str) -> None:
+    """Both networks compute the same sums in a different order, so they differ only by rounding."""
     theirs, ours = make_pair(arch)
     image1, image2 = textures(128, 144) if frames == "textures" else real_frames()
     with torch.no_grad():

@@ -56,6 +56,7 @@ def place(ids: np.ndarray) -> np.ndarray:
 def test_flow_still_leads_to_the_same_point(
     seed: int, crop: tuple[int, int], u: int, v: int, sparse: bool
 ) -> None:
+    """The tolerance is the sum of three roundings by half a pixel, and a fourth for sparse flow."""
     rng = np.random.default_rng(seed)
     config = AugmentConfig(eraser_size_px=(5, 12), vertical_flip_probability=0.5)
     sample = dataclasses.replace(moved_pair(u, v), sparse=sparse)

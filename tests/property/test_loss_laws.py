@@ -182,6 +182,7 @@ def test_what_is_not_known_never_leaks(term: TermConfig, seed: int) -> None:
 @given(seed=seeds)
 @examples
 def test_ignored_pixels_teach_the_flow_nothing(term: TermConfig, seed: int) -> None:
+    """The census loss is excluded, because its patches also cover ignored pixels."""
     prediction, batch = make(seed)
     batch = replace(batch, valid=torch.zeros_like(batch.valid))  # No flow loss: the term alone.
     _, gradients = learn(prediction, batch, term)

@@ -47,6 +47,7 @@ def test_a_checkpoint_predicts_the_same_flow():
 
 
 def test_a_stopped_run_ends_as_the_uninterrupted_one():
+    """The losses agree up to rounding only if weights, optimizer state and sample order are all restored."""
     assert 0 < last_checkpoint("stopped")["step"] < STEPS - 1
     run("train --resume stopped")
     assert last_checkpoint("stopped")["step"] == STEPS
@@ -93,6 +94,7 @@ def test_a_study_finishes_its_stopped_run_and_repeats_none():
 
 @pytest.mark.parametrize("written", [RELEASE], indirect=True)
 def test_the_built_in_studies_have_the_same_protocols():
+    """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
     assert {"smoke", "answer", "movers-start"} <= started
     prepare_built_in_studies()

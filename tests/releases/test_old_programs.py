@@ -67,6 +67,7 @@ def test_a_pickle_that_names_an_old_path():
 
 
 def test_old_paths_in_a_spawned_worker(tmp_path):
+    """The worker is a new interpreter, which imports the script and unpickles the argument again."""
     script = tmp_path / "program.py"
     script.write_text(
         "import multiprocessing\n"

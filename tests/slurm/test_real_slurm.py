@@ -129,6 +129,7 @@ def test_a_study_is_saved_requeued_and_finished(slurm, tmp_path, launched_by_sru
 
 
 def test_only_a_job_step_of_several_tasks_is_rejected(slurm, tmp_path):
+    """A batch script runs once, whatever its `--ntasks` is."""
     train = f"semraft train {TINY} --optim.steps 1 --output"
     job = slurm.submit("--ntasks=2", f"--wrap={train} once && srun {train} twice", cwd=tmp_path)
     assert slurm.wait_for_end(job)["ExitCode"] == "2:0", output(slurm, job)

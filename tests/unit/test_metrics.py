@@ -144,6 +144,7 @@ def test_evaluate_flow_is_the_same_as_one_pooled_pair(rng: np.random.Generator) 
     [(0, 100), (0.05, 100), (2.5, 100 * 13.26 / 50.5), (5, 100 * 0.01 / 50.5), (5.01, 0)],
 )
 def test_wauc_reaches_a_threshold_it_equals(error_px: float, wauc: float, dtype: type) -> None:
+    """In float32, 0.05 is slightly larger than in float64."""
     assert constant_error(error_px, dtype)["wauc"] == pytest.approx(wauc, rel=1e-12)
 
 

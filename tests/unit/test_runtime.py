@@ -79,6 +79,7 @@ def test_devices_without_an_accelerator(monkeypatch: pytest.MonkeyPatch) -> None
 def test_each_process_of_a_machine_has_a_device_of_its_own(
     have: Have, monkeypatch: pytest.MonkeyPatch, name: str, visible: int, own: int
 ) -> None:
+    """With the wrong current device, NCCL hangs when the processes exchange objects."""
     current = have("cuda", visible)
     monkeypatch.setenv("LOCAL_RANK", "3")
     assert runtime.choose_device(name) == torch.device("cuda", own)
@@ -183,6 +184,7 @@ def test_alone_without_a_launcher(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_batch_script_of_several_tasks_trains_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """sbatch and salloc set SLURM_NTASKS, but run the command once."""
     monkeypatch.setenv("SLURM_NTASKS", "4")
     assert distributed.join_processes(CPU).count == 1
 
@@ -236,6 +238,7 @@ def test_processes_join_on_their_own_devices(
 def test_torchrun_inside_an_allocation_of_many_tasks(
     monkeypatch: pytest.MonkeyPatch, groups: list[tuple[Any, Any]]
 ) -> None:
+    """If srun started one torchrun per task, several training runs would write to the same folder."""
     for name, value in (TORCHRUN | {"SLURM_NTASKS": "8", "SLURM_PROCID": "0"}).items():
         monkeypatch.setenv(name, value)
     assert distributed.join_processes(CPU).count == 8

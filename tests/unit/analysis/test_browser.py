@@ -189,6 +189,7 @@ def test_the_page_shows_the_summary_it_is_given(browser: Any, study: Path, repor
 
 
 def test_the_pointer_reads_flow_and_error(page: Any) -> None:
+    """`make_pair` gives the flow of both runs a known, constant error in u."""
     pair = page.locator(".pair").first
     assert pair.locator("summary").inner_text().startswith("s/007")  # The largest gain.
     frame = pair.locator(".look").first

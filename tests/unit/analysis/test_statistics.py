@@ -32,6 +32,7 @@ SIMULATIONS = 2000
 
 
 def test_paired_t_by_hand() -> None:
+    """The mean is 2, the standard error is 1/sqrt(3), and a t table gives t(0.975; 2) = 4.3027."""
     mean, low, high, p, *_ = paired_t(np.array([[1.0, 5.0], [2.0, 5.0], [3.0, 5.0]]))
     assert (mean[0], mean[1]) == (2.0, 5.0)
     assert low[0] == pytest.approx(2 - 2.48414, abs=1e-5)
@@ -52,6 +53,7 @@ def test_one_seed_has_no_interval_and_no_difference_is_none() -> None:
 @pytest.mark.parametrize("effect", [0.0, 0.4])
 @pytest.mark.parametrize("seeds", [3, 5])
 def test_the_interval_over_seeds_covers(rng: np.random.Generator, seeds: int, effect: float) -> None:
+    """With three seeds, a bootstrap would cover only 74 % and a normal quantile only 82 %."""
     paired = paired_t(rng.normal(effect, 0.7, (seeds, SIMULATIONS)))
     assert 0.93 < ((paired.low <= effect) & (effect <= paired.high)).mean() < 0.97
 
@@ -59,6 +61,7 @@ def test_the_interval_over_seeds_covers(rng: np.random.Generator, seeds: int, ef
 @pytest.mark.parametrize("effect", [0.0, -0.4])
 @pytest.mark.parametrize("scenes", [20, 100])
 def test_the_interval_over_scenes_covers(rng: np.random.Generator, scenes: int, effect: float) -> None:
+    """Errors are correlated within a scene, so resampling frames instead of scenes would cover under 60 %."""
     frames = 5
     weights = rng.lognormal(0, 0.4, (1, scenes, SIMULATIONS))
     of_scene = rng.normal(effect, 1, (scenes, 1, SIMULATIONS))
@@ -96,6 +99,7 @@ def over_scenes(variant: Sums, base: Sums, parts: np.ndarray) -> Interval:
 
 
 def test_the_crossed_interval_by_hand() -> None:
+    """MS_seed = 16, MS_scene = 16/7 and MS_rest = 0 give a variance of 8/7 with 1.3 degrees of freedom."""
     effects = np.array([1.0, -1.0] * 4)
 
     def found(*means: float) -> Estimate:
@@ -122,6 +126,7 @@ def test_the_crossed_interval_by_hand() -> None:
 def test_the_crossed_interval_covers(
     rng: np.random.Generator, seeds: int, scenes: int, of_seeds: float
 ) -> None:
+    """`of_seeds` is the standard deviation between seeds, where scenes have 1 and the residual 0.5."""
     variant, base = simulated(rng, seeds, scenes, of_seeds)
     assert covered(variant, base, 0.3, crossed_interval) > 0.935
     if of_seeds == 1.0 and scenes == 200:
@@ -151,6 +156,7 @@ def over_seeds(variant: Sums, base: Sums, parts: np.ndarray) -> Interval:
 
 
 def test_influence_is_what_leaving_a_little_out_changes(rng: np.random.Generator) -> None:
+    """The influence of a scene is the derivative of the pooled metric with respect to the scene's weight."""
     weights = rng.uniform(1, 9, (2, 9, 3)) * (rng.random((2, 9, 3)) > 0.3)
     weights[:, :, 2] = 0
     totals = rng.normal(size=weights.shape) * weights
@@ -190,6 +196,7 @@ def test_a_metric_is_the_mean_of_its_parts() -> None:
 
 
 def test_without_the_best_scene_by_hand() -> None:
+    """Scene 2 holds most of the gain, and scene 0 has an equally large loss."""
     one_seed = np.array([[31.0, 2.0], [0.5, 2.0], [-30.0, 2.0], [-8.0, -90.0]])
     gains = np.stack([one_seed, one_seed + np.array([0.25, 0.0])])
     weights = np.ones((2, 4, 2))
@@ -219,12 +226,14 @@ def test_probability_of_improvement_counts_all_pairs_of_runs() -> None:
 
 
 def test_holm_as_in_r() -> None:
+    """The expected values come from R's `p.adjust(c(.01, .04, .03, .005), "holm")`."""
     np.testing.assert_allclose(holm(np.array([0.01, 0.04, 0.03, 0.005])), [0.03, 0.06, 0.06, 0.02])
     np.testing.assert_allclose(holm(np.array([np.nan, 0.5, 0.6])), [np.nan, 1.0, 1.0])
     assert holm(np.empty(0)).shape == (0,)
 
 
 def test_effect_size_by_hand() -> None:
+    """Cohen's d is 2, and Hedges' correction factors are J(2) = 0.5642 and J(4) = 0.7979."""
     assert effect_size(np.array([1.0, 2.0, 3.0])) == pytest.approx(2 * 0.5641896)
     five = np.array([-2.0, -1.0, 0.0, 1.0, 2.0]) / np.sqrt(2.5) + 1
     assert effect_size(five) == pytest.approx(0.7978846)
@@ -233,6 +242,7 @@ def test_effect_size_by_hand() -> None:
 
 @pytest.mark.parametrize(("effect", "seeds"), [(0.2, 199), (0.5, 34), (0.8, 15), (1.0, 10)])
 def test_seeds_needed_as_in_the_tables(effect: float, seeds: int) -> None:
+    """The expected values are G*Power's sample sizes for a two-sided paired t test at 80 % power."""
     assert seeds_needed(effect, 1.0) == seeds
     assert seeds_needed(-3 * effect, 3.0) == seeds
     assert smallest_visible(2.0 / seeds**0.5, seeds - 1) == pytest.approx(2 * effect, rel=0.06)
@@ -255,12 +265,14 @@ def test_what_no_number_of_seeds_would_see() -> None:
 
 
 def test_three_seeds_are_not_called_significant_when_they_are_not(rng: np.random.Generator) -> None:
+    """Without an effect, three seeds agree in sign one time in four, but only 5 % may be significant."""
     differences = rng.normal(0, 1, (3, SIMULATIONS))
     assert (np.abs(np.sign(differences).sum(axis=0)) == 3).mean() > 0.2
     assert (paired_t(differences).p < 0.05).mean() < 0.065
 
 
 def test_the_first_credible_step(rng: np.random.Generator) -> None:
+    """The false-positive rate of 5 % applies to a whole curve of twelve validations, not to each of them."""
     curves = rng.normal(0, 1, (600, 5, 12)).cumsum(axis=-1)
     alarms = np.mean([first_credible(curve) is not None for curve in curves])
     assert alarms < 0.07

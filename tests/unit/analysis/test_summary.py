@@ -68,6 +68,7 @@ def test_without_a_common_seed_there_is_no_difference(tmp_path: Path) -> None:
 
 
 def test_every_number_of_a_comparison(tmp_path: Path) -> None:
+    """The expected values are computed from the differences of the five seeds with a t table."""
     effects = (-0.3, -0.25, -0.35, -0.3, -0.3)
     study = make_study(tmp_path, {"base": (0.0,) * 5, "v1": effects})
     numbers = summarize_study(study)[1]
@@ -153,6 +154,7 @@ def test_one_scene_carries_no_verdict(tmp_path: Path) -> None:
 
 
 def test_a_gain_that_one_scene_makes_is_no_gain(tmp_path: Path) -> None:
+    """The gain is significant over seeds and over scenes, but not once scene 7 is left out."""
     kind = 0.7 * np.cos(1.7 * (np.arange(24) - 7) + np.pi)
     kind[7] = -2.4
     effects = (-0.3, -0.25, -0.35, -0.3, -0.31)

@@ -97,6 +97,7 @@ def test_labels_and_masks_come_from_the_nearest_pixel(
 
 
 def test_no_label_is_invented(rng: np.random.Generator) -> None:
+    """Interpolating between sky (2) and car (24) would give class 13."""
     sample = dataclasses.replace(
         make_sample(rng),
         labels1=rng.choice(np.array([2, 24], np.uint8), (37, 53)),
@@ -125,6 +126,7 @@ def test_flow_is_multiplied_by_the_realised_factor_of_its_axis(
 
 
 def test_nothing_is_invented_across_invalid_pixels(rng: np.random.Generator) -> None:
+    """Invalid pixels store zero flow, which must not be blended into valid pixels."""
     sample = still_sample(flow=(0.9, -0.7))  # So small that blending with 0 stays below the tolerance.
     for nothing in (0.0, np.nan):
         valid = rng.random((37, 53)) > 0.4
@@ -137,6 +139,7 @@ def test_nothing_is_invented_across_invalid_pixels(rng: np.random.Generator) -> 
 
 
 def test_no_flow_between_two_motions(rng: np.random.Generator) -> None:
+    """Flow that is interpolated across a motion boundary belongs to neither object."""
     fast = rng.random((37, 53)) > 0.5
     flow = np.where(fast[..., None], np.float32([20, -9]), np.float32([-20, 11]))
     for crop, window in (ENLARGED, SHRUNK):
@@ -183,6 +186,7 @@ def test_one_measured_pixel_moves_to_its_nearest_new_place(
 
 
 def test_of_measurements_that_meet_the_nearest_to_the_centre_stays(rng: np.random.Generator) -> None:
+    """This differs from RAFT's code, which keeps the last measurement in raster order."""
     crop, window = SHRUNK
     valid = rng.random((37, 53)) > 0.3
     flow = rng.normal(0, 5, (37, 53, 2)).astype(np.float32) * valid[..., None]
@@ -203,6 +207,7 @@ def test_of_measurements_that_meet_the_nearest_to_the_centre_stays(rng: np.rando
 
 
 def test_sparse_ground_truth_stays_sparse() -> None:
+    """A duplicated measurement would count more than once in the loss."""
     rng = np.random.default_rng(3)
     sample = dataclasses.replace(still_sample(), valid=rng.random((37, 53)) < 0.2, sparse=True)
     crop, window = ENLARGED
@@ -225,6 +230,7 @@ def test_the_window_lies_in_the_frame_and_the_crop_is_full(size: tuple[int, int]
 
 
 def test_the_window_reaches_the_last_row_and_column() -> None:
+    """RAFT's code never samples the last crop position."""
     config = dataclasses.replace(GEOMETRY_ONLY, enabled=False)
     windows = [draw_window((26, 32), (24, 31), config, np.random.default_rng(number)) for number in range(50)]
     assert {window.top for window in windows} == {0, 1, 2}
@@ -232,6 +238,7 @@ def test_the_window_reaches_the_last_row_and_column() -> None:
 
 
 def test_scale_and_stretch_are_the_protocols() -> None:
+    """80 % of the pairs are scaled by 2^[-0.5, 0.2], and 80 % of those are stretched by 2^[-0.2, 0.2]."""
     windows = [
         draw_window((3000, 4000), (960, 1200), AugmentConfig(), np.random.default_rng(n)) for n in range(1000)
     ]
@@ -314,6 +321,7 @@ def test_the_eraser_leaves_frame_1_alone_and_hides_what_moves_there() -> None:
 
 
 def test_erased_boxes_have_the_protocols_size_and_number() -> None:
+    """Half of the pairs get one or two boxes of 50 to 100 px."""
     sample = still_sample(400, 600)
     config = dataclasses.replace(
         GEOMETRY_ONLY,

@@ -95,6 +95,7 @@ BOMBS: dict[str, tuple[str, bytes, Callable[[Path], object], str]] = {
 
 @pytest.mark.parametrize("name", BOMBS)
 def test_a_bomb_is_refused_by_its_header(name: str, tmp_path: Path) -> None:
+    """A file of 3 MB can decode to 15 GB."""
     file, content, read, reason = BOMBS[name]
     (tmp_path / file).write_bytes(content)
     with pytest.raises(DamagedFile, match=f"{file}: .*{reason}"):

@@ -274,6 +274,7 @@ def test_nothing_is_never_sound(tmp_path: Path) -> None:
 
 
 def test_sampling_is_spread_over_the_data_set() -> None:
+    """The first pairs of a dataset usually all belong to one sequence."""
     dataset = dataset_of(*map(textured_sample, range(6)))
     read: list[str] = []
     watched = dataclasses.replace(dataset, read=lambda pair: (read.append(pair.id), dataset.read(pair))[1])

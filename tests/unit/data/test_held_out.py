@@ -40,6 +40,7 @@ def test_a_share_is_of_whole_scenes(share: str) -> None:
 
 
 def test_a_share_depends_on_the_seed_and_not_on_other_scenes() -> None:
+    """Otherwise one scene that is missing on a machine would change the whole split."""
     assert ids(part_of_split(made(), "0.3", 0, "val")) != ids(part_of_split(made(), "0.3", 1, "val"))
     nine = dataclasses.replace(made(), pairs=made().pairs[3:])
     changed = set(ids(part_of_split(made(), "0.3", 0, "val"))) ^ set(

@@ -57,6 +57,7 @@ def test_custom_ids_are_listed_and_not_guessed(ids, tmp_path):
 
 
 def test_random_tables_are_almost_never_misread():
+    """Seven random ids below 20 can match a public table by chance, so the bound is not zero."""
     rng, misread = np.random.default_rng(0), 0
     by_class = count_by_thirds(labels(0, range(7)), 7)
     for _ in range(1000):

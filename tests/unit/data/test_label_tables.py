@@ -44,6 +44,7 @@ def counts_of(folder: Path, *frames: np.ndarray) -> IdCounts:
 @pytest.mark.parametrize("sky", [True, False])
 @pytest.mark.parametrize("void_rows", [0, 6])
 def test_each_table_is_recognised(table: str, sky: bool, void_rows: int, tmp_path: Path) -> None:
+    """Recognition must not depend on the sky, which buildings hide in many frames."""
     counts = counts_of(tmp_path, street(table, sky=sky, void_rows=void_rows))
     assert recognize_table(counts) == table
     for other in STREETS:
@@ -69,6 +70,7 @@ def write_streets(root: Path, table: str) -> None:
 
 
 def test_a_run_refuses_files_of_another_table_until_one_is_chosen(tmp_path: Path) -> None:
+    """Reading labelTrainIds as labelIds would turn sky into rail track."""
     write_streets(tmp_path, "train-ids")
     dataset = open_dataset("kitti", tmp_path, "val", WorldConfig())
     with pytest.raises(

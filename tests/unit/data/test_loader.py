@@ -278,6 +278,7 @@ def test_a_batch_that_processes_cannot_share_is_refused_at_once() -> None:
 
 
 def test_loading_leaves_the_global_generators_alone() -> None:
+    """By default, DataLoader takes its seed from torch's global generator."""
     state = torch.get_rng_state()
     numpy = global_numpy().get_state()[1].copy()
     for workers in (0, 1):
@@ -298,6 +299,7 @@ def test_reading_and_augmenting_the_world_leaves_the_global_generators_alone() -
 
 
 def test_workers_survive_a_parent_that_has_used_opencv_threads() -> None:
+    """In a forked worker, `cv2.setNumThreads(1)` would wait for threads that the fork did not copy."""
     large = np.zeros((1500, 2000, 3), np.uint8)
     for _ in range(3):
         cv2.GaussianBlur(cv2.resize(large, (1900, 1400)), (9, 9), 2)
@@ -440,6 +442,7 @@ class Crossings(TorchDispatchMode):
 
 
 def test_what_is_sent_to_a_device_is_small_and_becomes_a_batch_there() -> None:
+    """Sending float images and int64 labels would take two and a half times as many bytes."""
     with Crossings() as crossings:
         there = torch.device("meta")
         batches = training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM, device=there)
@@ -454,6 +457,7 @@ def test_what_is_sent_to_a_device_is_small_and_becomes_a_batch_there() -> None:
 
 
 def test_pinned_memory_holds_the_same_small_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """DataLoader's pinning thread runs only with a GPU, so other tests do not reach it."""
     pinned: list[int] = []
 
     def pin(tensor: torch.Tensor) -> torch.Tensor:

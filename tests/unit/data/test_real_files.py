@@ -84,6 +84,7 @@ def test_kitti_noc_is_part_of_occ_with_the_same_values() -> None:
 
 
 def test_kitti_read_as_virtual_kitti_goes_clearly_wrong() -> None:
+    """The wrong encoding raises no error, but scales u by 2.42 and v by 0.73."""
     path = REAL_DATA / "kitti2015" / "training" / "flow_occ" / "000010_10.png"
     right, valid = read_flow(path, "kitti")
     wrong, wrong_valid = read_flow(path, "virtual-kitti")

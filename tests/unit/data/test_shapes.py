@@ -63,6 +63,7 @@ def test_a_scene_is_a_function_of_its_arguments_alone() -> None:
 
 
 def test_distances_from_an_outline_are_the_same_in_every_process(rng: np.random.Generator) -> None:
+    """OpenCV's IPP code gives results that depend on the number of threads, and a worker has only one."""
     mask = (rng.random((512, 512)) > 1e-4).astype(np.uint8)
     threads = cv2.getNumThreads()
     cv2.setNumThreads(1)
@@ -103,6 +104,7 @@ def test_warping_reproduces_the_frame_outside_occlusions(direction: str) -> None
 
 
 def test_forward_and_backward_flow_agree_on_visible_pixels() -> None:
+    """Only pixels whose match has four neighbors on the same object are compared."""
     for index in range(20):
         sample = rendered(index)
         number = sample.instances2.astype(np.float32)
@@ -246,6 +248,7 @@ def test_truth_equals_a_slow_renderer(index: int, direction: str) -> None:
 
 
 def test_pictures_equal_a_slow_renderer() -> None:
+    """The reference averages 6x6 points per pixel, which is exact only in scene 3, without mipmaps."""
     inside: dict[int, list[float]] = {}
     at_edges, of_points = [], []
     for index in (1, 3, 6, 9):
@@ -271,6 +274,7 @@ def test_pictures_equal_a_slow_renderer() -> None:
 
 
 def test_a_frame_is_the_middle_of_a_larger_one() -> None:
+    """The frame's sides are not multiples of the tile size."""
     for index in range(4):
         layers, outlines, textures = layers_of(dataclasses.replace(CLEAN, size=(90, 130)), index)
         found = []

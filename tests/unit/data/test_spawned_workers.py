@@ -33,6 +33,7 @@ def spawned() -> Iterator[None]:
 
 
 def test_every_kind_of_data_set_goes_to_a_spawned_worker(tmp_path: Path, spawned: None) -> None:
+    """Spawned workers must pickle the dataset, so they fail on closures that forked workers accept."""
     root, world = tmp_path / "viper", WorldConfig(size=(64, 72), scenes=3)
     synthesize(root, "viper", train=2, val=1, size=(70, 90), seed=4, progress=False)
     packed.pack(functools.partial(viper, root), root, tmp_path / "pack", ("train",))
@@ -52,6 +53,7 @@ def viper(root: Path, split: str = "train") -> FlowDataset:
 
 
 def test_workers_go_on_when_the_training_is_asked_to_stop() -> None:
+    """A terminal, torchrun and SLURM all send their signal to the loader workers as well."""
     dataset = open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=3))
     steps = OptimConfig(steps=12, batch=2)
     batches = training_batches([dataset], [1.0], replace(CONFIG, workers=2), 42, steps)

@@ -125,6 +125,7 @@ def test_virtual_kitti_colours_are_the_published_ones() -> None:
 
 
 def test_cityscapes_label_ids_become_common(tmp_path: Path) -> None:
+    """Cityscapes gives license plates the id -1, which is stored as 255."""
     ids = np.array([[*range(34), 255]] * 2, np.uint8)
     write_ids(tmp_path / "a.png", ids)
     expected = [*CITYSCAPES_COMMON, 255]
@@ -199,6 +200,7 @@ def test_of_many_unknown_colours_the_most_frequent_are_named(tmp_path: Path) -> 
 
 
 def test_labels_through_grey_are_refused(tmp_path: Path, viper_ids: np.ndarray) -> None:
+    """Different classes can have the same gray level, such as ambiguous and animal (76)."""
     colors = VIPER_PALETTE[viper_ids]
     write_ids(tmp_path / "a.png", cv2.cvtColor(colors, cv2.COLOR_RGB2GRAY))
     with pytest.raises(DamagedFile, match="unknown ids: "):
@@ -218,6 +220,7 @@ def test_colours_in_the_wrong_channel_order_are_refused(
 
 
 def test_labels_of_16_bits_are_refused(tmp_path: Path) -> None:
+    """A 16-bit file holds instances (labelId * 256 + n), not labels."""
     write_ids(tmp_path / "a.png", np.full((3, 4), 26 * 256 + 1))
     for read in (viper_labels, cityscapes_labels):
         with pytest.raises(DamagedFile, match="16-bit"):

@@ -82,6 +82,7 @@ def test_real_kitti_is_sound(folder: str) -> None:
 
 @needs_real_data
 def test_real_sintel_with_haze_is_sound() -> None:
+    """In ambush_2 the haze moves differently from the scene, and estimated motion follows the haze."""
     report = checked("sintel-final", REAL_DATA / "sintel_pairs")
     assert report.sound, as_text(report)
     assert (report.pairs_read, report.alignment.verdict) == (2, "aligned")

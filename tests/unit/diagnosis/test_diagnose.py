@@ -87,6 +87,7 @@ def test_the_page_escapes_names_and_marks_the_first_symptom(run: Path) -> None:
 def test_a_run_without_pulse_is_judged_by_its_metrics(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """Older runs have no pulse.jsonl."""
     lines = [
         {
             "step": step,
@@ -132,6 +133,7 @@ def test_runs_that_have_only_begun(tmp_path: Path, capsys: pytest.CaptureFixture
 
 
 def test_a_stopped_run_stays_stopped(run: Path) -> None:
+    """Only verdict.json records that the training gave up."""
     (run / "verdict.json").write_text('{"state": "stopped"}')
     assert diagnose(run).verdict.state == "stopped"
     (run / "verdict.json").write_text("[torn")

@@ -62,6 +62,7 @@ def test_where_in_the_schedule(part: float, supports: bool | None) -> None:
 
 @pytest.mark.parametrize(("motion", "hard"), [(3.0, True), (1.0, False)])
 def test_a_spell_of_hard_batches(motion: float, hard: bool) -> None:
+    """The error is raised for 8 lines, and the first 30 lines have no ground-truth flow."""
     spell = pulse({"epe_px": 9.0 * motion, "true_length_px": motion})
     lines = [b if a["step"] >= ONSET + 8 else a for a, b in zip(spell, pulse(), strict=True)]
     without = {"trusted_frac": 0.0, "epe_px": 0.0, "true_length_px": 0.0}

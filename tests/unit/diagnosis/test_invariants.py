@@ -121,6 +121,7 @@ def with_truth(text: str, every: int = 1, **data: Any) -> Record:
     ],
 )
 def test_a_window_of_steps_without_one_valid_pixel(record: Record, step: int | None) -> None:
+    """Five such lines are enough at the start of a run, and twenty later on."""
     found = flow_truth(record)
     assert found is not None
     assert found.first_step == step

@@ -15,6 +15,7 @@ WORSE = {"epe_px": 1.25, "first_epe_px": 1.25, "l1_px": 1.25, "flow_loss": 1.25}
 
 
 def test_errors_part_where_one_was_made_worse(tmp_path: Path) -> None:
+    """The error rises by a quarter, which is less than the twofold variation between batches."""
     good = record_of(tmp_path / "good", pulses=pulse(noise=1), healths=health())
     bad = record_of(tmp_path / "bad", pulses=pulse(WORSE, noise=2), healths=health(moved=3))
     found = compare_records(bad, good, "good")
@@ -84,6 +85,7 @@ def test_the_place_is_the_first_line_that_parted(tmp_path: Path) -> None:
 
 
 def test_errors_on_other_batches_part_too(tmp_path: Path) -> None:
+    """Runs on different batches are compared with Welch's t test."""
     good = record_of(tmp_path / "good", pulses=pulse(noise=1))
     for name, factor, parts in (("bad", 2.2, True), ("well", 1.0, False)):
         lines = times(pulse({"epe_px": factor}, noise=2), 1.01, "epe_px", "true_length_px")

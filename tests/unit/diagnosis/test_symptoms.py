@@ -151,6 +151,7 @@ def test_a_change_too_small_or_too_short_is_no_sign(
     too_little: Callable[..., np.ndarray],
     enough: Callable[..., np.ndarray] | None,
 ) -> None:
+    """Without noise, every change is statistically significant, so only the thresholds can reject it."""
     assert not list(detector(changed(quiet(), name, too_little)))
     assert enough is None or list(detector(changed(quiet(), name, enough)))
 
@@ -175,6 +176,7 @@ def test_a_context_that_is_switched_off() -> None:
 
 
 def test_flow_that_comes_down_to_its_length_does_not_shrink() -> None:
+    """This imitates fine-tuning on frames from a stationary camera."""
     longer = changed(quiet(), "length_px", lambda steps, values: np.where(steps < 60, 20 * values, values))
     assert not list(symptoms.shrinkage(longer))
     (found,) = symptoms.shrinkage(changed(longer, "length_px", from_step(120, 0.5)))
@@ -247,6 +249,7 @@ def test_a_run_of_any_length_is_judged() -> None:
 
 
 def test_the_new_rate_of_an_extension_is_no_symptom() -> None:
+    """An extension restarts the learning rate, which raises the errors for a while."""
     planned = replace(CONFIG.optim, steps=200)
     extended = replace(CONFIG, optim=planned.extended(400))
     times = np.interp(np.arange(1, 601), (200, 225), (1.0, 1.5))
@@ -289,6 +292,7 @@ def test_again() -> None:
     ],
 )
 def test_a_validation_that_gets_worse(epe: tuple[float, ...], seen: bool) -> None:
+    """A symptom needs two large increases or four small ones."""
     split = Series(steps=np.arange(1, len(epe) + 1) * 40, values={"epe": np.array(epe)})
     found = list(validation_symptoms.validation_worsening(replace(sound(), validation={"kitti": split})))
     assert [(sign.first_step, sign.evidence[:5]) for sign in found] == ([(201, "kitti")] if seen else [])

@@ -95,6 +95,7 @@ def made_of(folder: Path, epe_px: Sequence[float], steps: Sequence[int], last_st
 def test_when_a_run_is_worse_than_its_start(
     tmp_path: Path, epe_px: Sequence[float], steps: Sequence[int], last_step: int, since: int | None
 ) -> None:
+    """The error must exceed the initial one by 10 % and 0.1 px, twice in a row or at the end."""
     found = list(worse_than_start(made_of(tmp_path / "run", epe_px, steps, last_step)))
     assert [finding.first_step for finding in found] == ([] if since is None else [since])
 

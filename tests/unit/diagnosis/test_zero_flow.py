@@ -65,6 +65,7 @@ def test_an_extension_that_beats_zero_flow_is_healthy(tmp_path):
 
 
 def test_without_a_recorded_floor_the_training_batches_are_used(tmp_path):
+    """Runs of release 0.1.0 and runs without validation have no zero-flow score."""
     bad = pulse({"epe_px": 30.0, "first_epe_px": 30.0}, onset=1)
     assert names(diagnose(write_run(tmp_path / "run", pulses=bad)).verdict.symptoms) == [
         "no-better-than-zero-flow"

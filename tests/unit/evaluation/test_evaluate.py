@@ -160,6 +160,8 @@ def test_a_wrong_prediction_is_refused_by_pair(samples: list[FlowSample]) -> Non
 
 
 def test_a_non_finite_prediction_is_named_by_pair(samples: list[FlowSample], tmp_path: Path) -> None:
+    """NaN and Infinity are not valid JSON."""
+
     def predict(sample: FlowSample) -> list[np.ndarray]:
         flow = sample.flow.copy()
         if sample.id == "001":
@@ -220,6 +222,7 @@ def test_json_names_what_was_scored(samples: list[FlowSample]) -> None:
 
 
 def test_occlusion_is_derived_where_only_backward_flow_is_known(samples: list[FlowSample]) -> None:
+    """A bar of 8 px moves right by 6 px over a static background."""
     flow = np.zeros((37, 53, 2), dtype=np.float32)
     backward = np.zeros((37, 53, 2), dtype=np.float32)
     flow[:, 10:18] = [6, 0]
@@ -266,6 +269,7 @@ def test_predict_runs_in_the_callers_thread_and_in_order(samples: list[FlowSampl
 
 
 def test_an_end_on_the_way_waits_for_no_pair_that_is_being_read(samples: list[FlowSample]) -> None:
+    """A Ctrl-C during such a wait would be lost and printed as a traceback."""
     dataset, is_over, read_late = make_dataset(samples), threading.Event(), threading.Event()
 
     def read(pair: Pair) -> FlowSample:
@@ -284,6 +288,7 @@ def test_an_end_on_the_way_waits_for_no_pair_that_is_being_read(samples: list[Fl
 
 
 def test_the_best_constant_is_the_geometric_median(samples: list[FlowSample]) -> None:
+    """The three motions form a right triangle, whose Fermat point gives 6.44 px and its mean 6.54 px."""
     height, width = 97, 120
     motions = np.float32([[1, 2], [11, 2], [1, 12]])
     truth = motions[np.arange(height * width) % 3].reshape(height, width, 2)
@@ -351,6 +356,7 @@ REAL_PAIRS = {
 @needs_real_data
 @pytest.mark.parametrize("name", REAL_PAIRS)
 def test_opencv_dis_on_real_frames_scores_as_an_independent_decode_says(name: str) -> None:
+    """DIS is compared within 2 %, because OpenCV's versions round differently."""
     reference = json.loads((REAL_DATA / "reference_values.json").read_text())["pairs"][name]
     image1, image2, flow_file = (REAL_DATA / part for part in REAL_PAIRS[name])
     truth, valid = read_flow(flow_file, encoding="kitti" if flow_file.suffix == ".png" else None)

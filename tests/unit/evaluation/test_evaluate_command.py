@@ -72,6 +72,7 @@ def test_damage_is_refused_unless_told_otherwise(broken: Path) -> None:
 
 
 def test_a_missing_partner_alone_stops_nothing(broken: Path) -> None:
+    """The official VIPER download lacks some second frames."""
     for number in ("002", "003"):
         for folder in (broken / "val").iterdir():
             for file in (folder / number).iterdir():

@@ -27,6 +27,7 @@ def kitti(tmp_path: Path) -> FlowDataset:
 
 @pytest.mark.parametrize("suffix", ["_10.flo", "_10.png", ".pfm"])
 def test_files_are_scored_as_what_they_hold(suffix: str, tmp_path: Path, kitti: FlowDataset) -> None:
+    """Each pair has a different error, so files that are mixed up change the scores."""
     (tmp_path / "flow").mkdir()
     for number, sample in enumerate(kitti):
         off = sample.flow + np.array([number + 1, 0], np.float32)
@@ -36,6 +37,7 @@ def test_files_are_scored_as_what_they_hold(suffix: str, tmp_path: Path, kitti: 
 
 
 def test_a_pixel_without_flow_is_wrong(tmp_path: Path, kitti: FlowDataset) -> None:
+    """Reading unknown flow as zero would score it as correct on static pixels."""
     (tmp_path / "flow").mkdir()
     sample = kitti[0]
     unknown = sample.valid & (np.arange(sample.valid.shape[1]) % 2 == 0)

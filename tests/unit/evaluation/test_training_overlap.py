@@ -72,6 +72,7 @@ def test_a_run_is_flagged_on_its_own_training_pairs(tmp_path: Path) -> None:
 def test_evaluate_prints_and_records_the_overlap(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """The included weights stand in for a renamed copy of raft-kitti."""
     file = weights_file("small")
     digest = hashlib.sha256(file.read_bytes()).hexdigest()
     monkeypatch.setitem(public.NAMED, "raft-kitti", replace(public.NAMED["raft-kitti"], sha256=digest))

@@ -136,6 +136,7 @@ def test_the_cure_is_told_apart_by_its_terms_alone() -> None:
 
 
 def test_the_three_seeds_that_were_one_are_refused(tmp_path: Path) -> None:
+    """The original code ignored the seed, so its three seeds were the same run."""
     config = ALTERED_RECIPES["world-as-it-was"].config
     data = replace(config.data, crop=(64, 72), world=replace(config.data.world, size=(72, 96), scenes=5))
     config = replace(config, data=data, model=replace(config.model, weights="things.pth"))

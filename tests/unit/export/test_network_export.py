@@ -56,6 +56,7 @@ class Lookup(nn.Module):
 
 
 def test_the_graph_of_a_lookup() -> None:
+    """The lookup is the part of the graph that depends most on the frame size."""
     rng = torch.Generator().manual_seed(0)
 
     def inputs(height: int, width: int) -> tuple[torch.Tensor, ...]:
@@ -127,6 +128,11 @@ def test_torch_export(arch: Literal["tiny", "small"], tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.skipif(not PUBLIC_SMALL.exists(), reason=f"no public weights at {PUBLIC_SMALL}")
 def test_onnx_on_real_pairs(tmp_path: Path) -> None:
+    """This prints the differences that the manual reports.
+
+    Only the mean is checked on KITTI, because the iterations amplify rounding at a few fast pixels. Pair
+    000001 moves by 50 px on average and has so many of them that it needs a wider bound.
+    """
     out = tmp_path / "small.onnx"
     assert run(["export", str(PUBLIC_SMALL), str(out), "--num-updates", "12"]) == 0
     model = semraft.load(PUBLIC_SMALL)

@@ -46,6 +46,7 @@ def test_predict_is_the_last_refinement(model: torch.nn.Module, rng: np.random.G
 def test_padding_is_undone_where_it_was_added(
     model: torch.nn.Module, rng: np.random.Generator, top_padding: Literal["half", "none"], top: int
 ) -> None:
+    """70 x 93 is padded to 72 x 96, with one column on the left and two on the right."""
     image1, image2 = frame(rng), frame(rng)
     padded = [
         cv2.copyMakeBorder(image, top, 2 - top, 1, 2, cv2.BORDER_REPLICATE) for image in (image1, image2)
@@ -112,6 +113,7 @@ def test_options_that_are_none_are_refused(
 
 @pytest.mark.filterwarnings("error")
 def test_views_and_read_only_images_are_images(model: torch.nn.Module, rng: np.random.Generator) -> None:
+    """Pillow returns read-only arrays, and `image[..., ::-1]` has strides that OpenCV rejects."""
     images = [frame(rng) for _ in range(2)]
     views = [np.asfortranarray(images[0]), images[1][..., ::-1].copy()[..., ::-1]]
     for image in views:

@@ -28,6 +28,7 @@ def _nothing_is_writable(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> No
 def test_loops_are_kept_in_a_temporary_folder(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """Numba fails with "cannot locate caching folder" when no cache folder is writable."""
     with monkeypatch.context() as patch:
         _nothing_is_writable(patch, tmp_path)
         compiled.require_cache()
@@ -41,6 +42,7 @@ def test_loops_are_kept_in_a_temporary_folder(
 def test_code_is_not_loaded_from_a_folder_that_others_can_write(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
+    """Another user could otherwise put code into the cache that semraft would run."""
     (tmp_path / f"semraft-{os.getuid()}").mkdir(mode=0o777)
     (tmp_path / f"semraft-{os.getuid()}").chmod(0o777)
     with monkeypatch.context() as patch:

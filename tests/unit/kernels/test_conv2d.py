@@ -40,6 +40,7 @@ def in_float64(kernel: tuple[int, int]) -> tuple[Tensor, tuple[Tensor, ...], Ten
 @SIZES
 @pytest.mark.parametrize("threads", [1, 3])
 def test_values_and_gradients(kernel: tuple[int, int], threads: int) -> None:
+    """The weight gradient sums n = 2220 products, so its error is 4.8 * 2^-24 * sqrt(n / 6) = 6e-6."""
     expected, gradients_expected, gradient = in_float64(kernel)
     x, weight, bias = make(kernel)
     used = torch.get_num_threads()
@@ -77,6 +78,7 @@ def magnification(taps: int) -> float:
 
 
 def test_points_magnify_rounding_little() -> None:
+    """These points amplify rounding by 2.19 and 4.37; the paper's points for three taps would give 3.28."""
     assert magnification(3) < 2.2
     assert magnification(5) < 4.4
 
@@ -84,6 +86,10 @@ def test_points_magnify_rounding_little() -> None:
 @pytest.mark.parametrize("channels", [32, 512])
 @pytest.mark.parametrize("kernel", winograd.KERNELS)
 def test_rounding_is_that_of_sums_of_64_channels(kernel: tuple[int, int], channels: int) -> None:
+    """A sum of n random numbers has a relative error of u * sqrt(n / 6), where u = 2^-24.
+
+    The transforms add about 2 u and amplify the total.
+    """
     generator = torch.Generator().manual_seed(5)
     x = torch.randn(1, channels, 33, 34, generator=generator)
     weight = (
@@ -122,6 +128,7 @@ def test_the_middle_tap_alone_gives_the_input_back(kernel: tuple[int, int]) -> N
 
 
 def test_small_inputs_and_half_precision_go_the_direct_way() -> None:
+    """Winograd's transforms cost more than they save on small inputs, and lose digits in half precision."""
     _, weight, bias = make((3, 3))
     assert prepare(weight, bias, torch.zeros(1, IN, 16, 16)).spectrum is None
     large = torch.zeros(1, IN, 64, 64)
@@ -174,6 +181,7 @@ def test_parts_are_their_channels_one_after_the_other(kernel: tuple[int, int]) -
 
 
 def test_parts_are_read_more_finely_than_half_precision() -> None:
+    """The inputs are near 30, where bfloat16 has steps of 1/8, and the weights cancel their common part."""
     torch.manual_seed(0)
     x = 30 + torch.rand(1, 2, 9, 11)
     layer = Convolution(2, 5, 3, reads_parts=True)

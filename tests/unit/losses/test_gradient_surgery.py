@@ -69,6 +69,7 @@ def test_laws(flow: np.ndarray, term: np.ndarray, combining: Combining, cap: flo
 
 
 def test_what_is_not_finite_is_not_hidden() -> None:
+    """The gradient scaler must see the value in order to lower the loss scale."""
     flow, term = torch.tensor([1.0, 2.0]), torch.tensor([1.0, math.inf])
     for left in (constrain(flow, -term, GATE), constrain(flow, -term, PROJECT), constrain(flow, term, CAP)):
         assert not left.isfinite().all()
@@ -112,6 +113,7 @@ BOTH = {"label-warp": 1.0, "matching": 0.5}
 
 
 def test_one_cosine_for_all_that_flow_and_term_share() -> None:
+    """Over both shared parameters the dot product is -2 * 3 + 3 * 5 = 9, although the first one conflicts."""
     total, kept_frac = gradients_by(LossConfig(terms=TERMS, combine="gate"), BOTH)
     shared, with_flow, own = map(required, total)
     assert (shared / 8).tolist() == [[1, 1, 1], [2, 2, 2]]
@@ -156,6 +158,7 @@ def test_without_terms_that_weigh_the_flow_gradient_is_all(config: LossConfig) -
 
 
 def test_gradients_share_no_memory() -> None:
+    """Gradient clipping writes in place, so it would scale shared memory twice."""
     first, second = nn.Parameter(torch.ones(2, 3)), nn.Parameter(torch.ones(2, 3))
     flow = batch_gradients((first + second).sum(), [first, second])
     for parts in ((flow, {}), ([None, None], {"any": flow})):
@@ -167,6 +170,7 @@ def test_gradients_share_no_memory() -> None:
 
 
 def test_processes_agree_on_what_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A process that sent nothing for a parameter would leave the other process waiting."""
     first, second, third = (nn.Parameter(torch.ones(size)) for size in (2, 3, 1))
 
     def with_the_other(value: Tensor) -> Tensor:

@@ -101,6 +101,7 @@ def test_semantic_smoothness_equals_the_loop(flows: list[Tensor], batch: FlowBat
 
 
 def test_semantic_smoothness_has_the_right_gradient(batch: FlowBatch, rng: np.random.Generator) -> None:
+    """The flow is chosen away from the points where |x| has no derivative."""
     assert batch.labels1 is not None
     assert batch.labels2 is not None
     flow = torch.from_numpy(rng.normal(0, 3, (BATCH, 2, HEIGHT, WIDTH))).requires_grad_()
@@ -117,6 +118,7 @@ def test_semantic_smoothness_has_the_right_gradient(batch: FlowBatch, rng: np.ra
 
 
 def test_semantic_smoothness_is_least_for_constant_flow_not_for_the_truth() -> None:
+    """This is a known flaw of the original study's loss, which semraft reproduces on purpose."""
     rows = torch.arange(HEIGHT, dtype=torch.float32)[:, None].expand(HEIGHT, WIDTH)
     labels = torch.zeros(1, HEIGHT, WIDTH, dtype=torch.int64)
     labels[:, 4:9, 4:20] = 10
@@ -142,6 +144,7 @@ def test_relabelling_classes_changes_nothing(flows: list[Tensor], batch: FlowBat
 
 
 def test_one_sample_does_not_mask_another(flows: list[Tensor], batch: FlowBatch) -> None:
+    """In the original study, broadcasting let the labels of one sample mask all other samples."""
     assert batch.labels1 is not None
     assert batch.labels2 is not None
     other = batch.labels2.clone()
@@ -156,6 +159,7 @@ def test_one_sample_does_not_mask_another(flows: list[Tensor], batch: FlowBatch)
 def test_values_at_invalid_pixels_change_nothing(
     flows: list[Tensor], batch: FlowBatch, poison: float
 ) -> None:
+    """Multiplying by the mask would fail here, because 0 * NaN is NaN."""
     poisoned = torch.where(batch.valid[:, None], batch.flow, poison)
     results = []
     for truth in (batch.flow, poisoned):
@@ -165,6 +169,7 @@ def test_values_at_invalid_pixels_change_nothing(
 
 
 def test_empty_masks_give_zero_with_zero_gradients(flows: list[Tensor], batch: FlowBatch) -> None:
+    """This happens in a crop that shows only sky."""
     assert batch.labels1 is not None
     assert batch.labels2 is not None
     nothing = torch.zeros_like(batch.valid)
@@ -233,6 +238,7 @@ def test_matching_is_least_at_the_true_target() -> None:
 
 @pytest.mark.parametrize("nothing", ["no valid pixel", "all out of frame"])
 def test_matching_without_a_cell_is_zero_with_zero_gradients(batch: FlowBatch, nothing: str) -> None:
+    """This happens in a crop that shows only sky."""
     features = [torch.ones(BATCH, 5, 2, 3, requires_grad=True) for _ in range(2)]
     mask = torch.full_like(batch.valid, nothing == "all out of frame")
     loss = matching(features[0], features[1], torch.full_like(batch.flow, 350), mask)

@@ -182,6 +182,7 @@ def test_the_gradient_of_a_log_variance_is_that_of_the_formula() -> None:
 
 
 def test_a_learnt_weight_settles_where_the_source_says() -> None:
+    """The optimum is exp(-s) = 1 / (2 L)."""
     learnt = TermWeights.initial(LEARNT.loss)
     optimizer = torch.optim.Adam(learnt.log_variances.values(), lr=0.05)
     for _ in range(400):
@@ -200,5 +201,6 @@ def test_a_term_whose_share_is_known_too_late_is_named() -> None:
 
 
 def test_a_share_is_not_modulated() -> None:
+    """Modulation would move the term away from the requested gradient-norm ratio."""
     with pytest.raises(ValueError, match="smoothness modulation is uncertainty: expected the default"):
         parse_term("smoothness:share=0.3,modulation=uncertainty")

@@ -81,6 +81,7 @@ def test_largest_segments(rng: np.random.Generator) -> None:
 
 
 def test_needs_follow_the_options() -> None:
+    """A missing input must be reported at the start, not when the term first becomes active."""
     needs = {
         "smoothness:1": (("labels1",), ()),
         "smoothness:1,boundary=instance": (("labels1", "instances1"), ()),

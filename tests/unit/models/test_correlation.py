@@ -69,6 +69,7 @@ def test_all_pairs_by_loops(generator: torch.Generator) -> None:
 
 @pytest.mark.parametrize(("height", "width", "levels"), [(5, 7, 2), (8, 9, 4)])
 def test_lookup_by_loops(height: int, width: int, levels: int, generator: torch.Generator) -> None:
+    """With four levels, an 8 x 9 feature map is pooled to a single pixel."""
     features1, features2 = make_features(generator, height, width)
     points = scattered_points(generator, height, width)
     volumes = correlation.pyramid(features1, features2, levels)
@@ -78,6 +79,7 @@ def test_lookup_by_loops(height: int, width: int, levels: int, generator: torch.
 
 
 def test_level_of_one_pixel_is_finite(generator: torch.Generator) -> None:
+    """Public RAFT code divides coordinates by width - 1, which gives NaN for images under 128 px."""
     features1, features2 = make_features(generator, 8, 8)
     volumes = correlation.pyramid(features1, features2, levels=4)
     assert volumes[-1].shape == (128, 1, 1, 1)
@@ -96,6 +98,7 @@ def test_gradients(generator: torch.Generator) -> None:
 
 @pytest.mark.parametrize("dtype", [torch.float16, torch.bfloat16])
 def test_half_precision_features_do_not_overflow(dtype: torch.dtype) -> None:
+    """A sum of 64 products of 1200 x 1200 is 9e7, and the largest float16 is 65504."""
     features1 = torch.full((2, 64, 3, 5), 1200.0, dtype=dtype)
     features2 = torch.full((2, 64, 3, 5), -1200.0, dtype=dtype)
     with torch.autocast("cpu", dtype=dtype):
@@ -157,6 +160,7 @@ def test_values_and_gradients_over_refinements(kind: CorrelationKind, threads: i
 
 @KINDS
 def test_one_of_several_windows(kind: CorrelationKind) -> None:
+    """Per-term gradient statistics backpropagate the loss of a single iteration."""
     points = [points_of_kernels(number) for number in range(2)]
     features, precise = features_of_kernels(), features_of_kernels(torch.float64)
     look = make_lookup(*features, LEVELS, RADIUS, num_updates=2, kind=kind)

@@ -81,6 +81,7 @@ def test_a_kernel_with_wrong_values_is_replaced(
 def test_a_failing_compiler_costs_one_line_with_its_message(
     kernels: ModuleType, capfd: pytest.CaptureFixture[str]
 ) -> None:
+    """Triton starts the C compiler with `check_call`, so the compiler writes to the terminal itself."""
     output = "driver.c:6:10: fatal error: Python.h: No such file\n  6 | #include\ncompilation terminated."
     compiler = [sys.executable, "-S", "-c", f"raise SystemExit({output!r})"]
     kernels.look_up = lambda *_: subprocess.check_call(compiler)

@@ -50,6 +50,7 @@ def test_tiny_is_tiny_and_needs_no_batch() -> None:
     ),
 )
 def test_any_size_from_64(arch: str, size: tuple[int, int]) -> None:
+    """Public RAFT code returns NaN for images under 128 px."""
     torch.manual_seed(0)
     model = ARCHITECTURES[arch]().eval()
     height, width = size
@@ -62,6 +63,7 @@ def test_any_size_from_64(arch: str, size: tuple[int, int]) -> None:
 
 
 def test_the_program_s_default_type_and_device_do_not_matter() -> None:
+    """The image size is chosen so that every fast path of the CPU is used."""
     torch.manual_seed(0)
     model, images = raft_tiny(), make_images(128, 136, batch=1)
     expected = model(*images, num_updates=1).flow
@@ -164,6 +166,7 @@ def test_gradient_is_cut_where_it_looked(arch: str, monkeypatch: pytest.MonkeyPa
 
 @ALL_ARCHS
 def test_every_parameter_learns_from_one_refinement(arch: str) -> None:
+    """DistributedDataParallel needs a gradient for every parameter."""
     model = ARCHITECTURES[arch]().train()
     model(*make_images(64, 72), num_updates=1, keep="last").flow.abs().sum().backward()
     assert [name for name, parameter in model.named_parameters() if parameter.grad is None] == []
@@ -219,6 +222,7 @@ def test_frozen_batch_norm_stays_frozen() -> None:
 
 
 def test_unit_features_have_one_length() -> None:
+    """With a feature length of sqrt(C), the correlation is sqrt(C) times a cosine."""
     torch.manual_seed(0)
     prediction = raft_tiny()(*make_images(64, 80), num_updates=1)
     channels = prediction.features1.shape[1]
@@ -266,6 +270,7 @@ def test_what_is_computed_again_is_the_same(arch: str, kind: CorrelationKind) ->
     ),
 )
 def test_what_is_computed_again_is_the_same_in_other_types(arch: str, dtype: torch.dtype) -> None:
+    """In bfloat16, a weight that both frames share is rounded either once or twice."""
     gradients, statistics = [], []
     for mode in RECOMPUTED:
         torch.manual_seed(0)
@@ -325,6 +330,7 @@ class _Layouts(TorchDispatchMode):
 @ALL_ARCHS
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
 def test_features_stay_in_one_memory_format(arch: str, dtype: torch.dtype) -> None:
+    """Mixed memory formats cause copies that take half of the time in bfloat16."""
     model = ARCHITECTURES[arch]().eval()
     images, flow = make_images(128, 136, batch=1), torch.zeros(1, 2, 16, 17)
     half = torch.autocast("cpu", dtype=torch.bfloat16, enabled=dtype == torch.bfloat16)

@@ -25,6 +25,7 @@ def test_recurrent_unit_is_the_plain_one(kernel: tuple[int, int], generator: tor
 
 
 def test_half_precision_sees_fast_motion_as_float32_does() -> None:
+    """At a flow of 30 feature pixels, bfloat16 has steps of 0.125 and would lose the change of 0.05."""
     torch.manual_seed(0)
     block = raft_tiny().update_block
     hidden, context = (torch.randn(1, 48, 16, 17) for _ in range(2))
@@ -47,6 +48,7 @@ def test_half_precision_sees_fast_motion_as_float32_does() -> None:
 
 
 def test_mask_head_is_damped() -> None:
+    """Published weights rely on the factor 0.25."""
     torch.manual_seed(0)
     head = MaskHead(6, 7)
     hidden = torch.randn(2, 6, 3, 4)

@@ -56,6 +56,7 @@ def test_our_own_layout(arch: str) -> None:
 
 
 def test_gates_go_where_they_belong() -> None:
+    """The gates have equal shapes, so swapping them would raise no error."""
     mapping = names("princeton", "large")
     assert mapping["update_block.recurrent_units.0.update_gate.weight"] == "update_block.gru.convz1.weight"
     assert mapping["update_block.recurrent_units.1.reset_gate.bias"] == "update_block.gru.convr2.bias"
@@ -106,6 +107,7 @@ def test_other_dictionaries_are_refused(state: dict[str, object], message: str) 
 
 
 def test_a_dictionary_that_holds_itself_is_refused() -> None:
+    """A pickle can contain such a cycle."""
     state: dict[str, object] = {}
     state["model"] = state
     with pytest.raises(ValueError, match=r"its keys are model$"):
@@ -113,6 +115,7 @@ def test_a_dictionary_that_holds_itself_is_refused() -> None:
 
 
 def test_notes_of_other_code_are_not_ours() -> None:
+    """A Lightning checkpoint can contain `precision: 16`, which means something else in semraft."""
     foreign = {"state_dict": make_state("tiny"), "precision": 16, "validation_updates": "every epoch"}
     model = load_model(foreign)
     assert (model.validation_precision, model.validation_updates) == ("float32", 24)
@@ -152,6 +155,7 @@ def test_files(tmp_path: Path) -> None:
 
 
 def test_nobody_is_advised_to_run_what_a_file_holds(tmp_path: Path) -> None:
+    """torch's own message recommends loading the file without its safeguard."""
     torch.save({"semraft": 1, "model": tmp_path}, tmp_path / "odd.pt")
     with pytest.raises(DamagedFile, match=r"odd\.pt: is not a valid weights file: .* objects") as refused:
         load_state(tmp_path / "odd.pt")

@@ -31,6 +31,7 @@ def test_a_covered_background_is_occluded() -> None:
 
 
 def test_tolerance_is_of_squared_norms() -> None:
+    """A pixel is occluded if |F + B|^2 > 0.01 * (|F|^2 + |B|^2) + 0.5."""
     # Still: a gap below sqrt(0.5) px is allowed.
     assert not forward_backward(constant(0, 0), constant(0.5, 0.49)).any()
     assert forward_backward(constant(0, 0), constant(0.51, 0.5)).all()

@@ -41,6 +41,7 @@ def test_losses_and_errors_over_a_decade_are_logarithmic_and_fractions_never() -
 
 
 def test_what_is_not_finite_breaks_the_curve() -> None:
+    """NaN is not valid JSON and would stop the page's script."""
     chart = make_chart("epe", "step", "epe", [curve([3.0, math.nan, 2.0, math.inf, 1.0])])
     assert [line["y"] for line in lines(chart)] == [[3.0, None, 2.0, None, 1.0]]
     assert make_chart("epe", "step", "epe", [curve([math.nan, math.nan])]) is None

@@ -13,6 +13,7 @@ from tests.unit.analysis.fake_runs import SPLIT, make_pair, make_study
 
 @pytest.mark.parametrize(("error_px", "chosen"), [(0.5, "s/007"), (20, "s/008")])
 def test_a_gain_that_the_color_scale_would_hide_is_not_chosen(tmp_path, error_px, chosen):
+    """The variant gains most on s/007, and slightly less on s/008."""
     study = make_study(tmp_path, {"base": (0, 0, 0), "better": (-0.3, -0.31, -0.29)})
     for run in (study / "runs").iterdir():
         shutil.rmtree(run / "pairs")

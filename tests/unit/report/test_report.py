@@ -249,6 +249,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
 
 
 def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
+    """The size is extrapolated from reports of one and two pairs."""
     rng = np.random.default_rng(0)
     coarse = rng.integers(0, 256, (90, 160, 3), dtype=np.uint8)
     photo = cv2.resize(coarse, (640, 360), interpolation=cv2.INTER_CUBIC) // 2

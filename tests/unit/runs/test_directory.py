@@ -13,6 +13,7 @@ from semraft.runs import directory
 
 
 def test_scalars_keep_the_study_names() -> None:
+    """Trackers show old and new runs side by side only while these names stay the same."""
     assert directory.scalar_name("train", "flow_loss_iter_000") == "flow_loss_iter_000"
     assert directory.scalar_name("viper-val", "1px") == "viper-val-1px"
     assert directory.scalar_name("kitti", "fl") == "kitti-f1"
@@ -49,6 +50,8 @@ def test_curves_that_a_full_disk_refuses_hide_no_reason(
     reason: Exception | None,
     shown: str,
 ) -> None:
+    """A file size limit stands in for a full disk."""
+
     def draw() -> None:
         with directory.Tracker(tmp_path, 1) as tracker:
             for step in range(numbers):
@@ -81,6 +84,7 @@ def test_a_run_is_not_overwritten(tmp_path: Path) -> None:
 
 
 def test_curves_stay_in_order_when_a_run_resumes_within_a_second(tmp_path, monkeypatch):
+    """TensorBoard sorts its files by name, which ends with a counter, so file 10 comes before file 9."""
     clock = SimpleNamespace(now=1e9, time=lambda: clock.now)
     monkeypatch.setattr(event_file_writer, "time", clock)
     monkeypatch.setattr(event_file_writer, "_global_uid", event_file_writer.AtomicCounter(9))

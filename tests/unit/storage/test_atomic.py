@@ -85,6 +85,8 @@ def test_a_line_is_appended_whole_or_not_at_all(tmp_path: Path, small_disk: None
 
 
 def test_the_rest_of_a_line_follows_its_first_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """This happens when a full disk has space again."""
+
     class Halting(io.FileIO):
         def write(self, data: Any) -> int:
             return super().write(data[:5])

@@ -204,6 +204,7 @@ def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path: Path) -
 def test_a_cell_is_not_one_of_the_tasks_of_its_allocation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """In a SLURM job of four tasks, a run would otherwise wait forever for three other processes."""
     job = runner.prepare(STUDY, tmp_path)[0]
     monkeypatch.setenv("SLURM_NTASKS", "4")
     monkeypatch.setenv("RANK", "0")

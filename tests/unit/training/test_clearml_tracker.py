@@ -91,6 +91,7 @@ def test_the_status_follows_the_outcome(online):
 
 
 def test_a_resumed_run_continues_its_task_without_a_gap(online):
+    """SIGTERM goes to the whole process group, as it does under SLURM."""
     lines = [json.loads(line) for line in (online.folder / "a" / "metrics.jsonl").read_text().splitlines()]
     scalars = events_of(online, "a", "training_stats_scalar")
     for name, split, metric in (("1px", "train", "1px"), ("kitti-epe", "kitti", "epe_image_mean")):
@@ -139,6 +140,7 @@ def test_an_abort_in_the_web_interface_saves_the_run(online):
 
 
 def test_only_the_configured_host_is_contacted(online):
+    """By default, the ClearML SDK contacts another server to check for updates."""
     assert online.server.hosts == {online.host}
 
 
@@ -160,6 +162,7 @@ def test_offline_mode_is_respected_and_sigterm_loses_nothing(offline):
 
 
 def test_an_open_offline_session_is_in_the_run_directory(offline):
+    """A killed run must not leave its session in the home folder of a cluster node."""
     assert offline.codes["open sessions"] == 1
     assert not list(offline.folder.rglob("offline-*/"))
 

@@ -170,6 +170,7 @@ def test_the_network_is_trained_from_frame_1_to_frame_2(
 
 
 def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> None:
+    """Otherwise runs with and without heads could not be compared seed by seed."""
     records = []
     for name, heads, conditioning in (("without", (), "none"), ("with", ("occlusion", "decoder"), "decoder")):
         model = replace(CONFIG.model, heads=heads, conditioning=conditioning)
@@ -197,6 +198,7 @@ def test_a_run_in_sittings_of_a_step_is_the_run_in_one(tmp_path: Path) -> None:
 
 
 def test_a_sitting_ends_when_its_minutes_are_over(tmp_path: Path) -> None:
+    """Each step takes 20 seconds on the fake clock."""
     times_s = iter([100.0, 120.0, 140.0, 160.0, 180.0])
     with pytest.raises(OutOfTime, match=r"stopped after step 3"):
         loop.train(CONFIG, tmp_path / "run", max_minutes=1.0, clock=lambda: next(times_s))
@@ -222,6 +224,7 @@ def test_the_average_is_what_is_scored_and_handed_out(
 
 
 def test_the_average_of_a_fine_tuning_begins_with_the_given_weights(tmp_path: Path) -> None:
+    """The warm-up for random weights would give them a weight of 2 / 11 after one step, instead of 0.9."""
     start = build_model(CONFIG.model, 5).state_dict()
     torch.save({"semraft": 1, "arch": CONFIG.model.arch, "model": start}, tmp_path / "start.pt")
     given = replace(CONFIG.model, weights=str(tmp_path / "start.pt"))
@@ -236,6 +239,7 @@ def test_the_average_of_a_fine_tuning_begins_with_the_given_weights(tmp_path: Pa
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_request_to_stop_that_comes_twice_is_one(number: signal.Signals) -> None:
+    """A terminal or SLURM signals every process, and torchrun forwards the same signal again."""
     with session.asked_to_stop(Processes(rank=1, count=2)) as asked:
         assert not asked()
         for _ in range(2):

@@ -83,6 +83,7 @@ def test_it_stops_where_that_was_asked_for(run: Path, state: TrainingState) -> N
 def test_it_goes_back_to_the_last_sound_checkpoint(
     run: Path, state: TrainingState, linked: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """On a file system without hard links, the best checkpoint is a copy."""
     checkpoints(run, ("sound-000000", "sound-000010", "step-000020", "sound-000030", "last"))
     best, of_step_30 = run / "checkpoints" / "best.pt", run / "checkpoints" / "sound-000030.pt"
     if linked:
@@ -178,6 +179,7 @@ def test_the_start_and_the_last_three_are_kept(run: Path, state: TrainingState) 
 
 
 def test_the_latest_are_kept_beyond_a_million_steps(run: Path) -> None:
+    """From that step on the file names are longer, so they cannot be sorted as text."""
     checkpoints(run, ("last", "sound-000000", "sound-999997", "sound-999998", "sound-999999"))
     keep_sound(run, 1_000_000, replace(CONFIG, when_worse="lower-rate"))
     assert kept(run) == ["last", "sound-000000", "sound-1000000", "sound-999998", "sound-999999"]

@@ -93,6 +93,7 @@ def test_a_study_reads_its_weights_before_it_writes(tmp_path: Path) -> None:
 
 
 def test_a_batch_that_processes_cannot_share_writes_nothing(tmp_path: Path) -> None:
+    """Otherwise a requeue script resumes with the rejected batch size after the user has corrected it."""
     config, cpu = changed(CONFIG, optim={"batch": 6}), loop.runtime.choose_device("cpu")
     arguments = (False, cpu, Processes(0, 4), lambda: False, loop.training_batches, None)
     with (
@@ -159,6 +160,7 @@ def test_a_resumed_run_may_change_its_device_and_kernels(
 
 
 def test_an_earlier_run_without_a_checkpoint_starts_again(tmp_path: Path) -> None:
+    """The old config.json lacks newer fields, which must not count as a different configuration."""
     config = json.loads(to_json(CONFIG))
     del config["kernels"], config["deterministic"]
     (tmp_path / "config.json").write_text(json.dumps(config))

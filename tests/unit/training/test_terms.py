@@ -113,6 +113,7 @@ def test_the_motion_model_is_told_by_class(tmp_path: Path) -> None:
 
 
 def test_a_head_stands_still_until_its_term_weighs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The head still needs a zero gradient, because other processes would wait for it."""
     seen: list[list[torch.Tensor | None]] = []
     config = config_of("occlusion:share=0.3", steps=1)
     config = replace(config, model=replace(config.model, heads=("occlusion", "decoder")))

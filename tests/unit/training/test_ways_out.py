@@ -201,6 +201,7 @@ def test_a_step_that_failed_takes_back_what_it_moved() -> None:
 
 
 def test_a_checkpoint_that_the_disk_has_no_room_for_is_named_and_leaves_nothing(tmp_path: Path) -> None:
+    """A file size limit stands in for a full disk."""
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, limits[1]))
     try:
@@ -214,6 +215,7 @@ def test_a_checkpoint_that_the_disk_has_no_room_for_is_named_and_leaves_nothing(
 def test_loader_processes_end_where_a_training_fails_before_its_first_step(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The exception keeps the loader alive, and Python would wait for its workers at exit."""
     ended: list[bool] = []
 
     def batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:

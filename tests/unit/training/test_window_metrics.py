@@ -16,6 +16,7 @@ from tests.helpers import collate, make_sample, result_of
 
 @pytest.mark.parametrize("poison", [1e6, math.nan])
 def test_batch_metrics_see_valid_pixels_only(rng: np.random.Generator, poison: float) -> None:
+    """The error is (3, 4) at valid pixels, which has length 5."""
     batch = collate([make_sample(rng), make_sample(rng)])
     assert not batch.valid.all()
     off = torch.tensor([3.0, -4.0]).view(1, 2, 1, 1)

@@ -15,6 +15,7 @@ from tests.unit.data.fake_trees import color_image, cut_off, flow_field, write_f
 
 @pytest.mark.parametrize("depth", ["", "FlyingChairs_release"])
 def test_pairs_by_split_file(tmp_path: Path, depth: str) -> None:
+    """The files are numbered from 00001."""
     write_flying_chairs(tmp_path / depth, "12112")
     train, val = (flying_chairs.index(tmp_path, split) for split in ("train", "val"))
     assert [pair.id for pair in train.pairs] == ["00001", "00003", "00004"]

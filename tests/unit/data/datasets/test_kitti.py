@@ -15,6 +15,7 @@ from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_m
 
 
 def test_pairs_2015(tmp_path: Path) -> None:
+    """KITTI's multi-view extension puts 21 frames per pair into the same folder."""
     write_kitti(tmp_path / "training", [3, 10, 199])
     for number in range(21):
         write_image(tmp_path / f"training/image_2/000003_{number:02d}.png", color_image(number))

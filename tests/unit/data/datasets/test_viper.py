@@ -166,6 +166,7 @@ def test_root_may_be_the_folder_of_the_split(root: Path) -> None:
 
 @needs_real_data
 def test_the_real_ids(tmp_path: Path) -> None:
+    """A real download has flow for 13,367 frames, of which 13,282 have a next frame."""
     lists = REAL_DATA / "viper" / "lists"
     with_flow = [line.split("/")[1] for line in (lists / "train_every10.txt").read_text().split()]
     usable = (lists / "train_pairs_seen.txt").read_text().split()

@@ -84,6 +84,7 @@ def test_values(tmp_path: Path) -> None:
 
 
 def test_flow_is_not_read_as_kitti(tmp_path: Path) -> None:
+    """Both datasets store flow in 16-bit PNG files, but with different encodings."""
     write_tree(one_root(tmp_path))
     dataset = virtual_kitti.index(tmp_path, "train")
     with pytest.raises(DamagedFile, match="third channel"):
@@ -92,6 +93,7 @@ def test_flow_is_not_read_as_kitti(tmp_path: Path) -> None:
 
 
 def test_moving_is_by_frame_camera_and_track(tmp_path: Path) -> None:
+    """An instance value in Virtual KITTI is the track id plus one."""
     write_tree(one_root(tmp_path))
     clone = virtual_kitti.index(tmp_path, "train")
     moving = [clone[index].moving1 for index in (1, 2)]

@@ -262,6 +262,7 @@ def test_the_frames_of_a_file(path: str, frames: list[str], owners: list[str]) -
 
 
 def test_frames_in_a_folder_called_color_are_frames(tmp_path: Path, drives: list[Sequence]) -> None:
+    """ScanNet and TUM store their frames in folders with such names."""
     for number, image in enumerate(drives[0].images[:3]):
         put(tmp_path / "color" / f"{number}.png", image)
     assert len(describe(tmp_path).rows) == 2

@@ -151,6 +151,7 @@ def test_two_candidates_for_the_labels_are_marked(tmp_path):
 @pytest.mark.parametrize("out", [".", "frames", "made/by/semraft"])
 @pytest.mark.parametrize("objects", [True, False])
 def test_the_output_of_semraft_label_is_recognized(out, objects, tmp_path):
+    """A detector labels only the objects, and some frames have none."""
     for drive, name in enumerate(("seg_1", "images")):
         save_series(tmp_path / "frames" / name, "{}.png", lambda k, drive=drive: frame(k, drive))
         for kind in ("classes", "instances"):

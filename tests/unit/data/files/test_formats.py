@@ -45,6 +45,7 @@ def valid(rng: np.random.Generator) -> np.ndarray:
 def test_round_trip_keeps_validity_and_zeroes_the_rest(
     tmp_path: Path, flow: np.ndarray, valid: np.ndarray, name: str, encoding: Encoding | None
 ) -> None:
+    """Each format has its own marker for unknown flow, such as 1e10, NaN or -512."""
     flow[~valid] = np.nan
     assert write_flow(tmp_path / name, flow, valid, encoding) == valid.sum()
     got, got_valid = read_flow(tmp_path / name, encoding)
@@ -65,6 +66,7 @@ def test_flo_and_pfm_are_exact(tmp_path: Path, flow: np.ndarray, name: str) -> N
 def test_kitti_is_exact_on_its_grid_and_within_half_a_step_off_it(
     tmp_path: Path, rng: np.random.Generator
 ) -> None:
+    """Truncating instead of rounding would bias the flow by -1/128 px."""
     on_grid = rng.integers(-32768, 32768, (HEIGHT, WIDTH, 2)).astype(np.float32) / 64
     write_flow(tmp_path / "a.png", on_grid, encoding="kitti")
     np.testing.assert_array_equal(read_flow(tmp_path / "a.png", "kitti")[0], on_grid)
@@ -261,6 +263,7 @@ def test_viper_npz_validity_needs_both_components_finite(tmp_path: Path) -> None
 
 
 def test_reading_one_png_encoding_as_the_other_goes_wrong(tmp_path: Path, flow: np.ndarray) -> None:
+    """Both encodings use 16-bit PNG files, so the reader cannot detect the mistake."""
     write_flow(tmp_path / "a.png", flow, encoding="kitti")
     got, valid = read_flow(tmp_path / "a.png", "virtual-kitti")
     assert valid.all()
@@ -268,6 +271,7 @@ def test_reading_one_png_encoding_as_the_other_goes_wrong(tmp_path: Path, flow: 
 
 
 def test_a_kitti_png_with_another_validity_is_refused(tmp_path: Path, flow: np.ndarray) -> None:
+    """The files imitate Virtual KITTI and a writer that uses OpenCV's channel order."""
     write_flow(tmp_path / "a.png", flow, encoding="virtual-kitti")
     with pytest.raises(DamagedFile, match=r"a\.png: its third channel holds 65535.*KITTI"):
         read_flow(tmp_path / "a.png", "kitti")

@@ -45,6 +45,7 @@ def test_images_round_trip_exactly(tmp_path: Path, image: np.ndarray, suffix: st
 
 
 def test_images_are_rgb(tmp_path: Path) -> None:
+    """A round trip would miss a reader and a writer that both swap the channels."""
     (tmp_path / "a.ppm").write_bytes(b"P6\n2 1\n255\n" + bytes([200, 100, 50, 7, 8, 9]))
     np.testing.assert_array_equal(read_image(tmp_path / "a.ppm"), [[(200, 100, 50), (7, 8, 9)]])
     write_image(tmp_path / "b.ppm", read_image(tmp_path / "a.ppm"))
@@ -70,6 +71,7 @@ def test_a_16_bit_picture_is_refused(tmp_path: Path) -> None:
 
 
 def test_exif_orientation_does_not_turn_the_grid(tmp_path: Path) -> None:
+    """Rotating the image would break its alignment with the flow and the labels."""
     write_image(tmp_path / "a.jpg", np.full((16, 24, 3), 90, np.uint8))
     plain = (tmp_path / "a.jpg").read_bytes()
     tiff = b"MM\0*\0\0\0\x08" + struct.pack(">HHHIHHI", 1, 0x0112, 3, 1, 6, 0, 0)  # 6: turned by 90 degrees.
@@ -104,6 +106,7 @@ def indexed_png(path: Path, ids: np.ndarray, depth: int, color_type: int, extra:
 def test_ids_are_what_is_stored(
     tmp_path: Path, rng: np.random.Generator, depth: int, color_type: int
 ) -> None:
+    """OpenCV would expand a palette to colors and return a 1-bit 1 as 255."""
     ids = rng.integers(0, 2**depth, (HEIGHT, WIDTH), dtype=np.uint8)
     path = indexed_png(tmp_path / "a.png", ids, depth, color_type)
     assert holds_ids(path)
@@ -205,6 +208,7 @@ def test_unknown_suffixes_are_refused(tmp_path: Path, image: np.ndarray) -> None
 
 
 def test_a_jpg_without_its_end_is_refused_whatever_opencv_does(tmp_path: Path, image: np.ndarray) -> None:
+    """OpenCV 4.10 fills in the missing rows of a truncated JPEG file without an error."""
     path = tmp_path / "a.jpg"
     write_image(path, image)
     path.write_bytes(path.read_bytes()[:-2])

@@ -88,6 +88,7 @@ def test_large_files_are_as_opencv_reads_them(rng: np.random.Generator, filters:
 
 
 def test_what_is_wrong_with_the_data_is_damage(rng: np.random.Generator) -> None:
+    """All these files have correct chunk checksums, so only the decoder can detect the corruption."""
     pixels = rng.integers(0, 256, (6, 5, 3)).astype("u1")
     sound = zlib.compress(filtered(pixels, [1] * 6), 0)
     whole, upper = Window(0, 0, 6, 5), Window(1, 0, 2, 5)
@@ -110,6 +111,7 @@ def test_what_is_wrong_with_the_data_is_damage(rng: np.random.Generator) -> None
 
 @pytest.mark.parametrize("window", [Window(0, 3, 2, 3), Window(5, 0, 2, 2)])
 def test_a_window_beyond_the_picture_is_refused(window: Window) -> None:
+    """The Numba kernels do not check indices, so they would read beyond the array."""
     pixels = np.zeros((6, 5, 3), np.uint8)
     chunks = chunks_of(pixels, png.RGB, zlib.compress(filtered(pixels, [0] * 6)))
     with pytest.raises(ValueError, match=r"beyond .* 5x6"):

@@ -189,6 +189,7 @@ def test_truth_beside_the_frames_is_no_frame(tmp_path: Path, frames: tuple[str, 
 
 
 def test_own_outputs_and_hidden_files_are_no_frames(tmp_path: Path) -> None:
+    """`._f1.png` is the kind of metadata file that macOS leaves beside an image."""
     (tmp_path / "._f1.png").write_bytes(b"\0\5\026\7")
     outputs = ["f1_flow.png", "f1_kitti.png", "f1_labels.png", "f1_occlusion.png", "f1_sheet.png"]
     assert matched(tmp_path, ["f1.png", "f2.png", *outputs]) == [("f1.png", "f2.png")]

@@ -69,6 +69,7 @@ def test_the_frame_rate_of_a_variable_rate_video_is_its_mean(tmp_path):
 
 @pytest.mark.parametrize(("name", "codec"), [("a.mts", "libx264"), ("a.mpg", "mpeg2video")])
 def test_interlaced_video_gives_the_frames_of_the_first_field(tmp_path, name, codec):
+    """The scene moves between the two fields, so a frame that is not deinterlaced shows combing."""
     woven = [frame(2 * number) for number in range(8)]
     for number, image in enumerate(woven):
         image[1::2] = frame(2 * number + 1)[1::2]
@@ -165,6 +166,7 @@ def test_a_corrupt_frame_costs_the_frames_up_to_the_next_keyframe(tmp_path, posi
     ("name", "codec"), [("a.mkv", "libx264"), ("a.mkv", "mjpeg"), ("a.avi", "mjpeg"), ("a.ts", "libx264")]
 )
 def test_no_pair_spans_a_hole_in_the_file(tmp_path, name, codec):
+    """The hole also destroys the container's headers, so the demuxer skips whole frames."""
     style = {"options": SHORT_GROUPS} if codec == "libx264" else {"prepare": full_range}
     path = write_clip(tmp_path / name, FRAMES, codec, muxer={"cluster_time_limit": "300"}, **style)
     spans, data = packet_spans(path), bytearray(path.read_bytes())

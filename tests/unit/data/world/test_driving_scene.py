@@ -121,6 +121,7 @@ def test_warping_reproduces_the_frame_outside_occlusions(direction: str) -> None
 
 
 def test_labels_and_instances_agree_at_the_match() -> None:
+    """Objects that are narrower than about a pixel may disagree."""
     for index in range(8):
         sample = rendered(index, "val" if index % 2 else "train")
         code1 = sample.labels1.astype(np.int32) * 1000 + sample.instances1
@@ -134,6 +135,7 @@ def test_labels_and_instances_agree_at_the_match() -> None:
 
 
 def test_forward_and_backward_flow_agree_on_visible_pixels() -> None:
+    """Bilinear sampling of a perspective flow field leaves an error of a few hundredths of a pixel."""
     for index in range(6):
         stage = driving_scene.stage(0, index, "train" if index % 2 == 0 else "val")
         second = geometry.view(stage.patches, 2, driving_scene.cameras(stage.ego, (128, 256))[1])
@@ -209,6 +211,7 @@ class RayCaster:
     [(0, "train", "forward"), (6, "train", "backward"), (2, "val", "forward"), (14, "val", "backward")],
 )
 def test_truth_equals_slow_ray_casting(index: int, split: driving_scene.Split, direction: str) -> None:
+    """Pixels are skipped where they are so close to an edge that rounding decides the result."""
     height, width = 64, 112
     sample = driving_scene.scene(0, index, (height, width), split)
     stage = driving_scene.stage(0, index, split)
@@ -273,6 +276,7 @@ def test_moving_is_what_changes_its_place_in_the_world() -> None:
 
 
 def test_neighbours_of_one_class_move_differently() -> None:
+    """These are the scenes in which the semantic-v1 loss is wrong, so the dataset must contain some."""
     touching = 0
     for index in range(12):
         sample = rendered(index, "val" if index % 2 else "train")

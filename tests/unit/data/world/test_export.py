@@ -71,6 +71,7 @@ def test_an_interrupted_writing_leaves_nothing_behind(
 
 
 def test_an_empty_folder_is_filled(tmp_path: Path) -> None:
+    """The folder may be a mount point, which cannot be replaced and may contain lost+found."""
     (tmp_path / "lost+found").mkdir()
     before = tmp_path.stat().st_ino
     write(tmp_path, "kitti", train=1, val=0)
@@ -159,6 +160,7 @@ def test_kitti_is_sparse_low_and_dense_on_moving_vehicles(roots: dict[str, Path]
 
 
 def test_viper_files_are_as_awkward_as_the_real_ones(roots: dict[str, Path]) -> None:
+    """Real VIPER flow is float16, with NaN in the sky and a few infinite values."""
     folder = roots["viper"] / "train"
     ids = set()
     for path in sorted((folder / "flow").rglob("*.npz")):
@@ -192,6 +194,7 @@ def test_virtual_kitti_has_its_text_files(roots: dict[str, Path]) -> None:
 
 
 def test_more_pairs_than_viper_has_sequence_numbers(tmp_path: Path) -> None:
+    """VIPER's sequence numbers have three digits, so pair 999 becomes a later frame of sequence 001."""
     sample = driving_scene.scene(SEED, 0, (64, 64))
     for place in (0, 998, 999):
         export._write_viper(tmp_path, "train", place, sample, set())

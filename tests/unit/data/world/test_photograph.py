@@ -24,6 +24,7 @@ def test_photographs_have_the_truth_of_their_street() -> None:
 
 
 def test_shadows_lie_on_the_ground() -> None:
+    """If shadows moved with the camera, warping the second frame would not reproduce the first."""
     errors, depths = [], []
     for index in range(8):
         stage = driving_scene.stage(0, index, "train")

@@ -117,6 +117,7 @@ def test_the_repaired_flow_loss_by_loops(flows: list[Tensor], batch: FlowBatch) 
 
 
 def test_the_repaired_flow_loss_grows_with_the_batch(flows: list[Tensor], batch: FlowBatch) -> None:
+    """The original study reported that this loss "grew more than expected"."""
     still = replace(batch, valid=torch.ones_like(batch.valid), flow=torch.zeros_like(batch.flow))
     right = sequence_loss(flows, still.flow, still.valid, GAMMA)
     assert repaired(flows, still) == pytest.approx(BATCH * float(right))
@@ -150,6 +151,7 @@ def test_an_alteration_changes_its_own_loss_alone(flows: list[Tensor], batch: Fl
 def test_a_batch_without_truth_is_zero_under_every_alteration(
     flows: list[Tensor], batch: FlowBatch, altered: tuple[str, ...]
 ) -> None:
+    """The original code computed sum / sum(mask), which is NaN here."""
     nothing = replace(batch, valid=torch.zeros_like(batch.valid))
     assert total_of(flows, nothing, "semantic-v1:1", *altered) == 0
     assert repaired(flows, nothing) == 0

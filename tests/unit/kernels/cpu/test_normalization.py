@@ -52,6 +52,7 @@ def test_values_statistics_and_gradients(per_image: bool, rectify: bool, threads
 
 
 def test_a_large_mean_costs_few_digits() -> None:
+    """At a mean of 30 standard deviations, torch's channels_last group norm is off by 2e-2."""
     x, one, zero = make(torch.float32, 60.0)[0].detach(), torch.ones(CHANNELS), torch.zeros(CHANNELS)
     y = normalize(x, one, zero, 1e-5, True, False)[0]
     torch.testing.assert_close(y, F.instance_norm(x.double()).float(), rtol=0, atol=5e-5)
@@ -87,6 +88,7 @@ def test_inplace_writes_over_what_it_reads(dtype: torch.dtype) -> None:
 
 
 def test_not_a_number_comes_through() -> None:
+    """NaN must reach the loss to be detected there, and a ReLU could turn it into zero."""
     x, weight, bias = (value.detach() for value in make(torch.float32))
     x[1, 4, 5, 6] = torch.nan
     y = normalize(x, weight, bias, 1e-5, True, True)[0]

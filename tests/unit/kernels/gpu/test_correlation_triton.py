@@ -222,6 +222,7 @@ def test_correlate_backward_adds_in_place(
 def test_half_precision_features_are_summed_in_float32(
     dtype: torch.dtype, run: Run, generator: torch.Generator
 ) -> None:
+    """A sum of 64 products of 1200 x 1200 overflows float16."""
     features1, features2 = torch.full((1, 6, 64), 1200.0, dtype=dtype), torch.full((1, 2, 3, 64), 1200.0)
     points = torch.tensor([[x, y] for y in range(2) for x in range(3)], dtype=torch.float32)[None]
     found, _ = run("correlate", features1, [features2.to(dtype)], points, 1)
@@ -275,6 +276,7 @@ print(*sorted({kernel.metadata.target.arch for kernel in compiled}))
 
 
 def test_the_kernels_compile_once_for_all_sizes(tmp_path: Path) -> None:
+    """Compiling needs no GPU, and rejects some code that Triton's interpreter accepts."""
     environment = {**os.environ, "TRITON_INTERPRET": "0", "TRITON_CACHE_DIR": str(tmp_path)}
     done = subprocess.run([sys.executable, "-c", COMPILE], env=environment, capture_output=True, text=True)
     assert (done.returncode, done.stdout) == (0, "12 True\n75 80 90\n"), done.stderr

@@ -39,6 +39,7 @@ def add_pci_device(machine: Path, vendor: str, kind: str) -> None:
 
 
 def test_a_machine_without_a_gpu_trains_on_the_cpu(machine: Path) -> None:
+    """CPU nodes of a cluster often have nvidia-smi, and NVIDIA also makes PCI bridges."""
     add_nvidia_smi(machine, "echo 'NVIDIA-SMI has failed'; exit 9")
     add_pci_device(machine, "0x8086", "0x030000")
     add_pci_device(machine, "0x10de", "0x060400")

@@ -133,6 +133,7 @@ def length(gradients: Gradients) -> float:
 
 
 def test_what_rounding_leaves_is_no_gradient() -> None:
+    """The flow gradient is the total minus the terms' gradients, which leaves rounding noise here."""
     generator = torch.Generator().manual_seed(0)
     terms = {name: [torch.randn(1000, generator=generator)] for name in ("one", "other")}
     total = terms["other"][0] * (1 + 1e-6) + terms["one"][0]
@@ -246,6 +247,7 @@ def monitor_of(state: TrainingState, config: RunConfig, run: Path) -> Monitor:
 def test_all_that_monitoring_costs_is_counted(
     batch: FlowBatch, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
+    """The fake clock advances by one second per reading, so each timed section counts as one second."""
     base = RECIPES["world-base"].config
     data = replace(base.data, crop=(64, 104))
     config = replace(base, data=data, num_updates=3, precision="float32", health_every=3)
@@ -263,6 +265,7 @@ def test_all_that_monitoring_costs_is_counted(
 
 
 def test_inactive_channels_are_those_that_no_cell_of_the_batch_uses() -> None:
+    """One channel is negative everywhere, one is zero, and one is positive at a single location."""
     encoded = torch.ones(2, 6, 3, 3)
     encoded[:, :3] = -1.0
     encoded[:, 3] = 0.0

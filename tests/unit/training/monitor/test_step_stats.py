@@ -103,6 +103,7 @@ def standing(noise: float, exposure: float, seed: int = 0, count: int = 6) -> Fl
 
 @pytest.mark.parametrize(("noise", "exposure"), [(0, 1.0), (3, 0.8), (15, 1.2)])
 def test_a_standing_camera_is_no_fault(noise: float, exposure: float) -> None:
+    """With a stationary camera, static pixels still differ by noise and exposure."""
     batch = standing(noise, exposure)
     found = batch_statistics(batch, CONFIG)
     assert (found["seen_samples"], found["false_still_samples"], found["trusted_frac"]) == (6, 0, 1)
@@ -200,6 +201,7 @@ def test_a_line_of_several_steps() -> None:
 
 
 def test_numbers_from_a_checkpoint_meet_those_of_the_device(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a resume, half of the window's values come from the checkpoint and are on the CPU."""
     met: list[str] = []
 
     def cat(values: list[Tensor]) -> Tensor:  # Tensors of `meta` are not the CPU's, and hold nothing.
