@@ -40,6 +40,8 @@ class FramePair:
     image1: Image
     image2: Image
     name2: str = ""
+    source: int | Path = 0
+    """The number of frame 1 in its video, or its file."""
 
 
 @dataclass(slots=True)
@@ -79,6 +81,11 @@ class FramePairs:
     """Rate of the selected frames of a video; None for images."""
     notices: list[str] = field(default_factory=list)
     """Messages for the user that are not errors, for example about pairs that show different scenes."""
+    video: VideoIndex | None = None
+    names: dict[Path, str] = field(default_factory=dict)
+    """The name of every image file, in order; empty for a video."""
+    files: list[tuple[Path, Path]] = field(default_factory=list)
+    """The image files of each pair; empty for a video."""
 
 
 def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
@@ -90,18 +97,24 @@ def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
     Raises:
         ValueError: If the inputs are of another kind or hold no frames, or if `cut` is given for images.
     """
-    if _is_video(inputs, cut):
-        found = _video_pairs(index_video(inputs[0]), cut)
-    elif len(inputs) == 2 and all(path.is_file() for path in inputs):
-        found = FramePairs(frames=2, count=1)
-        name1, name2 = _name_files(inputs)
-        found.pairs = _read_pairs([(name1, inputs[0], name2, inputs[1])], found)
-    elif len(inputs) == 1 and inputs[0].is_dir():
-        found = _folder_pairs(inputs[0])
-    else:
-        raise _unknown_inputs("two images", inputs)
+    found = open_pairs(inputs, cut)
     found.pairs = _report_scene_changes(found.pairs, found.notices)
     return found
+
+
+def open_pairs(inputs: Sequence[Path], cut: Cut = WHOLE, track: int | None = None) -> FramePairs:
+    """Return the pairs of `frame_pairs` without looking for scene changes. `track` selects a video track."""
+    if _is_video(inputs, cut):
+        return _video_pairs(index_video(inputs[0], track), cut)
+    if len(inputs) == 2 and all(path.is_file() for path in inputs):
+        name1, name2 = _name_files(inputs)
+        found = FramePairs(frames=2, count=1, files=[(inputs[0], inputs[1])])
+        found.names = {inputs[0]: name1} | {inputs[1]: name2}
+        found.pairs = _read_pairs([(name1, inputs[0], name2, inputs[1])], found)
+        return found
+    if len(inputs) == 1 and inputs[0].is_dir():
+        return _folder_pairs(inputs[0])
+    raise _unknown_inputs("two images", inputs)
 
 
 def single_frames(inputs: Sequence[Path], cut: Cut = WHOLE) -> Frames:
@@ -138,11 +151,20 @@ def single_frames(inputs: Sequence[Path], cut: Cut = WHOLE) -> Frames:
 
 def spread_pairs(path: Path, cut: Cut, most: int) -> Iterator[FramePair]:
     """Yield at most `most` pairs of the frames in `cut`, spread evenly over the video."""
-    index = index_video(path)
-    count = _count_selected(index, cut, 2) - 1
-    for at in np.linspace(0, count - 1, max(min(most, count), 0)).astype(int).tolist():
-        first = cut.first + at * cut.every
-        yield from _video_pairs(index, Cut(first, first + cut.every, cut.every), seek=True).pairs
+    found = _video_pairs(index_video(path), cut)
+    for at in np.linspace(0, found.count - 1, min(most, found.count)).astype(int).tolist():
+        yield from pairs_at(found, cut, at)
+
+
+def pairs_at(found: FramePairs, cut: Cut, at: int, count: int = 1) -> Iterator[FramePair]:
+    """Read `count` pairs from pair number `at` on, without changing `found`, which was opened with `cut`."""
+    if found.video is None:
+        named = [
+            (found.names[one], one, found.names[other], other) for one, other in found.files[at:][:count]
+        ]
+        return _read_pairs(named, FramePairs(frames=0, count=0))
+    first, count = cut.first + at * cut.every, min(count, found.count - at)
+    return _video_pairs(found.video, Cut(first, first + count * cut.every, cut.every), seek=True).pairs
 
 
 def _is_video(inputs: Sequence[Path], cut: Cut) -> bool:
@@ -209,6 +231,7 @@ def _folder_pairs(folder: Path) -> FramePairs:
         sequences = [[(images[0], images[1])]]
     pairs = [pair for sequence in sequences for pair in sequence]
     found.frames, found.count, found.sequences = len(images), len(pairs), len(sequences)
+    found.names, found.files = names, pairs
     paired = {path for pair in pairs for path in pair}
     reasons = "no frame of its sequence directly follows or precedes it", "its name has no frame number"
     found.left_out += [
@@ -287,7 +310,7 @@ def _read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], found: FramePairs)
             continue
         image1, image2 = images
         if image1.shape == image2.shape:
-            yield FramePair(name1, image1, image2, name2)
+            yield FramePair(name1, image1, image2, name2, path1)
         else:
             found.left_out.append(
                 _describe_sizes(path1, Frame(path1.name, image1), Frame(path2.name, image2))
@@ -322,7 +345,7 @@ def _read_video(
         if image is None:
             found.damaged += 1
             first_lost = number if first_lost is None else first_lost
-        yield None if image is None else Frame(f"{path.stem}_{number:06d}", image)
+        yield None if image is None else Frame(f"{index.name}_{number:06d}", image)
     if found.damaged:
         found.left_out.append(
             f"{path}: {found.damaged} of {count} frames can't be decoded, from number {first_lost} on"
@@ -338,13 +361,15 @@ def _video_pairs(index: VideoIndex, cut: Cut, seek: bool = False) -> FramePairs:
     """Pair the consecutive frames in `cut`. `seek` is passed to `read_frames`."""
     count = _count_selected(index, cut, 2)
     found = FramePairs(frames=count, count=max(count - 1, 0), frames_per_s=index.frames_per_s / cut.every)
+    found.video = index
 
     def pairs() -> Iterator[FramePair]:
         before, count = None, 0
         for frame in _read_video(index, cut, found, seek):
             if before is not None and frame is not None:
                 if before.image.shape == frame.image.shape:
-                    yield FramePair(before.name, before.image, frame.image, frame.name)
+                    number = cut.first + (count - 1) * cut.every
+                    yield FramePair(before.name, before.image, frame.image, frame.name, number)
                 else:
                     found.left_out.append(_describe_sizes(index.path, before, frame))
             before, count = frame, count + 1

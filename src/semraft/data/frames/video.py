@@ -9,6 +9,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from fractions import Fraction
 from itertools import chain, groupby, islice
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -18,9 +19,11 @@ import av.filter
 import av.logging
 import numpy as np
 from av.container import InputContainer
+from av.stream import Disposition
 from av.video.reformatter import VideoReformatter
 from jaxtyping import UInt8
 
+from semraft.notices import option
 from semraft.sample import Image
 from semraft.storage.npz import MAX_PIXELS, require_size
 
@@ -53,6 +56,15 @@ class VideoIndex:
     """
 
     path: Path
+    name: str = ""
+    """The start of the frames' names."""
+    track: int = 0
+    """The number of the video track, counted from 0."""
+    tracks: int = 1
+    size: tuple[int, int] = (0, 0)
+    """Height and width of the stored frames, before any rotation."""
+    pixel_aspect: Fraction = Fraction(1)
+    """The width of a stored pixel divided by its height."""
     frames: int = 0
     """Number of frames from the first keyframe on. Decoding can correct it, as a packet may hold no frame."""
     frames_per_s: float = DEFAULT_FRAMES_PER_S
@@ -69,16 +81,22 @@ class VideoIndex:
     """Number of frames that the file stores before each keyframe."""
 
 
-def index_video(path: Path) -> VideoIndex:
+def index_video(path: Path, track: int | None = None) -> VideoIndex:
     """Count the frames of a video, and find its frame rate, keyframes and unreadable parts.
 
+    By default, FFmpeg chooses among several video tracks.
+
     Raises:
-        ValueError: If the file is not a video, or its codec is not supported.
+        ValueError: If the file is not a video, has no such track, or its codec is not supported.
     """
-    index, position = VideoIndex(path), 0
+    index, position = VideoIndex(path, path.stem), 0
     first_s, last_s = np.inf, -np.inf
     end_byte, last_size, after_unused_bytes = 0, 0, set()
-    with _captured_errors() as errors, _open(path) as (container, stream):
+    with _captured_errors() as errors, _open(path, track) as (container, stream):
+        tracks = _tracks(container)
+        index.track, index.tracks = tracks.index(stream), len(tracks)
+        index.size = stream.codec_context.height, stream.codec_context.width
+        index.pixel_aspect = stream.sample_aspect_ratio or Fraction(1)
         for packet in _packets(container):
             if packet is None:
                 index.truncated = True
@@ -127,7 +145,7 @@ def read_frames(
     position, start = (index.key_positions[key], index.key_numbers[key]) if index.key_positions else (0, 0)
     stop = None if cut.last is None else cut.last + 1 - start
     converter, matrix = VideoReformatter(), None
-    with _open(index.path) as (container, stream):
+    with _open(index.path, index.track) as (container, stream):
         frames = enumerate(_deinterlace(_decode(container, stream, position, index.holes)), start)
         for number, frame in islice(frames, cut.first - start, stop, cut.every):
             if frame is None:
@@ -139,23 +157,33 @@ def read_frames(
 
 
 @contextmanager
-def _open(path: Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
-    """Open a video file and its main video stream."""
+def _open(path: Path, track: int | None) -> Iterator[tuple[InputContainer, av.VideoStream]]:
+    """Open a video file and one of its video tracks, by default the main one."""
     try:
         # FFmpeg would read the start of a relative path such as `12:30.mp4` as the name of a protocol.
         container = av.open(str(path.absolute()), metadata_errors="replace")
     except av.FFmpegError as error:
         raise ValueError(f"{path} can't be decoded as a video: {error.strerror}") from error
     with container:
-        stream = container.streams.best("video")
-        if not isinstance(stream, av.VideoStream):
+        if not (tracks := _tracks(container)):
             raise ValueError(f"{path} can't be decoded as a video: it has no video stream")
+        if track is not None and not 0 <= track < len(tracks):
+            raise ValueError(
+                f"{path} has no video track {track}: {option('track')} takes 0 to {len(tracks) - 1}"
+            )
+        best = container.streams.best("video")
+        stream = next((one for one in tracks if one is best), tracks[0]) if track is None else tracks[track]
         if not stream.codec_context:
             raise ValueError(f"{path} can't be decoded: its codec is not supported. Convert it to H.264")
         require_size(path, stream.codec_context.height, stream.codec_context.width)
         stream.codec_context.options = {"max_pixels": str(MAX_PIXELS)}
         stream.codec_context.thread_count = 1  # With several threads, H.264 does not flag corrupt frames.
         yield container, stream
+
+
+def _tracks(container: InputContainer) -> list[av.VideoStream]:
+    """Return the video streams of a file, without cover images."""
+    return [one for one in container.streams.video if not one.disposition & Disposition.attached_pic]
 
 
 @contextmanager
