@@ -1,0 +1,45 @@
+"""Tests of the drives of many frames."""
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
+
+SIZE = (96, 160)
+
+
+@pytest.mark.parametrize("index", range(6))
+def test_the_camera_and_the_depth_give_the_flow_of_static_pixels(index):
+    pair = next(drive(0, index, SIZE))
+    rows, columns = np.indices(SIZE)
+    rays = np.dstack([columns, rows, np.ones(SIZE)]) @ np.linalg.inv(pair.intrinsics).T
+    ends = (rays @ pair.rotation.T + pair.inverse_depth[..., None] * pair.translation_m) @ pair.intrinsics.T
+    flow = ends[..., :2] / ends[..., 2:] - np.dstack([columns, rows])
+    static = pair.sample.valid & ~pair.sample.moving1 & ~pair.fixed
+    np.testing.assert_allclose(pair.sample.flow[static], flow[static], atol=0.02)
+    road = pair.sample.labels1 == 0
+    np.testing.assert_allclose(pair.inverse_depth[road], (rays @ pair.road_plane)[road], atol=2e-3)
+    assert not pair.sample.flow[pair.fixed].any()
+
+
+@pytest.mark.parametrize("yaw_deg", [0.0, 80.0, 180.0])
+def test_the_flow_of_a_later_pair_aligns_its_frames(yaw_deg):
+    footage = Footage(motion=Motion(yaw_deg=yaw_deg, turn_rate=0.2), dashcam=Dashcam(text=True, bars=True))
+    *_, before, pair = drive(0, 1, SIZE, frames=5, footage=footage)
+    sample = pair.sample
+    assert before.sample.image2 is sample.image1
+    assert np.linalg.norm(pair.translation_m) == pytest.approx(12 / 20, rel=0.05)
+    ends = sample.flow + np.indices(SIZE, np.float32)[::-1].transpose(1, 2, 0)
+    errors = [
+        cv2.absdiff(image, sample.image1)[~sample.occluded1].astype(float).std()
+        for image in (cv2.remap(sample.image2, ends, None, cv2.INTER_LINEAR), sample.image2)
+    ]
+    assert errors[0] < 0.6 * errors[1]
+
+
+def test_the_time_to_collision_of_a_static_point_is_its_depth_over_the_speed():
+    pair = next(drive(0, 2, SIZE, footage=Footage(motion=Motion(turn_rate=0.0))))
+    point = np.zeros(SIZE, bool)
+    point[-1, 80] = True
+    assert pair.time_to_collision_s(point) == pytest.approx(1 / pair.inverse_depth[-1, 80] / 12, rel=0.05)
