@@ -1,4 +1,4 @@
-"""Packages import in one direction only, and the light modules stay light."""
+"""Packages import each other in one direction only, and the lightweight modules do not import torch."""
 
 import ast
 import subprocess
@@ -51,7 +51,7 @@ def package_of(module: str) -> str:
 
 
 def imports_of(file: Path) -> set[str]:
-    """The modules of semraft that a file imports, at its top or inside a function."""
+    """Return the semraft modules that a file imports, at the top or inside a function."""
     names = set()
     for node in ast.walk(ast.parse(file.read_text())):
         if isinstance(node, ast.Import):

@@ -54,7 +54,7 @@ STANDS_FOR = {
     "NAME": "viper",
     "RECIPE": "world-base",
     "STUDY": "world",
-    # The reader writes these; other tests run them.
+    # The reader writes these files, and other tests run them.
     "FILE": "world",
     "mine.py": "world",
     "tutorial/boundaries.py": "world",
@@ -65,12 +65,12 @@ STANDS_FOR = {
 
 
 def files_of(page: Path) -> dict[str, str]:
-    """The files that a page has the reader write: blocks that begin with ```python file=NAME."""
+    """Return the files that a page asks the reader to write, from blocks marked ```python file=NAME."""
     return dict(re.findall(r"^```python file=(\S+)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL))
 
 
 def commands_in(line: str) -> list[list[str]]:
-    """The arguments of each `semraft` command in a line of shell, whatever else is in it."""
+    """Return the arguments of each `semraft` command in a line of shell code."""
     lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
     lexer.whitespace_split = True
     words = list(lexer)
@@ -79,7 +79,7 @@ def commands_in(line: str) -> list[list[str]]:
 
 
 def commands_of(page: Path) -> list[list[str]]:
-    """The arguments of each `semraft` command in the page's shell blocks."""
+    """Return the arguments of each `semraft` command in the page's shell blocks."""
     blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
     shell = "".join(text for language, text in blocks if language in ("sh", "console", ""))
     lines = [line for line in shell.replace("\\\n", " ").splitlines() if "semraft " in line]
@@ -87,7 +87,7 @@ def commands_of(page: Path) -> list[list[str]]:
 
 
 def mentioned_in(page: Path) -> list[list[str]]:
-    """The same in its paragraphs and tables, but for commands that are only named."""
+    """Return the arguments of the `semraft` commands in the page's paragraphs and tables."""
     text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     codes = [code for code in re.findall(r"`([^`\n]+)`", text) if "semraft " in code]
     found = [command for code in codes for command in commands_in(code)]
@@ -246,13 +246,13 @@ def test_the_example_for_onnxruntime(tmp_path: Path) -> None:
 
 @pytest.fixture
 def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """`main.run` parses a command as ever, and then does nothing."""
+    """Make `main.run` parse a command without running it."""
 
     def idle(function: Callable[..., int | None]) -> Callable[..., int | None]:
         return wraps(function)(lambda *_, dataset="world", **__: DATASETS[dataset] and None)
 
     def base_only(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
-        change(study.variants[study.base])  # Some have thirty variants.
+        change(study.variants[study.base])  # One is enough; some studies have thirty variants.
         return study
 
     trained = ("train", "study run")  # Their options depend on their first argument.
@@ -275,6 +275,6 @@ def test_commands_of_a_page_are_understood(page: Path) -> None:
         words = [STANDS_FOR.get(word, word) for word in command if word != "..."]
         try:
             code = main.run(words)
-        except SystemExit as ended:  # --help, or a complaint of the parser.
+        except SystemExit as ended:  # Raised for --help and for parser errors.
             code = int(ended.code or 0)
         assert code == 0, f"semraft {' '.join(command)}"

@@ -1,4 +1,4 @@
-"""Training, resuming and scoring on a device that is not the CPU: `tests.stand_in`, for want of a GPU."""
+"""Training, resuming and evaluation on the simulated device of `tests.stand_in`, which replaces a GPU."""
 
 import json
 import shutil
@@ -43,7 +43,7 @@ Told = Callable[[str], Any]
 
 @contextmanager
 def stand_in(**environment: str) -> Iterator[Told]:
-    """The stand-in, in a process of its own, which it keeps for good."""
+    """Start the simulated device in a separate process, because torch cannot unregister it."""
     command = [sys.executable, "-m", "tests.stand_in"]
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=ONE_THREAD | environment
@@ -69,7 +69,7 @@ def told() -> Iterator[Told]:
 
 
 def semraft_there(told: Told, *commands: tuple[str, ...]) -> None:
-    """semraft's own commands on the stand-in, one after another."""
+    """Run semraft commands in order on the simulated device."""
     codes = told(f"codes = [run(command) for command in {commands}]\nprint()\nprint(json.dumps(codes))")
     assert codes == [0] * len(commands)
 
@@ -85,7 +85,8 @@ def test_every_term_and_head_says_the_same_on_another_device(told: Told, tmp_pat
     assert [line["step"] for line in there] == [1, 2, 2]
     for one, other in zip(here, there, strict=True):
         assert other.pop("split") == one.pop("split")
-        # Rounding decides the class of a pixel in thousands, and with it a percentage of the small frames.
+        # Rounding can change the class of one pixel in thousands, which shows in the percentages of small
+        # frames.
         shares = [name for name in one if name.endswith("_pct")]
         assert {name: other.pop(name) for name in shares} == pytest.approx(
             {name: one.pop(name) for name in shares}, abs=0.1

@@ -62,7 +62,7 @@ sleep 60 & wait
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> dict[str, str]:
-    """The environment of a job's first process, in whose folder the page's scripts lie."""
+    """Return the environment of a job's first process, in a folder that holds the page's scripts."""
     programs = tmp_path / "programs"
     programs.mkdir()
     for name, text in (("srun", SRUN), ("scontrol", SCONTROL), ("scancel", SCANCEL), ("squeue", SQUEUE)):
@@ -111,7 +111,7 @@ def test_a_job_whose_time_is_up_is_queued_again(script: str, tmp_path: Path, clu
     job.wait(PATIENCE_S)
     assert (tmp_path / "runs/a/checkpoints/last.pt").exists()
     assert (tmp_path / "asked").read_text() == f"requeue {JOB}\n"
-    if script == "job.sh":  # What is done, or got no further, is not queued once more.
+    if script == "job.sh":  # A run that has finished or made no progress is not requeued.
         for code in (0, 1):
             again = subprocess.run(command, cwd=tmp_path, env=cluster | {"RESUMED": str(code)})
             assert again.returncode == code
@@ -215,15 +215,15 @@ def test_submitit_queues_an_interrupted_training_again(tmp_path: Path, cluster: 
     said = ", ".join(f'"{word}"' for word in RECIPE.split())
     assert said in text
     (tmp_path / "submit.py").write_text(text.replace(said, ", ".join(map(repr, BEGIN))))
-    (tmp_path / "programs" / "srun").unlink()  # Where there is one, submitit takes it.
-    with open(tmp_path / "job", "w") as printed:  # A pipe would be open as long as the job.
+    (tmp_path / "programs" / "srun").unlink()  # submitit would use srun if it found one.
+    with open(tmp_path / "job", "w") as printed:  # A pipe would stay open as long as the job runs.
         subprocess.run([sys.executable, "submit.py"], cwd=tmp_path, env=cluster, check=True, stdout=printed)
     controller, run = int((tmp_path / "job").read_text()), tmp_path / "runs" / "a"
     result = tmp_path / "jobs" / f"{controller}_0_result.pkl"
     wait_for(lambda: logged(run) > 3 or result.exists())
     assert not result.exists(), (tmp_path / "jobs" / f"{controller}_0_log.err").read_text()
     job, *_ = family(controller)
-    for pid in (job, *family(job)):  # As SLURM does: to all of a job.
+    for pid in (job, *family(job)):  # SLURM signals every process of a job.
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGUSR2)
     wait_for(result.exists)

@@ -1,4 +1,4 @@
-"""Commands of the pages that want public data, own frames or long runs: on made data, and on less."""
+"""The documented commands that need public datasets or long runs, shortened and run on synthetic data."""
 
 import glob
 import re
@@ -30,7 +30,7 @@ STANDS_FOR = {"/data": "data/viper", "ROOT": "data/kitti2015", "20000": "1"}
 
 @pytest.fixture(scope="module")
 def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Data sets, frames of benchmarks and weights by the names that the pages give them."""
+    """Write datasets, benchmark frames and weights under the names that the pages use."""
     folder = tmp_path_factory.mktemp("made")
     for layout, name in (("viper", "viper"), ("kitti", "kitti2015"), ("virtual-kitti", "vkitti2")):
         pairs = ["--train", "2", "--val", "1", "--size", "96", "160"]

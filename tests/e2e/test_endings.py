@@ -1,4 +1,4 @@
-"""How a training on two processes ends: for both at one step, whatever comes to one of them (`endings`)."""
+"""Both ranks of a training run end at the same step, whatever happens to one of them (see endings.py)."""
 
 import os
 import random
@@ -22,7 +22,7 @@ SAVED = "resume with `semraft train --resume"
 
 @pytest.fixture(scope="module")
 def endings(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder of the runs, once two processes have gone through all cases."""
+    """Run two processes through all cases, and return the folder of the runs."""
     folder = tmp_path_factory.mktemp("endings")
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
@@ -38,7 +38,7 @@ def endings(tmp_path_factory: pytest.TempPathFactory) -> Path:
         for rank in ("0", "1")
     ]
     said = [process.communicate(timeout=PATIENCE_S)[1] for process in processes]
-    # The last case kills the second.
+    # The last case kills rank 1.
     assert [process.returncode for process in processes] == [0, -signal.SIGKILL], "\n".join(said)
     return folder
 
@@ -108,7 +108,7 @@ def test_the_other_ends_with_a_line_when_one_is_killed(endings: Path) -> None:
     assert last_step(endings, "killed") == 3
 
 
-# ---- by torchrun, from outside, at any moment --------------------------------------------------------------
+# ---- runs under torchrun that are signaled at random times -------------------------------------------------
 
 TORCHRUN = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2"]
 WHOLE = [
@@ -141,22 +141,21 @@ WHOLE = [
 
 
 def family(pid: int) -> list[int]:
-    """The processes that a process has started, and theirs, the nearest first."""
+    """Return the descendants of a process, children first."""
     children = [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
     return children + [pid for child in children for pid in family(child)]
 
 
 def logged(run: Path) -> int:
-    """The last step in a run's metrics."""
+    """Return the last step in a run's metrics."""
     metrics = run / "metrics.jsonl"
     return metrics.read_text().count("\n") if metrics.exists() else 0
 
 
 def interrupted(command: list[str], run: Path, number: signal.Signals, whom: str) -> tuple[int, str, float]:
-    """Exit code and words of a training that gets a signal after some steps, and the seconds it took then.
+    """Signal a training run after some steps, and return its exit code, its output and its time to exit.
 
-    Args:
-        whom: `one` of its two processes, `both`, `torchrun`, or `all` that there are, loaders included.
+    `whom` is `one` of its two processes, `both`, `torchrun`, or `all`, which includes the loader workers.
     """
     due, environment = logged(run) + random.randrange(1, 5), {**os.environ, "OMP_NUM_THREADS": "1"}
     with open(run.with_suffix(".log"), "w+") as log:
@@ -202,7 +201,7 @@ def test_killed_ten_times_and_stopped_ten_times_it_ends_with_the_same_weights(tm
         print(f"{number.name} to {whom} {trial + 1}: ended after {took_s:.1f} s at step {logged(run)}")
         assert code != 0
         assert f"stopped after step {logged(run)}: resume with `semraft train --resume {run}`" in said
-        assert "training/loop.py" not in said  # torchrun shows a traceback of its own, and no other is there.
+        assert "training/loop.py" not in said  # torchrun prints a traceback, but the training must not.
         command = ["train", "--resume", str(run)]
         assert last_step(tmp_path, "run") == logged(run)
     on_two_processes(*command)

@@ -1,4 +1,4 @@
-"""Planted faults as a person meets them: found while the training goes on, named, and acted upon."""
+"""Injected faults are detected during training, identified, and handled by the recovery options."""
 
 import json
 from pathlib import Path
@@ -78,7 +78,8 @@ def test_it_goes_back_and_on_without_the_guilty_term(tmp_path: Path) -> None:
     done = semraft("train", "fault-v1-weight", *options, "--output", str(run))
     (rollback,) = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text().splitlines()]
     assert rollback["dropped"] == "semantic-v1"
-    assert rollback["cause"] in ("term-too-heavy", "term-biased")  # Five steps on, by the last digits.
+    # After five steps, rounding decides between these.
+    assert rollback["cause"] in ("term-too-heavy", "term-biased")
     assert rollback["step"] == 20
     assert rollback["first_step"] == 25
     assert "without semantic-v1" in done.stderr
@@ -90,7 +91,7 @@ def test_it_goes_back_and_on_without_the_guilty_term(tmp_path: Path) -> None:
     assert ["weight_semantic-v1" in line for line in pulses] == [True] * 20 + [False] * 40
     names = [chosen["name"] for chosen in json.loads((run / "config.json").read_text())["loss"]["terms"]]
     assert names == ["matching", "semantic-v1"]
-    # What it became is what a run of the first 20 steps with, and the rest without, would be.
+    # The result must equal a run that has the term for the first 20 steps only.
     semraft("train", "--from", str(run), "--output", str(again), "--altered")
     before = [line for line in lines(run) if line["step"] <= 20]
     assert before == [line for line in lines(again) if line["step"] <= 20]

@@ -1,4 +1,4 @@
-"""`make gpu-check` whole on the pretended device with tiny sizes: it must work when there is a GPU."""
+"""`make gpu-check` with tiny sizes on the simulated device."""
 
 import importlib
 import json

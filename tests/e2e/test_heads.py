@@ -1,4 +1,4 @@
-"""Networks with heads as a person uses them: trained on the world, scored, and at work."""
+"""Networks with segmentation and occlusion heads are trained, evaluated and used from the command line."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The page about own data, command by command, on a folder of no known layout."""
+"""The commands of the page about custom data, run on a folder with an unknown layout."""
 
 from pathlib import Path
 
@@ -34,7 +34,7 @@ SLOWER = HERE | {
 
 
 def follow(folder: Path, pairs: int, size: tuple[int, int], changed: dict[str, str], left_out: str) -> None:
-    """Makes the folder `own`, and runs the page's commands that have not the text `left_out`."""
+    """Create the folder `own`, and run the page's commands that do not contain `left_out`."""
     for kind in ("own/frames", "own/motion", "own/what it is"):
         (folder / kind).mkdir(parents=True)
     for number in range(pairs):

@@ -1,4 +1,4 @@
-"""Pre-training in miniature, as `make weights-gpu` runs it: short sittings, machines that keep nothing."""
+"""A miniature of `make weights-gpu`, which pre-trains in short jobs on machines that keep no files."""
 
 import json
 import subprocess

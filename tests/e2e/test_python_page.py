@@ -1,4 +1,4 @@
-"""The code of the pages on Python and plugins."""
+"""The code examples on the pages about Python and plugins run."""
 
 import re
 import sys

@@ -16,7 +16,7 @@ from tests.slurm.scripts import DOCUMENT, RECIPE, scripts
 
 @pytest.fixture
 def script(tmp_path: Path) -> Path:
-    """The script, in a folder with a `scontrol` that lists the hosts of `a[1-2]` and such, or `localhost`."""
+    """Write the script and a fake `scontrol`, which expands host lists such as `a[1-2]`."""
     path, scontrol = tmp_path / "torchrun-step.sh", tmp_path / "scontrol"
     path.write_text(scripts()["torchrun-step.sh"])
     scontrol.write_text(
@@ -28,7 +28,7 @@ def script(tmp_path: Path) -> Path:
 
 
 def step_of(script: Path, number: int, nodes: str) -> dict[str, str]:
-    """The environment of a task of a job step on two nodes."""
+    """Return the environment of one task in a job step on two nodes."""
     return {
         **os.environ,
         "PATH": f"{script.parent}:{Path(sys.executable).parent}:{os.environ['PATH']}",

@@ -1,4 +1,4 @@
-"""Studies as a person runs them: killed with all they started, gone on with, on two processes."""
+"""Studies from the command line: killed with all their runs, resumed, and distributed over two processes."""
 
 import json
 import os
@@ -72,7 +72,7 @@ def lines(run: Path) -> list[dict[str, float]]:
 
 
 def lines_written(out: Path) -> int:
-    """By all its runs."""
+    """Return the number of metric lines that all runs of a study have written."""
     return sum(file.read_text().count("\n") for file in (out / "runs").glob("*/metrics.jsonl"))
 
 
@@ -84,7 +84,7 @@ def kill_at_a_random_moment(file: Path, out: Path, between_lines: tuple[int, int
     while lines_written(out) < moment:
         assert process.poll() is None, "ended before it was killed"
         time.sleep(0.02)
-    time.sleep(random.uniform(0, 0.1))  # Anywhere between two lines, not only behind one.
+    time.sleep(random.uniform(0, 0.1))  # Kill at a random time between two lines.
     process.kill()
     assert process.wait() == -signal.SIGKILL
 

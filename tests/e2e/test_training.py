@@ -1,4 +1,4 @@
-"""Training as a person does it: from the command line, killed, resumed, on two processes."""
+"""Training from the command line: killed, resumed, and distributed over two processes."""
 
 import csv
 import io
@@ -43,12 +43,12 @@ UNDISTURBED = [*SMALL, "--optim.steps", "12", "--seed", "3"]
 
 
 def semraft(*arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-    """The command within this process: a process of its own takes four seconds to import torch."""
+    """Run a command in this process, because a new process needs four seconds to import torch."""
     printed, told = io.StringIO(), io.StringIO()
     with redirect_stdout(printed), redirect_stderr(told):
         try:
             code = main.run(arguments)
-        except SystemExit as ended:  # The parser of options ends so.
+        except SystemExit as ended:  # The option parser raises SystemExit.
             code = int(ended.code or 0)
     if check:
         assert code == 0, told.getvalue()
@@ -128,7 +128,8 @@ def test_killed_at_any_step_it_ends_with_the_same_weights(
     run = tmp_path / "killed"
     last = run / "checkpoints" / "last.pt"
     command = ["train", "world-semantic-v1", *UNDISTURBED, "--output", str(run)]
-    for earliest in kills:  # Long before the end: it goes on while its checkpoint is read.
+    # Kill well before the end, because the run continues while its checkpoint is read.
+    for earliest in kills:
         target = earliest + random.randrange(3)
         process = subprocess.Popen(
             [sys.executable, "-m", "semraft", *command],
@@ -179,7 +180,7 @@ def test_two_processes_train_as_one(tmp_path: Path) -> None:
         for name in ("flow_loss", *of_terms, "epe", "epe_iter_000"):
             if name in one:
                 assert two[name] == pytest.approx(one[name], rel=2e-3, abs=1e-5), (name, one["step"])
-        if "1px" in one:  # Of 4096 pixels a sample, some are at the threshold.
+        if "1px" in one:  # Some of the 4096 pixels of a sample lie at the threshold.
             assert two["1px"] == pytest.approx(one["1px"], abs=2e-3)
     assert apart(*runs) < AS_ONE
     same_gradients_seen(*runs)
@@ -202,7 +203,7 @@ def test_terms_are_held_alike_on_two_processes(tmp_path: Path) -> None:
 
 
 def same_gradients_seen(one: Path, other: Path) -> None:
-    """Of the whole batch, whatever processes share it: the norms and shares of the second step."""
+    """Check that two runs logged the same gradient norms and ratios for their second step."""
     first = [json.loads((run / "health.jsonl").read_text().splitlines()[1]) for run in (one, other)]
     seen = [name for name in first[0] if name.startswith(("gradient_norm_", "share_pct_"))]
     assert len(seen) > 3
@@ -210,7 +211,7 @@ def same_gradients_seen(one: Path, other: Path) -> None:
 
 
 def on_one_and_two(folder: Path, *options: str) -> tuple[Path, Path]:
-    """The same run on one process and on two."""
+    """Train the same run on one process and on two."""
     runs = folder / "one", folder / "two"
     watched = ("--health-every", "2", "--optim.batch", "4")
     command = ["train", "world-semantic-v1", *SMALL, *DESCENT, "--seed", "5", *watched, *options]
@@ -220,7 +221,7 @@ def on_one_and_two(folder: Path, *options: str) -> tuple[Path, Path]:
 
 
 def apart(one: Path, other: Path, part: str = "") -> float:
-    """The distance of two runs' weights in parts of how far they moved; of those whose name begins so."""
+    """Return the distance between two runs' weights, relative to how far training moved them."""
     config = load_config(one / "config.json")
     start = build_model(config.model, config.seed).state_dict()
     expected, found = weights(one), weights(other)
@@ -260,7 +261,7 @@ def test_what_a_user_gets_wrong_is_one_clear_line(
 ) -> None:
     try:
         found = main.run(arguments)
-    except SystemExit as exit:  # The parser of options ends so.
+    except SystemExit as exit:  # The option parser raises SystemExit.
         found = exit.code
     assert found == code
     printed = capsys.readouterr()
@@ -281,7 +282,7 @@ def test_a_reader_that_has_had_enough_ends_it_quietly() -> None:
     command = [sys.executable, "-m", "semraft", "recipes"]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     assert process.stdout is not None
-    process.stdout.close()  # Long before it prints.
+    process.stdout.close()  # The command has not printed anything yet.
     told = process.communicate(timeout=PATIENCE_S)[1]
     assert (process.returncode, told) == (1, "")
 
@@ -310,7 +311,7 @@ def test_flow_for_two_pictures_from_the_command_line(undisturbed: Path, tmp_path
     semraft("predict", str(last), *map(str, images), "--out", str(tmp_path / "flow"), "--device", "cpu")
     flow, valid = semraft_package.read_flow(tmp_path / "flow" / "a.flo")
     assert valid.all()
-    np.testing.assert_allclose(flow, expected, atol=0.02)  # The run keeps half precision.
+    np.testing.assert_allclose(flow, expected, atol=0.02)  # The run stores the flow in half precision.
     names = {path.name for path in (tmp_path / "flow").glob("a*")}
     assert names == {"a.flo", "a_kitti.png", "a_flow.png", "a_sheet.png"}
 

@@ -1,7 +1,7 @@
-"""Rounding: our float32, and torchvision's, measured by torchvision's float64.
+"""The float32 rounding errors of semraft and torchvision, measured against torchvision in float64.
 
-Sizes are large enough for every fast path (Winograd in encoders and refinements, windows on demand), which
-the small images of `test_torchvision_raft` are not.
+Unlike those of `test_torchvision_raft`, the images are large enough for every fast path, such as Winograd
+convolutions and on-demand correlation.
 """
 
 from collections.abc import Iterator, Mapping
@@ -42,7 +42,7 @@ def in_float64(model: nn.Module) -> Iterator[None]:
 def flow_and_gradients(
     model: nn.Module, images: tuple[Tensor, Tensor], weight: Tensor
 ) -> tuple[Tensor, dict[str, Tensor]]:
-    """The last flow, and the gradient of every parameter for a weighted sum of all refinements."""
+    """Return the last flow, and the parameter gradients of a weighted sum of all iterations."""
     model.zero_grad()
     flows = model(*images, num_updates=3).flows if isinstance(model, RAFT) else run_theirs(model, *images, 3)
     sum((flow * weight.to(flow)).sum() for flow in flows).backward()
@@ -51,7 +51,7 @@ def flow_and_gradients(
 
 
 def distance(found: Mapping[str, Tensor], expected: Mapping[str, Tensor]) -> float:
-    """Over all parameters together: one rectifier that opens or shuts changes a single tensor a lot."""
+    """Pool over all parameters, because one ReLU that flips can change a single tensor a lot."""
     squares = sum(float((found[name] - value).square().sum()) for name, value in expected.items())
     return (squares / sum(float(value.square().sum()) for value in expected.values())) ** 0.5
 
@@ -68,7 +68,7 @@ class Rounding(NamedTuple):
 def roundings(
     arch: str, seed: int, images: tuple[Tensor, Tensor], with_theirs: bool = False
 ) -> dict[str, Rounding]:
-    """Distance from torchvision in float64 of "ours" and, if asked for, of "theirs"."""
+    """Return the distance from torchvision in float64, for "ours" and optionally for "theirs"."""
     theirs, ours = make_pair(arch, flow_scale=3.0, seed=seed)
     weight = torch.randn(1, 2, *images[0].shape[-2:], generator=torch.Generator().manual_seed(seed))
     with in_float64(theirs.train()):

@@ -1,10 +1,4 @@
-"""Is our RAFT the RAFT? The same weights in torchvision's and ours: every refinement, every gradient.
-
-Red when (each seen): update and reset gate swapped; context before hidden state among the channels; window
-channels over y before x; levels sampled at unscaled points; cells as (y, x); no detach of the flow; no
-factor 0.25 on the mask; bilinear upsampling without align_corners; no rectifier before a sum; images in
-0..1.
-"""
+"""With the same weights, semraft's RAFT and torchvision's give the same flows and gradients."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -27,10 +21,10 @@ ARCHS = pytest.mark.parametrize("arch", TORCHVISION)
 
 
 def make_pair(arch: str, flow_scale: float = 10.0, seed: int = 7) -> tuple[nn.Module, RAFT]:
-    """torchvision's network and ours with the same random weights.
+    """Return torchvision's network and semraft's, with the same random weights and batch norm statistics.
 
-    Batch norm statistics are random too. The last layer of the flow head is scaled up so that flow moves by
-    several cells: a fresh network's stays within one, and hides errors of the lookup.
+    The flow head is scaled up, because an untrained network's flow stays within one feature pixel and would
+    hide errors in the lookup.
     """
     torch.manual_seed(seed)
     theirs = TORCHVISION[arch](weights=None)
@@ -50,7 +44,7 @@ def make_pair(arch: str, flow_scale: float = 10.0, seed: int = 7) -> tuple[nn.Mo
 
 
 def textures(height: int, width: int, batch: int = 2) -> tuple[Tensor, Tensor]:
-    """Smooth random images, the second one a shifted and noisy copy of the first."""
+    """Return two smooth random images, of which the second is a shifted and noisy copy of the first."""
     generator = torch.Generator().manual_seed(3)
     coarse = torch.rand(batch, 3, height // 8 + 3, width // 8 + 3, generator=generator)
     image = nn.functional.interpolate(coarse, scale_factor=8, mode="bicubic").clamp(0, 1) * 255
@@ -59,7 +53,7 @@ def textures(height: int, width: int, batch: int = 2) -> tuple[Tensor, Tensor]:
 
 
 def real_frames(size: tuple[int, int] = (128, 256), scale: float = 0.4) -> tuple[Tensor, Tensor]:
-    """A crop of KITTI's pair 000010, resized by `scale`, or textures of its size where it is not at hand."""
+    """Return a crop of KITTI's pair 000010, resized by `scale`, or textures if the pair is not available."""
     folder = REAL_DATA / "kitti2015" / "training" / "image_2"
     paths = [folder / "000010_10.png", folder / "000010_11.png"]
     if not all(path.is_file() for path in paths):
@@ -83,7 +77,7 @@ def run_theirs(model: nn.Module, image1: Tensor, image2: Tensor, num_updates: in
 
 @pytest.fixture
 def in_float64(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """torchvision in double precision: its coordinate grid and its square root are float32 otherwise."""
+    """Patch torchvision to use float64 for its coordinate grid and its square root as well."""
     module = torchvision_shim.optical_flow.raft
     grid = module.make_coords_grid
     monkeypatch.setattr(module, "make_coords_grid", lambda *size: grid(*size).double())
@@ -104,7 +98,7 @@ def test_every_refinement_in_float32(arch: str, frames: str) -> None:
         expected = run_theirs(theirs.eval(), image1, image2, 4)
         flows = ours.eval()(image1, image2, num_updates=4).flows
     assert len(flows) == len(expected) == 4
-    assert expected[0].abs().max() > 8  # Beyond one cell: the lookup is put to the test.
+    assert expected[0].abs().max() > 8  # More than one feature pixel, so the lookup matters.
     for flow, flow_expected in zip(flows, expected, strict=True):
         assert relative(flow, flow_expected) < 1e-4
 
@@ -128,8 +122,8 @@ def test_every_refinement_and_gradient_in_float64(arch: str, in_float64: None) -
     assert renamed.keys() == theirs.state_dict().keys()
     largest = max(float(value.grad.abs().max()) for value in compared.values())
     for name, value in compared.items():
-        # A bias before a norm by the data's own statistics has no effect: its gradient is rounding, some
-        # 1e-15 of the network's largest gradient. The floor puts its bound at 1e-13 of that.
+        # A bias before a normalization has no effect, so its gradient is rounding noise of about 1e-15 times
+        # the largest gradient. The floor raises its tolerance to 1e-13 times that gradient.
         scale = max(float(value.grad.abs().max()), 1e-4 * largest)
         assert float((renamed[name] - value.grad).abs().max()) < 1e-9 * scale, name
     for name, value in theirs.named_buffers():

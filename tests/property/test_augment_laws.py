@@ -1,4 +1,4 @@
-"""Laws of augmentation, for any window, flip and motion."""
+"""Properties of the augmentation that hold for any crop, flip and motion."""
 
 import dataclasses
 
@@ -23,7 +23,7 @@ def windows(draw: st.DrawFn) -> Window:
 
 
 def moved_pair(u: int, v: int) -> FlowSample:
-    """A pair in which every pixel is its own instance, and all of them move by (u, v)."""
+    """Return a pair in which each pixel is a separate instance that moves by (u, v)."""
     ids = np.arange(1, HEIGHT * WIDTH + 1, dtype=np.int32).reshape(HEIGHT, WIDTH)
     rows, columns = np.mgrid[:HEIGHT, :WIDTH]
     instances2 = np.zeros_like(ids)
@@ -47,7 +47,7 @@ def moved_pair(u: int, v: int) -> FlowSample:
 
 
 def place(ids: np.ndarray) -> np.ndarray:
-    """Row and column in the frame that an instance of `moved_pair` had."""
+    """Return the original row and column of an instance of `moved_pair`."""
     return np.stack(np.divmod(ids - 1, WIDTH), -1)
 
 
@@ -69,12 +69,12 @@ def test_flow_still_leads_to_the_same_point(
     assert (match >= 0).all()
     assert (match < crop).all()
     seen = result.instances2[match[:, 0], match[:, 1]]
-    # The nearest pixel of a match may just be occluded, or came into frame 2: no instance of frame 1.
+    # The pixel nearest to a match may be occluded or new in frame 2, and then has no instance in frame 1.
     known = seen > 0
     if not sparse:
         assert known.size < 30 or known.mean() > 0.7
     gap = np.abs(place(seen[known]) - place(result.instances1[rows, columns][known]))
-    smallest = 0.9 * max(crop[0] / HEIGHT, crop[1] / WIDTH, 2**-0.7)  # Windows are rounded.
+    smallest = 0.9 * max(crop[0] / HEIGHT, crop[1] / WIDTH, 2**-0.7)  # Crop windows are rounded.
     assert gap.max(initial=0) <= 1 + 0.5 / smallest + (0.5 / smallest if sparse else 0)
 
 

@@ -1,4 +1,4 @@
-"""Laws of every loss term, on any scene: each law over all of them, through the objective."""
+"""Properties that hold for every loss term on any scene, checked through the training objective."""
 
 from collections.abc import Callable
 from dataclasses import fields, replace
@@ -42,7 +42,7 @@ seeds = st.integers(0, 2**32 - 1)
 
 
 def each_term(holds_of: Callable[[TermConfig], bool] = lambda term: True) -> pytest.MarkDecorator:
-    """The law is one of every variant, or of those that `holds_of` says it holds of."""
+    """Parametrize a test over all term variants, or over those that `holds_of` selects."""
     variants = [term for term in VARIANTS if holds_of(term)]
     return pytest.mark.parametrize("term", variants, ids=lambda term: f"{term.name}-{term.where}")
 
@@ -57,19 +57,19 @@ examples = settings(
 
 
 def smooth(rng: np.random.Generator, channels: int, size: float) -> Tensor:
-    """A field that changes slowly and is nowhere a whole number."""
+    """Return a slowly varying field without integer values."""
     coarse = rng.normal(0, size, (BATCH, channels, 4, 5))
     field = torch.from_numpy(coarse).float()
     return torch.nn.functional.interpolate(field, (HEIGHT, WIDTH), mode="bilinear", align_corners=True)
 
 
 def rough(rng: np.random.Generator, size: float) -> Tensor:
-    """Noise, so that no second difference is zero but for rounding."""
+    """Return noise, so that no second difference is close to zero."""
     return torch.from_numpy(rng.normal(0, size, (BATCH, 2, HEIGHT, WIDTH)).astype(np.float32))
 
 
 def make(seed: int) -> tuple[Prediction, FlowBatch]:
-    """A batch with every optional field and a prediction with every head; flows and heads need gradients."""
+    """Return a batch with every optional field, and a prediction with every head that requires gradients."""
     rng = np.random.default_rng(seed)
 
     def blocks(values: tuple[int, ...]) -> Tensor:
@@ -128,7 +128,7 @@ def inputs(prediction: Prediction) -> list[Tensor]:
 
 
 def learn(prediction: Prediction, batch: FlowBatch, *terms: TermConfig) -> tuple[Objective, list[Tensor]]:
-    """The objective and the gradient of its total in all the network gives; zero where there is none."""
+    """Return the objective and its gradient with respect to each network output, with zeros if unused."""
     result = objective(prediction, batch, LossConfig(terms=terms))
     given = inputs(prediction)
     gradients = torch.autograd.grad(result.total, given, allow_unused=True)
@@ -184,7 +184,7 @@ def test_what_is_not_known_never_leaks(term: TermConfig, seed: int) -> None:
 def test_ignored_pixels_teach_the_flow_nothing(term: TermConfig, seed: int) -> None:
     """The census loss is excluded, because its patches also cover ignored pixels."""
     prediction, batch = make(seed)
-    batch = replace(batch, valid=torch.zeros_like(batch.valid))  # No flow loss: the term alone.
+    batch = replace(batch, valid=torch.zeros_like(batch.valid))  # This disables the flow loss.
     _, gradients = learn(prediction, batch, term)
     assert batch.labels1 is not None
     ignored = (batch.labels1 == 255)[:, None].expand(-1, 2, -1, -1)
@@ -213,7 +213,7 @@ def test_classes_may_change_names(term: TermConfig, seed: int) -> None:
 
 
 def changed(whole: Whole, change: Callable[[str, Tensor], Tensor]) -> Whole:
-    """With every tensor of it changed by its field's name; what needed a gradient is a leaf that does."""
+    """Apply a function to each tensor field, and keep tensors that require gradients as leaves."""
 
     def part(name: str, value: object) -> object:
         if isinstance(value, list):
@@ -233,7 +233,7 @@ def changed(whole: Whole, change: Callable[[str, Tensor], Tensor]) -> Whole:
 
 
 def mirror(name: str, tensor: Tensor, axis: int) -> Tensor:
-    """A field seen in a mirror: flow's component across it turns around."""
+    """Mirror a field, and negate the flow component along the mirrored axis."""
     turn = torch.ones(1, 2, 1, 1)
     turn[:, 0 if axis == -1 else 1] = -1
     return tensor.flip(axis) * turn if "flow" in name else tensor.flip(axis)
@@ -257,14 +257,14 @@ def test_a_mirrored_scene_has_the_mirrored_gradient(term: TermConfig, axis: int,
     ring = torch.ones_like(batch.valid)
     ring[:, 3:-3, 3:-3] = False
     labels1 = batch.labels1.masked_fill(ring, 255)
-    # Whether p or its neighbour is trusted must not matter either.
+    # The result must not depend on whether a pixel or its neighbor is valid.
     batch = replace(batch, labels1=labels1, labels2=labels1, valid=~ring, occluded1=torch.zeros_like(ring))
     _, expected = learn(prediction, batch, term)
     mirrored = partial(mirror, axis=axis)
     _, found = learn(changed(prediction, mirrored), changed(batch, mirrored), term)
     for one, other in zip(found[:UPDATES], expected[:UPDATES], strict=True):
         apart = (mirrored("flow", one) - other).abs() > 1e-3 * other.abs().max()
-        # |x| has a kink: a residual that is 0 but for rounding may have either sign, at a pixel in thousands.
+        # |x| has no derivative at 0, so rounding decides the sign at about one pixel in thousands.
         assert apart.float().mean() < 1e-3
 
 

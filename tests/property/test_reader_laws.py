@@ -1,4 +1,4 @@
-"""Laws of readers: an altered file is read or refused by name (`tests.mutations` has the wide search)."""
+"""A mutated file is read or rejected with its name. `tests.mutations` runs a much larger search."""
 
 import random
 from pathlib import Path

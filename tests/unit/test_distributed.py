@@ -1,4 +1,4 @@
-"""Agreement of processes, with replies made up here; with real processes: tests/e2e/test_endings.py."""
+"""Agreement between processes, with simulated replies. tests/e2e/test_endings.py uses real processes."""
 
 from datetime import timedelta
 from pathlib import Path
@@ -24,7 +24,7 @@ GLOO = "[../third_party/gloo/gloo/transport/tcp/pair.cc:553] Connection closed b
 
 @pytest.fixture
 def other(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """Another process: its number in each exchange, added by the test; what is sent to it replaces it."""
+    """Simulate a second process. The test supplies its value for each collective operation."""
     says: list[float] = []
 
     def largest(value: torch.Tensor, group: object = None) -> torch.Tensor:

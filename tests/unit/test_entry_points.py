@@ -1,4 +1,4 @@
-"""Where people meet semraft first: torch.hub, a notebook, a shell, a browser."""
+"""The entry points: torch.hub, the notebook, shell completion and the viewer."""
 
 import json
 import os
@@ -46,7 +46,7 @@ def test_a_flow_is_shown_as_a_picture() -> None:
     assert shown is not None
     picture = cv2.imdecode(np.frombuffer(shown, np.uint8), cv2.IMREAD_COLOR)
     assert picture.shape == (4, 6, 3)
-    assert (picture == (0, 0, 255)).all()  # To the right is red; OpenCV's order is B, G, R.
+    assert (picture == (0, 0, 255)).all()  # Motion to the right is red, here in BGR order.
     assert flow[..., 0]._repr_png_() is None
 
 
@@ -65,7 +65,7 @@ def test_the_notebook(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def completed(script: Path, *words: str, shell: str = "bash", before: str = "") -> list[str]:
-    """Completions that a shell has for the last word, after some commands of its own."""
+    """Return a shell's completions for the last word, after running some setup commands."""
     line = " ".join(f"'{word}'" for word in ("semraft", *words))
     program = f"{before}source {script}; COMP_WORDS=({line}); COMP_CWORD={len(words)}; _semraft"
     program += "; echo ${COMPREPLY[@]}"
@@ -131,7 +131,7 @@ def test_view_serves_pictures_and_nothing_else(tmp_path: Path) -> None:
         ):
             assert get(path)[0] == 404, path
         assert get("/", host=f"elsewhere.example:{port}")[0] == 403
-        assert get("/", host="localhost")[0] == 200  # As a browser asks at port 80.
+        assert get("/", host="localhost")[0] == 200  # A browser omits port 80 from the header.
         server.shutdown()
 
 

@@ -1,4 +1,4 @@
-"""Metrics against a per-pixel loop written from the definitions, and the laws they must obey."""
+"""The metrics against a per-pixel loop that is written from the definitions, and their properties."""
 
 import inspect
 import itertools
@@ -18,7 +18,7 @@ CLASS_NAMES = ("road", "sidewalk", "terrain", "building", "sky")
 
 
 def make_pair(rng: np.random.Generator, height: int = 23, width: int = 31) -> dict[str, Any]:
-    """Flow with errors and speeds on both sides of every threshold, some of them exactly on one."""
+    """Return a pair with errors and speeds below, above and exactly on the thresholds."""
     shape = (height, width)
     truth = rng.choice([0.0, 1.0, 6.0, 10.0, 40.0, 80.0], (*shape, 1)) * np.array([0.6, -0.8])
     truth = truth + rng.normal(0, 3, (*shape, 2)) * (rng.random((*shape, 1)) > 0.3)
@@ -34,7 +34,7 @@ def make_pair(rng: np.random.Generator, height: int = 23, width: int = 31) -> di
 
 
 def loop_scores(pairs: list[dict[str, Any]], belongs: Any) -> dict[str, float]:
-    """The definitions, pixel by pixel: `belongs(pair, y, x)` says which valid pixels count."""
+    """Compute the metrics pixel by pixel. `belongs(pair, y, x)` selects the valid pixels that count."""
     errors: list[float] = []
     outliers = above_3px = 0
     image_epes, image_waucs = [], []
@@ -125,7 +125,7 @@ def constant_error(error_px: float, dtype: type = np.float32) -> dict[str, float
 @pytest.mark.parametrize("stratum", BELONGS)
 def test_every_stratum_equals_a_loop_over_pixels(rng: np.random.Generator, stratum: str) -> None:
     pairs = [make_pair(rng), make_pair(rng, 17, 40), make_pair(rng, 9, 13)]
-    pairs[2]["labels"][:] = 3  # The last image has neither road nor ground: it counts in no mean of theirs.
+    pairs[2]["labels"][:] = 3  # The last image has no road or ground, so it must not count in their means.
     pooled = pool([record(pair) for pair in pairs])
     for metric, value in loop_scores(pairs, BELONGS[stratum]).items():
         assert pooled[metrics.metric_name(metric, stratum)] == pytest.approx(value, rel=1e-12), metric

@@ -1,4 +1,4 @@
-"""Device, precision and processes: what is chosen, and what is refused."""
+"""The choice of device, precision and process group, and the settings that are rejected."""
 
 import math
 import os
@@ -39,7 +39,7 @@ def test_impossible_choices_are_refused() -> None:
 
 @pytest.fixture(autouse=True)
 def alone(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No launcher's variables, whatever started the tests."""
+    """Remove the variables of any launcher that started the tests."""
     for name in os.environ:
         if name.startswith("SLURM_") or name in ("RANK", "WORLD_SIZE", "LOCAL_RANK", "GROUP_WORLD_SIZE"):
             monkeypatch.delenv(name)
@@ -50,7 +50,7 @@ Have = Callable[[str, int], list[int]]
 
 @pytest.fixture
 def have(monkeypatch: pytest.MonkeyPatch) -> Have:
-    """Has torch see so many accelerators of a kind; returns those that are made current."""
+    """Make torch see the given accelerators, and return a list of those that are made current."""
 
     def pretend(kind: str, count: int) -> list[int]:
         current: list[int] = []
@@ -120,7 +120,7 @@ def test_a_device_that_computes_something_else_is_left(
         with pytest.raises(ValueError, match=r"it has no float64.*--device cpu"):
             runtime.choose_training_device(name)
     assert runtime.choose_training_device("cpu") == CPU
-    assert runtime.choose_device("mps") == torch.device("mps", 0)  # Who asks for it knows.
+    assert runtime.choose_device("mps") == torch.device("mps", 0)  # An explicit request is honored.
     monkeypatch.setenv("WORLD_SIZE", "2")
     with pytest.raises(ValueError, match="--device cpu"):
         runtime.choose_device("auto")
@@ -203,7 +203,7 @@ TORCHRUN = {"RANK": "5", "WORLD_SIZE": "8", "LOCAL_RANK": "1", "GROUP_WORLD_SIZE
 
 @pytest.fixture
 def groups(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, Any]]:
-    """The groups that are made, by backend and device; none is."""
+    """Record the backend and device of each process group instead of creating it."""
     made: list[tuple[Any, Any]] = []
 
     def init(backend: str, timeout: timedelta, device_id: torch.device | None) -> None:
@@ -270,7 +270,7 @@ def test_freed_memory_is_kept() -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     given_back, kept = map(int, done.stdout.split())
-    assert kept < 0.05 * given_back + 50  # Pages of 4 kB or of 2 MB: 350 000 of one or 720 of the other.
+    assert kept < 0.05 * given_back + 50  # The memory is 350,000 pages of 4 kB, or 720 pages of 2 MB.
 
 
 def test_float32_is_float32_on_a_gpu(have: Have, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""The report in a real Chromium: no complaint, readouts and sliders that work, numbers of the summary."""
+"""The report in Chromium: no console errors, working controls, and the numbers of the summary."""
 
 import json
 import shutil
@@ -41,7 +41,7 @@ def browser() -> Iterator[Any]:
 
 @pytest.fixture(scope="module")
 def study(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Two variants with three seeds and two pairs, one of which got better and one worse."""
+    """Write a study of two variants, three seeds and two pairs, of which one improves and one gets worse."""
     effects = {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)}
     folder = tmp_path_factory.mktemp("study")
     study = make_study(folder, effects, steps=tuple(range(5, 401, 5)), validated=(100, 200, 300, 400))
@@ -77,7 +77,7 @@ def render(study: Path, numbers: dict[str, Any], name: str) -> Path:
 def opened(
     browser: Any, report: Path, width: int = 1440, scheme: str = "light", height: int = 900
 ) -> Iterator[Any]:
-    """The page in a window of its own; anything said on the console, and any error, fails the test."""
+    """Open the page in a new window. Any console message or error fails the test."""
     page = browser.new_page(viewport={"width": width, "height": height}, color_scheme=scheme)
     said: list[str] = []
     page.on("console", lambda message: said.append(message.text))
@@ -89,7 +89,7 @@ def opened(
 
 
 def numbers_in(value: Any) -> set[float]:
-    """Every number of a JSON value."""
+    """Collect every number in a JSON value."""
     if isinstance(value, dict):
         return {number for item in value.values() for number in numbers_in(item)}
     if isinstance(value, list):
@@ -112,7 +112,7 @@ def test_it_opens_without_complaint_and_fits_its_window(
         expect(page.locator(".viewer:visible")).to_have_count(2)
         assert page.locator(".chart").count() > 8
         empty = "[...document.querySelectorAll('img')].filter((image) => !image.naturalWidth).length"
-        assert page.evaluate(empty) == 0  # Not even those that were never scrolled to.
+        assert page.evaluate(empty) == 0  # This includes the charts that were never scrolled into view.
 
 
 BELOW_OR_BESIDE = """(selector) => [...document.querySelectorAll(selector)].map((element) => {
@@ -206,7 +206,7 @@ def test_the_pointer_reads_flow_and_error(page: Any) -> None:
                 assert value == (None if wanted is None else pytest.approx(wanted, abs=0.04))
     above = box["y"] + 0.05 * box["height"]
     page.mouse.move(box["x"] + 0.5 * box["width"], above)
-    expect(pair.locator(".values tbody td").first).to_have_text("-")  # No truth there.
+    expect(pair.locator(".values tbody td").first).to_have_text("-")  # This pixel has no ground truth.
 
 
 def test_the_slider_and_the_flicker(page: Any) -> None:
@@ -258,12 +258,12 @@ INK = f"""([figure, color]) => {{
 
 
 def ink(page: Any, figure: int, color: int) -> np.ndarray:
-    """The canvas pixels (x, y) of a chart that have a variant's full colour."""
+    """Return the (x, y) pixels of a chart's canvas that have exactly a variant's color."""
     return np.reshape(page.evaluate(INK, [figure, color]), (-1, 2))
 
 
 def titled(page: Any, title: str) -> int:
-    """The number of the last chart of a name: training's comes after validation's."""
+    """Return the index of the last chart with this title. Training charts follow validation charts."""
     names = page.locator(".chart").evaluate_all("figures => figures.map((f) => f.ariaLabel)")
     return int(len(names) - 1 - names[::-1].index(title))
 
@@ -279,7 +279,7 @@ def test_every_curve_is_drawn_where_its_values_are(browser: Any, report: Path, s
         for figure in range(page.locator(".chart").count()):
             assert len(ink(page, figure, 1)) > 100, figure
         epe = titled(page, "epe by iteration over iteration")
-        for color in (0, 1):  # Falling curves; base, with the greater error, lies higher: y counts downwards.
+        for color in (0, 1):  # Both curves fall, and base has the larger error. Canvas y points down.
             left, right = (part[:, 1].mean() for part in split_in_x(ink(page, epe, color)))
             assert left < right
         assert ink(page, epe, 0)[:, 1].min() < ink(page, epe, 1)[:, 1].min()
@@ -394,7 +394,7 @@ def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any) -> None:
     assert rows[4] == "v1-seed1 worse 300 gradient conflict <cosine> -0.4"
     assert rows[5] == "v1-seed2 finished - -"
     assert marks_of(page) > 4
-    page.evaluate("charts[0].pickOut(2)")  # Fades both variants, not the mark.
+    page.evaluate("charts[0].pickOut(2)")  # This fades both variants, but not the marker.
     (at,) = np.unique(ink(page, 0, 1)[:, 0].round(-1))
     assert at == pytest.approx(page.evaluate("charts[0].plot.valToPos(300, 'x', true)"), abs=6)
     page.locator(".chart").first.focus()
@@ -420,7 +420,7 @@ def test_the_page_of_a_diagnosis(browser: Any, tmp_path: Path, width: int, schem
         assert all(len(ink(page, figure, 0)) > 20 for figure in range(6))
         command = page.locator(".verdict .command")
         assert command.inner_text().startswith("semraft train --from ")
-        command.click()  # One click takes the whole command.
+        command.click()  # One click selects the whole command.
         assert page.evaluate("getSelection().toString()") == command.inner_text()
         chart = page.locator(".chart").nth(1)
         chart.focus()

@@ -1,6 +1,6 @@
-"""Every number of a comparison, worked out again from a study's files by loops, csv, json and scipy.stats.
+"""Every number of a comparison, recomputed from the study's files with plain loops and scipy.stats.
 
-Nothing of semraft is used for it but the bootstrap's draws, which are what they are.
+Only the bootstrap's random samples are taken from semraft.
 """
 
 import csv
@@ -33,7 +33,7 @@ def weight_name(part: str) -> str:
 
 
 def pool(rows: list[dict[str, float]], metric: str) -> float:
-    """The metric of some pairs together; NaN without a pixel."""
+    """Pool a metric over some pairs. The result is NaN if they have no pixels."""
     values = []
     for part in PARTS[metric]:
         found = [(row[part], row[weight_name(part)]) for row in rows if row.get(weight_name(part), 0) > 0]
@@ -54,7 +54,7 @@ def rows_of(run: Path) -> Rows:
 
 
 def with_heads(run: Path, rng: np.random.Generator) -> None:
-    """Adds a decoder's scores, each run's on pixels of its own; roads are in few scenes only."""
+    """Add segmentation scores with different pixel counts per run. Only a few scenes contain road."""
     with (run / "per_sample.csv").open(newline="") as file:
         rows: list[dict[str, Any]] = list(csv.DictReader(file))
     for number, row in enumerate(rows):
@@ -117,7 +117,7 @@ def test_over_seeds(study: Path) -> None:
         ordered = sorted(both.values())
         steps = [min(1.0, 2 * ordered[0]), max(min(1.0, 2 * ordered[0]), ordered[1])]
         assert entry["p_holm"] == pytest.approx(steps[ordered.index(both[variant])])
-        assert entry["effect"] == pytest.approx(mean / spread * 0.7236013)  # J(3).
+        assert entry["effect"] == pytest.approx(mean / spread * 0.7236013)  # Hedges' J(3).
         needed, ten_pct = entry["seeds_for_pct"]["10"], abs(np.mean(base)) / 10 / spread
         assert sees(ten_pct, needed) >= 0.8 > sees(ten_pct, needed - 1)
 
@@ -127,7 +127,7 @@ def p_value(study: Path, variant: str, metric: str) -> float:
 
 
 def sees(effect: float, seeds: int) -> float:
-    """The power of the paired t test."""
+    """Return the power of the paired t test."""
     if seeds < 2:
         return 0.0
     critical = stats.t.ppf(0.975, seeds - 1)
@@ -138,13 +138,13 @@ def sees(effect: float, seeds: int) -> float:
 def over_seeds(
     runs: dict[str, list[Rows]], variant: str, metric: str, choose: Callable[[Rows], list[dict[str, float]]]
 ) -> list[float]:
-    """The difference of each seed, of the rows that are chosen."""
+    """Return each seed's difference on the selected rows."""
     pairs = zip(runs[variant], runs["base"], strict=True)
     return [pool(choose(own), metric) - pool(choose(other), metric) for own, other in pairs]
 
 
 def widened(drawn: list[float], scenes: int) -> tuple[float, float]:
-    """Hesterberg's expanded percentiles."""
+    """Return Hesterberg's expanded percentile interval."""
     tail = stats.norm.cdf(stats.t.ppf(0.025, scenes - 1) * (scenes / (scenes - 1)) ** 0.5)
     low, high = np.nanquantile(drawn, [tail, 1 - tail])
     return float(low), float(high)
@@ -170,7 +170,8 @@ def test_over_scenes(study: Path) -> None:
                 for among in ([scene for scene in sample if scene in left] for sample in samples)
             ]
 
-        # 400 of the 4000 draws: loops are slow. The ends of an interval then vary by a tenth of its width.
+        # Only 400 of the 4000 samples, because loops are slow. The interval's ends then vary by 10 % of its
+        # width.
         low, high = widened(drawn(metric, scenes), 12)
         width = high - low
         assert entry["scenes"]["low"] == pytest.approx(low, abs=0.15 * width)
@@ -185,7 +186,8 @@ def test_over_scenes(study: Path) -> None:
         assert without["scene"] == best
         assert without["difference"] == pytest.approx(np.mean(rest[best]))
         for crossed, left in ((entry["crossed"], scenes), (without, [s for s in scenes if s != best])):
-            if metric == "miou_pct":  # A class of two or three scenes: leaving one out is no small change.
+            # Leaving out one scene strongly changes a class that occurs in only three.
+            if metric == "miou_pct":
                 continue
             low, high = crossed_by_leaving_out(runs, metric, left)
             assert crossed["low"] == pytest.approx(low, abs=0.06 * (high - low))
@@ -206,7 +208,7 @@ def chosen(rows: Rows, among: list[str], out: str = "") -> list[dict[str, float]
 def crossed_by_leaving_out(
     runs: dict[str, list[Rows]], metric: str, scenes: list[str]
 ) -> tuple[float, float]:
-    """The interval over seeds and scenes from an analysis of variance of jackknife pseudo-values."""
+    """Compute the interval over seeds and scenes by an analysis of variance of jackknife pseudo-values."""
     whole = np.array(over_seeds(runs, "v1", metric, lambda rows: chosen(rows, scenes)))
     left = [over_seeds(runs, "v1", metric, lambda rows, out=s: chosen(rows, scenes, out)) for s in scenes]
     count, seeds = len(scenes), len(whole)

@@ -32,7 +32,7 @@ def printed_interval(text):
 
 
 def scale(run, split, factors):
-    """Return a run with metrics multiplied by factors, on a validation set that is a copy of its own."""
+    """Return a run with scaled metrics, on a copy of its validation set."""
 
     def scaled(row):
         return {name: value * factors.get(name, 1) for name, value in row.items() if factors.get(name) != 0}

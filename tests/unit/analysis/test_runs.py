@@ -1,4 +1,4 @@
-"""semraft.analysis.runs: reading run directories, interrupted ones too, and the health of a run."""
+"""Reading finished and interrupted run directories, and the health of a run."""
 
 import json
 import math

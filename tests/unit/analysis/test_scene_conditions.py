@@ -1,4 +1,4 @@
-"""semraft.analysis.runs: what ids tell of the scene's condition, and metrics pooled by it."""
+"""Scene conditions are derived from pair ids, and metrics are pooled by condition."""
 
 from pathlib import Path
 

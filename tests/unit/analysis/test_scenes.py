@@ -1,4 +1,4 @@
-"""semraft.analysis.scenes: pooled by scene, a run's rows give what pooling all its pairs gives."""
+"""Pooling a run's rows by scene gives the same result as pooling all its pairs."""
 
 import csv
 import json
@@ -18,7 +18,7 @@ from tests.unit.evaluation.test_head_scores import guess, make_dataset, make_sam
 
 
 def measured(rng: np.random.Generator, pairs: int) -> list[Record]:
-    """Pairs of random size of truth; the second has no moving pixel."""
+    """Return pairs with random numbers of valid pixels. The second pair has no moving pixels."""
     records = []
     for number in range(pairs):
         truth = rng.normal(0, 9, (13, 17, 2))
@@ -80,5 +80,5 @@ def test_rows_that_do_not_pool_to_what_was_logged_have_no_weight(tmp_path: Path)
     run = load_run(make_run(tmp_path / "run"))
     found = scene_sums([run], SPLIT, ["epe", "1px"])
     assert found is not None
-    assert found.sums.weights.tolist() == [[[6000, 0], [6000, 0]]]  # The made rows have no 1px.
+    assert found.sums.weights.tolist() == [[[6000, 0], [6000, 0]]]  # The fake rows have no 1px metric.
     assert pooled(found.sums, found.parts)[0, :, 0] == pytest.approx([2.125, 1.875])

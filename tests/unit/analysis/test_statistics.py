@@ -1,4 +1,4 @@
-"""semraft.analysis.statistics: known answers, and intervals that cover what they say they cover."""
+"""Statistics against known answers, and the coverage of confidence intervals in simulations."""
 
 from collections.abc import Callable
 
@@ -38,7 +38,7 @@ def test_paired_t_by_hand() -> None:
     assert low[0] == pytest.approx(2 - 2.48414, abs=1e-5)
     assert high[0] == pytest.approx(2 + 2.48414, abs=1e-5)
     assert p[0] == pytest.approx(0.0741799, abs=1e-7)
-    assert np.isnan([low[1], high[1], p[1]]).all()  # Seeds that agree to the last digit are no replicates.
+    assert np.isnan([low[1], high[1], p[1]]).all()  # Identical seeds are not replicates.
 
 
 def test_one_seed_has_no_interval_and_no_difference_is_none() -> None:
@@ -84,9 +84,9 @@ def test_the_interval_over_scenes_covers_scores_of_heads(rng: np.random.Generato
 def covered(
     variant: Sums, base: Sums, truth: float, find: Callable[[Sums, Sums, np.ndarray], Interval | Estimate]
 ) -> float:
-    """The share of intervals, one a column, that hold the truth."""
+    """Return the fraction of the intervals, one per column, that contain the true value."""
     found = []
-    for start in range(0, variant.totals.shape[-1], 100):  # Parts are a square matrix.
+    for start in range(0, variant.totals.shape[-1], 100):  # Memory grows quadratically with the batch.
         some = slice(start, start + 100)
         own, other = (Sums(*(array[..., some] for array in sums)) for sums in (variant, base))
         interval = find(own, other, np.eye(own.totals.shape[-1]))
@@ -143,7 +143,7 @@ def test_the_crossed_interval_is_no_wider_than_needed(rng: np.random.Generator) 
 
 
 def simulated(rng: np.random.Generator, seeds: int, scenes: int, of_seeds: float) -> tuple[Sums, Sums]:
-    """SIMULATIONS studies of a difference of 0.3, one a column; a seed's runs of it, and base's zeros."""
+    """Simulate SIMULATIONS studies, one per column, with a true difference of 0.3 from a base of zero."""
     weights = np.broadcast_to(rng.lognormal(0, 0.4, (scenes, SIMULATIONS)), (seeds, scenes, SIMULATIONS))
     gains = 0.3 + of_seeds * rng.normal(size=(seeds, 1, SIMULATIONS))
     gains = gains + rng.normal(size=(1, scenes, SIMULATIONS)) + 0.5 * rng.normal(size=weights.shape)
@@ -208,7 +208,7 @@ def test_without_the_best_scene_by_hand() -> None:
     np.testing.assert_allclose(rest.difference, [-(23.5 / 3 + 24.25 / 3) / 2, -2.0])
     one = [Sums(sums.totals[:, :1], sums.weights[:, :1]) for sums in (variant, base)]
     _, alone = without_best_scene(*one, np.eye(2))
-    assert np.isnan(alone.difference).all()  # Nothing is left.
+    assert np.isnan(alone.difference).all()  # No scenes remain.
 
 
 def test_without_the_best_of_eight_scenes_there_is_an_interval() -> None:
@@ -258,7 +258,7 @@ def test_what_no_number_of_seeds_would_see() -> None:
     assert seeds_needed(0.0, 1.0) is None
     assert seeds_needed(1e-4, 1.0) is None
     assert seeds_needed(0.0285, 1.0) is not None
-    assert seeds_needed(0.025, 1.0) is None  # Some 12 500: more than MAX_SEEDS.
+    assert seeds_needed(0.025, 1.0) is None  # About 12,500, which exceeds MAX_SEEDS.
     assert seeds_needed(0.3, np.nan) is None
     assert smallest_visible(1.0, 0) is None
     assert smallest_visible(np.nan, np.nan) is None

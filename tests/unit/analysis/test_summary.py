@@ -1,4 +1,4 @@
-"""semraft.analysis.summary: what is written down of a comparison, and what is refused."""
+"""The contents of a comparison's summary, and the comparisons that are rejected."""
 
 import dataclasses
 import json
@@ -24,7 +24,7 @@ from tests.unit.analysis.fake_runs import (
 
 
 def two_variants(folder: Path) -> list[Run]:
-    """Base with seeds 0 and 42, semantic with seeds 42 and 7: only 42 is common."""
+    """Write base with seeds 0 and 42, and semantic with seeds 42 and 7, so that they share only seed 42."""
     scored = [("world-base", 0, 2.0), ("world-base", 42, 3.0)]
     scored += [("world-semantic-v1", 42, 2.5), ("world-semantic-v1", 7, 1.0)]
     return [
@@ -85,17 +85,17 @@ def test_every_number_of_a_comparison(tmp_path: Path) -> None:
     assert max(epe["high"], epe["scenes"]["high"] - 0.01) <= epe["crossed"]["high"] < 0
     assert epe["scenes"]["count"] == 24
     assert epe["scenes"]["low"] < -0.3 < epe["scenes"]["high"] < 0
-    assert epe["without_best_scene"]["scene"] == "scene of s/007"  # make_study's kindest to v1.
+    assert epe["without_best_scene"]["scene"] == "scene of s/007"  # v1 gains most here.
     assert epe["without_best_scene"]["difference"] > -0.3
     assert epe["probability"]["value"] > 0.8
     assert (epe["seeds"], epe["state"]) == (5, "better")
-    assert "seeds_needed" not in epe  # Power of the effect just seen repeats its p.
+    assert "seeds_needed" not in epe  # Observed power would only repeat the p value.
     assert epe["seeds_for_pct"]["10"] <= epe["seeds_for_pct"]["5"] <= epe["seeds_for_pct"]["2"]
     assert epe["first_credible"] == {"looks": 2, "step": 200, "state": "better"}
     assert epe["area"]["difference"] == pytest.approx(-0.3)
     one_px = comparison(numbers, "v1", "1px")
     assert one_px["difference"] > 0
-    assert one_px["first_credible"]["state"] == "better"  # Higher is.
+    assert one_px["first_credible"]["state"] == "better"  # Higher is better.
     assert comparison(numbers, "v1", "epe_iter_000")["scenes"]["count"] == 24
     assert not [e for e in numbers["comparisons"] if e["metric"].startswith(("valid", "non_finite"))]
 

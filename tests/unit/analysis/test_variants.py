@@ -1,4 +1,4 @@
-"""semraft.analysis.variants: variants and their names, when nothing may be ranked, how numbers look."""
+"""Variant names, the cases in which variants cannot be ranked, and number formats."""
 
 import dataclasses
 import math

@@ -1,4 +1,4 @@
-"""Output files: refused before the work where they can't be written; nothing stays of one that is cut off."""
+"""An unwritable output is rejected before the work starts, and an interrupted one is removed."""
 
 import signal
 import sys
@@ -51,7 +51,7 @@ def test_commands_refuse_their_output_first(
 
 @pytest.fixture
 def unhandled() -> Iterator[None]:
-    """SIGTERM fails the test instead of ending its process."""
+    """Make SIGTERM fail the test instead of ending its process."""
 
     def fail(*arguments: Any) -> None:
         raise AssertionError("it would have ended at once")

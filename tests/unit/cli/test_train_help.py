@@ -1,4 +1,4 @@
-"""Help of `semraft train RECIPE`: few options first, every one of them, values as one types them."""
+"""`semraft train RECIPE --help` lists the common options first, and shows values as a user types them."""
 
 import re
 
@@ -13,7 +13,7 @@ from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 
 
 def listed(capsys: pytest.CaptureFixture[str], *arguments: str) -> list[str]:
-    """The options of a help, in its order."""
+    """Return the options of a help text in order."""
     assert main.run(["train", *arguments]) == 0
     return re.findall(r"(?m)^  --([a-z][\w.-]*)", capsys.readouterr().out)
 

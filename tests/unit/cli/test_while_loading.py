@@ -1,4 +1,4 @@
-"""Ctrl-C while the modules of a command load."""
+"""Ctrl-C while a command imports its modules."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""A run is one value: it survives the way through its file unchanged."""
+"""A run's configuration is unchanged by saving and loading, and invalid values are rejected."""
 
 import json
 from dataclasses import FrozenInstanceError, replace
@@ -57,7 +57,7 @@ def test_a_misspelt_name_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_run_cannot_change_under_way() -> None:
-    config: Any = RunConfig()  # A type checker would see it before the test.
+    config: Any = RunConfig()  # Any, because the test passes a wrong type on purpose.
     with pytest.raises(FrozenInstanceError):
         config.seed = 3
 

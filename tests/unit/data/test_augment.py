@@ -34,7 +34,7 @@ def assert_same(first: FlowSample, second: FlowSample) -> None:
 
 
 def still_sample(height: int = 37, width: int = 53, flow: tuple[float, float] = (0, 0)) -> FlowSample:
-    """Everything valid and visible, one flow everywhere."""
+    """Return a sample with constant flow in which every pixel is valid and visible."""
     sample = make_sample(np.random.default_rng(5), height, width)
     everywhere, nowhere = np.ones((height, width), bool), np.zeros((height, width), bool)
     return dataclasses.replace(
@@ -50,7 +50,7 @@ def still_sample(height: int = 37, width: int = 53, flow: tuple[float, float] = 
 
 
 def positions(window: Window, crop: tuple[int, int]) -> tuple[np.ndarray, np.ndarray]:
-    """Rows and columns of the frame that the pixel centres of the crop fall on."""
+    """Return the frame rows and columns on which the crop's pixel centers fall."""
     rows = window.top + (np.arange(crop[0]) + 0.5) * window.height / crop[0] - 0.5
     columns = window.left + (np.arange(crop[1]) + 0.5) * window.width / crop[1] - 0.5
     return rows, columns
@@ -70,7 +70,7 @@ def test_images_are_the_resized_frame_at_the_same_positions(
 ) -> None:
     sample = make_sample(rng)
     rows, columns = positions(window, crop)
-    inner = np.s_[1:-1, 1:-1]  # The outermost pixels of an enlarged window can't see beyond it.
+    inner = np.s_[1:-1, 1:-1]  # The border pixels of an enlarged window are extrapolated.
     for name in ("image1", "image2"):
         image = getattr(sample, name).astype(np.float64)
         top, left = np.floor(rows).astype(int), np.floor(columns).astype(int)
@@ -127,7 +127,7 @@ def test_flow_is_multiplied_by_the_realised_factor_of_its_axis(
 
 def test_nothing_is_invented_across_invalid_pixels(rng: np.random.Generator) -> None:
     """Invalid pixels store zero flow, which must not be blended into valid pixels."""
-    sample = still_sample(flow=(0.9, -0.7))  # So small that blending with 0 stays below the tolerance.
+    sample = still_sample(flow=(0.9, -0.7))  # Blending this with 0 stays below the tolerance.
     for nothing in (0.0, np.nan):
         valid = rng.random((37, 53)) > 0.4
         flow = np.where(valid[..., None], sample.flow, np.float32(nothing)).astype(np.float32)
@@ -146,7 +146,7 @@ def test_no_flow_between_two_motions(rng: np.random.Generator) -> None:
         result = cut(dataclasses.replace(still_sample(), flow=flow), window, crop)
         factors = np.array([crop[1] / window.width, crop[0] / window.height])
         gaps = [np.abs(result.flow / factors - motion).max(-1) for motion in ([20, -9], [-20, 11])]
-        # A neighbour's share below 0.5 / 40 moves the flow by less than the tolerance and may stay.
+        # A neighbor with a weight below 0.5 / 40 changes the flow by less than the tolerance.
         assert np.minimum(*gaps).max() < 0.5
 
 
@@ -347,7 +347,7 @@ def test_erased_boxes_have_the_protocols_size_and_number() -> None:
     assert uncut.max() <= 100  # Two boxes may touch.
 
 
-# ---- colour ------------------------------------------------------------------------------------------------
+# ---- color -------------------------------------------------------------------------------------------------
 
 
 def test_recolour_is_its_formula(rng: np.random.Generator) -> None:
@@ -367,7 +367,7 @@ def test_recolour_clips_instead_of_wrapping_around() -> None:
 
 def test_a_third_of_a_turn_makes_red_green() -> None:
     red = np.tile(np.array([200, 40, 40], np.uint8), (4, 5, 1))
-    # 8 bits of hue: half a step in the turn and half in the colour, 3.75 levels each, and rounding.
+    # With 8-bit hue, the shift and the color are each off by half a step (3.75 levels), plus rounding.
     np.testing.assert_allclose(recolour(red, Colour(1, 1, 1, 1 / 3))[0, 0].astype(int), [40, 200, 40], atol=5)
     np.testing.assert_allclose(
         recolour(red, Colour(1, 1, 1, -1 / 3))[0, 0].astype(int), [40, 40, 200], atol=5
@@ -381,7 +381,7 @@ def test_hue_turns_at_equal_saturation_and_value(rng: np.random.Generator) -> No
         for before, after in zip(image.reshape(-1, 3) / 255, result.reshape(-1, 3) / 255, strict=True):
             hue, saturation, value = colorsys.rgb_to_hsv(*before)
             expected = colorsys.hsv_to_rgb((hue + turns) % 1, saturation, value)
-            np.testing.assert_allclose(after, expected, atol=8 / 255)  # 256 steps of hue.
+            np.testing.assert_allclose(after, expected, atol=8 / 255)  # Hue has 256 steps.
 
 
 def test_both_frames_get_one_colour_except_when_asymmetric() -> None:
@@ -392,7 +392,7 @@ def test_both_frames_get_one_colour_except_when_asymmetric() -> None:
     assert np.mean([(r.image1 == r.image2).all() for r in results]) == pytest.approx(0.8, abs=0.12)
 
 
-# ---- as a function -----------------------------------------------------------------------------------------
+# ---- determinism -------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("sparse", [False, True])
@@ -402,7 +402,7 @@ def test_augment_is_a_function_of_its_arguments(sparse: bool, rng: np.random.Gen
         array.flags.writeable = False
     for number in range(10):
         first = augment(sample, AugmentConfig(), (24, 31), np.random.default_rng(number))
-        global_numpy().seed(number)  # Must not matter.
+        global_numpy().seed(number)  # The global seed must not matter.
         assert_same(first, augment(sample, AugmentConfig(), (24, 31), np.random.default_rng(number)))
         for name, array in arrays(first).items():
             assert array.shape[:2] == (24, 31)

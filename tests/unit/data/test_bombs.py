@@ -1,4 +1,4 @@
-"""Files that say they are huge: refused by their headers, before memory is taken for them."""
+"""Files that declare a huge size are rejected by their headers, before memory is allocated."""
 
 import io
 import struct
@@ -29,7 +29,7 @@ BMP = b"BM" + bytes(12) + struct.pack("<Iii", 40, 30000, -30000)
 
 
 def jpg_of(side: int) -> bytes:
-    """A sound jpg of 64x64 with another size in its header."""
+    """Return a valid 64x64 JPEG file whose header declares another size."""
     data = bytearray(cv2.imencode(".jpg", np.zeros((64, 64, 3), np.uint8))[1].tobytes())
     at = data.index(b"\xff\xc0")
     data[at + 5 : at + 9] = struct.pack(">HH", side, side)

@@ -1,4 +1,4 @@
-"""The check of a data set: everything wrong is named, and a misread flow is told from a right one."""
+"""`data check` reports every problem of a dataset, and distinguishes misread flow from correct flow."""
 
 import dataclasses
 import json
@@ -30,13 +30,13 @@ def dataset_of(*samples: FlowSample, provides: frozenset[str] = frozenset()) -> 
 
 
 def affine_flow(number: int = 0) -> np.ndarray:
-    """Flow of some 5 px, different in every pixel and component."""
+    """Return a flow of about 5 px that differs in every pixel and component."""
     rows, columns = np.mgrid[0:HEIGHT, 0:WIDTH].astype(np.float32)
     return np.stack([3.5 + columns / 40 + number, rows / 30 - 3.2 - 0.3 * number], axis=-1)
 
 
 def textured_sample(number: int = 0) -> FlowSample:
-    """Image 1 is image 2 fetched along the flow: a pair whose flow is right. Labels move along."""
+    """Return a pair with exact flow, by warping image 2 and its labels to get image 1."""
     rng = np.random.default_rng(number)
     texture = cv2.GaussianBlur(rng.integers(0, 256, (HEIGHT, WIDTH, 3), dtype=np.uint8), (0, 0), 2.0)
     image2 = cv2.normalize(texture, None, 0, 255, cv2.NORM_MINMAX)
@@ -59,7 +59,7 @@ def textured_sample(number: int = 0) -> FlowSample:
 
 
 def best_reading(report: Report) -> str:
-    """The reading with the smallest error; flipped flow and swapped frames are one, as nearly the same."""
+    """Return the reading with the smallest error. Negated flow and swapped frames count as one."""
     assert report.alignment is not None
     best = min(report.alignment.readings, key=report.alignment.readings.__getitem__)
     return "both signs flipped" if best == "frames swapped" else best
@@ -92,7 +92,7 @@ def test_right_flow_is_aligned() -> None:
     test = report.alignment
     assert test is not None
     assert (test.verdict, test.labels_verdict, test.pairs) == ("aligned", "aligned", 3)
-    assert test.photometric_flow < 0.1  # Made by the same remap: rounding only.
+    assert test.photometric_flow < 0.1  # The same remap made the image, so only rounding remains.
     assert test.photometric_zero > 20
     assert test.label_agreement_flow_frac == 1
     assert test.label_agreement_zero_frac < 0.8
@@ -118,7 +118,7 @@ def test_flow_of_another_pair_is_not_aligned() -> None:
     other = dataclasses.replace(
         sample, flow=np.roll(affine_flow(4), 31, axis=1), valid=np.ones_like(sample.valid)
     )
-    still = dataclasses.replace(other, image2=sample.image1)  # Nothing moves, the flow says it does.
+    still = dataclasses.replace(other, image2=sample.image1)  # The frames are equal, but the flow is not 0.
     report = check_dataset(dataset_of(still))
     assert (verdict(report), best_reading(report)) == ("not aligned", "zero flow")
 
@@ -180,7 +180,7 @@ def test_virtual_kitti_flow_read_as_kitti(tmp_path: Path) -> None:
     write_textured_kitti(tmp_path / "wrong", "virtual-kitti")
     refused = check_dataset(kitti.index(tmp_path / "wrong", "val"))
     assert (refused.sound, refused.problems[0].kind) == (False, "damaged")
-    for path in (tmp_path / "wrong").rglob("flow_occ/*.png"):  # Files of others mark validity by 1.
+    for path in (tmp_path / "wrong").rglob("flow_occ/*.png"):  # Other tools mark valid pixels with 1.
         raw = cv2.imread(str(path), cv2.IMREAD_UNCHANGED)
         raw[..., 0] = raw[..., 0] != 0
         cv2.imwrite(str(path), raw)
@@ -282,7 +282,7 @@ def test_sampling_is_spread_over_the_data_set() -> None:
     assert sorted(read) == ["made/0", "made/2", "made/4"]
     read.clear()
     report = check_dataset(watched, read_pairs=3, alignment_pairs=2)
-    beside = ["made/1", "made/1", "made/3"]  # The neighbours of 0 and of 2, whose flow is tried on them.
+    beside = ["made/1", "made/1", "made/3"]  # The check also tries the flow of neighboring pairs.
     assert sorted(read) == sorted(["made/0", "made/2", "made/4", *beside])
     assert (report.pairs, report.pairs_read, report.alignment.pairs) == (6, 3, 2)
 

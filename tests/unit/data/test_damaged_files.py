@@ -1,4 +1,4 @@
-"""Readers of flow and of pictures on files that are missing, empty, cut off or changed."""
+"""The flow and image readers on missing, empty, truncated and altered files."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -38,7 +38,7 @@ every_reader = pytest.mark.parametrize("name", READERS)
 
 @pytest.fixture
 def path(tmp_path: Path, name: str, rng: np.random.Generator) -> Path:
-    """A sound file for one of READERS."""
+    """Write a valid file for one of READERS."""
     path = tmp_path / name
     image = rng.integers(0, 256, (7, 11, 3), dtype=np.uint8)
     match path.stem:

@@ -1,4 +1,4 @@
-"""Opening a data set by name: what goes wrong is said in the data set's own terms."""
+"""Opening a dataset by name, and the errors that describe its expected layout."""
 
 import dataclasses
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Held-out pairs: by share of scenes or by list, for every data set."""
+"""Pairs are held out by a fraction of the scenes or by a list, for every dataset."""
 
 import dataclasses
 from pathlib import Path

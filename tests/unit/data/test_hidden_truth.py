@@ -1,4 +1,4 @@
-"""Flow truth that is hidden from the training, and nothing else."""
+"""Hiding the ground-truth flow from training changes nothing else."""
 
 from dataclasses import replace
 
@@ -16,7 +16,7 @@ UNTOUCHED = ("image1", "image2", "labels1", "labels2", "instances1", "instances2
 
 @pytest.fixture(scope="module")
 def world() -> FlowDataset:
-    """Scenes that are rendered once for all tests."""
+    """Render the scenes once for all tests."""
     scenes = open_dataset("world", None, "train", WorldConfig(size=(64, 104), scenes=12))
     return keep_in_memory(scenes, 100.0)
 
@@ -26,7 +26,7 @@ def same(one: FlowSample, two: FlowSample, names: tuple[str, ...]) -> bool:
 
 
 def seen(dataset: FlowDataset, number: int) -> FlowSample:
-    """A sample as the training gets it, without augmentation."""
+    """Return a sample as training receives it, without augmentation."""
     return required(dataset.hide)(dataset[number])
 
 

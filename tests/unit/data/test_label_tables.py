@@ -1,4 +1,4 @@
-"""Label tables told apart by what label files hold."""
+"""Label tables are recognized from the contents of label files."""
 
 from pathlib import Path
 
@@ -22,7 +22,7 @@ STREETS = {
 
 
 def street(table: str, *, sky: bool = True, void_rows: int = 0) -> np.ndarray:
-    """Ids of a street of 60 x 90: sky and houses above trees, a road with a car; void at the lower border."""
+    """Return the ids of a 60 x 90 street with sky, houses, trees, a road, a car and a void bottom border."""
     ids = STREETS[table]
     labels = np.full((60, 90), ids["tree"], np.uint8)
     labels[:20] = ids["building"]
@@ -34,7 +34,7 @@ def street(table: str, *, sky: bool = True, void_rows: int = 0) -> np.ndarray:
 
 
 def counts_of(folder: Path, *frames: np.ndarray) -> IdCounts:
-    """The counts of label files with these ids, written into the folder."""
+    """Write label files with these ids, and return their pixel counts."""
     for number, frame in enumerate(frames):
         write_ids(folder / f"{number}.png", frame)
     return count_ids(folder / f"{number}.png" for number in range(len(frames)))

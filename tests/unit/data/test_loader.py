@@ -81,7 +81,7 @@ def assert_same(first: TrainingBatch, second: TrainingBatch) -> None:
             assert one == other
 
 
-# ---- what a user writes ------------------------------------------------------------------------------------
+# ---- dataset specifications --------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -220,7 +220,7 @@ def test_a_weight_that_would_never_be_drawn_is_refused() -> None:
 def test_a_sample_depends_on_seed_and_number_alone() -> None:
     arguments = [make_dataset()], [1.0], CONFIG
     first = training_sample(3, 42, *arguments).sample
-    global_numpy().seed(1)  # Must not matter.
+    global_numpy().seed(1)  # The global seed must not matter.
     again = training_sample(3, 42, *arguments).sample
     np.testing.assert_array_equal(first.image1, again.image1)
     same_pair = next(n for n in range(7, 14) if training_sample(n, 42, *arguments).sample.id == first.id)
@@ -307,7 +307,7 @@ def test_workers_survive_a_parent_that_has_used_opencv_threads() -> None:
     assert len(list(training_batches([make_dataset()], [1.0], config, 42, OPTIM))) == 5
 
 
-# ---- damaged files -----------------------------------------------------------------------------------------
+# ---- corrupt files -----------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("workers", [0, 1])
@@ -428,7 +428,7 @@ def test_collate_gives_none_for_what_any_sample_lacks() -> None:
 
 
 class Crossings(TorchDispatchMode):
-    """Notes the types of the tensors that go from the CPU to another device."""
+    """Records the types of the tensors that are copied from the CPU to another device."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -472,12 +472,12 @@ def test_pinned_memory_holds_the_same_small_batch(monkeypatch: pytest.MonkeyPatc
     expected = training_batches(datasets, [1.0], config, 42, OPTIM)
     for sent in _on_their_way([pin_memory(steps[step]) for step in range(5)], torch.device("cpu")):
         assert_same(sent, next(expected))
-    # A pixel: two pictures, two flows, labels, instances, four masks and two of validity.
+    # Each pixel has two images, two flows, labels, instances, four masks and two validity masks.
     bytes_a_pixel = 2 * 3 + 2 * 8 + 2 + 2 * 4 + 6
     assert pinned == [4 * 64 * 72 * bytes_a_pixel] * 5
 
 
-# ---- drawing and keeping -----------------------------------------------------------------------------------
+# ---- sampling and caching ----------------------------------------------------------------------------------
 
 
 def test_the_validation_draw_is_the_same_everywhere() -> None:

@@ -1,4 +1,4 @@
-"""Files of the public data sets, against an independent decode of the same bytes (reference_values.json)."""
+"""Files of the public datasets, against the independently decoded values in reference_values.json."""
 
 import csv
 import json
@@ -16,7 +16,7 @@ pytestmark = needs_real_data
 
 
 def reference(*kinds: str) -> dict[str, dict[str, Any]]:
-    """The reference entries of these kinds by path; read when the tests are collected."""
+    """Return the reference entries of these kinds by path. This runs during test collection."""
     path = REAL_DATA / "reference_values.json"
     files = json.loads(path.read_text())["files"] if path.is_file() else {}
     return {name: values for name, values in files.items() if values["kind"] in kinds}
@@ -42,7 +42,8 @@ def test_flow_is_what_the_independent_decode_says(name: str) -> None:
         "mag_median": np.median(speed),
         "mag_max": speed.max(),
     }
-    assert got == pytest.approx({key: expected[key] for key in got}, abs=6e-6)  # Five decimals are given.
+    # The reference has five decimals.
+    assert got == pytest.approx({key: expected[key] for key in got}, abs=6e-6)
     assert (flow[~valid] == 0).all()
 
 
@@ -80,7 +81,7 @@ def test_kitti_noc_is_part_of_occ_with_the_same_values() -> None:
     y, x = np.nonzero(leaves)
     u, v = flow_occ[leaves].T
     outside = (x + u < 0) | (x + u > 1241) | (y + v < 0) | (y + v > 374)
-    assert outside.mean() > 0.95  # Occ adds the pixels whose match lies outside frame 2.
+    assert outside.mean() > 0.95  # flow_occ adds the pixels whose match lies outside frame 2.
 
 
 def test_kitti_read_as_virtual_kitti_goes_clearly_wrong() -> None:

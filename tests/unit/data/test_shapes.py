@@ -1,4 +1,4 @@
-"""The layered scenes against themselves: pictures, flow both ways, occlusion."""
+"""The images, forward and backward flow, and occlusions of the layered scenes are consistent."""
 
 import dataclasses
 import random
@@ -33,7 +33,7 @@ CLEAN = dataclasses.replace(SMALL, effects=False)
 
 @cache
 def rendered(index: int, shapes: ShapesConfig = CLEAN) -> FlowSample:
-    """A scene that several tests look at, rendered once."""
+    """Render a scene once for several tests."""
     return scene(shapes, index)
 
 
@@ -43,7 +43,7 @@ def arrays(sample: FlowSample) -> dict[str, np.ndarray]:
 
 
 def warped(image: np.ndarray, flow: np.ndarray, interpolation: int = cv2.INTER_LINEAR) -> np.ndarray:
-    """Frame 2 read at the matches of frame 1's pixels."""
+    """Warp frame 2 back to frame 1 along the flow."""
     height, width = flow.shape[:2]
     x, y = np.meshgrid(np.arange(width, dtype=np.float32), np.arange(height, dtype=np.float32))
     return cv2.remap(
@@ -137,7 +137,7 @@ def test_the_data_set_has_training_and_validation_scenes() -> None:
 
 
 def layers_of(shapes: ShapesConfig, index: int) -> tuple[Layers, OutlineBank, TextureBank]:
-    """The parts of a training scene."""
+    """Return the layers of a training scene."""
     rng = random.Random(f"shapes/train/{shapes.seed}/{index}")
     outlines, textures = outline_bank((shapes.seed, 0)), texture_bank((shapes.seed, 0))
     scene = draw_scene(rng, shapes.size, shapes.motion_px, shapes.effects, outlines, textures)
@@ -145,7 +145,7 @@ def layers_of(shapes: ShapesConfig, index: int) -> tuple[Layers, OutlineBank, Te
 
 
 class SlowRenderer:
-    """Layers point by point in plain Python, from their definition: no tiles, boxes, bounds or lists."""
+    """A reference renderer in plain Python that evaluates every layer at every point."""
 
     def __init__(self, shapes: ShapesConfig, index: int) -> None:
         self.layers, self.outlines, self.textures = layers_of(shapes, index)
@@ -170,7 +170,7 @@ class SlowRenderer:
         return place
 
     def covers(self, frame: int, k: int, pixel: np.ndarray) -> bool:
-        """Whether layer k is at a point of a frame, whatever is in front of it."""
+        """Return whether layer k covers a point of a frame, ignoring the layers in front of it."""
         number, form = self.layers.outline[k], self.layers.form[k]
         if number == EVERYWHERE:
             return True
@@ -193,7 +193,7 @@ class SlowRenderer:
         return next(k for k in range(len(self.layers.outline)) if self.covers(frame, k, pixel))
 
     def follow(self, frame: int, k: int, pixel: np.ndarray) -> np.ndarray:
-        """Where layer k's point at a pixel of a frame is in the other."""
+        """Return where a point of layer k lies in the other frame."""
         place = self.on_plane(frame, k, pixel)
         count = self.layers.shear_count[k, 0]
         for number in range(count) if frame == 0 else reversed(range(count)):
@@ -202,7 +202,7 @@ class SlowRenderer:
         return np.array([x, y]) / depth + self.middle
 
     def light(self, frame: int, pixel: np.ndarray) -> np.ndarray:
-        """The colour at a point: texels of full resolution, blended, through the layer's palette."""
+        """Return the color at a point, from the full-resolution texture and the layer's palette."""
         k = self.seen(frame, pixel)
         s, t = self.layers.to_texel[k] @ [*self.surface(frame, k, pixel), 1.0]
         texels = self.textures.texels[self.layers.texture[k], : 512 * 512, 0].reshape(512, 512)
@@ -241,7 +241,7 @@ def test_truth_equals_a_slow_renderer(index: int, direction: str) -> None:
         hidden = not (0 <= end[0] <= width - 1 and 0 <= end[1] <= height - 1)
         hidden = hidden or slow.seen(1 - frame, end) < k
         if number != instances[y, x] or hidden != occluded[y, x]:
-            wrong += 1  # Rounding decides at points on a border; anything else is a fault.
+            wrong += 1  # Rounding may decide points that lie on a border.
             continue
         np.testing.assert_allclose(flow[y, x], end - pixel, atol=2e-4)
     assert wrong <= 2

@@ -1,4 +1,4 @@
-"""Loader processes that are spawned, as on macOS: all they know comes to them pickled."""
+"""Loader workers that are spawned, as on macOS, and therefore receive everything by pickling."""
 
 import functools
 import multiprocessing
@@ -57,7 +57,7 @@ def test_workers_go_on_when_the_training_is_asked_to_stop() -> None:
     dataset = open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=3))
     steps = OptimConfig(steps=12, batch=2)
     batches = training_batches([dataset], [1.0], replace(CONFIG, workers=2), 42, steps)
-    for _ in range(2):  # One of each worker: both have started.
+    for _ in range(2):  # One batch from each worker shows that both have started.
         next(batches)
     workers = multiprocessing.active_children()
     assert len(workers) == 2

@@ -1,4 +1,4 @@
-"""Label images of every data set in common ids, against tables written a second time, the other way round."""
+"""The mapping of each dataset's labels to common ids, against independently written inverse tables."""
 
 from collections.abc import Callable
 from functools import partial
@@ -58,7 +58,7 @@ for common_id, (viper_ids, _, cityscapes_ids) in enumerate(COMMON.values()):
 
 @pytest.fixture
 def viper_ids(rng: np.random.Generator) -> np.ndarray:
-    """Every VIPER id, in no order, on a grid that is not square."""
+    """Return every VIPER id, shuffled, on a non-square grid."""
     return rng.permutation(np.arange(96) % 32).reshape(8, 12).astype(np.uint8)
 
 

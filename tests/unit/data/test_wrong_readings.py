@@ -1,4 +1,4 @@
-"""Wrong readings planted in sound data: `data check` names each of them, and accuses no sound data."""
+"""`data check` identifies each mistake that is injected into a valid dataset, and flags no valid dataset."""
 
 import dataclasses
 import re
@@ -44,7 +44,7 @@ Plant = Callable[[Files], None]
 
 @pytest.fixture(scope="module")
 def sound(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with each data set, sound, under its name."""
+    """Write a valid copy of each dataset into a folder of its name."""
     folder = tmp_path_factory.mktemp("sound")
     drives = [make_sequence(seed) for seed in (1, 2)]
     for name, write in WRITERS.items():
@@ -101,11 +101,11 @@ def test_weather_neither_raises_an_alarm_nor_hides_a_wrong_sign(weather: str, so
         assert alignment.judge(sums).verdict == "undecided"
 
 
-# ---- what is planted ---------------------------------------------------------------------------------------
+# ---- the injected mistakes ---------------------------------------------------------------------------------
 
 
 def each_flow(change: Callable[[np.ndarray], np.ndarray], pattern: str = "*.flo") -> Plant:
-    """Changes the flow of every file that fits."""
+    """Apply a change to the flow of every matching file."""
 
     def plant(files: Files) -> None:
         for path in files(pattern):
@@ -125,7 +125,7 @@ def each_image(pattern: str, change: Callable[[np.ndarray], np.ndarray]) -> Plan
 
 
 def each_raw(pattern: str, change: Callable[[np.ndarray], np.ndarray]) -> Plant:
-    """Changes the numbers of every png as OpenCV stores them (blue first)."""
+    """Apply a change to the raw BGR values of every PNG file."""
 
     def plant(files: Files) -> None:
         for path in files(pattern):
@@ -135,7 +135,7 @@ def each_raw(pattern: str, change: Callable[[np.ndarray], np.ndarray]) -> Plant:
 
 
 def exchanged(first: str, second: str) -> Plant:
-    """Exchanges the contents of two lists of files, one by one."""
+    """Swap the contents of two lists of files pairwise."""
 
     def plant(files: Files) -> None:
         for one, other in zip(files(first), files(second), strict=True):
@@ -147,7 +147,7 @@ def exchanged(first: str, second: str) -> Plant:
 
 
 def copied(source: str, target: str, step: int = 0) -> Plant:
-    """Overwrites each target file with the source file `step` places after it, as far as there are any."""
+    """Overwrite each target file with the source file `step` places after it, if there is one."""
 
     def plant(files: Files) -> None:
         contents = [path.read_bytes() for path in files(source)]
@@ -169,7 +169,7 @@ def relabelled(pattern: str, before: np.ndarray, after: np.ndarray) -> Plant:
 
 
 def reencoded(pattern: str, before: str, after: str, flag: int) -> Plant:
-    """Flow pngs in another encoding; `flag` is what their third channel has where flow is valid."""
+    """Rewrite flow PNG files in another encoding, with `flag` in the third channel of valid pixels."""
 
     def plant(files: Files) -> None:
         for path in files(pattern):
@@ -182,7 +182,7 @@ def reencoded(pattern: str, before: str, after: str, flag: int) -> Plant:
 
 
 def drives_exchanged(files: Files) -> None:
-    """FlyingChairs: flow of the one sequence with the frames of the other."""
+    """Give the frames of one FlyingChairs sequence the flow of the other."""
     flows = files("data/*_flow.flo")
     contents = [path.read_bytes() for path in flows]
     for path, content in zip(flows, contents[3:] + contents[:3], strict=True):
@@ -190,25 +190,25 @@ def drives_exchanged(files: Files) -> None:
 
 
 def second_frame_after_next(files: Files) -> None:
-    """FlyingChairs: frame t + 2 in the place of t + 1, but for the last pair of each sequence."""
+    """Replace FlyingChairs' frame t + 1 by frame t + 2, except in the last pair of each sequence."""
     seconds = files("data/*_img2.ppm")
     for pair in (0, 1, 3, 4):
         seconds[pair].write_bytes(seconds[pair + 1].read_bytes())
 
 
 def enlarged(flow: np.ndarray) -> np.ndarray:
-    """Flow of half the resolution, enlarged without a change of its values."""
+    """Upsample half-resolution flow without scaling its values."""
     small = cv2.resize(flow, None, fx=0.5, fy=0.5, interpolation=cv2.INTER_AREA) / 2
     return cv2.resize(small, (WIDTH, HEIGHT), interpolation=cv2.INTER_LINEAR)
 
 
 def zero_on_the_left(flow: np.ndarray) -> np.ndarray:
-    """Flow that is not known in half of the frame, written as 0."""
+    """Write zeros for half of the frame, as if its flow were unknown."""
     return np.where(np.arange(flow.shape[1])[:, None] < flow.shape[1] // 2, np.float32(0), flow)
 
 
 def with_ids(folder: str, ids: np.ndarray) -> Plant:
-    """KITTI: a folder beside the frames in which every pair has the same ids."""
+    """Add a KITTI folder in which every pair has the same ids."""
 
     def plant(files: Files) -> None:
         for path in files("image_2/*_10.png"):
@@ -220,7 +220,7 @@ def with_ids(folder: str, ids: np.ndarray) -> Plant:
 
 
 def one_pair_copied(files: Files) -> None:
-    """KITTI: the second pair has all files of the first one."""
+    """Copy all files of KITTI's first pair over the second."""
     for one, other in zip(files("*/000000_1?.png"), files("*/000001_1?.png"), strict=True):
         other.write_bytes(one.read_bytes())
 
@@ -231,13 +231,13 @@ def one_flow_negated(files: Files) -> None:
 
 
 def scaled_raw(raw: np.ndarray) -> np.ndarray:
-    """KITTI flow that is 64 times as long when read."""
+    """Make KITTI flow read as 64 times its true length."""
     wide = (raw[..., 1:].astype(np.int64) - 32768) * 64 + 32768
     return np.dstack([raw[..., :1], wide.clip(0, 65535)]).astype(np.uint16)
 
 
 def inverted(raw: np.ndarray) -> np.ndarray:
-    """KITTI flow whose valid channel is its complement."""
+    """Invert the validity channel of KITTI flow."""
     return np.dstack([1 - raw[..., :1], raw[..., 1:]])
 
 
@@ -252,7 +252,7 @@ def blended(colors: np.ndarray) -> np.ndarray:
 
 
 def palette_swapped(files: Files) -> None:
-    """VIPER: labels of a pair's first frame and of its second frame exchanged."""
+    """Swap the labels of the two frames of each VIPER pair."""
     exchanged("cls/*/*0.png", "cls/*/*1.png")(files)
 
 
@@ -266,7 +266,7 @@ def labels_of_label_ids(files: Files) -> None:
 
 
 def shifted(pixels: int) -> Callable[[np.ndarray], np.ndarray]:
-    """The picture of a camera beside, in front of a plane."""
+    """Return the image that a second stereo camera would take of a plane."""
     return lambda image: np.roll(image, -pixels, axis=1)
 
 
@@ -275,7 +275,7 @@ UNKNOWN_COLOURS = r"damaged .*unknown colors"
 
 
 class Planted(NamedTuple):
-    """A wrong reading: the data set it is planted in, how, and what the check must print."""
+    """A mistake, with its dataset, the function that injects it, and the check's expected output."""
 
     dataset: str
     plant: Plant

@@ -1,4 +1,4 @@
-"""semraft.diagnosis.causes: the experiment that would settle each cause changes its setting."""
+"""The experiment that is suggested for each cause changes the relevant setting."""
 
 from dataclasses import replace
 from pathlib import Path

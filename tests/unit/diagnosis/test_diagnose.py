@@ -1,4 +1,4 @@
-"""`semraft diagnose`: the terminal, JSON, and a page that escapes; runs that are unfinished, old, or none."""
+"""The terminal, JSON and HTML output of `semraft diagnose`, also for unfinished, old and missing runs."""
 
 import json
 import subprocess
@@ -25,7 +25,7 @@ HEALTHY = validation([2.0, 1.8, 1.7, 1.65, 1.6, 1.58])
 
 @pytest.fixture
 def run(tmp_path: Path) -> Path:
-    """A run whose rate is not the schedule's from ONSET on, and whose name wants to be HTML."""
+    """Write a run whose learning rate leaves the schedule at ONSET, and whose name contains HTML."""
     pulses = set_from(pulse({"epe_px": 8.0, "first_epe_px": 8.0}), rate_ratio=30.0)
     folder = tmp_path / "<b>run & co<script>"
     return write_run(folder, pulses=pulses, healths=health(moved=30), metrics=HEALTHY)

@@ -1,4 +1,4 @@
-"""semraft.diagnosis.evidence: which way each sentence speaks, and where there is none."""
+"""Each piece of evidence supports or contradicts a cause, or is omitted if it does not apply."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -15,7 +15,7 @@ TERM = "matching"
 
 
 def says(told: Iterable[Fact], *expected: tuple[str, bool]) -> bool:
-    """Whether these are the facts, by a part of each, and which way they speak."""
+    """Check the facts by a fragment of each text, and by whether each supports the cause."""
     found = list(told)
     return len(found) == len(expected) and all(
         part in fact.text and fact.supports == supports
@@ -24,7 +24,7 @@ def says(told: Iterable[Fact], *expected: tuple[str, bool]) -> bool:
 
 
 def of_steps(record: Record, onset: int | None, subject: str) -> list[Fact]:
-    """The facts about steps that begin with their subject."""
+    """Return the facts about training steps that start with their subject."""
     return [fact for fact in evidence.of_steps(record, onset) if fact.text.startswith(subject)]
 
 

@@ -1,4 +1,4 @@
-"""semraft.diagnosis.invariants: the sentence of each where it holds, and missing flow truth."""
+"""Each violated invariant is reported, including missing ground-truth flow."""
 
 import re
 from dataclasses import replace
@@ -88,7 +88,7 @@ def test_batch_norm_that_overflows_is_one_that_moves() -> None:
 
 
 def with_truth(text: str, every: int = 1, **data: Any) -> Record:
-    """A line of batches of one sample for each letter, with truth where it is x."""
+    """Return a log line with one single-sample batch per letter. An x marks a batch with ground truth."""
     config = replace(
         CONFIG,
         data=replace(CONFIG.data, **data),

@@ -1,4 +1,4 @@
-"""semraft.diagnosis.ranking: the order of causes, their facts, and commands that work."""
+"""The ranking of causes, their evidence, and the suggested commands."""
 
 import shlex
 from collections.abc import Callable
@@ -43,7 +43,7 @@ def test_a_contradiction_comes_first_with_its_number(tmp_path: Path) -> None:
     guilty = found.likely[0]
     assert (guilty.name, guilty.is_broken) == ("learning-rate", True)
     assert "30 times" in guilty.evidence_for[0]
-    # What acts is then what was asked for.
+    # The applied value then equals the requested one.
     words = shlex.split(guilty.experiment)
     assert float(words[words.index("--optim.learning-rate") + 1]) == pytest.approx(2e-3 / 30, rel=1e-3)
 
@@ -54,7 +54,7 @@ def test_a_rate_is_too_high_where_steps_grow_and_not_where_they_do_not(tmp_path:
         diagnose(write_run(tmp_path / "a", pulses=worse, healths=health(moved=5))), "rate-too-high"
     )
     assert any("update module are 5 times" in text for text in growing.evidence_for)
-    # The first refinement has not changed: 1.4 x 0.3 of the motion against 8 x 0.3.
+    # The first iteration is unchanged, at 1.4 * 0.3 of the motion against 8 * 0.3.
     assert any("no better than the first" in text for text in growing.evidence_for)
     better = pulse({"epe_px": 8.0, "first_epe_px": 8.0})
     steady = named(diagnose(write_run(tmp_path / "b", pulses=better, healths=health())), "rate-too-high")

@@ -1,4 +1,4 @@
-"""The record of a run, read as a whole or as it grows."""
+"""A run's record is the same whether it is read at once or incrementally."""
 
 import json
 from pathlib import Path

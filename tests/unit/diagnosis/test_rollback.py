@@ -1,4 +1,4 @@
-"""Going back: to which step, and changed how."""
+"""The step that a rollback returns to, and the settings that it changes."""
 
 from dataclasses import replace
 from typing import Literal

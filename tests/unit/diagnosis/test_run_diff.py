@@ -1,4 +1,4 @@
-"""semraft.diagnosis.run_diff: a run beside one that went well."""
+"""The comparison of a run with a healthy reference run."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -70,7 +70,7 @@ def test_what_differed_before_is_listed_and_what_came_after_is_not(tmp_path: Pat
 
 
 def times(lines: Iterable[Line], factor: float, *names: str, since: int = 1) -> list[Line]:
-    """Lines with some quantities multiplied from a step on."""
+    """Return the lines with some quantities scaled from a given step on."""
     return [line | {name: line[name] * factor for name in names if line["step"] >= since} for line in lines]
 
 

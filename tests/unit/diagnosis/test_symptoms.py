@@ -1,4 +1,4 @@
-"""Detectors on made-up records: they see what is there, at its step, and nothing in sound noise."""
+"""On synthetic records, the detectors find each symptom at its step and report nothing for healthy noise."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -20,7 +20,7 @@ CONFIG = with_terms(RunConfig(optim=OptimConfig(steps=2 * STEPS)), "matching:0.5
 
 
 def sound(seed: int = 0, config: RunConfig = CONFIG, count: int = STEPS) -> Record:
-    """A record as a run that learns leaves it: the error falls and is noisy, all else agrees."""
+    """Return the record of a healthy run, whose error falls with noise."""
     rng = np.random.default_rng(seed)
     steps = np.arange(1, count + 1)
     true_px = rng.lognormal(1.5, 0.3, count)
@@ -67,7 +67,7 @@ def sound(seed: int = 0, config: RunConfig = CONFIG, count: int = STEPS) -> Reco
 
 
 def changed(record: Record, name: str, change: Callable[[np.ndarray, np.ndarray], np.ndarray]) -> Record:
-    """The record with one series of its pulse, or else of its health, made another."""
+    """Return the record with one series of its pulse or health lines replaced."""
     part = "pulse" if name in record.pulse.values else "health"
     old: Series = getattr(record, part)
     values = {**old.values, name: change(old.steps, old.values[name])}
@@ -118,7 +118,7 @@ def test_refinements_collapse_only_once_something_is_learnt() -> None:
 
 
 def quiet() -> Record:
-    """The same with hardly any noise, and refinements that do nothing."""
+    """Return a record with almost no noise, in which later iterations do not change the flow."""
     record, rng = sound(), np.random.default_rng(2)
     true_px = record.pulse.values["true_length_px"]
     near = {
@@ -326,7 +326,7 @@ def test_change_point_against_welch_place_by_place(seed: int) -> None:
 def test_false_alarms_of_a_change_point_are_as_rare_as_said() -> None:
     rng = np.random.default_rng(1)
     alarms = sum(symptoms.change_point(rng.normal(0, 1, 120), 15, 0.0) is not None for _ in range(2000))
-    # 90 places at FALSE_ALARM each are at most 1.8 in 2000.
+    # 90 candidate steps at FALSE_ALARM each give at most 1.8 expected alarms in 2000 series.
     assert alarms <= 6
 
 
@@ -480,5 +480,5 @@ def test_an_alarm_is_rare_and_near() -> None:
     found = [start for start in starts if start is not None]
     assert len(found) >= 198
     assert sum(abs(start - 200) <= 20 for start in found) >= 180
-    # Four hits of four: 4 log(0.12 / 0.01) = 9.94, and no sample that speaks against.
+    # Four hits in four samples give 4 * log(0.12 / 0.01) = 9.94.
     assert invariants.alarm(np.full(1, 4.0), np.full(1, 4.0), (0.01, 0.12), 9.9) == 0

@@ -1,4 +1,4 @@
-"""Validations of a run against those of the weights it began with, and refinement by refinement."""
+"""Symptoms from comparing validations with the initial weights, and from comparing iterations."""
 
 import json
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ FASTEST = {"below": (0.70, 0.64), "middle": (1.59, 2.06), "fast": (13.9, 19.3)}
 
 
 def line(step: int, split: str, errors_px: Sequence[float], **more: float) -> dict[str, Any]:
-    """A validation with the error after each refinement."""
+    """Return a validation line with the error after each iteration."""
     iterations = {f"epe_iter_{number:03d}": error for number, error in enumerate(errors_px)}
     return {"step": step, "split": split, "epe": errors_px[-1], **iterations, **more}
 
@@ -34,7 +34,7 @@ def by_speed(now: bool) -> dict[str, float]:
 
 
 def fine_tuned(folder: Path) -> Path:
-    """A run whose weights got worse on KITTI, and better on the data they are trained on."""
+    """Write a run that got worse on KITTI and better on its training data."""
     data = DataConfig(train="world", validation=("kitti", "world"), root="kitti=/k")
     lines = [
         line(0, "kitti", START, **by_speed(False)),

@@ -1,4 +1,4 @@
-"""semraft.diagnosis.verdict: verdict.json, which other programs read."""
+"""The format of verdict.json, which other programs read."""
 
 import json
 from pathlib import Path

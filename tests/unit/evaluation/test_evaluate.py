@@ -1,4 +1,4 @@
-"""Scoring a data set: strata, pooling, damaged pairs, files written, baselines, real frames."""
+"""Evaluating a dataset: strata, pooling, corrupt pairs, output files, baselines and real frames."""
 
 import csv
 import dataclasses
@@ -36,7 +36,7 @@ def make_dataset(samples: Sequence[FlowSample | DamagedFile], name: str = "made"
 
 
 def shifted(sample: FlowSample) -> list[np.ndarray]:
-    """Three refinements, each nearer; the last is off by 2.5 px where x is even, else exact."""
+    """Predict three improving flows. The last is off by 2.5 px in even columns and exact elsewhere."""
     offset = np.where(np.arange(sample.flow.shape[1]) % 2 == 0, 2.5, 0)[None, :, None]
     off = offset * np.array([0.6, -0.8])
     return [(sample.flow + factor * off).astype(np.float32) for factor in (4, 2, 1)]
@@ -109,7 +109,7 @@ def test_sky_is_reported_by_its_motion_and_kept_out_of_the_error(samples: list[F
 def test_each_refinement_is_scored(samples: list[FlowSample]) -> None:
     scored = evaluate(shifted, make_dataset(samples))
     metrics = scored.metrics
-    for row in scored.per_sample:  # The same by pair, so that it can be compared by scene.
+    for row in scored.per_sample:  # The per-pair rows have the same metrics, for comparisons by scene.
         assert row["epe_iter_001"] == pytest.approx(2 * row["epe"], rel=1e-6)
     assert metrics["epe_iter_000"] == pytest.approx(4 * metrics["epe"], rel=1e-6)
     assert metrics["epe_iter_001"] == pytest.approx(2 * metrics["epe"], rel=1e-6)

@@ -1,4 +1,4 @@
-"""`semraft evaluate`: what is left out is named, in the table and in the file."""
+"""`semraft evaluate` reports the pairs that it skips, in its table and in its output file."""
 
 import json
 from pathlib import Path
@@ -22,7 +22,7 @@ from semraft.training.state import initial_state
 
 @pytest.fixture
 def broken(tmp_path: Path) -> Path:
-    """Five VIPER pairs: the partner of the first is missing, the second is cut off, the third is empty."""
+    """Write five VIPER pairs, of which three have a missing, a truncated and an empty file."""
     root = tmp_path / "viper"
     synthesize(root, "viper", train=1, val=5, size=(64, 96), seed=0, progress=False)
     partners = sorted((root / "val" / "img").rglob("*_00011.jpg"))

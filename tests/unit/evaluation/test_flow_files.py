@@ -1,4 +1,4 @@
-"""Flow files that exist, scored beside networks."""
+"""Precomputed flow files are evaluated beside networks."""
 
 import json
 from dataclasses import replace

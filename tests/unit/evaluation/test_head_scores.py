@@ -1,4 +1,4 @@
-"""Scores of heads against loops over pixels written from the definitions, pooled over pairs."""
+"""The metrics of the heads, against per-pixel loops that are written from the definitions."""
 
 from collections import Counter
 
@@ -14,7 +14,7 @@ from tests.unit.evaluation.test_evaluate import make_dataset
 
 
 def guess(sample: FlowSample) -> Estimate:
-    """Right more often than not, sometimes a class that no pixel has; the same for the same sample."""
+    """Return deterministic, mostly correct head outputs that include a class without ground-truth pixels."""
     rng = np.random.default_rng(sample.valid.shape[0])
     shape = sample.valid.shape
     labels = [
@@ -85,6 +85,6 @@ def test_a_perfect_head_and_one_without(rng: np.random.Generator) -> None:
 
 
 def perfect(sample: FlowSample) -> Estimate:
-    """Ignored pixels may be decoded as any class."""
+    """Return correct head outputs. Ignored pixels get an arbitrary class."""
     labels = [np.where(truth == 255, 3, truth).astype(np.uint8) for truth in (sample.labels1, sample.labels2)]
     return Estimate(flows=[sample.flow], occluded1=sample.occluded1, labels1=labels[0], labels2=labels[1])

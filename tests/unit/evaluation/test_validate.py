@@ -1,4 +1,4 @@
-"""Scoring a network under way: which frame comes first, and which of its flows is scored."""
+"""Validation during training passes the frames in order and scores the right flow."""
 
 import dataclasses
 from pathlib import Path

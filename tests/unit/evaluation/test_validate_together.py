@@ -1,4 +1,4 @@
-"""Two processes that validate together, against one."""
+"""Validation on two processes gives the same result as on one."""
 
 import dataclasses
 from pathlib import Path
@@ -27,7 +27,7 @@ CONFIG = RunConfig(validation_updates=2, saved_pairs=2, precision="float32", dat
 
 
 def network(rank: int) -> RAFT:
-    """One with batch norm, whose statistics are each process's own, as after a step of training."""
+    """Return a network whose batch norm statistics differ between processes, as after a training step."""
     model = build_model(ModelConfig(arch="large"), seed=0)
     for name, buffer in model.named_buffers():
         if name.endswith("running_mean"):
@@ -36,7 +36,7 @@ def network(rank: int) -> RAFT:
 
 
 def draws(broken: int) -> Validation:
-    """Two data sets; the pair `broken` of the first can't be read."""
+    """Return two validation sets. The pair `broken` of the first is unreadable."""
     rng = np.random.default_rng(5)
     samples = [make_sample(rng, 64, 72) for _ in range(5)]
     first = [DamagedFile("b.npz", "truncated") if n == broken else sample for n, sample in enumerate(samples)]
@@ -49,8 +49,7 @@ def scored(run: Path, config: RunConfig, broken: int, processes: Processes) -> d
 
 
 def in_a_process(rank: int, folder: Path) -> None:
-    """The work of each of two processes: a validation that goes on past the damaged pair, then one that does
-    not; the outcomes go into files of its own."""
+    """Validate in one rank, first skipping the corrupt pair and then not, and write the results to files."""
     torch.set_num_threads(1)
     torch.distributed.init_process_group("gloo", f"file://{folder}/meeting", rank=rank, world_size=2)
     processes = Processes(rank, 2, torch.distributed.new_group(backend="gloo"))
@@ -67,7 +66,7 @@ def in_a_process(rank: int, folder: Path) -> None:
 
 @pytest.fixture(scope="module")
 def together(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder of what two processes scored."""
+    """Validate on two processes, and return the folder of their results."""
     folder = tmp_path_factory.mktemp("together")
     for damaged in BROKEN:
         (folder / damaged).mkdir()
@@ -77,7 +76,7 @@ def together(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def test_two_processes_score_what_one_scores(together: Path, tmp_path: Path) -> None:
     threads = torch.get_num_threads()
-    torch.set_num_threads(1)  # As in the two: other numbers of threads round differently.
+    torch.set_num_threads(1)  # Match the two ranks, because rounding depends on the thread count.
     expected = scored(tmp_path, CONFIG, BROKEN["skip"], Processes())
     torch.set_num_threads(threads)
     assert (len(expected["a-val"].per_sample), len(expected["a-val"].skipped)) == (3, 1)

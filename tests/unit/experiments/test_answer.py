@@ -1,4 +1,4 @@
-"""The scripts that make the numbers of docs/answer.md."""
+"""The scripts that compute the numbers of docs/answer.md."""
 
 import json
 from dataclasses import replace
@@ -70,7 +70,7 @@ def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
         for start, base in (("small", 4 + seed), ("public", 2))
         for variant, epe in (("base", base), ("v1", base * (1 - seed / 10)))
     ]
-    # 0, -10, ... -40 %: a standard error of 7.07, and t is 2.776 for five seeds.
+    # 0, -10, ..., -40 % have a standard error of 7.07, and t is 2.776 for five seeds.
     assert pooled_change(runs, [("small", "c", "v1"), ("public", "c", "v1")]) == "-20.0 % (-39.6 to -0.4)"
 
 

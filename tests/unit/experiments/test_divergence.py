@@ -1,4 +1,4 @@
-"""The study of the divergence: each variant differs from what it is compared with by what it isolates."""
+"""In the divergence study, each variant differs from its base only by the setting that it isolates."""
 
 import json
 from dataclasses import replace
@@ -33,7 +33,7 @@ def test_a_run_with_v1_differs_from_its_base_by_v1_alone() -> None:
             continue
         assert names == [WITHOUT_FLOOR.get(variant, "semantic-v1")]
         base = STUDY.variants[STUDY.against.get(variant, STUDY.base)]
-        held = {"loss.combine", "loss.share_cap"}  # Nothing to a run without terms.
+        held = {"loss.combine", "loss.share_cap"}  # These have no effect on a run without terms.
         differs = set(differing_fields(settings_of(config), settings_of(base))) - held
         of_v1 = {"v1-mean-all", "v1-broadcast-mask", "grey-labels"}
         assert set(config.altered) - of_v1 == set(base.altered), variant
@@ -50,7 +50,7 @@ def test_a_fault_alone_is_one_change_of_v1() -> None:
             )
             alone[variant] = {name for name in one if name != "loss.terms" and one[name] != two[name]}
             alone[variant] -= {"recipe"}
-    # A mean over all pixels is of both losses, and doubles V1's weight beside a mean over both components.
+    # Averaging over all pixels affects both losses, and doubles V1's weight relative to a mean over u and v.
     assert alone.pop("v1-all-pixels") == {"loss.normalize", "altered", "weight"}
     assert alone.pop("v1-5-updates-8") == {"weight", "num_updates", "validation_updates"}
     assert alone == {

@@ -1,4 +1,4 @@
-"""Weights in another layout: the same flow, read by whoever owns the layout; wrapped files of others."""
+"""Converted weights give the same flow in the target implementation, and wrapped checkpoints are read."""
 
 import argparse
 from pathlib import Path
@@ -16,7 +16,7 @@ from tests.parity.torchvision_shim import raft_small
 
 @pytest.fixture(scope="module")
 def small(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A checkpoint of RAFT small that was --num-updates 3."""
+    """Write a checkpoint of RAFT small that was trained with --num-updates 3."""
     path = tmp_path_factory.mktemp("weights") / "small.pt"
     state = build_model(ModelConfig(arch="small"), 1).state_dict()
     notes = {"semraft": 1, "arch": "small", "validation_updates": 3, "precision": "float32"}
@@ -126,7 +126,7 @@ def test_weights_that_diverged_are_refused_and_no_source_is_written_over(
 
 
 def checkpoint_of_torchvision() -> dict[str, Any]:
-    """The checkpoint of torchvision's reference training: model, optimizer, scheduler, epoch, args."""
+    """Write a checkpoint in the format of torchvision's reference training script."""
     model = raft_small()
     optimizer = torch.optim.AdamW(model.parameters())
     scheduler = torch.optim.lr_scheduler.OneCycleLR(

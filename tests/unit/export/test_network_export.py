@@ -1,4 +1,4 @@
-"""Exported networks: the flow of semraft without semraft, at any size."""
+"""Exported networks reproduce semraft's flow at any size, without importing semraft."""
 
 import logging
 import resource
@@ -27,7 +27,7 @@ PUBLIC_SMALL = REAL_DATA / "weights" / "raft-small.pth"
 
 @pytest.fixture(autouse=True)
 def sizes_stay_free() -> Iterator[None]:
-    """Shape checks would fix sizes in the graph by comparing them; torch's traces would fill the log."""
+    """Disable the shape checks, which would fix the graph's sizes, and silence torch's tracing log."""
     jaxtyping.config.update("jaxtyping_disable", True)
     logging.disable(logging.DEBUG)
     yield
@@ -49,7 +49,7 @@ def flow_by_onnxruntime(file: Path, image1: np.ndarray, image2: np.ndarray) -> n
 
 
 class Lookup(nn.Module):
-    """The lookup of a network between two feature maps."""
+    """The correlation lookup between two feature maps, as a separate module."""
 
     def forward(self, features1: torch.Tensor, features2: torch.Tensor, points: torch.Tensor) -> torch.Tensor:
         return make_lookup(features1, features2, levels=2, radius=1, num_updates=1)(points)
@@ -72,7 +72,7 @@ def test_the_graph_of_a_lookup() -> None:
 
 
 class Difference(nn.Module):
-    """A graph with the inputs of a network and 40 kB of weights."""
+    """A small module with a network's inputs and 40 kB of weights."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -82,7 +82,7 @@ class Difference(nn.Module):
         return (image1 - image2) @ self.weights
 
 
-@pytest.mark.filterwarnings("ignore")  # Those of torch about its own code.
+@pytest.mark.filterwarnings("ignore")  # torch warns about its own code.
 @pytest.mark.parametrize("kind", ["torch-export", pytest.param("onnx", marks=pytest.mark.slow)])
 def test_nothing_stays_of_a_graph_that_the_disk_has_no_room_for(
     kind: Literal["onnx", "torch-export"], tmp_path: Path
@@ -112,7 +112,7 @@ def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore::FutureWarning")  # torch's own, when it reads the graph.
+@pytest.mark.filterwarnings("ignore::FutureWarning")  # torch warns when it loads the graph.
 @pytest.mark.parametrize("arch", ["tiny", "small"])
 def test_torch_export(arch: Literal["tiny", "small"], tmp_path: Path) -> None:
     weights, out = tmp_path / "network.pt", tmp_path / "network.pt2"

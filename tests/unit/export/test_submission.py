@@ -73,7 +73,7 @@ def make_frames(root: Path, benchmark: str) -> None:
 
 
 def read_independently(benchmark: str, out: Path, name: str) -> np.ndarray:
-    """A flow file as the benchmark's server reads it."""
+    """Read a flow file as the benchmark's server does."""
     if benchmark.startswith("kitti"):
         with zipfile.ZipFile(out) as archive:
             stored = cv2.imdecode(np.frombuffer(archive.read(name), np.uint8), cv2.IMREAD_UNCHANGED)

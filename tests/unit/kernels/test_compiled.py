@@ -1,4 +1,4 @@
-"""Compiled loops where neither the sources nor the home can be written."""
+"""The Numba kernels work when neither the package folder nor the home folder is writable."""
 
 import os
 from pathlib import Path
@@ -11,7 +11,7 @@ from semraft.kernels import compiled
 
 
 def _nothing_is_writable(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:
-    """As for a container's user; not by permissions, which root passes over."""
+    """Simulate a container's user without changing permissions, which would not stop root."""
     makedirs = os.makedirs
 
     def refused(path: str, *arguments: object, **options: object) -> None:

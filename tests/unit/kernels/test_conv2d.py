@@ -1,4 +1,4 @@
-"""Convolutions against conv2d in float64, in values and every gradient, whichever way they are computed."""
+"""Every convolution algorithm against conv2d in float64, in values and gradients."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -16,7 +16,7 @@ from semraft.kernels.cpu import winograd
 from semraft.kernels.cpu import winograd_transforms as kernels
 
 SIZES = pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (5, 1), (1, 1), (7, 7)])
-# Tiles that do not divide the size; two images; channels that are neither equal nor a power of two.
+# The tiles do not divide the size, and the channel counts are unequal and not powers of two.
 BATCH, IN, OUT, HEIGHT, WIDTH = 2, 33, 42, 37, 30
 
 
@@ -30,7 +30,7 @@ def make(kernel: tuple[int, int], dtype: torch.dtype = torch.float32) -> tuple[T
 
 
 def in_float64(kernel: tuple[int, int]) -> tuple[Tensor, tuple[Tensor, ...], Tensor]:
-    """Values and gradients of conv2d in double precision, and the values' own gradient."""
+    """Return the values and gradients of conv2d in float64, and the output gradient that was used."""
     x, weight, bias = make(kernel, torch.float64)
     y = F.conv2d(x, weight, bias, padding=(kernel[0] // 2, kernel[1] // 2))
     gradient = torch.randn(y.shape, generator=torch.Generator().manual_seed(2), dtype=torch.float64)
@@ -57,16 +57,16 @@ def test_values_and_gradients(kernel: tuple[int, int], threads: int) -> None:
 
 
 def matrix(transform: Callable[..., Sequence[float]], size: int) -> Float64[np.ndarray, "results size"]:
-    """A transform of a tile, as the matrix it is."""
+    """Return the matrix of a tile transform."""
     columns = [transform.py_func(*unit) for unit in np.eye(size, dtype=np.float32)]
     return np.array(columns, np.float64).T
 
 
 def magnification(taps: int) -> float:
-    """Root mean square over a tile's results of what they make of rounding in the products, conv2d's being 1.
+    """Return the RMS factor by which a tile's transforms amplify rounding errors, relative to conv2d.
 
-    Of random numbers: a product's error is in proportion to its size, which row p of B^T and G gives, and
-    enters result j by A_jp. In two dimensions it is the square.
+    The error of product p is proportional to its size, which row p of B^T and G determines, and it enters
+    output j with weight A_jp. In two dimensions the factor is squared.
     """
     inputs, outputs = {3: (kernels._input_6, kernels._output_6), 5: (kernels._input_8, kernels._output_8)}[
         taps
@@ -106,7 +106,7 @@ def test_rounding_is_that_of_sums_of_64_channels(kernel: tuple[int, int], channe
 
 
 class Summed(TorchDispatchMode):
-    """Inside, notes over how many numbers batched matrix products sum."""
+    """Records the inner dimension of each batched matrix product."""
 
     def __init__(self) -> None:
         super().__init__()

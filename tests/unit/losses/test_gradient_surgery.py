@@ -1,4 +1,4 @@
-"""Gate, projection and cap of the gradient of a term beside that of the flow loss."""
+"""Gating, projecting and capping a term's gradient relative to the gradient of the flow loss."""
 
 import math
 from collections.abc import Sequence
@@ -31,7 +31,7 @@ CLOSE = 1e-9
 
 
 def reference(flow: Sequence[float], term: Sequence[float], config: LossConfig) -> list[float]:
-    """By the definitions, number by number."""
+    """Compute the result element by element from the definitions."""
     dot = math.fsum(f * t for f, t in zip(flow, term, strict=True))
     squared = math.fsum(f * f for f in flow)
     kept = list(term)
@@ -54,7 +54,7 @@ def test_laws(flow: np.ndarray, term: np.ndarray, combining: Combining, cap: flo
     left = constrain(given_flow, given_term, config)
     size = float(np.linalg.norm(flow)) * max(float(np.linalg.norm(term)), 1.0)
     expected = torch.tensor(reference(flow.tolist(), term.tolist(), config), dtype=torch.float64)
-    # Where flow and term are at right angles but for rounding, the gate may see either sign.
+    # Where the two gradients are nearly orthogonal, rounding decides the gate.
     if config.combine != "gate" or abs(float(flow @ term)) > CLOSE * size:
         torch.testing.assert_close(left, expected, rtol=1e-6, atol=1e-7)
     if config.combine != "sum":
@@ -74,7 +74,7 @@ def test_what_is_not_finite_is_not_hidden() -> None:
     for left in (constrain(flow, -term, GATE), constrain(flow, -term, PROJECT), constrain(flow, term, CAP)):
         assert not left.isfinite().all()
     _, kept_frac = combine([flow], {"any": [term]}, CAP)
-    assert float(kept_frac["any"]) == 0  # A mean over steps is made of it.
+    assert float(kept_frac["any"]) == 0  # This value is averaged over steps.
 
 
 def test_without_a_flow_gradient() -> None:
@@ -85,7 +85,7 @@ def test_without_a_flow_gradient() -> None:
 
 
 def made() -> tuple[list[nn.Parameter], dict[str, Tensor]]:
-    """Three parameters: shared by all, of the flow and label warp, of label warp and matching."""
+    """Build three parameters, shared by all losses, by flow and warp, and by warp and matching."""
     shared = nn.Parameter(torch.tensor([[1.0, -2.0, 0.5], [3.0, 1.0, -1.0]]))
     with_flow, own = nn.Parameter(torch.tensor([2.0, 1.0])), nn.Parameter(torch.tensor([1.0, 4.0, 2.0]))
     losses = {
@@ -99,7 +99,7 @@ def made() -> tuple[list[nn.Parameter], dict[str, Tensor]]:
 def gradients_by(
     config: LossConfig, weights: dict[str, float]
 ) -> tuple[list[Tensor | None], dict[str, Tensor]]:
-    """Times 8, as a gradient scaler makes them."""
+    """Return the gradients scaled by 8, as a gradient scaler would."""
     parameters, losses = made()
     values = {name: value[None] for name, value in losses.items()}
     objective = Objective(total=losses["flow_loss"], values=values)

@@ -21,7 +21,7 @@ BATCH, HEIGHT, WIDTH, UPDATES = 3, 16, 24, 4
 @pytest.fixture
 def batch(rng: np.random.Generator) -> FlowBatch:
     flow = rng.normal(0, 3, (BATCH, 2, HEIGHT, WIDTH)).astype(np.float32)
-    flow[0, :, 2, 3] = 300  # 424 px long: not trusted although valid.
+    flow[0, :, 2, 3] = 300  # A flow of 424 px is valid, but too long to train on.
     return FlowBatch(
         ids=("a", "b", "c"),
         image1=torch.zeros(BATCH, 3, HEIGHT, WIDTH),
@@ -127,7 +127,7 @@ def test_semantic_smoothness_is_least_for_constant_flow_not_for_the_truth() -> N
     constant = truth.mean((2, 3), keepdim=True).expand_as(truth)
     everywhere = torch.ones(1, HEIGHT, WIDTH, dtype=torch.bool)
     assert semantic_smoothness_v1([constant], labels, labels, everywhere) == 0
-    # Rows: 0.5 for every pixel with one of its class above. Columns: 5 at each of 5 rows between the cars.
+    # Each pixel below one of its class adds 0.5, and each of the 5 rows between the cars adds 5.
     same_above = (labels[0, 1:, 1:] == labels[0, :-1, 1:]).sum()
     expected = (0.5 * same_above + 5 * 5) / ((HEIGHT - 1) * (WIDTH - 1))
     assert torch.allclose(semantic_smoothness_v1([truth], labels, labels, everywhere), expected)

@@ -1,4 +1,4 @@
-"""Motion models per segment: what they fit exactly, and a loop that fits each segment by numpy's lstsq."""
+"""Per-segment motion models: the motions that they fit exactly, and a reference that uses NumPy's lstsq."""
 
 from typing import get_args
 
@@ -18,7 +18,7 @@ HEIGHT, WIDTH = 40, 56
 
 
 def street() -> tuple[torch.Tensor, torch.Tensor]:
-    """A road in two parts, trees, an ignored corner, and two cars that touch: labels and instances."""
+    """Return labels and instances of a split road, trees, an ignored corner and two touching cars."""
     labels = torch.full((2, HEIGHT, WIDTH), TREE)
     labels[:, 15:] = ROAD
     labels[:, 15:, 26:29] = TREE
@@ -30,7 +30,7 @@ def street() -> tuple[torch.Tensor, torch.Tensor]:
 
 
 def homography(*, dtype: torch.dtype = torch.float32) -> torch.Tensor:
-    """A flow of 5 to 30 px that a plane seen by a turning, advancing camera has, another in each sample."""
+    """Return the flow (5 to 30 px) of a plane under a turning, advancing camera, different per sample."""
     y, x = torch.meshgrid(torch.arange(HEIGHT).double(), torch.arange(WIDTH).double(), indexing="ij")
     flows = []
     for sign in (1, -1):
@@ -66,7 +66,7 @@ def test_each_segment_has_a_motion_of_its_own() -> None:
 
 
 def left_by_loops(flow: np.ndarray, segments: np.ndarray, mask: np.ndarray, plane: str) -> float:
-    """The same linear equations, one segment after another, in pixels and without a ridge."""
+    """Solve the same linear equations per segment, in pixel units and without regularization."""
     found = []
     for b in range(len(segments)):
         for value in set(segments[b].flat) - {IGNORED, TREE}:

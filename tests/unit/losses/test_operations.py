@@ -1,4 +1,4 @@
-"""The number of operations and of exchanges that losses cost, on a device and between processes."""
+"""The numbers of device operations and of collective operations that the losses need."""
 
 import importlib.util
 import subprocess
@@ -61,7 +61,7 @@ def test_flows_may_be_judged_one_after_another_or_at_once(term: TermConfig) -> N
 
 @pytest.fixture
 def exchanges(monkeypatch: pytest.MonkeyPatch) -> list[Tensor]:
-    """The exchanges of two processes that have the same batch."""
+    """Record the collective operations of two simulated processes with the same batch."""
     sent: list[Tensor] = []
 
     def all_reduce(tensor: Tensor) -> None:

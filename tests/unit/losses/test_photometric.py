@@ -1,4 +1,4 @@
-"""Census against a loop over pixels and neighbours."""
+"""The census loss against a loop over pixels and neighbors."""
 
 import numpy as np
 import pytest
@@ -25,7 +25,7 @@ PATCH = [(dy, dx) for dy in range(-3, 4) for dx in range(-3, 4) if (dy, dx) != (
 
 
 def images(rng: np.random.Generator) -> tuple[torch.Tensor, torch.Tensor]:
-    """Dim, so that soft signs are not all -1 and 1."""
+    """Return low-contrast images, so that the soft signs do not saturate."""
     shape = BATCH, 3, HEIGHT, WIDTH
     first, second = (torch.from_numpy(rng.uniform(0, 4, shape).astype(np.float32)) for _ in range(2))
     return first, second

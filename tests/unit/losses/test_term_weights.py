@@ -1,4 +1,4 @@
-"""Weights of terms: schedules, shares of the flow loss's gradient, learnt log variances."""
+"""Term weights from schedules, from gradient-norm ratios, and from learned log variances."""
 
 from dataclasses import replace
 
@@ -30,7 +30,7 @@ def test_schedules_are_functions_of_the_step() -> None:
     assert fractions("label-warp:3,schedule=decay,ramp=20", (10, 50)) == [0.45, 0.5]
     assert fractions("label-warp:3,schedule=learning-rate,ramp=20", (10, 50)) == [0.125, 0.25]
     assert fractions("label-warp:3,schedule=flow-loss,ramp=20", (10, 50)) == [0.3, 0.6]
-    # A share ramps in from where its weight is first known.
+    # The ramp starts at the step at which the weight is first known.
     begin = 30 + MEASURED_STEPS
     shared = "label-warp:share=0.4,measure-after=30,ramp=10"
     assert fractions(shared, (1, begin, begin + 5, begin + 10)) == [0, 0, 0.5, 1]
@@ -64,7 +64,7 @@ def test_a_weight_falls_with_the_flow_loss() -> None:
     weights = TermWeights()
 
     def follow(value: float) -> None:
-        values = {"flow_loss": torch.tensor([value, value / 2])}  # The sum over refinements is `value`.
+        values = {"flow_loss": torch.tensor([value, value / 2])}  # The sum over iterations is `value`.
         weights.learn(Objective(total=torch.zeros(()), values=values), {}, config.loss)
 
     def weight() -> float:
@@ -90,7 +90,7 @@ def test_a_weight_falls_with_the_flow_loss() -> None:
 
 
 def losses_of(shared: nn.Parameter, own: nn.Parameter, step: int) -> Objective:
-    """A flow loss with gradient (3, 4) x step in the shared parameters, a term with (0, 2); it has others."""
+    """Build losses with gradients (3, 4) * step (flow) and (0, 2) (term) in the shared parameters."""
     flow = step * (3 * shared[0] + 4 * shared[1])
     term = 2 * shared[1] + 100 * own.sum()
     return Objective(total=flow, values={"flow_loss": flow[None], "label_warp_loss": term[None]})
@@ -103,7 +103,7 @@ def measure_all(chosen: TermConfig, steps: int) -> tuple[dict[int, dict[str, flo
     for step in range(1, steps + 1):
         losses = losses_of(shared, own, step)
         known = measure_shares(weights, losses, [shared, own], config, step, 2.0**10)
-        losses.total.backward()  # The graph is still there.
+        losses.total.backward()  # The graph must not have been freed.
         if known:
             found[step] = known
     return found, shared
@@ -155,7 +155,7 @@ LEARNT = config_of(
 )
 VALUES = {
     "flow_loss": torch.tensor([9.0, 9.0]),
-    "label_warp_loss": torch.tensor([0.4, 0.6]),  # 0.8 as a sum over refinements.
+    "label_warp_loss": torch.tensor([0.4, 0.6]),  # The sum over iterations is 0.8.
     "matching_loss": torch.tensor([7.0]),
     "smoothness_loss": torch.tensor([1.0, 1.0]),
 }

@@ -1,4 +1,4 @@
-"""Needs of terms, pixels that they act on, and refusals before the first step."""
+"""The inputs that terms require, the pixels that they act on, and errors before the first step."""
 
 import inspect
 from dataclasses import replace
@@ -66,7 +66,7 @@ def test_largest_segments(rng: np.random.Generator) -> None:
     assert values.tolist() == [522, 7, 7]
     assert [(numbers == n).sum() for n in range(3)] == [42, 12, 8]
     assert (numbers == -1).sum() == 9 * 14 - 42 - 12 - 8
-    maze = rng.choice([0, 7, 255], (40, 60))  # Arms that meet below, from either side.
+    maze = rng.choice([0, 7, 255], (40, 60))  # Random regions include branches that merge further down.
     numbers, values = largest_segments(maze, min_pixels=1, max_segments=maze.size)
     assert (numbers == -1).tolist() == (maze == 255).tolist()
     found = 0

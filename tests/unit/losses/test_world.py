@@ -1,4 +1,4 @@
-"""The terms on the world's own truth: least there where they should be, biased where they are known to be."""
+"""On ground-truth flow of synthetic scenes, each term is minimal or shows its known bias."""
 
 from dataclasses import replace
 
@@ -26,13 +26,13 @@ def batch() -> FlowBatch:
 
 
 def logits_of(labels: Tensor) -> Tensor:
-    """Logits of a decoder that is sure of its classes; ignored pixels are road."""
+    """Return confident logits for the labels. Ignored pixels become road."""
     classes = labels.where(labels < len(CLASSES), 0)
     return 12.0 * torch.nn.functional.one_hot(classes, len(CLASSES)).movedim(-1, 1).float()
 
 
 def value(batch: FlowBatch, flow: Tensor, term: str, heads: FlowBatch | None = None) -> float:
-    """A term's value for one flow and the heads of a perfect network, or what `heads` makes of them."""
+    """Evaluate a term for one flow with perfect head outputs, optionally changed by `heads`."""
     said = heads or batch
     prediction = Prediction(
         flows=[flow],
@@ -70,7 +70,7 @@ def test_the_truth_is_better_than_what_is_not(batch: FlowBatch, term: str, at_mo
     ]
     best = value(batch, truth, term)
     assert best <= at_most
-    # A wrong motion of everything alike has no gradient of its own.
+    # A uniform error in the flow has no spatial gradient.
     wrong = [] if term.startswith("gradient") else moved
     for flow in (torch.zeros_like(truth), truth.flip(1), -truth, *wrong):
         assert value(batch, flow, term) > 1.2 * best + 1e-4

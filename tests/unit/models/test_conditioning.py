@@ -1,4 +1,4 @@
-"""Classes in the context: nothing changes without, nor at first; then they are read, those of both frames."""
+"""Label conditioning has no effect at initialization, and reads the labels of both frames once trained."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -22,7 +22,7 @@ def tiny(conditioning: Conditioning, *heads: Head, seed: int = 3) -> RAFT:
 
 
 def learnt(model: RAFT) -> RAFT:
-    """The network with a conditioning that is no longer zero."""
+    """Return the network with nonzero conditioning weights."""
     generator = torch.Generator().manual_seed(11)
     for parameter in model.label_conditioning.parameters():
         parameter.data.normal_(0, 0.2, generator=generator)
@@ -35,7 +35,7 @@ def images(height: int = 66, width: int = 93) -> tuple[Tensor, Tensor]:
 
 
 def labels(height: int = 66, width: int = 93) -> tuple[Tensor, Tensor]:
-    """Blobs of three classes, and some pixels that are ignored."""
+    """Return blobs of three classes with some ignored pixels."""
     draws = torch.rand(2, 2, 1, 9, 12, generator=torch.Generator().manual_seed(6))
     drawn = [torch.nn.functional.interpolate(draw, (height, width), mode="nearest")[:, 0] for draw in draws]
     first, second = (torch.tensor([0, 7, 10, 255])[(4 * draw).long()] for draw in drawn)

@@ -1,4 +1,4 @@
-"""The correlation volume and its windows against loops over their definitions; kernels against these."""
+"""The correlation volume and its lookup against reference loops, and the kernels against both."""
 
 import math
 
@@ -22,7 +22,7 @@ def make_features(generator: torch.Generator, height: int = 5, width: int = 7) -
 
 
 def bilinear(image: Tensor, x: float, y: float) -> float:
-    """The image at a point, zero outside: the definition, pixel by pixel."""
+    """Interpolate the image at a point, with zeros outside."""
     total = 0.0
     for row in (math.floor(y), math.floor(y) + 1):
         for column in (math.floor(x), math.floor(x) + 1):
@@ -32,7 +32,7 @@ def bilinear(image: Tensor, x: float, y: float) -> float:
 
 
 def lookup_in_loops(features1: Tensor, features2: Tensor, points: Tensor, levels: int, radius: int) -> Tensor:
-    """Average pooling commutes with the product: level l is f1 . (f2 pooled l times) / sqrt(C)."""
+    """Compute level l as f1 . (f2 pooled l times) / sqrt(C), since pooling commutes with the product."""
     batch, channels, height, width = features1.shape
     side = 2 * radius + 1
     result = torch.zeros(batch, levels * side**2, height, width, dtype=features1.dtype)
@@ -53,7 +53,7 @@ def lookup_in_loops(features1: Tensor, features2: Tensor, points: Tensor, levels
 
 
 def scattered_points(generator: torch.Generator, height: int = 5, width: int = 7) -> Tensor:
-    """Points in and around the frame, some far outside, none on an integer."""
+    """Return non-integer points in and around the frame, some of them far outside."""
     spread = torch.tensor([width, height]).view(1, 2, 1, 1)
     return torch.rand(2, 2, height, width, generator=generator, dtype=torch.float64) * 2 * spread - spread / 2
 
@@ -115,7 +115,7 @@ def features_of_kernels(dtype: torch.dtype = torch.float32) -> tuple[Tensor, Ten
 
 
 def points_of_kernels(number: int) -> Tensor:
-    """In and around the frame, some on cell centres, one far outside, one not a number."""
+    """Return points in and around the frame, including pixel centers, a distant point and NaN."""
     generator = torch.Generator().manual_seed(number)
     spread = torch.tensor([WIDTH, HEIGHT]).view(1, 2, 1, 1)
     points = torch.rand(2, 2, HEIGHT, WIDTH, generator=generator) * 2 * spread - spread / 2
@@ -125,7 +125,7 @@ def points_of_kernels(number: int) -> Tensor:
 
 
 def reference(points: list[Tensor]) -> tuple[list[Tensor], tuple[Tensor, ...], list[Tensor]]:
-    """Windows by the definition in float64, the gradients of a weighted sum of them, and the weights."""
+    """Return the reference windows in float64, the gradients of their weighted sum, and the weights."""
     features = features_of_kernels(torch.float64)
     volumes = correlation.pyramid(*features, LEVELS)
     found = [correlation.lookup(volumes, each.double(), RADIUS) for each in points]
@@ -155,7 +155,7 @@ def test_values_and_gradients_over_refinements(kind: CorrelationKind, threads: i
         torch.testing.assert_close(window, window_expected.float(), rtol=0, atol=1e-5)
     for gradient, repeated, gradient_expected in zip(gradients, again, gradients_expected, strict=True):
         torch.testing.assert_close(gradient, gradient_expected.float(), rtol=0, atol=1e-4)
-        assert torch.equal(gradient, repeated)  # The sums begin anew with every backward.
+        assert torch.equal(gradient, repeated)  # Each backward pass starts from zero.
 
 
 @KINDS

@@ -1,4 +1,4 @@
-"""Heads: what they give and read, and that the network is the same without them, weight for weight."""
+"""The inputs and outputs of the heads. Adding a head does not change the rest of the network."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -23,7 +23,7 @@ def tiny(*heads: Head, seed: int = 3) -> RAFT:
 
 
 def images(generator: torch.Generator) -> tuple[Tensor, Tensor]:
-    """Two pairs of 66 x 93: neither side is a multiple of 8."""
+    """Return two pairs of 66 x 93, so that neither side is a multiple of 8."""
     image1, image2 = 255 * torch.rand(2, 2, 3, 66, 93, generator=generator)
     return image1, image2
 

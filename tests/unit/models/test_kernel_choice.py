@@ -1,4 +1,4 @@
-"""The trial of a device's kernels. Numba's kernels stand in for Triton's, which have the same interface."""
+"""The self-test of a device's kernels. Numba's kernels stand in for Triton's, with the same interface."""
 
 import os
 import subprocess
@@ -22,7 +22,7 @@ CPU = torch.device("cpu")
 
 @pytest.fixture
 def kernels(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    """The kernels that `make_lookup` finds, in a process that has tried none."""
+    """Provide the kernels that `make_lookup` finds, and clear the results of earlier self-tests."""
     found = ModuleType("kernels")
     vars(found).update({name: getattr(correlation_numba, name) for name in KERNELS}, NEEDS_TRIAL=True)
     monkeypatch.setattr(correlation, "correlation_kernels", lambda features: found)

@@ -1,4 +1,4 @@
-"""Activations kept on an accelerator, by its free memory: mocked, with random images."""
+"""Whether activations are kept or recomputed depends on the accelerator's free memory, which is mocked."""
 
 import pytest
 import torch

@@ -1,4 +1,4 @@
-"""The network as a whole: sizes, precision, where gradients go, what freezing freezes."""
+"""The whole network: image sizes, precision, gradient flow and frozen layers."""
 
 from collections.abc import Callable
 from typing import Any
@@ -101,7 +101,7 @@ def test_padding_changes_nothing_inside() -> None:
 def test_wrong_calls_say_what_is_wrong(
     sizes: tuple[tuple[int, int], ...], arguments: dict[str, object], message: str
 ) -> None:
-    # The function itself: the shape checks of the test run would refuse some of these first.
+    # Call the undecorated function, because the tests' shape checks would reject some inputs first.
     images = [torch.zeros(2, 3, *size) for size in sizes]
     with pytest.raises(ValueError, match=message):
         check_inputs(*images, arguments.get("num_updates", 12), arguments.get("flow_init"))
@@ -184,7 +184,7 @@ def test_autocast_keeps_flow_in_float32(arch: str) -> None:
     for flow in (*prediction.flows, prediction.features1, prediction.features2):
         assert flow.dtype == torch.float32
         assert flow.isfinite().all()
-    # Close to the exact flow, yet not a bf16 number, which has 8 bits.
+    # The flow is close to the exact one, and has more than bfloat16's 8 bits.
     assert (prediction.flow - exact.flow).abs().max() < 0.1 * exact.flow.abs().max()
     assert not torch.equal(prediction.flow, prediction.flow.bfloat16().float())
 
@@ -310,7 +310,7 @@ def test_computing_again_keeps_less() -> None:
 
 
 class _Layouts(TorchDispatchMode):
-    """Notes what joins, adds or convolves features into another memory format than channels_last."""
+    """Records concatenations, sums and convolutions of features whose result is not channels_last."""
 
     OPERATIONS = ("convolution", "cat", "add", "mul", "sigmoid", "tanh", "lerp", "relu_")
 
@@ -321,7 +321,7 @@ class _Layouts(TorchDispatchMode):
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         made = func(*args, **(kwargs or {}))
         if func.overloadpacket.__name__ in self.OPERATIONS and made.dim() == 4:
-            features = made.shape[1] > 3 and made.shape[3] >= 17  # No pictures, no weights.
+            features = made.shape[1] > 3 and made.shape[3] >= 17  # Skip images and weights.
             if features and not made.is_contiguous(memory_format=torch.channels_last):
                 self.slow.append(f"{func} of {tuple(made.shape)}, strides {made.stride()}")
         return made

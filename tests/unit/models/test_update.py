@@ -1,4 +1,4 @@
-"""The recurrent unit and the mask head, against their formulas written out."""
+"""The recurrent unit and the mask head, against their formulas."""
 
 import pytest
 import torch
@@ -44,7 +44,7 @@ def test_half_precision_sees_fast_motion_as_float32_does() -> None:
 
     for found, exact in zip(answers(half=True), answers(half=False), strict=True):
         assert exact.norm() > 0
-        assert found.norm() > 0.5 * exact.norm()  # Rounding elsewhere adds to it.
+        assert found.norm() > 0.5 * exact.norm()  # Other rounding errors add to the change.
 
 
 def test_mask_head_is_damped() -> None:
@@ -87,7 +87,7 @@ def test_convex_upsampling_gradients(generator: torch.Generator) -> None:
 def test_convex_upsampling_stays_between_its_neighbours(generator: torch.Generator) -> None:
     cells = torch.randn(2, 2, 5, 6, generator=generator)
     mask = 5 * torch.randn(2, 576, 5, 6, generator=generator)
-    fine = upsample_convex(cells, mask)[..., 8:-8, 8:-8]  # The outermost cells have neighbours that are zero.
+    fine = upsample_convex(cells, mask)[..., 8:-8, 8:-8]  # The border is padded with zeros.
     highest, lowest = (F.max_pool2d(sign * cells, 3, stride=1) for sign in (1, -1))
     for bound, sign in ((highest, 1), (lowest, -1)):
         assert (sign * fine <= bound.repeat_interleave(8, 2).repeat_interleave(8, 3) + 1e-6).all()

@@ -1,6 +1,6 @@
-"""Networks with weights: loaded from three layouts, strictly, or drawn by the seed.
+"""Weights are loaded strictly from three layouts, or initialized from the seed.
 
-official_layout.json holds the names and shapes of the official code's state dicts, aliases included.
+official_layout.json holds the names and shapes in the official code's state dicts, including aliases.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""The colour code of flow at known directions and speeds; label pictures."""
+"""The color coding of flow at known directions and speeds, and of labels."""
 
 import numpy as np
 import pytest
@@ -66,7 +66,7 @@ def test_the_largest_speed_must_be_positive(max_px: float) -> None:
 
 def test_hue_has_no_seam() -> None:
     """In the published color wheel, the last shade does not lead back to the first."""
-    angle = np.linspace(-np.pi, np.pi, 2001)  # Across the right, where the circle begins and ends.
+    angle = np.linspace(-np.pi, np.pi, 2001)  # This crosses the direction at which the color wheel wraps.
     circle = flow_to_color(np.dstack([np.cos(angle), np.sin(angle)]).astype(np.float32), max_px=1.001)
     assert np.abs(np.diff(circle.astype(int), axis=1)).max() <= 2
 

@@ -1,4 +1,4 @@
-"""Views of a frame: where their pixels come from, and what becomes of flow."""
+"""Transformed views of a frame: the source of each pixel, and the transformed flow."""
 
 from dataclasses import replace
 
@@ -17,7 +17,7 @@ VIEWS = [
 
 
 def source(view: View, i: int, j: int) -> tuple[float, float]:
-    """Column and row of the frame that pixel (i, j) of the view is, from the definition."""
+    """Return the frame column and row of the view's pixel (i, j), from the definition."""
     height, width = view.size
     row = view.top_px + (height - 1 - i if view.upside_down else i) / view.scale
     return view.left_px + (width - 1 - j if view.left_to_right else j) / view.scale, row
@@ -45,7 +45,7 @@ def test_flow_leads_where_the_frame_s_flow_leads(view: View, rng: np.random.Gene
     seen, plain = view_flow(flow, view), view_image(flow, view)
     for i, j in ((0, 0), (4, 2), (3, 6)):
         x, y = source(view, i, j)
-        # Where a point of the view lies in the frame is affine: steps of one pixel tell its slope.
+        # The map from the view to the frame is affine, so steps of one pixel give its slope.
         right, down = source(view, i, j + 1)[0] - x, source(view, i + 1, j)[1] - y
         assert (seen[:, 0, i, j] * right).tolist() == pytest.approx(plain[:, 0, i, j].tolist())
         assert (seen[:, 1, i, j] * down).tolist() == pytest.approx(plain[:, 1, i, j].tolist())

@@ -16,7 +16,7 @@ from semraft.ops.labels import segment_ids
 
 
 def exact(mask: np.ndarray, radius_px: int) -> np.ndarray:
-    """scipy's distance to the nearest True pixel, cut; without one, the radius."""
+    """Return scipy's truncated distance to the nearest True pixel, or the radius if there is none."""
     if not mask.any():
         return np.full(mask.shape, radius_px, np.float32)
     return np.minimum(distance_transform_edt(~mask), radius_px)
@@ -66,7 +66,7 @@ def test_no_class_has_no_distances(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def slow_distance(labels: np.ndarray, ignore: int = 255) -> np.ndarray:
-    """The distance to the nearest boundary pixel by its definition, in loops."""
+    """Compute the distance to the nearest boundary pixel with loops."""
     height, width = labels.shape
     boundary = []
     for i in range(height):

@@ -1,4 +1,4 @@
-"""Endpoint errors summed where the flow is, against the metric's own definition."""
+"""Endpoint errors that are summed on the flow's device, against the metric's definition."""
 
 import math
 
@@ -13,7 +13,7 @@ from semraft.ops.endpoint import endpoint_error_sums
 
 
 def slow_sum(flow: torch.Tensor, flow_gt: torch.Tensor, valid: torch.Tensor) -> float:
-    """The definition: float64, one sample at a time."""
+    """Compute the sum in float64, one sample at a time."""
     samples = zip(flow.permute(0, 2, 3, 1), flow_gt.permute(0, 2, 3, 1), valid, strict=True)
     return math.fsum(endpoint_error(*(array.numpy() for array in arrays)).sum() for arrays in samples)
 

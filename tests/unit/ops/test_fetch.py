@@ -1,4 +1,4 @@
-"""Numbers on their way to the CPU; what is waited for is counted in tests/e2e/test_another_device.py."""
+"""Copying values to the CPU. tests/e2e/test_another_device.py counts the synchronizations."""
 
 import torch
 

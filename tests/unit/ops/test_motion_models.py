@@ -1,4 +1,4 @@
-"""Motions of segments; their laws are in tests/unit/losses/test_motion.py."""
+"""Edge cases of the motion models. tests/unit/losses/test_motion.py tests their properties."""
 
 import torch
 

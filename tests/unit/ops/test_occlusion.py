@@ -32,10 +32,10 @@ def test_a_covered_background_is_occluded() -> None:
 
 def test_tolerance_is_of_squared_norms() -> None:
     """A pixel is occluded if |F + B|^2 > 0.01 * (|F|^2 + |B|^2) + 0.5."""
-    # Still: a gap below sqrt(0.5) px is allowed.
+    # Without motion, a mismatch below sqrt(0.5) px is allowed.
     assert not forward_backward(constant(0, 0), constant(0.5, 0.49)).any()
     assert forward_backward(constant(0, 0), constant(0.51, 0.5)).all()
-    # F = (3, 0), B = (g - 3, 0): g^2 > 0.01 (9 + (3 - g)^2) + 0.5 from g = 0.7990 on, in columns that stay.
+    # With F = (3, 0) and B = (g - 3, 0), g^2 > 0.01 * (9 + (3 - g)^2) + 0.5 holds from g = 0.7990 on.
     assert not forward_backward(constant(3, 0), constant(0.798 - 3, 0)).any()
     assert forward_backward(constant(3, 0), constant(0.800 - 3, 0))[:, :, :6].all()
 

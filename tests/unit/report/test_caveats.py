@@ -1,4 +1,4 @@
-"""semraft.report.caveats: every limit of a comparison is said, and a sound one is not nagged at."""
+"""The report lists every limitation of a comparison, and none for a valid comparison."""
 
 import json
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""semraft.report.figures: curves as data."""
+"""The data of the report's curves."""
 
 import json
 import math
@@ -85,7 +85,7 @@ def test_a_variant_is_drawn_as_its_seeds_and_their_mean(tmp_path: Path) -> None:
     assert {label: (c.kind, c.color, c.y.tolist()) for label, c in curves.items()} == {
         "world-base seed 0": ("seed", 0, [3.0, 2.0]),
         "world-base seed 42": ("seed", 0, [3.0]),
-        "world-base mean of 2": ("variant", 0, [2.5]),  # Only where both seeds have a value.
+        "world-base mean of 2": ("variant", 0, [2.5]),  # Only steps that both seeds have.
         "world-semantic-v1": ("variant", 1, [2.0, 1.0]),
     }
     assert step_curves(variants(runs), "kitti", "epe") == []

@@ -1,4 +1,4 @@
-"""semraft.report.forest: where a difference lies along its strip, and what a cell of the map says."""
+"""The positions in the forest plot, and the cells of the map by stratum."""
 
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ from tests.unit.analysis.page import Page
 
 @pytest.fixture
 def numbers(tmp_path: Path) -> dict[str, Any]:
-    """v1 is better by about 0.3 px of 2, v2 can't be told from base."""
+    """Return a summary in which v1 is about 0.3 px better than base, and v2 does not differ."""
     study = make_study(tmp_path, {"base": (0,) * 3, "v1": (-0.3, -0.2, -0.4), "v2": (0.1, -0.2, 0.15)})
     return compare(finished_runs(study), {}, "base")
 
@@ -31,7 +31,7 @@ def test_intervals_lie_in_order_and_on_one_scale(numbers: dict[str, Any]) -> Non
     zero, mean = epe.at(0.0), epe.at(better["difference"])
     assert epe.at(better["crossed"]["low"]) < mean < zero
     assert len(epe.ticks()) > 2
-    for at, label in epe.ticks():  # On the scale of the strips.
+    for at, label in epe.ticks():  # The ticks use the scale of the intervals.
         assert (at - zero) * -better["difference"] == pytest.approx(float(label) * (zero - mean), abs=0.1)
     per_px = (zero - mean) / -better["difference"]
     assert (zero - epe.at(better["crossed"]["low"])) / -better["crossed"]["low"] == pytest.approx(
@@ -65,7 +65,7 @@ def test_the_map_has_every_stratum_once_in_its_group(numbers: dict[str, Any]) ->
     assert better["variant"] == "v1"
     assert shade(better) == ("gain", round(100 * -better["relative_pct"][0] / 20))
     assert shade(level)[0] == "loss"
-    assert map_groups(numbers, SPLIT, "1px") == {}  # Not known by stratum.
+    assert map_groups(numbers, SPLIT, "1px") == {}  # This metric has no strata.
 
 
 def test_a_gain_of_accuracy_is_a_gain(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""semraft.report.hover_data: what the page decodes is what was there."""
+"""The hover data that the page decodes equals the original values."""
 
 import base64
 import zlib
@@ -10,7 +10,7 @@ from semraft.report.hover_data import STEPS_PER_PX, UNKNOWN, HoverData, make_hov
 
 
 def decode(hover: HoverData) -> Float64[np.ndarray, "F 2 h w"]:
-    """As pairs.js does it, from its description."""
+    """Decode the data as pairs.js does."""
     steps = np.frombuffer(zlib.decompress(base64.b64decode(hover.data)), "<i2")
     planes = np.cumsum(steps.reshape(-1, hover.rows, hover.columns), axis=-1, dtype=np.int16)
     values = np.where(planes == UNKNOWN, np.nan, planes / STEPS_PER_PX)

@@ -1,4 +1,4 @@
-"""semraft.report.pair_pictures: what is painted, at what size, and on which scale."""
+"""The contents, sizes and color scales of the report's images of a pair."""
 
 import base64
 import dataclasses
@@ -46,7 +46,7 @@ def test_pictures_keep_their_colours_through_the_data_uri() -> None:
     np.testing.assert_array_equal(decode(data_uri(image, "flat")), image)
     photo = data_uri(image, "photo")
     assert photo.startswith("data:image/webp;base64,")
-    assert np.abs(decode(photo).astype(int) - image).max() < 12  # Lossy, but the same colour.
+    assert np.abs(decode(photo).astype(int) - image).max() < 12  # The encoding is lossy.
 
 
 @pytest.mark.parametrize(("size", "expected"), [((37, 53), (37, 53)), ((300, 1280), (150, 640))])

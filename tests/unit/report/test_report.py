@@ -1,4 +1,4 @@
-"""semraft.report.report: the page shows the numbers of the files, opens offline and trusts no name."""
+"""The report shows the numbers in the runs' files, opens offline, and escapes all names."""
 
 import base64
 import hashlib
@@ -154,9 +154,9 @@ def test_the_page_opens_offline(tmp_path: Path) -> None:
     policy = next(str(a["content"]) for tag, a in page.tags if tag == "meta" and a.get("http-equiv"))
     script = page.html.rpartition("<script>")[2].partition("</script>")[0]
     digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
-    assert "Copyright (c) 2022 Leon Sorokin" in script  # The licence of uPlot asks for it.
+    assert "Copyright (c) 2022 Leon Sorokin" in script  # uPlot's license requires this notice.
     assert "default-src 'none'" in policy
-    assert f"script-src 'sha256-{digest}'" in policy  # Else the browser would refuse our own script.
+    assert f"script-src 'sha256-{digest}'" in policy  # Otherwise the browser would block the script.
 
 
 def test_an_interrupted_run_still_has_a_page(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""semraft.report.tables: rows, best values and strata of the tables of results."""
+"""The rows, best values and strata of the report's tables."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from tests.unit.analysis.fake_runs import SPLIT, make_run, rewrite
 
 
 def two_variants(folder: Path) -> list[Run]:
-    """Base with seeds 0 and 42, semantic with seeds 42 and 7: only 42 is common."""
+    """Write base with seeds 0 and 42, and semantic with seeds 42 and 7, so that they share only seed 42."""
     scored = [("world-base", 0, 2.0), ("world-base", 42, 3.0)]
     scored += [("world-semantic-v1", 42, 2.5), ("world-semantic-v1", 7, 1.0)]
     return [
@@ -45,7 +45,7 @@ def test_nan_is_a_dash_and_never_best(tmp_path: Path) -> None:
     table = table_of(broken)
     mean = table.variant_rows[0]
     assert mean.text("epe") == "-"
-    assert "epe" not in mean.metrics  # One of two seeds is NaN: so is the mean.
+    assert "epe" not in mean.metrics  # One seed is NaN, so the mean is NaN too.
     assert all("epe" not in row.best for row in table.rows)
     assert table.rows[2].text("epe") == "3.000"
 

@@ -1,4 +1,4 @@
-"""The run directory: whole files, torn lines, names of scalars."""
+"""The run directory: atomic files, truncated lines, and the names of scalars."""
 
 import json
 import resource

@@ -1,4 +1,4 @@
-"""Files of a prediction, what is said of a flow without truth, and the command's exit codes."""
+"""The files of a prediction, its quality measures without ground truth, and the command's exit codes."""
 
 import json
 import re
@@ -35,7 +35,7 @@ def picture(rng: np.random.Generator, height: int = 70, width: int = 93) -> np.n
 
 
 def shifted(rng: np.random.Generator, right_px: int) -> tuple[FramePair, np.ndarray]:
-    """A pair whose second frame is the first moved to the right, and its flow."""
+    """Return a pair whose second frame is the first shifted to the right, and its flow."""
     wide = picture(rng, 72, 120)
     pair = FramePair("a", wide[:, 20:116], wide[:, 20 - right_px : 116 - right_px])
     flow = np.zeros((72, 96, 2), np.float32)
@@ -137,7 +137,7 @@ def test_the_sheet_marks_doubtful_pixels(rng: np.random.Generator) -> None:
 
 @pytest.fixture
 def weights(tmp_path: Path) -> Path:
-    """A file of a tiny network that was validated with two refinements."""
+    """Write a tiny network that was validated with two iterations."""
     path = tmp_path / "tiny.pt"
     state = {"semraft": 1, "arch": "tiny", "model": semraft.raft_tiny().state_dict(), "validation_updates": 2}
     torch.save(state, path)

@@ -1,4 +1,4 @@
-"""A video's flow over its frames: one scale, the frame rate kept, a range and every n-th frame."""
+"""Overlay videos use one color scale, keep the frame rate, and support frame ranges and strides."""
 
 import base64
 import shutil
@@ -22,7 +22,7 @@ FRAMES, RATE = 9, 12.0
 
 @pytest.fixture(scope="module")
 def clip(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A video whose frame n is as bright as 20 n."""
+    """Write a video in which frame n has the brightness 20 n."""
     path = tmp_path_factory.mktemp("clip") / "clip.avi"
     writer = cv2.VideoWriter(str(path), cv2.VideoWriter.fourcc(*"MJPG"), RATE, (96, 64))
     for number in range(FRAMES):
@@ -67,7 +67,7 @@ def test_videos_without_a_length(tmp_path: Path, capsys: pytest.CaptureFixture[s
             writer.write(np.full((64, 96, 3), 20 * number, np.uint8))
         writer.release()
         content = clip.read_bytes()
-        assert b"\x44\x89" in content  # The element of the duration gets a name that nobody knows.
+        assert b"\x44\x89" in content  # This is the id of Matroska's duration element.
         clip.write_bytes(content.replace(b"\x44\x89", b"\x44\x88", 1) if frames > 1 else content)
         command = ["predict", str(clip), "--overlay", str(tmp_path / "out.mp4"), "--weights", str(weights)]
         assert run([*command, "--num-updates", "1"]) == (0 if frames > 1 else 1)

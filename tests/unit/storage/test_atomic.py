@@ -1,4 +1,4 @@
-"""Written files: whole or not at all, named with their disk when they can't be."""
+"""Files are written atomically, and write errors name the file and its disk."""
 
 import io
 import os
@@ -25,7 +25,7 @@ from semraft.storage.atomic import append_line, atomic_write, write_bytes, write
 
 @pytest.fixture
 def small_disk() -> Iterator[None]:
-    """A limit of 4000 bytes a file, which the system refuses on the way as it does on a full disk."""
+    """Limit files to 4000 bytes, so that a write fails midway as it does on a full disk."""
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     resource.setrlimit(resource.RLIMIT_FSIZE, (4000, before[1]))

@@ -1,4 +1,4 @@
-"""Runs that may be compared, and the many ways in which they may not."""
+"""The checks that decide whether the runs of a study are comparable."""
 
 import json
 from collections.abc import Sequence
@@ -41,7 +41,7 @@ def begin(
     ran: RunConfig | None = None,
     **record: Any,
 ) -> Job:
-    """A run that has begun as it should: fingerprints of its seed, the same data everywhere."""
+    """Write a run that started correctly, with the fingerprints of its seed and the shared data."""
     job = Job(study=study, variant=variant, seed=seed, steps=9)
     job.config.parent.mkdir(parents=True, exist_ok=True)
     job.run.mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""Jobs that run, fail, are killed and go on; trainings are stood for by fake_training.py."""
+"""A study's jobs run, fail, are killed and resume. fake_training.py replaces the training."""
 
 import json
 import os
@@ -138,10 +138,10 @@ def test_a_study_of_one_seed_twice_stops_after_the_first_steps(
 
 
 def start_study(folder: Path, wrong: str) -> subprocess.Popen[bytes]:
-    """The study in a process of its own, that can be killed."""
+    """Start the study in a separate process, so that it can be killed."""
     code = (
         "import signal, sys; from semraft.cli import stop; from tests.unit.studies.test_runner import *; "
-        "signal.signal(signal.SIGTERM, stop); "  # As the command does.
+        "signal.signal(signal.SIGTERM, stop); "  # As `semraft study run` does.
         "jobs = runner.prepare(STUDY, Path(sys.argv[1])); runner.run_jobs(jobs, 'base', engine())"
     )
     command = [sys.executable, "-c", code, str(folder)]
@@ -172,7 +172,7 @@ def test_a_stopped_study_leaves_no_training_behind_and_goes_on(
     assert all(is_done(job) for job in jobs)
     for job, found in zip(jobs, stopped, strict=False):
         assert lines(job)[: len(found)] == found
-        # One step at most is done twice: logged, and killed before its checkpoint.
+        # At most one step is repeated, if the run was killed between logging it and saving it.
         assert 6 <= len(lines(job)) <= 7
 
 

@@ -1,4 +1,4 @@
-"""A study is one value: what it refuses, and what its folder holds it to."""
+"""Invalid studies are rejected, and a study's folder accepts only the same protocol."""
 
 from dataclasses import asdict, replace
 from pathlib import Path

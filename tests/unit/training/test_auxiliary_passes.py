@@ -1,4 +1,4 @@
-"""The further passes of a step: what the network is given, what learns, and what a perfect one loses."""
+"""The auxiliary forward passes of a step: their inputs, their gradients, and their loss for exact flow."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -21,9 +21,9 @@ HEIGHT, WIDTH = 80, 112
 
 
 class Ruler(nn.Module):
-    """Reads flow off pictures that say where their pixels come from and go to: it moves as its pictures do.
+    """A fake network that reads the flow from its input images, so that it is exactly equivariant.
 
-    Frame 1 holds x and y, frame 2 u and v of the untransformed pair. `forgets` breaks it in one way.
+    Frame 1 holds x and y, and frame 2 holds u and v of the untransformed pair. `forgets` injects one fault.
     """
 
     def __init__(self, forgets: str = "nothing") -> None:
@@ -42,7 +42,7 @@ class Ruler(nn.Module):
 
 
 class Still(nn.Module):
-    """Knows that what it is given does not move."""
+    """A fake network for a static scene."""
 
     def forward(self, image1: Tensor, image2: Tensor, num_updates: int, **_: Any) -> Prediction:
         flow = (image2 - image1)[:, :2]
@@ -50,7 +50,7 @@ class Still(nn.Module):
 
 
 def ramps() -> FlowBatch:
-    """Frames as Ruler reads them, of a flow that bilinear sampling blends exactly."""
+    """Return frames for `Ruler`, with a flow that bilinear sampling reproduces exactly."""
     y, x = torch.meshgrid(torch.arange(HEIGHT).float(), torch.arange(WIDTH).float(), indexing="ij")
     flow = torch.stack([torch.stack([3 + 0.1 * x, 0.2 * y - 5]), torch.stack([4 - 0.05 * y, 0.1 * x + 2])])
     images = torch.stack([x, y, 0 * x]).expand(2, -1, -1, -1)

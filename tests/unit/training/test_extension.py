@@ -1,4 +1,4 @@
-"""An extended run: the steps of its new plan, whenever it was extended, and what its files say of it."""
+"""An extended run follows its new plan whenever it was extended, and its files record the extension."""
 
 import json
 import math
@@ -29,7 +29,7 @@ def extended(config: RunConfig) -> RunConfig:
 
 
 def extend_in_sittings(run: Path, minutes: float) -> None:
-    """Extends a run, in sittings of so many minutes: those after the first go by what its folder says."""
+    """Extend a run in jobs of the given length. Later jobs read the new plan from the run's folder."""
     config = extended(load_config(run / "config.json"))
     while True:
         try:

@@ -1,4 +1,4 @@
-"""A training whose terms are held: what a step does with their gradients, and that it can be resumed."""
+"""Training with gradient surgery: the gradients of a step, and resuming."""
 
 import json
 from dataclasses import replace
@@ -31,7 +31,7 @@ def training_lines(run: Path) -> list[dict[str, float]]:
 def first_gradients(
     config: RunConfig, run: Path, monkeypatch: pytest.MonkeyPatch
 ) -> dict[str, torch.Tensor | None]:
-    """The gradients of the first step, before clipping."""
+    """Return the gradients of the first step, before clipping."""
     seen: dict[str, torch.Tensor | None] = {}
     clip = step.clip
 
@@ -48,7 +48,7 @@ def first_gradients(
 
 
 def distance(one: dict[str, torch.Tensor | None], other: dict[str, torch.Tensor | None]) -> float:
-    """Of two gradients, relative to the norm of the first."""
+    """Return the distance between two gradients, relative to the norm of the first."""
     assert one.keys() == other.keys()
     assert {name for name, found in one.items() if found is None} == {
         name for name, found in other.items() if found is None

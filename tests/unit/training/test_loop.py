@@ -1,4 +1,4 @@
-"""The loop itself, in this process: what the network is given, and what a resumed run takes up again."""
+"""The training loop in this process: the network's inputs, and the state that a resumed run restores."""
 
 import json
 import signal
@@ -57,7 +57,7 @@ def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
 
     def two_batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
         for number, batch in enumerate(training_batches(*arguments)):
-            if number == 3:  # It is read before the third step is taken.
+            if number == 3:  # This batch is read before the third step.
                 raise Killed
             yield batch
 
@@ -67,7 +67,7 @@ def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
     loop.train(CONFIG, cut_short, resume=True)
 
     expected, found = last(whole), last(cut_short)
-    assert expected["scaler"]["scale"] == 2.0**9  # It grew once, at step 3, and counts from there.
+    assert expected["scaler"]["scale"] == 2.0**9  # The scale doubled once, at step 3.
     assert found["scaler"] == expected["scaler"]
     groups = [state["optimizer"]["param_groups"][0] for state in (expected, found)]
     assert groups[0]["lr"] == groups[1]["lr"]
@@ -92,7 +92,7 @@ def test_a_process_that_does_not_write_keeps_nothing_to_tell(
         return step.training_step(state, *arguments)
 
     monkeypatch.setattr(distributed, "join_processes", lambda device: Processes(rank=1, count=2))
-    data = replace(CONFIG.data, validation_pairs=2)  # One for it.
+    data = replace(CONFIG.data, validation_pairs=2)
     config = replace(CONFIG, data=data, optim=replace(CONFIG.optim, batch=2))
     loop.train(config, tmp_path / "run", step=counted)
     assert kept == [0, 0, 0, 0]

@@ -24,7 +24,7 @@ HOURS = {"hours": 1.5, "core_hours": 3.25}
 
 
 def make_run(run: Path, step: int, steps: int) -> TrainingState:
-    """A stage after `step` steps, its weights, averages and moments all different."""
+    """Write a stage after `step` steps, with distinct weights, averages and optimizer moments."""
     config = CHAINS["gpu"][run.name]
     config = replace(config, optim=replace(config.optim, steps=steps))
     state = initial_state(config, torch.device("cpu"))

@@ -1,4 +1,4 @@
-"""`semraft train --profile`: the parts are those of a real step, and nothing is left of them."""
+"""`semraft train --profile` times the parts of a real step, and leaves no hooks or files behind."""
 
 import json
 import re
@@ -42,7 +42,7 @@ def batches(config: RunConfig) -> Iterator[FlowBatch]:
 
 
 def profiled(config: RunConfig) -> dict[str, float]:
-    """The parts of one step."""
+    """Profile one step."""
     state = initial_state(config, torch.device("cpu"))
     state.model.train()
     names = {*BASE, *READ, APART, *(chosen.name for chosen in config.loss.terms)}

@@ -1,4 +1,4 @@
-"""Fingerprints of what a run starts from: different where seeds must differ, equal where variants must."""
+"""A run's fingerprints differ between seeds and are equal between the variants of one seed."""
 
 from dataclasses import replace
 

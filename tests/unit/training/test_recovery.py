@@ -1,4 +1,4 @@
-"""Consequences of a verdict: stop, go back, and the checkpoints kept for that."""
+"""Stopping or rolling back after a verdict, and the checkpoints that are kept for a rollback."""
 
 import json
 import shutil
@@ -29,9 +29,9 @@ Wish = Literal["go-on", "stop", "lower-rate", "drop-term"]
 
 
 def monitor_of(run: Path, state: TrainingState, wish: Wish, first_step: int | None = None) -> Monitor:
-    """Of a run that is wrong since a step."""
+    """Return the monitor of a run that has been unhealthy since a given step."""
     monitor = test_monitor.monitor_of(run, state, replace(CONFIG, when_worse=wish))
-    if first_step is not None:  # Symptoms are acted on in short runs alone.
+    if first_step is not None:  # Only short runs act on symptoms.
         monitor.config = replace(monitor.config, optim=replace(CONFIG.optim, steps=100))
         cause = Finding(name="spike", first_step=first_step, evidence="it jumped")
         monitor.verdict = Verdict(state="worse", first_step=first_step, causes=(cause,), symptoms=(cause,))

@@ -1,4 +1,4 @@
-"""Which data a run trains and validates on, and what it records of it."""
+"""The data that a run trains and validates on, and what the run records about it."""
 
 import shutil
 from dataclasses import replace
@@ -123,7 +123,7 @@ def test_a_run_is_resumed_on_the_data_it_began_with(
     record = data_record(training, drawn, [])["data"]
     require_same_data(record, training, drawn, "refuse")
     for less in ({}, {"train": [{}]}, {"train": [{"name": "viper"}], "validation": {"viper-val": {}}}):
-        require_same_data(less, training, drawn, "refuse")  # Of a version that recorded less.
+        require_same_data(less, training, drawn, "refuse")  # An older version recorded fewer fields.
     next(tmp_path.glob("viper/val/flow/*/*.npz")).unlink()
     fewer = validation_data(config)[0]
     with pytest.raises(

@@ -1,4 +1,4 @@
-"""Checkpoints: their second names, and where what they hold comes back to."""
+"""Checkpoint aliases, and the devices to which a checkpoint's tensors are restored."""
 
 import os
 from dataclasses import replace
@@ -51,7 +51,7 @@ def test_a_second_name_where_there_are_no_hard_links(
 
 
 def devices(tree: Any) -> Any:
-    """The tree with the device of each tensor in its place."""
+    """Replace each tensor in a nested structure by its device."""
     if isinstance(tree, torch.Tensor):
         return tree.device.type
     if isinstance(tree, dict):

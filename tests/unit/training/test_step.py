@@ -23,7 +23,7 @@ def test_a_step_runs_no_monitor_or_fault_code() -> None:
     state = initial_state(config, torch.device("cpu"))
     state.model.train()
     batch = collate([make_sample(np.random.default_rng(seed), *config.data.crop) for seed in range(2)])
-    training_step(state, batch, config)  # Kernels are compiled.
+    training_step(state, batch, config)  # The first step compiles the kernels.
     seen: set[str] = set()
 
     def note(frame: FrameType, event: str, argument: Any) -> None:
@@ -31,7 +31,7 @@ def test_a_step_runs_no_monitor_or_fault_code() -> None:
             seen.add(str(Path(frame.f_code.co_filename).relative_to(SOURCE)))
 
     before = sys.gettrace()
-    sys.settrace(note)  # Not `setprofile`: Numba reports compiled loops to it, which run no Python.
+    sys.settrace(note)  # `setprofile` would also report Numba kernels, which run no Python.
     try:
         training_step(state, batch, config)
     finally:

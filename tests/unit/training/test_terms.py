@@ -1,4 +1,4 @@
-"""Loss terms in the loop: measured shares that survive a resume, backward flow where a term asks for it."""
+"""Loss terms in the loop: measured weights survive a resume, and backward flow is computed on demand."""
 
 import json
 from dataclasses import replace
@@ -51,7 +51,7 @@ def test_a_share_is_measured_recorded_and_survives_a_resume(
         stopped.left -= 1
         return objective(*arguments)
 
-    for steps_more in (5, 4):  # In the window, and after it.
+    for steps_more in (5, 4):  # Inside the measuring window, and after it.
         stopped.left = steps_more
         with monkeypatch.context() as patch:
             patch.setattr(step, "objective", stopped)

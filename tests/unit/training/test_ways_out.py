@@ -1,6 +1,6 @@
-"""Ways out of a training before its end: the last whole step is saved, and a resumed run is undisturbed.
+"""A run that ends early saves its last complete step, and resumes as if it had not been interrupted.
 
-Runs are compared with one that nothing disturbs: weights, optimiser, metrics, pulse, rows of pairs, verdict.
+Its weights, optimizer state, logs and verdict are compared with an uninterrupted run.
 """
 
 import os
@@ -49,7 +49,7 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def assert_same(run: Path, undisturbed: Path) -> None:
-    """Bit by bit."""
+    """Check that two runs are bit-identical."""
     for name in RECORDS:
         assert (run / name).read_text() == (undisturbed / name).read_text(), name
     assert leaves(last(run)) == leaves(last(undisturbed))
@@ -60,7 +60,7 @@ def assert_same(run: Path, undisturbed: Path) -> None:
 
 
 def leaves(tree: Any) -> Any:
-    """A checkpoint with lists in place of tensors."""
+    """Return a checkpoint with its tensors converted to lists."""
     if isinstance(tree, torch.Tensor):
         return tree.tolist()
     if isinstance(tree, dict):
@@ -73,7 +73,7 @@ Disturb = Callable[[pytest.MonkeyPatch], dict[str, Any]]
 
 
 def in_step(number: int, act: Callable[[], None], place: str) -> Disturb:
-    """`act` in the step of this number, after its function `place`."""
+    """Call `act` in the given step, after the function `place`."""
 
     def disturb(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
         calls, function = iter(range(1, 100)), getattr(step, place)
@@ -102,7 +102,7 @@ def ask() -> None:
 
 
 def lost_worker(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    """The fourth batch can't be read."""
+    """Make the fourth batch unreadable."""
 
     def batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
         for number, batch in enumerate(training_batches(*arguments), start=1):
@@ -114,7 +114,7 @@ def lost_worker(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
 
 
 def asked_in_validation(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    """In that of the second step."""
+    """Request a stop during the validation after the second step."""
     validate = session.validate
 
     def disturbed(*arguments: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Metrics of a logging window: what counts, and means over steps."""
+"""The metrics of a logging window use only valid pixels, and are averaged over steps."""
 
 import math
 

@@ -1,4 +1,4 @@
-"""FlyingChairs: pairs by number, split by the split file."""
+"""FlyingChairs numbers its pairs and assigns them to splits in a separate file."""
 
 from pathlib import Path
 
@@ -39,7 +39,7 @@ def test_missing_empty_damaged_and_wrong_size_files_are_named(tmp_path: Path) ->
     write_flying_chairs(tmp_path, "11111")
     (tmp_path / "data/00001_flow.flo").unlink()
     (tmp_path / "data/00002_img2.ppm").write_bytes(b"")
-    for name in ("img1.ppm", "img2.ppm", "flow.flo"):  # Not downloaded at all: no pair and no problem.
+    for name in ("img1.ppm", "img2.ppm", "flow.flo"):  # A pair without any file is not an error.
         (tmp_path / f"data/00003_{name}").unlink()
     dataset = flying_chairs.index(tmp_path, "train")
     assert [pair.id for pair in dataset.pairs] == ["00004", "00005"]

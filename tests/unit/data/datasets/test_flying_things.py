@@ -1,4 +1,4 @@
-"""FlyingThings3D: two renderings, two directions of time, outermost frames without a partner."""
+"""FlyingThings3D has two render passes, flow in both directions, and end frames without a partner."""
 
 from pathlib import Path
 

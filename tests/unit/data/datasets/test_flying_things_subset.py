@@ -1,4 +1,4 @@
-"""FlyingThings3D's subset: frames numbered through all sequences, which flow files alone tell apart."""
+"""The FlyingThings3D subset numbers frames across sequences, so only missing flow files mark their ends."""
 
 from pathlib import Path
 
@@ -54,7 +54,7 @@ def test_values(root: Path) -> None:
         np.testing.assert_array_equal(sample.valid, valid_mask())
         np.testing.assert_array_equal(sample.image1, color_image(numbers[0]))
         np.testing.assert_array_equal(sample.image2, color_image(numbers[1]))
-    # v is row / 2 - 3 / 4 and 5 the last row: row 4 leaves at the bottom, row 3 stays inside.
+    # v is row / 2 - 3 / 4 and the last row is 5, so row 4 leaves the frame and row 3 stays inside.
     assert dataset[0].occluded1[3].tolist() == [False] * 5 + [True] + [False] * 3
     assert dataset[0].occluded1[4].all()
 

@@ -1,4 +1,4 @@
-"""HD1K: drives whose last frame has flow but no partner, KITTI's encoding."""
+"""HD1K uses KITTI's encoding, and the last frame of each drive has flow but no partner."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_m
 
 def test_pairs(tmp_path: Path) -> None:
     write_hd1k(tmp_path, 0, [0, 1, 2])
-    write_hd1k(tmp_path, 2, [10, 11])  # Drive 1 is not there: those after it count all the same.
+    write_hd1k(tmp_path, 2, [10, 11])  # Drive 1 is missing, but later drives must still be found.
     (tmp_path / "hd1k_challenge/image_2").mkdir(parents=True)
     dataset = hd1k.index(tmp_path, "train")
     assert {pair.id: pair.files["image2"].name for pair in dataset.pairs} == {

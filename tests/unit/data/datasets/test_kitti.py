@@ -1,4 +1,4 @@
-"""KITTI 2015 and 2012: sparse flow, sizes that vary, labels of frame 1 only."""
+"""KITTI 2015 and 2012 have sparse flow, varying image sizes, and labels for frame 1 only."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Own files: a table and a class table that a user writes, with everything that can be wrong in them."""
+"""Custom datasets described by pairs.csv and classes.csv, and the mistakes that these tables can contain."""
 
 import csv
 import json
@@ -31,7 +31,7 @@ def drive() -> Sequence:
 
 
 def write(root: Path, drive: Sequence) -> Path:
-    """Four frames with labels and instances in one folder each, flow of the three pairs; and the table."""
+    """Write four frames with labels and instances, the flow of their three pairs, and the table."""
     for kind in ("frames", "labels", "instances", "flow", "occ"):
         (root / kind).mkdir(parents=True)
     for number, (image, classes) in enumerate(zip(drive.images, drive.classes, strict=True)):
@@ -64,7 +64,7 @@ def rows() -> list[dict[str, str]]:
 
 
 def rewrite(root: Path, number: int = 0, **changed: str) -> None:
-    """Writes the table, with the cells of one row changed."""
+    """Rewrite the table with some cells of one row changed."""
     made = rows()
     made[number] |= changed
     with (root / "pairs.csv").open("w", newline="") as file:

@@ -1,4 +1,4 @@
-"""MPI-Sintel: scenes with one flow file fewer than images, masks for invalid and occluded."""
+"""MPI-Sintel has one flow file fewer than images per scene, and masks for invalid and occluded pixels."""
 
 from pathlib import Path
 
@@ -42,7 +42,7 @@ def test_values(training: Path) -> None:
     np.testing.assert_array_equal(sample.valid, valid_mask())
     np.testing.assert_array_equal(sample.flow, np.where(valid_mask()[..., None], flow_field(), 0))
     np.testing.assert_array_equal(sample.image1, color_image(2))
-    # v is row / 2 - 3 / 4 and 5 the last row: rows 4 and 5 leave at the bottom, row 1 stays inside.
+    # v is row / 2 - 3 / 4 and the last row is 5, so rows 4 and 5 leave the frame and row 1 stays inside.
     assert sample.occluded1[3].tolist() == [False] * 5 + [True] + [False] * 3
     assert sample.occluded1[4].all()
     assert sample.occluded1[1, :4].tolist() == [False] * 4

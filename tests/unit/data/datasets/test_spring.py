@@ -1,4 +1,4 @@
-"""Spring: flow at twice the resolution of the frames, of both cameras and in both directions."""
+"""Spring stores flow at twice the image resolution, for both cameras and both directions."""
 
 import shutil
 import sys

@@ -1,4 +1,4 @@
-"""VIPER: pairs by flow file and frame + 1, whatever else is on the disk."""
+"""VIPER pairs each flow file with its frame and the next one, whatever other files are present."""
 
 import itertools
 import os
@@ -178,7 +178,7 @@ def test_the_real_ids(tmp_path: Path) -> None:
             first, *others = (f"{folder}/{name}.{suffix}" for name in group)
             Path(first).write_bytes(b"x")
             for other in others:
-                os.link(first, other)  # Much quicker than to write 40 000 files.
+                os.link(first, other)  # This is much faster than writing 40,000 files.
     dataset = viper.index(tmp_path, "train")
     assert ids(dataset.pairs) == [f"train/{name}" for name in sorted(usable)]
     assert len({pair.scene for pair in dataset.pairs}) == 77

@@ -1,4 +1,4 @@
-"""Virtual KITTI 2: five folders a frame, two ways to unpack them, a split by scene."""
+"""Virtual KITTI 2 has five folders per frame, can be unpacked in two ways, and is split by scene."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Folders of no known layout: their pairs, flow, labels and classes are found, and what is unsure is said."""
+"""Pairs, flow, labels and classes are detected in folders of unknown layout, and doubts are reported."""
 
 import csv
 from collections.abc import Callable, Mapping
@@ -93,7 +93,7 @@ def both_ways_and_pictures(root: Path, drives: list[Sequence]) -> None:
 
 
 class Expected(NamedTuple):
-    """Found in a layout: a row of the table, the number of rows and scenes, the label table."""
+    """The expected result for a layout: one row, the numbers of rows and scenes, and the label table."""
 
     row: Mapping[str, str]
     rows: int = 5

@@ -1,4 +1,4 @@
-"""Flow to arrays and back: round trips, each format's invalid pixels, what each format can get wrong."""
+"""Flow file formats: round trips, invalid pixels, and the typical mistakes of each format."""
 
 import io
 import struct
@@ -27,7 +27,7 @@ FORMATS: list[tuple[str, Encoding | None]] = [
 
 @pytest.fixture
 def flow(rng: np.random.Generator) -> np.ndarray:
-    """u and v of different spread and mean, inside every encoding's range (Virtual KITTI: 10 and 6 px)."""
+    """Return flow with different u and v that fits every encoding (Virtual KITTI: 10 and 6 px)."""
     u = rng.uniform(-9, 7, (HEIGHT, WIDTH))
     v = rng.uniform(-2, 5, (HEIGHT, WIDTH))
     return np.stack([u, v], axis=-1).astype(np.float32)
@@ -156,7 +156,7 @@ def test_a_second_round_trip_changes_nothing(
     np.testing.assert_array_equal(valid_again, valid)
 
 
-# --- the bytes, from the definitions and not from our own writer
+# --- bytes that are written from the format's definition, not by semraft's writer
 
 
 def test_flo_bytes(tmp_path: Path) -> None:
@@ -279,7 +279,7 @@ def test_a_kitti_png_with_another_validity_is_refused(tmp_path: Path, flow: np.n
         read_flow(png16(tmp_path / "b.png", red=1, green=32768, blue=32896), "kitti")
 
 
-# --- wrong calls
+# --- invalid arguments
 
 
 def test_a_png_without_encoding_is_refused(tmp_path: Path, flow: np.ndarray) -> None:
@@ -329,7 +329,7 @@ def test_writing_leaves_the_callers_arrays_alone(tmp_path: Path, flow: np.ndarra
     np.testing.assert_array_equal(valid, valid_before)
 
 
-# --- damaged files, each format in its own way (`test_damaged_files` has what all readers share)
+# --- format-specific corruption (see also test_damaged_files.py)
 
 
 @pytest.mark.parametrize("name", ["flow.flo", "flow.pfm"])
@@ -404,6 +404,6 @@ def test_an_array_is_flow_in_either_order(tmp_path: Path, rng: np.random.Generat
     with pytest.raises(DamagedFile, match=r"float32\(5, 7\), expected floats of shape \(H, W, 2\)"):
         read_flow(tmp_path / "d.npy")
     content = (tmp_path / "a.npy").read_bytes()
-    (tmp_path / "e.npy").write_bytes(content.replace(b"'<f4'", b"',f4'"))  # A SyntaxError of numpy's.
+    (tmp_path / "e.npy").write_bytes(content.replace(b"'<f4'", b"',f4'"))  # NumPy raises a SyntaxError.
     with pytest.raises(DamagedFile, match="its arrays can't be read"):
         read_flow(tmp_path / "e.npy")

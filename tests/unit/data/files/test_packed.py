@@ -1,4 +1,4 @@
-"""A pack gives what its source gives, bit for bit, or says by name what is wrong with it."""
+"""A packed dataset is bit-identical to its source, and a corrupt pack is reported with its file name."""
 
 import dataclasses
 import errno
@@ -38,13 +38,13 @@ def make_pack(name: str, root: Path, out: Path, **options: Any) -> dict[str, int
 
 @pytest.fixture(scope="module")
 def trees(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
-    """Every layout with three pairs; their frames are 5 px apart in height and as odd in width."""
+    """Write three pairs in every layout, with frames of different and odd sizes."""
     folder = tmp_path_factory.mktemp("trees")
     for layout in LAYOUTS:
         synthesize(folder / layout, layout, train=3, val=1, size=(101, 131), seed=4, progress=False)
     viper = folder / "viper" / "train"
     for kind, suffix in (("img", "jpg"), ("cls", "png"), ("inst", "png")):
-        # A pair that starts where another ends: frame 11 is in both.
+        # Frame 11 ends one pair and starts another.
         shutil.copy(
             viper / kind / "002" / f"002_00010.{suffix}", viper / kind / "001" / f"001_00012.{suffix}"
         )
@@ -134,7 +134,7 @@ def test_a_check_of_a_pack_reads_like_one_of_the_files(
     assert copy == source
 
 
-# ---- what can be wrong with a pack -------------------------------------------------------------------------
+# ---- corrupt packs -----------------------------------------------------------------------------------------
 
 
 def test_an_interrupted_pack_says_so_and_goes_on(trees: dict[str, Path], tmp_path: Path) -> None:
@@ -270,7 +270,7 @@ def test_any_window_of_any_array_comes_back(window: Window, tmp_path: Path) -> N
         "instances2": rng.integers(0, 60000, (70, 33)).astype(np.int32),
         "instances": rng.integers(-5, 2**31 - 1, (70, 33)).astype(np.int32),
     }
-    arrays["flow"][-1, 0] = 1e6  # More than float16 holds.
+    arrays["flow"][-1, 0] = 1e6  # This overflows float16.
     path = tmp_path / "one.pack"
     path.write_bytes(to_bytes((70, 33), arrays))
     file = PackedFile(path)

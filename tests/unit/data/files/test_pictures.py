@@ -1,4 +1,4 @@
-"""Pictures to arrays and back: images, ids, colours and masks, what each kind can get wrong."""
+"""Reading and writing images, id maps, color labels and masks."""
 
 import struct
 import zlib
@@ -74,7 +74,8 @@ def test_exif_orientation_does_not_turn_the_grid(tmp_path: Path) -> None:
     """Rotating the image would break its alignment with the flow and the labels."""
     write_image(tmp_path / "a.jpg", np.full((16, 24, 3), 90, np.uint8))
     plain = (tmp_path / "a.jpg").read_bytes()
-    tiff = b"MM\0*\0\0\0\x08" + struct.pack(">HHHIHHI", 1, 0x0112, 3, 1, 6, 0, 0)  # 6: turned by 90 degrees.
+    # Orientation 6 rotates by 90 degrees.
+    tiff = b"MM\0*\0\0\0\x08" + struct.pack(">HHHIHHI", 1, 0x0112, 3, 1, 6, 0, 0)
     exif = b"Exif\0\0" + tiff
     segment = b"\xff\xe1" + struct.pack(">H", len(exif) + 2) + exif
     (tmp_path / "b.jpg").write_bytes(plain[:2] + segment + plain[2:])
@@ -82,11 +83,11 @@ def test_exif_orientation_does_not_turn_the_grid(tmp_path: Path) -> None:
     assert read_image(tmp_path / "b.jpg").shape == (16, 24, 3)
 
 
-# --- ids, colours, masks
+# --- ids, colors and masks
 
 
 def indexed_png(path: Path, ids: np.ndarray, depth: int, color_type: int, extra: bytes = b"") -> Path:
-    """A png written from its definition: `depth` bits a pixel, no filter, palette of nothing but red."""
+    """Write an indexed PNG file by the specification, with `depth` bits per pixel and a red palette."""
 
     def chunk(kind: bytes, body: bytes) -> bytes:
         return struct.pack(">I", len(body)) + kind + body + struct.pack(">I", zlib.crc32(kind + body))
@@ -118,9 +119,7 @@ def test_ids_are_what_is_stored(
 
 def test_a_palette_with_transparency_still_gives_ids(tmp_path: Path) -> None:
     ids = np.arange(6, dtype=np.uint8).reshape(2, 3)
-    body = b"tRNS" + bytes(
-        [0, 3]
-    )  # Two bytes: in a grey png they would mean that the value 3 is transparent.
+    body = b"tRNS" + bytes([0, 3])  # In a gray PNG file, these two bytes would make the value 3 transparent.
     transparency = struct.pack(">I", 2) + body + struct.pack(">I", zlib.crc32(body))
     np.testing.assert_array_equal(read_ids(indexed_png(tmp_path / "a.png", ids, 8, 3, transparency)), ids)
 
@@ -190,7 +189,7 @@ def test_masks_round_trip_and_colour_masks_are_read(tmp_path: Path, mask: np.nda
         np.testing.assert_array_equal(read_mask(tmp_path / "b.png"), mask)
 
 
-# --- wrong calls
+# --- invalid arguments
 
 
 def test_unknown_suffixes_are_refused(tmp_path: Path, image: np.ndarray) -> None:
@@ -204,7 +203,7 @@ def test_unknown_suffixes_are_refused(tmp_path: Path, image: np.ndarray) -> None
     assert list(tmp_path.iterdir()) == []
 
 
-# --- damaged files, each kind in its own way (`test_damaged_files` has what all readers share)
+# --- format-specific corruption (see also test_damaged_files.py)
 
 
 def test_a_jpg_without_its_end_is_refused_whatever_opencv_does(tmp_path: Path, image: np.ndarray) -> None:
@@ -218,7 +217,7 @@ def test_a_jpg_without_its_end_is_refused_whatever_opencv_does(tmp_path: Path, i
 
 def test_an_absurd_size_is_damaged(tmp_path: Path) -> None:
     data = bytearray(indexed_png(tmp_path / "a.png", np.ones((2, 3), np.uint8), 8, 0).read_bytes())
-    for side in (10**5, 2**32 - 1):  # More than there is, and more than there can be.
+    for side in (10**5, 2**32 - 1):  # Larger than the data, and larger than the format allows.
         data[16:24] = struct.pack(">II", side, side)
         data[29:33] = struct.pack(">I", zlib.crc32(data[12:29]))
         (tmp_path / "a.png").write_bytes(data)

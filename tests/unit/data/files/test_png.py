@@ -1,4 +1,4 @@
-"""A png's pixels as stored, against files written by the specification and against OpenCV."""
+"""The PNG decoder, against files written from the specification and against OpenCV."""
 
 import struct
 import zlib
@@ -21,7 +21,7 @@ ADAM7 = ((0, 0, 8, 8), (0, 4, 8, 8), (4, 0, 8, 4), (0, 2, 4, 4), (2, 0, 4, 2), (
 
 
 def filtered(pixels: np.ndarray, filters: list[int]) -> bytes:
-    """Rows as a file has them, one byte after another as section 9 of the specification defines it."""
+    """Filter rows byte by byte, as section 9 of the PNG specification defines it."""
     ahead = pixels[0, 0].nbytes
     rows = pixels.astype(pixels.dtype.newbyteorder(">")).view(np.uint8).reshape(len(pixels), -1)
     done = bytearray()
@@ -40,7 +40,7 @@ def filtered(pixels: np.ndarray, filters: list[int]) -> bytes:
 def chunks_of(pixels: np.ndarray, color_type: int, data: bytes, interlace: int = 0) -> png.Chunks:
     height, width = pixels.shape[:2]
     header = png.Header(width, height, 8 * pixels.itemsize, color_type, 0, 0, interlace)
-    half = len(data) // 2  # Two chunks: data is one stream over all of them.
+    half = len(data) // 2  # The data is one stream across two chunks.
     return [(b"IHDR", bytes(header)), (b"IDAT", data[:half]), (b"IDAT", data[half:]), (b"IEND", b"")]
 
 
@@ -53,7 +53,7 @@ def test_every_filter_and_any_window(data: st.DataObject) -> None:
     top, left = data.draw(st.integers(0, height - 1)), data.draw(st.integers(0, width - 1))
     rows, columns = data.draw(st.integers(1, height - top)), data.draw(st.integers(1, width - left))
     filters = data.draw(st.lists(st.integers(0, 4), min_size=height, max_size=height))
-    steps = data.draw(st.sampled_from([3, 256]))  # Few values: neighbours tie.
+    steps = data.draw(st.sampled_from([3, 256]))  # With few values, neighbors are often equal.
     pixels = rng.integers(0, steps, (height, width, CHANNELS[color_type])).astype(dtype)
     chunks = chunks_of(pixels, color_type, zlib.compress(filtered(pixels, filters)))
     window = Window(top, left, rows, columns)
@@ -136,7 +136,7 @@ def test_a_header_without_pixels_is_damage() -> None:
 
 
 def real_files_as_stored() -> list[Path]:
-    """Those that OpenCV gives as they are stored too: it replaces a palette's numbers by colours."""
+    """Return the real files without a palette, because OpenCV replaces palette indices by colors."""
     headers = {
         path: png.header_of(png.split_png(path, path.read_bytes())) for path in REAL_DATA.rglob("*.png")
     }

@@ -1,4 +1,4 @@
-"""Which frames make a pair, and what is said of those that make none."""
+"""Frames are paired in order, and frames without a partner are reported."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from tests.unit.data.frames.clips import frame
 
 
 def listed(folder: Path, files: list[str]) -> FramePairs:
-    """The pairs of a folder that holds these pictures; of each, the red of its number in `files`."""
+    """Write these images and return their pairs. An image's red value encodes its index in `files`."""
     for number, name in enumerate(files):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         write_image(folder / name, np.full((8, 9, 3), number, dtype=np.uint8))
@@ -24,7 +24,7 @@ def names(folder: Path, files: list[str]) -> list[str]:
 
 
 def matched(folder: Path, files: list[str]) -> list[tuple[str, str]]:
-    """Both files of each pair."""
+    """Return both files of each pair."""
     return [
         (files[int(pair.image1[0, 0, 0])], files[int(pair.image2[0, 0, 0])])
         for pair in listed(folder, files).pairs
@@ -233,7 +233,8 @@ def test_a_video_gives_its_consecutive_frames(tmp_path: Path) -> None:
     pairs = list(found.pairs)
     assert found.count == len(pairs) == 2
     assert [pair.name for pair in pairs] == ["drive_000000", "drive_000001"]
-    assert np.abs(pairs[0].image2.mean((0, 1)) - (120, 0, 0)).max() < 4  # Red: RGB, not BGR.
+    # The red frame must come back as RGB.
+    assert np.abs(pairs[0].image2.mean((0, 1)) - (120, 0, 0)).max() < 4
     assert found.left_out == []
 
 
@@ -304,7 +305,7 @@ def write_all(folder: Path, images: dict[str, np.ndarray]) -> Path:
 
 
 def regions(number: int) -> np.ndarray:
-    """Class ids of sky, road and a moving car."""
+    """Return a label map with sky, road and a moving car."""
     ids = np.zeros((64, 96), np.uint8)
     ids[:20], ids[30:45, 10 + 3 * number : 40 + 3 * number] = 10, 13
     return ids

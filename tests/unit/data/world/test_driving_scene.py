@@ -1,4 +1,4 @@
-"""The procedural world against itself: its images, labels and flows, and a slow second renderer."""
+"""The synthetic driving scenes are self-consistent and agree with a slow reference renderer."""
 
 import dataclasses
 import pickle
@@ -21,12 +21,12 @@ SIZE = (96, 160)
 def rendered(
     index: int, split: driving_scene.Split = "train", size: tuple[int, int] = (128, 256)
 ) -> FlowSample:
-    """A scene that several tests look at, rendered once."""
+    """Render a scene once for several tests."""
     return driving_scene.scene(0, index, size, split)
 
 
 def base_texture(bank: TextureBank, number: int) -> np.ndarray:
-    """One texture at full resolution."""
+    """Return one texture at full resolution."""
     x, y = bank.origins[number].astype(int)
     return bank.atlas[y : y + SIDE, x : x + SIDE]
 
@@ -37,7 +37,7 @@ def arrays(sample: FlowSample) -> dict[str, np.ndarray]:
 
 
 def warped(image: np.ndarray, flow: np.ndarray, interpolation: int = cv2.INTER_LINEAR) -> np.ndarray:
-    """Frame 2 read at the matches of frame 1's pixels."""
+    """Warp frame 2 back to frame 1 along the flow."""
     height, width = flow.shape[:2]
     x, y = np.meshgrid(np.arange(width, dtype=np.float32), np.arange(height, dtype=np.float32))
     return cv2.remap(
@@ -150,7 +150,7 @@ def test_forward_and_backward_flow_agree_on_visible_pixels() -> None:
 
 
 def body_rotations(turns: np.ndarray) -> np.ndarray:
-    """Roll about the body's own z, then yaw about the world's y, written out one after the other."""
+    """Return the roll about the body's z axis, followed by the yaw about the world's y axis."""
     rotations = []
     for yaw, roll in turns:
         about_z = np.array([[np.cos(roll), -np.sin(roll), 0], [np.sin(roll), np.cos(roll), 0], [0, 0, 1]])
@@ -164,7 +164,7 @@ def dot(a: np.ndarray, b: np.ndarray) -> np.ndarray:
 
 
 class RayCaster:
-    """One frame, seen ray by ray in world coordinates."""
+    """A reference renderer that casts one ray at a time in world coordinates."""
 
     def __init__(self, patches: np.ndarray, frame: int, camera: Camera) -> None:
         self.patches, self.camera = patches, camera
@@ -177,7 +177,7 @@ class RayCaster:
         self.centre = np.array([(camera.size[1] - 1) / 2, (camera.size[0] - 1) / 2])
 
     def cast(self, pixel: np.ndarray) -> tuple[int, float, np.ndarray, bool]:
-        """The patch in sight, its depth, the point, and whether rounding could make it another."""
+        """Return the patch that a ray hits, its depth, the point, and whether rounding decides it."""
         ray = self.camera.rotation.T @ np.array([*((pixel - self.centre) / self.camera.focal_px), 1.0])
         normal = np.cross(self.right, self.down)
         slope = normal @ ray
@@ -201,7 +201,7 @@ class RayCaster:
         return int(hit[0]), float(nearest), self.camera.position + nearest * ray, bool(close)
 
     def project(self, point: np.ndarray) -> tuple[np.ndarray, float]:
-        """Pixel and depth of a point of the world."""
+        """Return the pixel and the depth of a world point."""
         x, y, z = self.camera.rotation @ (point - self.camera.position)
         return self.camera.focal_px * np.array([x, y]) / z + self.centre, float(z)
 

@@ -1,4 +1,4 @@
-"""The world on disk: every layout is read by its own loader, and holds what the world says."""
+"""Synthetic scenes that are exported in each layout are read back unchanged by that layout's loader."""
 
 import json
 from functools import partial
@@ -106,7 +106,7 @@ def test_the_loader_finds_every_pair_and_the_known_answers(
 @pytest.mark.parametrize("split", ["train", "val"])
 def test_both_frames_come_back(roots: dict[str, Path], layout: str, split: driving_scene.Split) -> None:
     dataset = opened(roots, layout, split)
-    if layout == "virtual-kitti":  # Train pairs go round four scenes, and the loader sorts by scene.
+    if layout == "virtual-kitti":  # Training pairs cycle through four scenes, and the loader sorts by scene.
         assert {pair.id.split("/")[0] for pair in dataset.pairs} == (
             {"Scene02"} if split == "val" else {"Scene01", "Scene06", "Scene18", "Scene20"}
         )

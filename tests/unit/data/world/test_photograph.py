@@ -1,4 +1,4 @@
-"""The world's photographs: the truth of the same street, and pictures that still follow its motion."""
+"""Photographic effects leave a scene's ground truth unchanged, and the images still follow its flow."""
 
 import random
 

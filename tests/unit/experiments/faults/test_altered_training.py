@@ -1,4 +1,4 @@
-"""Altered trainings: what a fault does to a step, and that nothing changes before."""
+"""An injected fault changes the training from its first step on, and not before."""
 
 import json
 import math
@@ -44,7 +44,7 @@ def batch() -> FlowBatch:
 def observed(
     config: RunConfig, batch: FlowBatch, steps: int, run: Path
 ) -> tuple[StopReason, list[dict[str, float]]]:
-    """How the last step ended, and the lines of pulse.jsonl of a training on one batch."""
+    """Train on one batch, and return the outcome of the last step and the lines of pulse.jsonl."""
     state = initial_state(config, torch.device("cpu"))
     state.model.train()
     run.mkdir(exist_ok=True)

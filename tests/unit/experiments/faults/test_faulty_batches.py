@@ -1,4 +1,4 @@
-"""Planted faults of samples: each does what it is called, from its step on, and nothing before it."""
+"""Each fault that is injected into samples takes effect from its first step on, and not before."""
 
 import dataclasses
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""The original study's masks and means, each an alteration, against loops written from its code."""
+"""The masks and means of the original study's losses, against loops that are written from its code."""
 
 from dataclasses import replace
 
@@ -19,9 +19,9 @@ BATCH, HEIGHT, WIDTH, UPDATES, GAMMA = 3, 9, 14, 2, 0.85
 
 @pytest.fixture
 def batch(rng: np.random.Generator) -> FlowBatch:
-    """Every mask different in every sample, so that none can stand in for another."""
+    """Return a batch in which all masks of all samples differ, so that a mix-up changes the result."""
     flow = rng.normal(0, 3, (BATCH, 2, HEIGHT, WIDTH)).astype(np.float32)
-    flow[0, :, 2, 3] = 300  # 424 px long: not trusted although valid.
+    flow[0, :, 2, 3] = 300  # A flow of 424 px is valid, but too long to train on.
     shape = (BATCH, HEIGHT, WIDTH)
     return FlowBatch(
         ids=("a", "b", "c"),
@@ -46,7 +46,7 @@ def trusted(batch: FlowBatch, b: int, y: int, x: int) -> bool:
 
 
 def repaired_by_loops(flows: list[Tensor], batch: FlowBatch) -> float:
-    """sum(valid[:, None] * |F_t - F|.sum(1)) / sum(valid): B 1 H W times B H W is B B H W."""
+    """Compute sum(valid[:, None] * |F_t - F|.sum(1)) / sum(valid), which broadcasts to B B H W."""
     total = 0.0
     for t, flow in enumerate(flows):
         summed, count = 0.0, 0
@@ -64,7 +64,7 @@ def repaired_by_loops(flows: list[Tensor], batch: FlowBatch) -> float:
 
 
 def v1_by_loops(flows: list[Tensor], batch: FlowBatch, mean: str, masked_by: str, mask: str) -> float:
-    """V1 under the hidden pixels of its own sample, or of every sample in turn."""
+    """Compute semantic-v1 with the mask of each sample, or with the masks of all samples in turn."""
     assert batch.labels1 is not None
     assert batch.labels2 is not None
     assert batch.occluded1 is not None
@@ -74,7 +74,7 @@ def v1_by_loops(flows: list[Tensor], batch: FlowBatch, mean: str, masked_by: str
         "exact": batch.occluded1,
         "none": torch.zeros_like(batch.valid),
     }[mask]
-    # The other sample's ignored pixels are hidden by its own same-label mask.
+    # The other sample's same-label mask hides its ignored pixels.
     hidden = hidden | ((labels == 255) & (mask == "same-label"))
     total = 0.0
     for t, flow in enumerate(flows):
@@ -97,7 +97,7 @@ def v1_by_loops(flows: list[Tensor], batch: FlowBatch, mean: str, masked_by: str
 
 
 def total_of(flows: list[Tensor], batch: FlowBatch, term: str, *altered: str) -> float:
-    """The term's part of an objective."""
+    """Return the term's contribution to an objective."""
     prediction = Prediction(flows=flows, features1=flows[0], features2=flows[0])
     config = LossConfig(gamma=GAMMA, terms=(parse_term(term),))
     check_terms(config, {"some": frozenset(OPTIONAL_FIELDS)})

@@ -1,4 +1,4 @@
-"""The original study's resize of targets and labels, each an alteration, against loops."""
+"""The original study's resizing of flow and labels, against reference loops."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -29,7 +29,7 @@ ZEROS, HUGE, GREYS = (
 
 
 def shares(crop: tuple[int, int]) -> Iterator[tuple[int, int, list[tuple[int, int, float]]]]:
-    """Each pixel of the crop, and the pixels it comes from with their bilinear shares; centres at + 1/2."""
+    """Yield each pixel of the crop with its source pixels and their bilinear weights."""
     for i in range(crop[0]):
         for j in range(crop[1]):
             y = min(max((i + 0.5) * SIZE[0] / crop[0] - 0.5, 0), SIZE[0] - 1)
@@ -105,7 +105,8 @@ def test_labels_blended_as_greys_by_loops(crop: tuple[int, int], rng: np.random.
                 assert 12 <= found[i, j] < 255
             if len({int(source[row, column]) for row, column, _ in corners}) == 1:
                 assert found[i, j] == source[corners[0][:2]]
-        assert max(max(found) - min(found) for found in levels.values()) < 2.1  # OpenCV's fixed point.
+        # OpenCV uses fixed-point weights.
+        assert max(max(found) - min(found) for found in levels.values()) < 2.1
         assert len(levels) > 12
 
 
@@ -128,7 +129,7 @@ def same(one: FlowSample, two: FlowSample) -> bool:
 def trained_on(
     config: RunConfig, run: Path, monkeypatch: pytest.MonkeyPatch, steps: int = 1
 ) -> list[FlowBatch]:
-    """The batches of the first steps of an altered training."""
+    """Return the batches of the first steps of a training run with alterations."""
     world = replace(config.data.world, size=(72, 96), scenes=5)
     data = replace(config.data, crop=(64, 72), world=world, workers=0, validation_pairs=1)
     optim = replace(config.optim, steps=steps, batch=2)

@@ -1,4 +1,4 @@
-"""Compiled norms against torch's in float64, in values, statistics and gradients."""
+"""The Numba normalization kernels against torch in float64, in values, statistics and gradients."""
 
 from collections.abc import Callable
 
@@ -143,7 +143,7 @@ def test_conversions_are_torchs(copy: Callable[[np.ndarray, np.ndarray], None]) 
 
     between = wide.view(torch.int32)[:, :, None] + torch.tensor([0, 1, 0x7FFF, 0x8000, 0x8001, 0xFFFF])
     numbers = between.to(torch.int32).view(torch.float32).reshape(256, -1)
-    numbers = torch.where(numbers.isnan(), torch.nan, numbers)  # Payloads differ, and mean nothing.
+    numbers = torch.where(numbers.isnan(), torch.nan, numbers)  # NaN payloads may differ.
     small = torch.empty(numbers.shape, dtype=torch.bfloat16)
     copy(as_array(numbers), as_array(small))
     expected = numbers.bfloat16()

@@ -1,6 +1,6 @@
-"""The Triton kernels against `correlation.lookup`, in Triton's interpreter; on a GPU too, where there is one.
+"""The Triton kernels against `correlation.lookup`, in Triton's interpreter and on a GPU if there is one.
 
-They run in a process of their own: Triton chooses between interpreter and compiler when it is imported.
+They run in a separate process, because Triton chooses between interpreter and compiler on import.
 """
 
 import importlib
@@ -23,14 +23,14 @@ from torch.nn import functional as F
 
 from semraft.models import correlation
 
-# Not importorskip: what imports triton here, in the parent, has chosen interpreter or compiler for good.
+# importorskip would import Triton in this process, and so fix the choice of interpreter or compiler.
 NO_TRITON = importlib.util.find_spec("triton") is None
 pytestmark = pytest.mark.skipif(NO_TRITON, reason="triton is not installed: it exists for Linux alone")
 
 Run = Callable[..., tuple[Any, Any]]
 CASES = [  # Height, width, levels, radius.
     (5, 7, 2, 3),  # A window of 8 x 8 fills its block.
-    (4, 5, 3, 4),  # A last level of one cell.
+    (4, 5, 3, 4),  # The last level has a single pixel.
     (6, 3, 1, 1),
 ]
 TOLERANCE = {"rtol": 1e-5, "atol": 1e-5}
@@ -39,7 +39,7 @@ DEVICES = ["cpu", *([pytest.param("cuda", marks=pytest.mark.gpu)] if torch.cuda.
 
 
 def set_up(device: str) -> None:
-    """Before anything imports triton: the interpreter for the CPU, and the shape checks of every test run."""
+    """Select Triton's interpreter for the CPU and enable shape checks. This must precede importing Triton."""
     os.environ["TRITON_INTERPRET"] = "1" if device == "cpu" else "0"
     jaxtyping.install_import_hook("semraft", "beartype.beartype")
 
@@ -59,14 +59,14 @@ def call(device: str, function: str, arguments: tuple[Any, ...]) -> tuple[Any, A
 
 @pytest.fixture(scope="module", params=DEVICES)
 def run(request: pytest.FixtureRequest) -> Iterator[Run]:
-    """`run(function, *arguments)` gives what the function returned, and its arguments after the call."""
+    """Provide `run(function, *arguments)`, which returns the result and the arguments after the call."""
     device = request.param
     with ProcessPoolExecutor(1, get_context("spawn"), set_up, (device,)) as process:
         yield lambda function, *arguments: process.submit(call, device, function, arguments).result()
 
 
 def make_points(generator: torch.Generator, height: int, width: int) -> Tensor:
-    """Points of two images, 2 h w 2: in the frame and around it, on integers, at the borders, far outside."""
+    """Return points of shape 2 h w 2 that lie inside, on the border of, and far outside the frame."""
     points = torch.rand(2, height, width, 2, generator=generator) * 2 - 0.5
     points = points * torch.tensor([width, height])
     corners = [(0, 0), (width - 1, height - 1), (-1, 2), (width, 1.5), (2.5, -0.5), (1, height - 0.25)]
@@ -77,17 +77,17 @@ def make_points(generator: torch.Generator, height: int, width: int) -> Tensor:
 
 
 def reference_points(points: Tensor) -> Tensor:
-    """Points out of reach of every window stay there, as long as the integers of grid_sample hold them."""
+    """Clamp distant points to a range that grid_sample's integers can hold and no window reaches."""
     return points.double().clamp(-1000, 1000).permute(0, 3, 1, 2)
 
 
 def rows(samples: Tensor) -> Tensor:
-    """B D h w to B n D."""
+    """Reshape B D h w to B n D."""
     return samples.flatten(2).transpose(1, 2)
 
 
 def guarded(values: Tensor) -> Tensor:
-    """A copy amid NaN: a read beyond its ends is seen in the result, a write in `assert_guards`."""
+    """Return a copy that is surrounded by NaN, which exposes out-of-bounds reads and writes."""
     margin = 512
     room = torch.full((values.numel() + 2 * margin,), math.nan, dtype=values.dtype)
     room[margin:-margin] = values.flatten()
@@ -95,13 +95,13 @@ def guarded(values: Tensor) -> Tensor:
 
 
 def assert_guards(values: Tensor) -> None:
-    """Red when: something was written before or behind the tensor."""
+    """Check that nothing was written before or after the tensor."""
     room = torch.empty(0, dtype=values.dtype).set_(values.untyped_storage())
     assert int(room.isnan().sum()) == 1024
 
 
 def make_volumes(generator: torch.Generator, height: int, width: int, levels: int) -> list[Tensor]:
-    """Random volumes of two images, float64 leaves; no level is the average of another."""
+    """Return independent random correlation levels for two images, as float64 leaves."""
     sizes = [(height >> level, width >> level) for level in range(levels)]
     count = 2 * height * width
     return [
@@ -159,7 +159,7 @@ def test_no_window_around_nan(run: Run, generator: torch.Generator) -> None:
 def make_features(
     generator: torch.Generator, height: int, width: int, levels: int, channels: int
 ) -> tuple[Tensor, list[Tensor]]:
-    """Features of frame 1, B C h w, and the averaged levels of frame 2, all float64; both are to learn."""
+    """Return frame 1's features (B C h w) and frame 2's pooled levels, in float64 and with gradients."""
     features = torch.randn(2, 2, channels, height, width, generator=generator, dtype=torch.float64)
     features1, features2 = features.requires_grad_().unbind()
     averaged = [features2]
@@ -169,7 +169,7 @@ def make_features(
 
 
 def as_arguments(features1: Tensor, averaged: list[Tensor]) -> tuple[Tensor, list[Tensor]]:
-    """As the kernels take them: float32, channels last, in rooms of NaN."""
+    """Convert features to the kernels' format: float32, channels last, and surrounded by NaN."""
     levels = [level.detach().float().permute(0, 2, 3, 1) for level in averaged]
     return guarded(rows(features1.detach()).float()), [guarded(level) for level in levels]
 
@@ -228,7 +228,7 @@ def test_half_precision_features_are_summed_in_float32(
     found, _ = run("correlate", features1, [features2.to(dtype)], points, 1)
     assert found.dtype == torch.float32
     expected = torch.full((1, 6), 8 * float(features1[0, 0, 0]) ** 2)
-    torch.testing.assert_close(found[..., 4], expected, rtol=1e-6, atol=0)  # 4: the window's centre.
+    torch.testing.assert_close(found[..., 4], expected, rtol=1e-6, atol=0)  # Index 4 is the window's center.
 
     volumes = torch.randn(6, 2, 3, generator=generator).to(dtype)
     found, _ = run("look_up", [volumes], points[0], 1)

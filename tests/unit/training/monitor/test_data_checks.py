@@ -1,4 +1,4 @@
-"""The readings of a batch against the same worked out point by point, and what planted faults do to them."""
+"""The checks of a batch against a point-by-point reference, and their response to injected faults."""
 
 import math
 from collections.abc import Callable
@@ -30,7 +30,7 @@ def batch() -> FlowBatch:
 
 
 def by_hand(batch: FlowBatch, number: int, change: str, factor: float = 1.0) -> tuple[int, float]:
-    """Points and mean misfit of one reading of one sample, one point after another."""
+    """Compute the number of points and the mean error of one reading of one sample, with loops."""
     pictures = [image[number, 1].double().numpy() for image in (batch.image1, batch.image2)]
     grids = [picture[STRIDE_PX // 2 :: STRIDE_PX, STRIDE_PX // 2 :: STRIDE_PX] for picture in pictures]
     before, after = (
@@ -86,7 +86,7 @@ def test_a_misread_flow_fits_worse_than_its_reading(batch: FlowBatch) -> None:
     assert (short.scaled < 0.85 * short.as_given).all()
     standing = read(batch.image1, batch.image1, batch.flow, visible)
     assert (standing.still < 1e-6).all()
-    assert (standing.scaled > 0.01).all()  # No motion at all is no other length of it.
+    assert (standing.scaled > 0.01).all()  # Zero motion must not count as scaled flow.
 
 
 def test_both_ways_see_the_same_standstill(batch: FlowBatch) -> None:
@@ -125,5 +125,5 @@ def test_classes_between_others() -> None:
 def test_no_point_is_no_misfit() -> None:
     image = torch.from_numpy(np.full((1, 3, 64, 72), 7.0, np.float32))
     found = read(image, image, torch.zeros(1, 2, 64, 72), torch.ones(1, 64, 72, dtype=torch.bool))
-    # All 16 x 18 points stand still, and fit.
+    # All 16 x 18 points are static and match.
     assert [float(value.sum()) for value in found] == [0, 0, 0, 0, 0, 288, 0]

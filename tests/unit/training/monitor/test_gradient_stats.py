@@ -1,4 +1,4 @@
-"""Gradient statistics, against the same worked out by hand on a small network."""
+"""Gradient statistics against a direct computation on a small network."""
 
 import itertools
 import time
@@ -65,7 +65,7 @@ def losses_of(model: RAFT, batch: FlowBatch) -> tuple[Prediction, Objective]:
 def separated(
     losses: Objective, model: RAFT, config: LossConfig = LOSS, weights: dict[str, float] = WEIGHTS
 ) -> dict[str, float]:
-    """Gradient statistics of a step with a loss scale of 1024."""
+    """Return the gradient statistics of a step with a loss scale of 1024."""
     parameters = list(model.parameters())
 
     def scale(loss: torch.Tensor) -> torch.Tensor:
@@ -284,7 +284,7 @@ def test_activations_and_updates(model: RAFT, batch: FlowBatch) -> None:
     assert ranges.take() == {}
     assert 0 < found["hidden_abs_max"] <= 1
     assert 0 <= found["inactive_context_pct"] < 60
-    # Unit features: a correlation is at most sqrt(C) and blends are means.
+    # With normalized features, correlations and their interpolations are at most sqrt(C).
     assert 0 < found["correlation_abs_max"] <= 8.001
     before = gradient_stats.shared_weights(model)
     with torch.no_grad():

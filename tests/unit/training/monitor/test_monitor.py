@@ -1,4 +1,4 @@
-"""semraft.training.monitor.monitor: what is written and printed while a run goes on."""
+"""What the monitor writes and prints during training."""
 
 import json
 from dataclasses import replace
@@ -53,7 +53,7 @@ def monitor_of(run: Path, state: TrainingState, config: RunConfig = CONFIG, writ
 
 
 def observe(monitor: Monitor, step: int, length_px: float, **fields: Any) -> None:
-    """A step on a pair whose flow is that long and whose truth is 0, at the rate of the schedule."""
+    """Observe a step with flow of the given length, zero ground truth and the scheduled learning rate."""
     for group in monitor.optimizer.param_groups:
         group["lr"] = monitor.config.optim.rate_at(step - 1)
     features = torch.zeros(1, 3, 1, 2)
@@ -65,7 +65,7 @@ def observe(monitor: Monitor, step: int, length_px: float, **fields: Any) -> Non
 
 
 def separated(state: TrainingState) -> StepGradients:
-    """Gradients of 1, of the flow loss alone."""
+    """Return unit gradients that come only from the flow loss."""
     flow = [torch.ones_like(parameter) for parameter in state.model.parameters() if parameter.requires_grad]
     return StepGradients(flow=flow, loss_scale=torch.ones(()), norm=torch.ones(()))
 
@@ -90,7 +90,7 @@ def test_a_line_of_as_many_steps_as_it_is_the_mean_of(run: Path, state: Training
     assert [call.args[0] for call in tracker.log_health.call_args_list] == [1, 3]
     values = [call.args[1] for call in tracker.log_health.call_args_list]
     assert ["gradient_norm_flow" in line for line in values] == [False, True]
-    assert monitor.spent_s == pytest.approx(15e7, rel=1e-3)  # However busy the machine is.
+    assert monitor.spent_s == pytest.approx(15e7, rel=1e-3)  # The fake clock makes this independent of load.
     assert not (run / "verdict.json").exists()
 
 

@@ -1,4 +1,4 @@
-"""semraft.training.monitor.step_stats: what a step tells of itself, against numbers worked out by hand."""
+"""The statistics of a training step, against values computed by hand."""
 
 import math
 from dataclasses import replace
@@ -25,14 +25,14 @@ CONFIG = RunConfig(loss=LossConfig(max_flow_px=50.0), optim=OptimConfig(steps=10
 
 
 def textured(shift: int) -> Tensor:
-    """A picture with its content `shift` pixels further right, of which no part is like another."""
+    """Return a non-repeating texture that is shifted right by `shift` pixels."""
     noise = torch.rand(80, 160, generator=torch.Generator().manual_seed(1))
     smooth = nn.functional.avg_pool2d(noise[None], 5, 1, 2)[0]
     return 255 * smooth[:64, 40 - shift : 136 - shift].expand(3, 64, 96)
 
 
 def moved(count: int, **parts: Tensor) -> FlowBatch:
-    """Samples whose pictures moved by 10 pixels to the right."""
+    """Return samples whose images move 10 pixels to the right."""
     flow = torch.tensor([10.0, 0.0])[None, :, None, None].expand(count, 2, 64, 96)
     frames = (textured(shift).expand(count, 3, 64, 96) for shift in (0, 10))
     valid = torch.ones(count, 64, 96, dtype=torch.bool)
@@ -81,7 +81,7 @@ def test_real_pictures_are_read_as_they_are() -> None:
 
 
 def standing(noise: float, exposure: float, seed: int = 0, count: int = 6) -> FlowBatch:
-    """A standing camera, before which the middle moves by 10 pixels; frame 2 is exposed anew."""
+    """Return a static scene whose center moves by 10 pixels, with a change of exposure in frame 2."""
     generator = torch.Generator().manual_seed(seed)
     still, moving = textured(0), moved(1)
     middle = torch.zeros(64, 96, dtype=torch.bool)
@@ -108,7 +108,7 @@ def test_a_standing_camera_is_no_fault(noise: float, exposure: float) -> None:
     found = batch_statistics(batch, CONFIG)
     assert (found["seen_samples"], found["false_still_samples"], found["trusted_frac"]) == (6, 0, 1)
     assert float(found["between_classes_frac"]) == pytest.approx(1 / 3)
-    # Everything moves, and the truth of all but the middle is missing: zeros.
+    # Everything moves, but the ground truth is zero outside the center, as if it were missing.
     spoiled = moved(6, flow=batch.flow)
     assert batch_statistics(spoiled, CONFIG)["false_still_samples"] == 6
     hidden = replace(spoiled, occluded1=(batch.flow == 0).all(dim=1))
@@ -120,7 +120,7 @@ def test_a_standing_camera_is_no_fault(noise: float, exposure: float) -> None:
 
 
 def flowing(flow: tuple[float, float]) -> Tensor:
-    """The same flow everywhere, of two samples of six pixels."""
+    """Return constant flow for two samples of six pixels."""
     return torch.tensor(flow)[None, :, None, None].expand(2, 2, 2, 3).clone()
 
 
@@ -204,7 +204,7 @@ def test_numbers_from_a_checkpoint_meet_those_of_the_device(monkeypatch: pytest.
     """After a resume, half of the window's values come from the checkpoint and are on the CPU."""
     met: list[str] = []
 
-    def cat(values: list[Tensor]) -> Tensor:  # Tensors of `meta` are not the CPU's, and hold nothing.
+    def cat(values: list[Tensor]) -> Tensor:  # `meta` tensors are not on the CPU and have no values.
         met.extend(value.device.type for value in values)
         return torch.full((len(values),), 3.0)
 
