@@ -221,9 +221,3 @@ def lost_processes_named(processes: Processes, run: Path) -> Iterator[None]:
 def _is_of_an_exchange(error: RuntimeError) -> bool:
     """Return whether an error is a communication failure. gloo's errors have no specific class."""
     return isinstance(error, torch.distributed.DistError) or "gloo" in str(error).lower()
-
-
-# Names of release 0.1.0.
-Ending = StopReason
-WentWrong = TrainingFailed
-gathered = all_gather_objects

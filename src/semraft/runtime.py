@@ -18,10 +18,9 @@ import torch.distributed
 from torch import Tensor
 
 import semraft
-from semraft import distributed
 from semraft.config import ModelConfig, Precision
 from semraft.config.data import CORES
-from semraft.distributed import Processes as Processes
+from semraft.distributed import Processes
 from semraft.kernels.gpu.hardware import unusable_gpu
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
@@ -304,10 +303,3 @@ def _commit() -> str | None:
     except (OSError, subprocess.CalledProcessError):  # git is missing, or this is not a checkout.
         return None
     return found.stdout.strip()
-
-
-# Names of release 0.1.0.
-LAUNCH, PATIENCE, STEP_WAIT = distributed.LAUNCH, distributed.PATIENCE, distributed.STEP_WAIT
-join_processes, leave_processes = distributed.join_processes, distributed.leave_processes
-MOST_WORKERS = MAX_WORKERS
-MOST_WORKERS_ON_CPU = MAX_WORKERS_ON_CPU

@@ -5,11 +5,13 @@ import pickle
 import subprocess
 import sys
 from importlib import import_module
+from inspect import ismodule
 
 import pytest
 
 from semraft.cli.options import run_config
-from semraft.compat.modules import MOVED_MODULES
+from semraft.compat.modules import current_path
+from semraft.compat.table import MOVED_MODULES, OLD_NAMES
 from semraft.config.recipes import RECIPES
 from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from tests.e2e.test_training import semraft
@@ -53,7 +55,21 @@ def test_the_first_recipes_module_has_all_recipes():
 def test_an_old_path_is_the_current_module(old):
     module = import_module(old)
     assert module is import_module(MOVED_MODULES[old])
-    assert module.__spec__.name == MOVED_MODULES[old]
+    assert module.__spec__.name == current_path(old)
+
+
+@pytest.mark.parametrize("path", OLD_NAMES)
+def test_old_names_are_attributes_and_are_imported_by_a_star(path):
+    module, imported = import_module(path), {}
+    exec(f"from {path} import *", imported)
+    for name in OLD_NAMES[path]:
+        assert ismodule(value := getattr(module, name)) or imported[name] is value
+    assert not hasattr(module, "never_there")
+
+
+def test_a_moved_submodule_is_an_attribute_of_its_old_package():
+    code = "import semraft.data; print(semraft.data.taxonomy.__name__)"
+    assert python("-c", code) == "semraft.data.labels.taxonomy\n"
 
 
 def test_resources_of_a_moved_package():

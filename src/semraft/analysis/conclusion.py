@@ -270,7 +270,3 @@ def counted(number: int, noun: str) -> str:
 def list_words(words: Sequence[str], conjunction: str = "and") -> str:
     """Join words as in a sentence: `a`, `a and b`, `a, b and c`."""
     return f" {conjunction} ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
-
-
-# Names of release 0.1.0.
-FEWEST_SEEDS = MIN_SEEDS

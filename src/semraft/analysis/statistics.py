@@ -340,8 +340,3 @@ def area_under_curve(
     """Return the mean height of each curve by the trapezoidal rule, in the unit of the values."""
     widths = np.diff(steps)
     return np.asarray((values[:, 1:] + values[:, :-1]) / 2 @ widths / widths.sum())
-
-
-# Names of release 0.1.0.
-FEWEST_SCENES = MIN_SCENES
-MOST_SEEDS = MAX_SEEDS

@@ -13,10 +13,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-from semraft.compat.entry_point import cli_attribute
-
-__getattr__ = cli_attribute
-
 
 def stop(number: int, frame: FrameType | None) -> None:
     """Handle a signal by ending the command as Ctrl-C does."""

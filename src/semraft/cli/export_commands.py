@@ -1,13 +1,12 @@
 """The commands `convert`, `export`, `submit` and `view`."""
 
 import sys
-from importlib import import_module
 from pathlib import Path
 from typing import Literal
 
 from tyro.conf import Positional
 
-from semraft.cli.frame_options import LabelModel, MaskModel, Objects, model_or_none, require_detection
+from semraft.cli.frame_options import Objects, model_or_none, require_detection
 from semraft.cli.options import (
     Device,
     Finish,
@@ -18,7 +17,7 @@ from semraft.cli.options import (
     require_writable,
     selects_kernels,
 )
-from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
 
 
 def convert(
@@ -159,9 +158,3 @@ def view(folder: Positional[Path], /, port: int = 8000) -> None:
     with make_server(folder, port) as server:
         print(f"view: http://127.0.0.1:{server.server_address[1]}/ (press Ctrl-C to stop)", flush=True)
         server.serve_forever()
-
-
-def completion() -> None:
-    """Print the completion script. This is the name of release 0.1.0 for `semraft completion`."""
-    # Imported by name because `cli.main` imports this module.
-    import_module("semraft.cli.main").completion()

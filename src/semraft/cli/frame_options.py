@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING, Annotated
 from tyro.conf import arg
 
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
-from semraft.config.label_models import LabelModel as LabelModel
-from semraft.config.label_models import MaskModel as MaskModel
 
 if TYPE_CHECKING:
     from semraft.data.frames import Cut

@@ -5,17 +5,9 @@ from pathlib import Path
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
-from semraft.cli.frame_options import (
-    Every,
-    FrameRange,
-    LabelModel,
-    MaskModel,
-    model_or_none,
-    print_left_out,
-    video_cut,
-)
+from semraft.cli.frame_options import Every, FrameRange, model_or_none, print_left_out, video_cut
 from semraft.cli.options import Device, require_output_folder
-from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
 
 
 def label(

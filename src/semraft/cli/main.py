@@ -15,7 +15,13 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
-from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
+from semraft.cli import (
+    data_commands,
+    export_commands,
+    network_commands,
+    stop,
+    study_commands,
+)
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
 from semraft.cli.listings import print_recipes
@@ -24,7 +30,6 @@ from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.predict_command import predict
-from semraft.cli.train_command import TRAIN_HELP as TRAIN_HELP
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig

@@ -7,14 +7,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
-from semraft.cli.frame_options import (
-    MAX_LINES,
-    Fast,
-    LabelModel,
-    MaskModel,
-    model_or_none,
-    require_detection,
-)
+from semraft.cli.frame_options import Fast, model_or_none, require_detection
 from semraft.cli.options import (
     DatasetName,
     Device,
@@ -28,9 +21,8 @@ from semraft.cli.options import (
     require_writable,
     selects_kernels,
 )
-from semraft.cli.predict_command import predict as predict
 from semraft.config import ShapesConfig, WorldConfig
-from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
 
 
 @selects_kernels
@@ -138,7 +130,3 @@ def weights(json: Json = False) -> None:
         source = "included" if row["shipped"] else "downloaded on first use" if row["url"] else row["source"]
         short[name] = f"RAFT {row['arch']}, {row['about']}; {source}; sha256 {row['sha256'][:8]}"
     print_table(rows if json else short, json)
-
-
-# Names of release 0.1.0.
-MOST_LINES = MAX_LINES

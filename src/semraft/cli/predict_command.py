@@ -12,8 +12,6 @@ from semraft.cli.frame_options import (
     Every,
     Fast,
     FrameRange,
-    LabelModel,
-    MaskModel,
     Objects,
     model_or_none,
     print_left_out,
@@ -32,7 +30,7 @@ from semraft.cli.options import (
     require_writable,
     selects_kernels,
 )
-from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
 from semraft.runs.find import is_run
 
 

@@ -1,93 +1,102 @@
-"""Import paths of earlier releases, mapped to the modules that hold the same code in this version.
+"""The import hook that offers the module paths and names in `compat.table`.
 
 An old path gives the same module object as the new one, so classes compare equal and a patched attribute is
-seen under both names. Nothing is imported until an old path is requested.
+seen under both names. Nothing is imported until an old path or name is requested.
 """
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Sequence
+from functools import cache, partial
 from importlib import import_module
 from importlib.abc import InspectLoader, Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
+from pkgutil import resolve_name
 from types import CodeType, ModuleType
-from typing import cast
+from typing import Any, cast
 
-MOVED_MODULES: dict[str, str] = {
-    "semraft.records": "semraft.storage.records",
-    "semraft.npz": "semraft.storage.npz",
-    "semraft.writing": "semraft.storage.atomic",
-    "semraft.tracking": "semraft.runs.directory",
-    "semraft.run_records": "semraft.runs.schema",
-    "semraft.run_lock": "semraft.runs.lock",
-    "semraft.agreement": "semraft.distributed",
-    "semraft.prediction": "semraft.sequence.outputs",
-    "semraft.overlay": "semraft.sequence.overlay",
-    "semraft.inference.outputs": "semraft.sequence.outputs",
-    "semraft.inference.overlay": "semraft.sequence.overlay",
-    "semraft.inference.contact_sheet": "semraft.sequence.contact_sheet",
-    "semraft.inference.predict_files": "semraft.sequence.predict_files",
-    "semraft.inference.output_folder": "semraft.storage.output_folder",
-    "semraft.classical": "semraft.inference.classical",
-    "semraft.inference.labeling": "semraft.objects.labeling",
-    "semraft.inference.label_files": "semraft.objects.label_files",
-    "semraft.inference.object_sources": "semraft.objects.object_sources",
-    "semraft.products": "semraft.export",
-    "semraft.cli.product_commands": "semraft.cli.export_commands",
-    "semraft.frames": "semraft.data.frames",
-    "semraft.describe": "semraft.data.describe",
-    "semraft.describe.label_classes": "semraft.data.labels.label_images",
-    "semraft.monitor": "semraft.training.monitor",
-    "semraft.clearml_session": "semraft.training.clearml_tracker",
-    "semraft.step_result": "semraft.training.step_result",
-    "semraft.faults": "semraft.experiments.faults",
-    "semraft.studies.catalog": "semraft.experiments.catalog",
-    "semraft.studies.answer": "semraft.experiments.answer",
-    "semraft.studies.divergence": "semraft.experiments.divergence",
-    "semraft.data.taxonomy": "semraft.data.labels.taxonomy",
-    "semraft.data.public_classes": "semraft.data.labels.public_classes",
-    "semraft.data.class_table": "semraft.data.labels.class_table",
-    "semraft.data.label_tables": "semraft.data.labels.label_tables",
-    "semraft.data.label_images": "semraft.data.labels.label_images",
-    "semraft.data.alignment": "semraft.data.checks.alignment",
-    "semraft.data.alignment_errors": "semraft.data.checks.alignment_errors",
-    "semraft.data.check": "semraft.data.checks.check",
-    "semraft.data.sample_checks": "semraft.data.checks.sample_checks",
-    "semraft.data.overlap": "semraft.data.checks.overlap",
-    "semraft.data.requirements": "semraft.data.checks.requirements",
-    "semraft.data.world": "semraft.data.synthetic.world",
-    "semraft.data.shapes": "semraft.data.synthetic.shapes",
-    # Paths of the first release.
-    "semraft.recipes": "semraft.compat.recipes",
-    "semraft.cli.__main__": "semraft.__main__",
-    "semraft.data.formats": "semraft.data.files.formats",
-}
-"""Maps each old module path to its current path. An entry for a package also covers its submodules."""
+from semraft.compat.table import MOVED_MODULES, OLD_NAMES
 
 
-def current_path(path: str) -> str | None:
-    """Return the current path of a moved module, or None if the module has not moved."""
+def current_path(path: str) -> str:
+    """Return the path that a module has in this version."""
     if path in MOVED_MODULES:
-        return MOVED_MODULES[path]
+        return current_path(MOVED_MODULES[path])
     package, _, name = path.rpartition(".")
-    moved_package = current_path(package) if package else None
-    return moved_package and f"{moved_package}.{name}"
+    moved = f"{current_path(package)}.{name}" if package else path
+    return path if moved == path else current_path(moved)
+
+
+@cache
+def _old_names() -> dict[str, dict[str, str]]:
+    """Return the old names by the current path of their module. A moved submodule is one of its package's."""
+    names: dict[str, dict[str, str]] = {}
+    for path in MOVED_MODULES:
+        package, _, name = path.rpartition(".")
+        names.setdefault(current_path(package), {})[name] = path
+    for path, renamed in OLD_NAMES.items():
+        names.setdefault(current_path(path), {}).update(renamed)
+    return names
+
+
+def _old_attribute(module: ModuleType, name: str) -> Any:
+    """Return the replacement of an old name. This is the `__getattr__` of a module that has old names."""
+    if name == "__all__":  # `from module import *` asks for it.
+        return [*(name for name in vars(module) if not name.startswith("_")), *_star_names(module)]
+    replacement = _old_names()[module.__name__].get(name)
+    if replacement is None:
+        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}", name=name, obj=module)
+    if ":" in replacement:
+        return resolve_name(replacement)
+    return import_module(replacement) if "." in replacement else getattr(module, replacement)
+
+
+def _star_names(module: ModuleType) -> list[str]:
+    """List the old names that `from module import *` imports, which are all but the submodules."""
+    return [name for name, new in _old_names()[module.__name__].items() if ":" in new or "." not in new]
+
+
+class _OldNamesLoader(Loader):
+    """Load a module with its regular loader, and then add its old names. A removed module has no loader."""
+
+    def __init__(self, loader: Loader | None) -> None:
+        self.loader = loader
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "loader"), name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        if self.loader is not None:
+            cast(ModuleSpec, module.__spec__).loader = module.__loader__ = self.loader
+            self.loader.exec_module(module)
+        if "__all__" in vars(module):
+            module.__all__.extend(_star_names(module))
+        vars(module).setdefault("__getattr__", partial(_old_attribute, module))
 
 
 class MovedModuleFinder(MetaPathFinder, Loader):
-    """Import hook that resolves the paths in `MOVED_MODULES`."""
+    """Import hook that resolves old module paths, and gives modules their old names."""
 
     def find_spec(
-        self, fullname: str, path: Iterable[str] | None = None, target: ModuleType | None = None
+        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Return a spec for an old path whose current module exists."""
-        current = current_path(fullname)
-        found = find_spec(current) if current else None
-        return found and ModuleSpec(fullname, self, origin=found.origin, loader_state=current)
+        """Return a spec for an old path, or for a module that has old names."""
+        if not fullname.startswith("semraft."):
+            return None
+        if (current := current_path(fullname)) != fullname:
+            found = find_spec(current)
+            return found and ModuleSpec(fullname, self, origin=found.origin, loader_state=current)
+        if fullname not in _old_names():
+            return None
+        finders = (finder for finder in sys.meta_path if not isinstance(finder, MovedModuleFinder))
+        specs = (finder.find_spec(fullname, path, target) for finder in finders)
+        spec = next(filter(None, specs), None) or ModuleSpec(fullname, None, is_package=True)
+        spec.loader = _OldNamesLoader(spec.loader)
+        return spec
 
     def get_code(self, fullname: str) -> CodeType:
         """Return the code of the current module, which `python -m` runs."""
-        found = find_spec(current_path(fullname) or fullname)
+        found = find_spec(current_path(fullname))
         assert found is not None
         return cast(CodeType, cast(InspectLoader, found.loader).get_code(found.name))
 
@@ -98,6 +107,6 @@ class MovedModuleFinder(MetaPathFinder, Loader):
 
 
 def install_finder() -> None:
-    """Make the old import paths available."""
+    """Make the old import paths and names available."""
     # It comes first because the standard finder would load the submodule of a moved package a second time.
     sys.meta_path.insert(0, MovedModuleFinder())

@@ -76,7 +76,3 @@ def upgrade_config(config: dict[str, Any]) -> dict[str, Any]:
         if changed:
             term["options"] = term.get("options", {}) | changed
     return {**config, "altered": altered} if altered else config
-
-
-# Names of release 0.1.0.
-upgraded = upgrade_config

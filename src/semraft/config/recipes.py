@@ -394,7 +394,3 @@ RECIPES = assign_recipe_names(
     }
 )
 """All recipes by name."""
-
-
-# Names of release 0.1.0.
-named = assign_recipe_names

@@ -318,7 +318,3 @@ def _check(
     if not len(steps):
         return None
     return Check(passed(), is_conclusive=is_conclusive) if at is None else Check(breach(at), int(steps[at]))
-
-
-# Names of release 0.1.0.
-MOST_PULLS = MAX_PULLS

@@ -200,7 +200,3 @@ def _whole_lines(path: Path, shape: type, begin: int = 0) -> tuple[list[Any], in
     if lines.torn:
         raise DamagedFile(path, f"line {lines.torn[0]} is not valid JSON")
     return lines.records, len(whole)
-
-
-# Names of release 0.1.0.
-LEAST_TRUTH_FRAC = MIN_TRUTH_FRAC

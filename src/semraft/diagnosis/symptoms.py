@@ -262,7 +262,3 @@ def first(found: Bool[np.ndarray, " N"]) -> int | None:
 def again(found: Bool[np.ndarray, " N"], count: int = AGAIN, of: int = 5) -> int | None:
     """Return the index of the first true value that starts a window of `of` values with `count` true ones."""
     return next((int(at) for at in np.flatnonzero(found) if found[at : at + of].sum() >= count), None)
-
-
-# Names of release 0.1.0.
-LEAST_MOTION_PX = MIN_MOTION_PX

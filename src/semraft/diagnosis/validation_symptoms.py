@@ -170,10 +170,3 @@ def _by_refinement(found: Series, begin: int) -> Iterator[str]:
     elif last < errors_px.shape[1]:
         change = f"{errors_px[0, last - 1]:.2f} -> {errors_px[-1, last - 1]:.2f} px"
         yield f"better at iteration {last} ({change}) and worse at all later iterations"
-
-
-# Names of release 0.1.0.
-LEAST_CHANGE = MIN_CHANGE
-MOST_AVERAGED = MAX_AVERAGED
-MOST_LUCK = MAX_LUCK
-LEAST_RISE_PX = MIN_RISE_PX

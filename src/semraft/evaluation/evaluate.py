@@ -17,8 +17,7 @@ import torch
 from jaxtyping import Bool, Float32, UInt8
 from tqdm import tqdm
 
-from semraft.data.datasets.pairs import WrongSize
-from semraft.data.labels.taxonomy import CLASSES, SKY
+from semraft.data.labels.taxonomy import CLASSES
 from semraft.evaluation.photometric import photometric_error
 from semraft.metrics import (
     ALL,
@@ -35,11 +34,12 @@ from semraft.metrics import (
     pixels_name,
     pool,
 )
+from semraft.ops.classes import SKY
 from semraft.ops.distance import boundary_distance
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import warp
 from semraft.runtime import own_cores
-from semraft.sample import DamagedFile, Estimate, FlowDataset, FlowSample, Problem
+from semraft.sample import DamagedFile, Estimate, FlowDataset, FlowSample, Problem, WrongSize
 from semraft.storage.atomic import json_ready, write_text
 from semraft.storage.spreadsheet import format_csv
 
@@ -390,7 +390,3 @@ def _in_background(function: Callable[[Item], Result], items: Iterable[Item], ah
             yield pending.popleft().result()
     finally:
         threads.shutdown(wait=False, cancel_futures=True)
-
-
-# Names of release 0.1.0.
-MOST_THREADS = MAX_THREADS

@@ -131,7 +131,3 @@ def made_pair() -> list[UInt8[np.ndarray, "128 160 3"]]:
     noise = np.random.default_rng(0).integers(0, 256, (136, 168, 3), np.uint8)
     texture = cv2.normalize(cv2.GaussianBlur(noise, (0, 0), 2), None, 0, 255, cv2.NORM_MINMAX)  # type: ignore[call-overload]
     return [np.ascontiguousarray(texture[y : y + 128, x : x + 160]) for y, x in ((0, 0), (2, 3))]
-
-
-# Names of release 0.1.0.
-mixed = mix_weights

@@ -14,11 +14,15 @@ from tqdm import tqdm
 
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import read_image
-from semraft.export.benchmark_files import KITTI_PAIRS, SINTEL_FILES, describe_missing, identify_benchmark
-from semraft.export.benchmark_files import VIPER_LIST as VIPER_LIST
-from semraft.export.benchmark_files import Benchmark as Benchmark
-from semraft.export.benchmark_files import Wanted as Wanted
-from semraft.export.benchmark_files import wanted_files as wanted_files
+from semraft.export.benchmark_files import (
+    KITTI_PAIRS,
+    SINTEL_FILES,
+    Benchmark,
+    Wanted,
+    describe_missing,
+    identify_benchmark,
+    wanted_files,
+)
 from semraft.inference.api import predict
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Finish, Start, resolve_finish

@@ -19,7 +19,6 @@ from semraft.inference.conversions import (
     to_tensor_like,
 )
 from semraft.inference.finishing import apply_finish, estimate_fast
-from semraft.inference.loading import load as load
 from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
 from semraft.inference.rigid.refine import refine
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings

@@ -180,7 +180,3 @@ def _passed_on(
         before -= before.min(axis=0)
         added[index + 1] = (before[:, None] + switch).min(axis=0)
     return added
-
-
-# Names of release 0.1.0.
-fused = fuse_with_classical

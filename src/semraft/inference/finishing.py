@@ -7,8 +7,7 @@ import numpy as np
 from semraft.inference.classical import fuse_with_classical, opencv_flow
 from semraft.inference.rigid.objects import ObjectIds
 from semraft.inference.rigid.refine import refine
-from semraft.inference.settings import Finish, resolve_finish
-from semraft.models.network import FlowNetwork
+from semraft.inference.settings import Finish
 from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import Estimate, Flow, Image, Mask
 
@@ -67,11 +66,3 @@ def estimate_fast(image1: Image, image2: Image, objects: ObjectIds | None, backw
         if refined := refine(image2, image1, back, None):
             back = refined.flow
     return Estimate(flows=[forward.flow], backward_flow=back, moving1=forward.moving)
-
-
-# Names of release 0.1.0.
-def finished(
-    model: FlowNetwork, image1: Image, image2: Image, found: Estimate, early: Flow, finish: Finish
-) -> Estimate:
-    """Resolve `finish` for a network's weights, and post-process the estimate with `apply_finish`."""
-    return apply_finish(image1, image2, found, early, resolve_finish(finish, model.validation_finish))

@@ -11,7 +11,6 @@ import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
-from semraft import distributed
 from semraft.distributed import mean_over_processes, process_count
 
 Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
@@ -99,10 +98,3 @@ def refinement_sum(values: Float[Tensor, " T"], gamma: float) -> Float[Tensor, "
     """Sum one value per iteration with the weights gamma^(N-t), as in equation 7 of the RAFT paper."""
     weights = gamma ** torch.arange(len(values) - 1, -1, -1, dtype=torch.float32, device=values.device)
     return (values * weights).sum()
-
-
-# Names of release 0.1.0.
-Item, gathered = distributed.Item, distributed.gathered
-largest_over_processes = distributed.largest_over_processes
-quickest = stack_unless_cpu
-in_turn = iterate_flows

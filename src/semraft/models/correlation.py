@@ -269,7 +269,3 @@ def _products_on_demand(kernels: ModuleType, features1: Tensor, averaged2: list[
             slope, read[0], read[1:], points, radius, sums[0], sums[1:]
         ),
     )
-
-
-# Names of release 0.1.0.
-averaged = pool_pyramid

@@ -178,7 +178,3 @@ def pad_to_multiple(images: Float[Tensor, "B C H W"], multiple: int) -> Float[Te
     height, width = images.shape[-2:]
     below, right = -height % multiple, -width % multiple
     return F.pad(images, (0, right, 0, below), mode="replicate") if below or right else images
-
-
-# Names of release 0.1.0.
-convolved = conv_norm_relu

@@ -119,8 +119,3 @@ class FrozenRunningStats:
     def __exit__(self, *error: object) -> None:
         for norm, name, value in self.kept:
             setattr(norm, name, value)
-
-
-# Names of release 0.1.0.
-recomputed = maybe_checkpoint
-Again = RecomputeMode

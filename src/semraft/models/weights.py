@@ -24,7 +24,7 @@ from semraft.models.custom_weights import build_custom, load_custom, reject_raft
 from semraft.models.heads import heads_of
 from semraft.models.network import FlowNetwork
 from semraft.models.raft import ARCHITECTURES, RAFT
-from semraft.models.tensor_files import read_tensors as read_tensors
+from semraft.models.tensor_files import read_tensors
 from semraft.runs.find import resolve_checkpoint
 from semraft.shipped import card, is_shipped, weights_file
 from semraft.storage.records import DamagedFile, validate_schema
@@ -376,8 +376,3 @@ def shorten(keys: Any) -> str:
     """List the first eight names in sorted order, and count the rest."""
     listed = sorted(map(str, keys))
     return ", ".join(listed[:8]) + (f" and {len(listed) - 8} more" if len(listed) > 8 else "")
-
-
-# Names of release 0.1.0.
-bare = build_empty_model
-unwrapped = unwrap_state_dict

@@ -17,7 +17,3 @@ def copy_to_cpu(tensors: Sequence[Tensor]) -> list[Tensor]:
         tensor.detach() if tensor.device.type == "cpu" else next(parts).view(tensor.shape).to(tensor.dtype)
         for tensor in tensors
     ]
-
-
-# Names of release 0.1.0.
-fetched = copy_to_cpu

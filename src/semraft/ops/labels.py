@@ -54,7 +54,3 @@ def largest_segments(
     number_at = np.full(ids.size, -1, np.int32)
     number_at[kept] = np.arange(len(kept))
     return number_at[first].reshape(ids.shape), ids.ravel()[kept].astype(np.int64)
-
-
-# Names of release 0.1.0.
-present = unique_labels

@@ -53,8 +53,3 @@ def label_mismatch(labels1: Int64[Tensor, "B H W"], labels2: Int64[Tensor, "B H 
     the same label in both frames.
     """
     return (labels1 != labels2) | (labels1 == IGNORE_LABEL)
-
-
-# Names of release 0.1.0.
-predicted = occlusion_mask
-same_label = label_mismatch

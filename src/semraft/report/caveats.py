@@ -128,7 +128,3 @@ def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
     if len(seeds) > 1 and single:
         why = "Runs with different seeds often differ by as much as the variants do."
         yield Caveat("warning", f"There is only one seed for {', '.join(single)}. {why}")
-
-
-# Names of release 0.1.0.
-MOST_NAMED = MAX_NAMED

@@ -214,7 +214,3 @@ def _of_health(health: Series, prefix: str) -> list[Curve]:
         for color, name in enumerate(names, THIRD)
         for steps, values in [health.known(name)]
     ]
-
-
-# Names of release 0.1.0.
-MOST_DIFFERENCES = MAX_DIFFERENCES

@@ -27,8 +27,7 @@ from semraft.report.hover_data import STEPS_PER_PX, UNKNOWN
 from semraft.report.page import write_html
 from semraft.report.pair_pictures import MAX_PAIRS, change_colors, data_uri, error_colors, pair_pictures
 from semraft.report.tables import Table, tables
-from semraft.report.terminal import final_table as final_table
-from semraft.report.terminal import unbroken
+from semraft.report.terminal import final_table, unbroken
 from semraft.runs.directory import scalar_name
 from semraft.runs.find import find_runs
 

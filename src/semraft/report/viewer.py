@@ -13,9 +13,12 @@ from urllib.parse import unquote, urlsplit
 from semraft.analysis.study_file import RUNS, STUDY, read_study
 from semraft.analysis.summary import SUMMARY, finished_runs
 from semraft.analysis.variants import variants
-from semraft.report.gallery import MAX_FILES, file_for_browser, gallery_page, is_shown, simple_page
-from semraft.report.gallery import PICTURES as PICTURES
-from semraft.report.gallery import VIDEOS as VIDEOS
+from semraft.report.gallery import (
+    file_for_browser,
+    gallery_page,
+    is_shown,
+    simple_page,
+)
 from semraft.report.report import write_report
 from semraft.runs.find import find_runs, is_run
 
@@ -133,7 +136,3 @@ class Handler(BaseHTTPRequestHandler):
 
     def log_message(self, format: str, *arguments: object) -> None:
         """Suppress the log line of each request."""
-
-
-# Names of release 0.1.0.
-MOST = MAX_FILES

@@ -13,8 +13,6 @@ from typing import Any, Protocol, runtime_checkable
 from semraft.config import load_config, to_json
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
-from semraft.storage.atomic import atomic_write as atomic_write
-from semraft.storage.atomic import whole_file as whole_file
 from semraft.storage.atomic import write_text as write_text
 from semraft.storage.quoting import shell_command
 from semraft.storage.records import DamagedFile, read_lines

@@ -7,8 +7,7 @@ import sys
 from pathlib import Path
 from typing import IO
 
-from semraft.storage.locks import NO_LOCKS as NO_LOCKS
-from semraft.storage.locks import lock_file
+from semraft.storage.locks import NO_LOCKS, lock_file
 
 LOCK = "training.lock"
 """The lock file in a run directory. It names the process that holds the lock, and remains after it exits."""

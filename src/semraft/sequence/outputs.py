@@ -22,12 +22,9 @@ from semraft.objects.object_sources import ObjectSource
 from semraft.ops.color import flow_to_color
 from semraft.ops.warp import warp
 from semraft.sample import Estimate, Flow, Image, Mask
-from semraft.sequence.contact_sheet import SHEET_WIDTH_PX as SHEET_WIDTH_PX
 from semraft.sequence.contact_sheet import contact_sheet, untrusted
 from semraft.sequence.overlay import Overlay
-from semraft.storage.output_folder import RECORD as RECORD
 from semraft.storage.output_folder import OutputFolder, written_before
-from semraft.storage.output_folder import WrittenFile as WrittenFile
 
 Format = Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted", "moving"]
 BOTH_WAYS: set[Format] = {"sheet", "backward", "untrusted"}

@@ -112,8 +112,3 @@ def _open_alone(path: Path) -> BinaryIO:
                 file.truncate(0)
                 return file
         file.close()  # Another writer has renamed or removed this file, so try again.
-
-
-# Names of release 0.1.0.
-whole_file = atomic_write
-naming = errors_with_path

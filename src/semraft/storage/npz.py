@@ -124,9 +124,3 @@ def _array(
         raise DamagedFile(path, f"{name} is longer or shorter than its header declares")
     values = np.frombuffer(member.read(count * dtype.itemsize), dtype, count)
     return values.reshape(shape, order="F" if is_fortran else "C")
-
-
-# Names of release 0.1.0.
-MOST_PIXELS = MAX_PIXELS
-MOST_TEXT_BYTES = MAX_TEXT_BYTES
-MOST_INFLATED = MAX_INFLATED

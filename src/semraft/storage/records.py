@@ -149,8 +149,3 @@ def _unknown(given: Any, known: Any, path: str = "") -> Iterator[str]:
     elif isinstance(given, list) and isinstance(known, list | tuple):
         for part, other in zip(given, known, strict=False):
             yield from _unknown(part, other, path)
-
-
-# Names of release 0.1.0.
-parsed = parse_json
-shaped = validate_schema

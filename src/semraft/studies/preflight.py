@@ -114,7 +114,3 @@ def _advice(one: Run, other: Run) -> str:
         if field.startswith(CHOOSE_PAIRS) and value != other.config.get(field):
             return f"give all variants the same {field}, and choose another --out"
     return "restore the dataset's files, and remove the run that started without them to repeat it"
-
-
-# Names of release 0.1.0.
-begun = started_jobs

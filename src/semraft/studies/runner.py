@@ -25,7 +25,6 @@ from semraft.config.data import CORES
 from semraft.report.report import write_report
 from semraft.runs.directory import write_text
 from semraft.storage.records import DamagedFile
-from semraft.studies import ray_cluster
 from semraft.studies.job import Engine, Job, Submit, complaint, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import check_comparable, started_jobs
 from semraft.studies.ray_cluster import WORKERS_ON_RAY, ray_engine
@@ -244,7 +243,3 @@ def _state(job: Job) -> str:
         return "stopped" if job.last_checkpoint.exists() else "missing"
     said = complaint(job)
     return "failed" if said.startswith("semraft train:") and "stopped after step" not in said else "stopped"
-
-
-# Names of release 0.1.0.
-KNOCK_S, RETRIES = ray_cluster.KNOCK_S, ray_cluster.RETRIES

@@ -288,7 +288,3 @@ def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], boo
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-
-
-# Names of release 0.1.0.
-MOST_IDLE_STEPS = MAX_IDLE_STEPS

@@ -19,12 +19,12 @@ from semraft.distributed import process_count
 from semraft.losses.objective import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
 from semraft.models.network import FlowNetwork
+from semraft.models.tensor_files import read_tensors
 from semraft.models.weights import (
     CHECKPOINT_VERSION,
     Checkpoint,
     build_model,
     checked_checkpoint,
-    read_tensors,
     resolve_arch,
     settle_batch_norm,
 )
@@ -293,7 +293,3 @@ def link_checkpoint(path: Path, name: str) -> None:
         return
     os.replace(partial, path.with_name(name))
     partial.unlink(missing_ok=True)  # A rename does nothing if both names link to the same file.
-
-
-# Names of release 0.1.0.
-numbered = checkpoint_name

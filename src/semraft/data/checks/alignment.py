@@ -10,17 +10,17 @@ from typing import Literal
 
 import numpy as np
 
-from semraft.data.checks.alignment_errors import AS_READ as AS_READ
-from semraft.data.checks.alignment_errors import COLOR, TEXTURE, Errors
-from semraft.data.checks.alignment_errors import ESTIMATED as ESTIMATED
-from semraft.data.checks.alignment_errors import FLIPPED as FLIPPED
-from semraft.data.checks.alignment_errors import MIN_ESTIMATE_SIDE_PX as MIN_ESTIMATE_SIDE_PX
-from semraft.data.checks.alignment_errors import MOVING_PX as MOVING_PX
-from semraft.data.checks.alignment_errors import ZERO_FLOW as ZERO_FLOW
-from semraft.data.checks.alignment_errors import Neighbours as Neighbours
-from semraft.data.checks.alignment_errors import Sums as Sums
-from semraft.data.checks.alignment_errors import added as added
-from semraft.data.checks.alignment_errors import measure as measure
+from semraft.data.checks.alignment_errors import (
+    AS_READ,
+    COLOR,
+    ESTIMATED,
+    FLIPPED,
+    MOVING_PX,
+    TEXTURE,
+    ZERO_FLOW,
+    Errors,
+    Sums,
+)
 
 Verdict = Literal["aligned", "not aligned", "undecided"]
 

@@ -14,14 +14,14 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 from jaxtyping import Int64, Integer
 
-from semraft.data.checks import alignment
-from semraft.data.checks.alignment import Alignment, Sums
-from semraft.data.datasets.pairs import WrongSize
+from semraft.data.checks import alignment, alignment_errors
+from semraft.data.checks.alignment import Alignment
+from semraft.data.checks.alignment_errors import Sums
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.labels.class_table import COMMON
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.data.labels.taxonomy import CLASSES, classes_of, read_source_ids, table_name
-from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, spread
+from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, WrongSize, spread
 
 LABEL_FILES = 50
 """Number of evenly spaced label files that are read to identify the label table."""
@@ -144,7 +144,7 @@ def check_dataset(
             if isinstance(result, Problem):
                 problems.append(result)
                 continue
-            sums = alignment.added(sums, result.sums)
+            sums = alignment_errors.added(sums, result.sums)
             sizes[result.size] += 1
             scene_changes += [pair.id] if result.scene_change else []
             longest_px = max(longest_px, result.magnitude_max_px)
@@ -220,7 +220,7 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
                 with suppress(DamagedFile, OSError):
                     beside[place] = dataset[other]
         png_flow = "flow" in pair.files and ".png" in pair.files["flow"].suffixes
-        sums |= alignment.measure(sample, png_flow, beside)
+        sums |= alignment_errors.measure(sample, png_flow, beside)
     magnitude_max_px, frames = float(magnitude.max(initial=0)), b""
     if magnitude_max_px >= 1 and "image1" in pair.files:
         frames = b"".join(
@@ -312,8 +312,3 @@ def _lines(report: Report) -> Iterator[str]:
         count, names = len(report.scene_changes), ", ".join(report.scene_changes[:MAX_NAMED])
         yield f"warning: the frames of {count} pairs appear to show different scenes: {names}"
     yield f"NOT SOUND: {'; '.join(report.contradictions)}" if report.contradictions else "sound"
-
-
-# Names of release 0.1.0.
-MOST_MOVING_FRAC = MAX_MOVING_FRAC
-MOST_NAMED = MAX_NAMED

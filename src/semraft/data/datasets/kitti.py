@@ -14,8 +14,8 @@ import numpy as np
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import holds_ids, read_mask
-from semraft.data.labels.taxonomy import LabelTable, kitti_instances, read_labels
-from semraft.sample import Choose, DamagedFile, FlowDataset, Pair
+from semraft.data.labels.taxonomy import kitti_instances, read_labels
+from semraft.sample import Choose, DamagedFile, FlowDataset, LabelTable, Pair
 
 IMAGES = {"kitti": "image_2", "kitti-2012": "colored_0"}
 OPTIONAL_FOLDERS = {

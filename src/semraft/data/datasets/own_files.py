@@ -14,10 +14,7 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Int32
 
-from semraft.data.datasets.pair_table import COLUMNS as COLUMNS
-from semraft.data.datasets.pair_table import FILES as FILES
-from semraft.data.datasets.pair_table import TABLES as TABLES
-from semraft.data.datasets.pair_table import Storage, read_pair_table
+from semraft.data.datasets.pair_table import TABLES, Storage, read_pair_table
 from semraft.data.datasets.pairs import Fields, Readers, make_dataset, new_listing, read_frames
 from semraft.data.files.arrays import read_mask_file, validity_key
 from semraft.data.files.channels import (
@@ -28,7 +25,6 @@ from semraft.data.files.channels import (
     read_channels,
     read_samples,
 )
-from semraft.data.files.flow_units import FLOW_ENCODINGS
 from semraft.data.files.pictures import holds_ids, read_ids
 from semraft.data.labels.class_table import read_classes, stuff_of
 from semraft.data.labels.label_images import all_hold_ids, identify_classes
@@ -167,7 +163,3 @@ def _read_instances(path: Path, part: FramePart, channels: Channels) -> Int32[np
         remedy = "name the channels in the column instance_channels, such as `blue alpha` for BDD100K"
         raise DamagedFile(path, f"holds ids in its alpha channel: {remedy}")
     return join_channels(path, samples, CHANNELS[:3])
-
-
-# Names of release 0.1.0.
-CHOICES = {"encoding": FLOW_ENCODINGS, "sparse": ("yes", "no"), "split": ("train", "val", "test")}

@@ -18,10 +18,18 @@ import numpy as np
 
 from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import decode_image, read_image, whole
-from semraft.data.labels.taxonomy import LabelTable
 from semraft.ops.warp import in_frame, match_positions
-from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, FramePart, Pair, Problem, Window
-from semraft.sample import WrongSize as WrongSize
+from semraft.sample import (
+    OPTIONAL_FIELDS,
+    Choose,
+    FlowDataset,
+    FlowSample,
+    FramePart,
+    LabelTable,
+    Pair,
+    Problem,
+    Window,
+)
 from semraft.storage.records import read_bytes
 
 Listing = Callable[[Path], Mapping[str, int]]

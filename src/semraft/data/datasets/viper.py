@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 
 from semraft.data.datasets import pairs
-from semraft.data.labels.taxonomy import LabelTable, read_labels, viper_instances
-from semraft.sample import FlowDataset, Pair
+from semraft.data.labels.taxonomy import read_labels, viper_instances
+from semraft.sample import FlowDataset, LabelTable, Pair
 
 WITHOUT_SECOND_FRAME = {
     *("train/006_00950", "train/008_01320", "train/014_02520", "train/026_00850"),

@@ -11,8 +11,8 @@ import numpy as np
 
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
-from semraft.data.labels.taxonomy import LabelTable, read_labels, virtual_kitti_instances
-from semraft.sample import Choose, DamagedFile, FlowDataset, Pair
+from semraft.data.labels.taxonomy import read_labels, virtual_kitti_instances
+from semraft.sample import Choose, DamagedFile, FlowDataset, LabelTable, Pair
 from semraft.storage.records import read_text
 
 VALIDATION_SCENES = ("Scene02",)

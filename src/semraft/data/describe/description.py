@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.data.datasets.own_files import CLASSES_FILE, COLUMNS, FILES, TABLES
+from semraft.data.datasets.own_files import CLASSES_FILE
+from semraft.data.datasets.pair_table import COLUMNS, FILES, TABLES
 from semraft.data.files.locate import protect_path
 from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.label_images import ClassGuess, Sure

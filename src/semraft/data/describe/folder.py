@@ -7,19 +7,11 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft.data.datasets.pair_table import SPLITS as SPLITS
-from semraft.data.describe.description import Description as Description
-from semraft.data.describe.description import Guess as Guess
-from semraft.data.describe.description import as_text as as_text
-from semraft.data.describe.description import refuse_tables as refuse_tables
-from semraft.data.describe.description import write as write
+from semraft.data.describe.description import Description, Guess
 from semraft.data.describe.kinds import Kind, kind_of
 from semraft.data.describe.names import files_in, series_name
-from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Fit, families_of, pair_up, read_frame
-from semraft.data.describe.pairing import Pairs as Pairs
-from semraft.data.describe.roles import LABELS_LOOKED_AT as LABELS_LOOKED_AT
+from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Fit, Pairs, families_of, pair_up, read_frame
 from semraft.data.describe.roles import Roles, assign_roles
-from semraft.data.describe.scenes import HELD_OUT_FRAC as HELD_OUT_FRAC
 from semraft.data.describe.scenes import assign_splits, group_scenes
 from semraft.data.describe.stated import Role, Stated
 from semraft.data.files.pictures import read_full_depth

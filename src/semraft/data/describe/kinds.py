@@ -17,7 +17,7 @@ from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.data.frames import IMAGES
-from semraft.data.frames.folders import MIN_FLAT_FRAC as MIN_FLAT_FRAC
+from semraft.data.frames.folders import MIN_FLAT_FRAC
 from semraft.data.labels.label_images import count_colors, has_common_palette, is_panoptic
 from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import DamagedFile
@@ -235,8 +235,3 @@ def _frames(paths: Sequence[Path], why: str) -> Kind:
 
 def _shows_measurement(name: Path) -> bool:
     return PICTURES_OF.search(f"{name.parent.name}/{name.stem}") is not None
-
-
-# Names of release 0.1.0.
-MOST_CLASSES = MAX_CLASSES
-MOST_INSTANCES = MAX_INSTANCES

@@ -7,7 +7,8 @@ from functools import lru_cache, reduce
 from operator import and_
 from pathlib import Path
 
-from semraft.data.datasets.own_files import CLASSES_FILE, TABLES
+from semraft.data.datasets.own_files import CLASSES_FILE
+from semraft.data.datasets.pair_table import TABLES
 from semraft.data.frames import files_below
 
 

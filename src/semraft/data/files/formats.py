@@ -314,7 +314,3 @@ def _check_size(path: Path, width: int, height: int, size: int, expected: int) -
     require_size(path, height, width)
     if size != expected:
         raise DamagedFile(path, f"declares {width}x{height}, which needs {expected} bytes, but has {size}")
-
-
-# Names of release 0.1.0.
-VIPER_LIMIT_PX = 512.0  # The limit of a KITTI PNG. VIPER itself has no limit.

@@ -324,7 +324,3 @@ def _require_png(path: Path | str) -> None:
 
 def _swap_red_blue(image: Shaped[np.ndarray, "H W 3"]) -> Shaped[np.ndarray, "H W 3"]:
     return cv2.cvtColor(image, cv2.COLOR_BGR2RGB)
-
-
-# Names of release 0.1.0.
-MOST_JPEG_PIXELS = MAX_JPEG_PIXELS

@@ -28,8 +28,15 @@ from semraft.data.labels.label_tables import (
     misplaced_classes,
     recognize_table,
 )
-from semraft.data.labels.taxonomy import CLASSES, LABEL_TABLES, PALETTE, TABLE_NAMES, read_labels, stuff_ids
-from semraft.data.labels.taxonomy import COMMON_CLASSES as COMMON_CLASSES
+from semraft.data.labels.taxonomy import (
+    CLASSES,
+    COMMON_CLASSES,
+    LABEL_TABLES,
+    PALETTE,
+    TABLE_NAMES,
+    read_labels,
+    stuff_ids,
+)
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, DamagedFile, LabelTable, OwnTable, SourceClass
 from semraft.storage.records import read_bytes
@@ -279,14 +286,3 @@ def _color_table(table: LabelTable, why: str) -> ClassGuess:
     for entry in LABEL_TABLES[table]:
         first_of_color.setdefault(entry.color, entry)
     return ClassGuess(tuple(first_of_color.values()), True, f"{TABLE_NAMES[table]}, by color", "sure", why)
-
-
-# Names of release 0.1.0.
-def classes_of_ids(paths: Sequence[Path], named: str) -> ClassGuess:
-    """Call `identify_classes` for label images of ids."""
-    return identify_classes(paths, named)
-
-
-def classes_of_colors(paths: Sequence[Path]) -> ClassGuess:
-    """Call `identify_classes` for label images of colors."""
-    return _classes_of_colors(count_colors(paths), "", None)

@@ -15,8 +15,8 @@ from jaxtyping import Int64, Integer
 
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.labels.taxonomy import CLASSES, LABEL_TABLES, TABLE_NAMES, SourceClass, common_ids
-from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, spread
+from semraft.data.labels.taxonomy import CLASSES, LABEL_TABLES, TABLE_NAMES, common_ids
+from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, SourceClass, spread
 
 LOOKED_AT = 12
 """Number of label files, spread evenly over a dataset, that are read at the start of a run."""
@@ -159,9 +159,3 @@ def label_files(dataset: FlowDataset, most: int = LOOKED_AT) -> list[Path]:
     if dataset.label_table is None or dataset.origin is not None:
         return []
     return spread([pair.files["labels1"] for pair in dataset.pairs if "labels1" in pair.files], most)
-
-
-# Names of release 0.1.0.
-recognised = recognize_table
-ROAD_AND_SKY = {"label-ids": (7, 23), "train-ids": (0, 10), "viper-ids": (3, 2)}
-CLEAR_RATIO = 4.0

@@ -15,11 +15,8 @@ from semraft.data.files.channels import read_channels
 from semraft.data.files.pictures import holds_ids, read_colors, read_ids
 from semraft.data.labels import public_classes
 from semraft.ops.classes import CLASSES as CLASSES
-from semraft.ops.classes import SKY as SKY
 from semraft.ops.classes import THINGS, CommonClass
-from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FramePart, OwnTable
-from semraft.sample import LabelTable as LabelTable
-from semraft.sample import SourceClass as SourceClass
+from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FramePart, LabelTable, OwnTable, SourceClass
 
 VIPER_CLASSES = (
     SourceClass(0, "unlabeled", (0, 0, 0), 255),

@@ -211,7 +211,3 @@ def count_tiles(shape: torch.Size, kernel_size: tuple[int, int]) -> tuple[int, i
         -(-size // TILE) if taps > 1 else size for size, taps in zip(shape[2:], kernel_size, strict=True)
     )
     return rows, columns
-
-
-# Names of release 0.1.0.
-mirrored = flip_kernel

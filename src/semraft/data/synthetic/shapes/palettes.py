@@ -151,7 +151,3 @@ def apply_light(
         fog = light.fog_frac * depths[:, None, None] ** 1.5
         seen = (1 - fog) * seen + fog * np.array(light.fog_color)
     return np.asarray(np.clip(seen, 0, 255), np.float32)
-
-
-# Names of release 0.1.0.
-lit = apply_light

@@ -269,7 +269,3 @@ def _torso(scene: Scene, body: Body, hip: Number, height: Number, z: Number = 0.
     scene.place(body, shoulders, "cloth", tint=tint, tile_m=1.2, ellipse=True)
     skin = scale_color((250, 230, 220), rng.uniform(0.45, 1))
     scene.place(body, upright(0, hip + height, 0.22, 0.28, z - 0.06), "head", tint=skin, ellipse=True)
-
-
-# Names of release 0.1.0.
-dimmed = scale_color

@@ -259,7 +259,3 @@ def sunlight(
     return np.asarray(
         ambient + (1 - ambient) * np.where(patches["closed"], np.maximum(facing, 0), np.abs(facing))
     )
-
-
-# Names of release 0.1.0.
-after = rescale_motion
