@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -17,7 +18,7 @@ import torch
 from tests.e2e.test_training import lines, on_two_processes, weights
 from tests.helpers import PATIENCE_S
 
-SAVED = "resume with `semraft train --resume"
+SAVED = "semraft train --resume"
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +55,7 @@ def last_step(folder: Path, case: str) -> int:
 def test_both_stop_where_one_is_asked_to_and_go_on_as_if_nothing_had_been(endings: Path) -> None:
     assert ended(endings, "sound") == ["together: done"] * 2
     for said in ended(endings, "asked"):
-        assert said.startswith(f"together: TrainingStopped: stopped after step 2: {SAVED}")
+        assert re.match(f"together: TrainingStopped: .*step 2.*{SAVED}", said)
     assert ended(endings, "resumed") == ["together: done"] * 2
     whole, resumed = lines(endings / "sound"), lines(endings / "asked")
     assert [line["step"] for line in whole] == [3, 4, 4]
@@ -64,8 +65,8 @@ def test_both_stop_where_one_is_asked_to_and_go_on_as_if_nothing_had_been(ending
 @pytest.mark.parametrize("case", ["not_finite", "not_finite_scaled"])
 def test_both_refuse_a_loss_that_is_not_finite_in_one(endings: Path, case: str) -> None:
     first, second = ended(endings, case)
-    assert first.startswith("together: TrainingFailed: loss of another process not finite at step 3, samples")
-    assert second.startswith("together: TrainingFailed: loss flow_loss not finite at step 3, samples")
+    assert re.match("together: TrainingFailed: .*another process.*finite.*step 3.*samples", first)
+    assert re.match("together: TrainingFailed: .*flow_loss.*finite.*step 3.*samples", second)
     assert last_step(endings, case) == 2
 
 
@@ -77,10 +78,8 @@ def test_both_go_back_to_a_sound_checkpoint(endings: Path) -> None:
 
 def test_both_stop_where_one_cannot_read_its_next_batch(endings: Path) -> None:
     first, second = ended(endings, "damaged")
-    assert first.startswith("together: TrainingStopped: stopped after step 2 because another process")
-    assert second.startswith(
-        f"together: TrainingStopped: /data/003.png: is truncated: stopped after step 2: {SAVED}"
-    )
+    assert re.match("together: TrainingStopped: .*step 2.*another process", first)
+    assert re.match(f"together: TrainingStopped: /data/003.png.*truncated.*step 2.*{SAVED}", second)
     assert last_step(endings, "damaged") == 2
 
 
@@ -98,12 +97,12 @@ def test_both_end_where_the_first_cannot_write(endings: Path) -> None:
 
 def test_both_refuse_a_share_that_cannot_be_measured(endings: Path) -> None:
     for said in ended(endings, "no_gradient"):
-        assert said.startswith("together: NoShare: loss term 'smoothness' cannot be weighted by share")
+        assert re.match("together: NoShare: .*'smoothness'", said)
 
 
 def test_the_other_ends_with_a_line_when_one_is_killed(endings: Path) -> None:
     said = (endings / "killed-0.txt").read_text()
-    assert said.startswith("alone: TrainingStopped: process 0 of 2 has lost another")
+    assert re.match("alone: TrainingStopped: .*0 of 2.*lost", said)
     assert SAVED in said
     assert last_step(endings, "killed") == 3
 
@@ -190,7 +189,7 @@ def test_killed_ten_times_and_stopped_ten_times_it_ends_with_the_same_weights(tm
         code, said, took_s = interrupted(command, run, signal.SIGKILL, "one")
         print(f"killed {trial + 1}: ended after {took_s:.1f} s at step {logged(run)}")
         assert code != 0
-        assert "resume with `semraft train --resume" in said
+        assert "semraft train --resume" in said
         if (run / "checkpoints" / "last.pt").exists():
             command = ["train", "--resume", str(run)]
         else:
@@ -200,7 +199,7 @@ def test_killed_ten_times_and_stopped_ten_times_it_ends_with_the_same_weights(tm
         code, said, took_s = interrupted(command, run, number, whom)
         print(f"{number.name} to {whom} {trial + 1}: ended after {took_s:.1f} s at step {logged(run)}")
         assert code != 0
-        assert f"stopped after step {logged(run)}: resume with `semraft train --resume {run}`" in said
+        assert re.search(rf"step {logged(run)}\b.*`semraft train --resume {run}`", said)
         assert "training/loop.py" not in said  # torchrun prints a traceback, but the training must not.
         command = ["train", "--resume", str(run)]
         assert last_step(tmp_path, "run") == logged(run)

@@ -3,6 +3,7 @@
 import importlib
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -127,7 +128,7 @@ def test_it_says_in_one_line_that_there_is_no_gpu(tmp_path: Path, capsys: pytest
     assert main(["--out", str(tmp_path)]) == 1
     said = capsys.readouterr()
     assert said.out == ""
-    assert said.err == "no CUDA device was found; pass --device cpu --small to try the check on the CPU\n"
+    assert re.fullmatch(r".*CUDA.*--device cpu --small.*\n", said.err)
 
 
 def test_the_interpreter_is_for_devices_without_triton() -> None:

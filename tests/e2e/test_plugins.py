@@ -3,6 +3,7 @@
 import json
 import multiprocessing
 import pickle
+import re
 import shlex
 import signal
 import subprocess
@@ -178,7 +179,7 @@ def test_the_listings_show_the_parts_of_a_plugin_named_as_a_module(call, monkeyp
     [
         ("import semraft\n", "import no_such_module\n", "no_such_module"),
         ("def length(inputs,", "def length(inputs,,", "SyntaxError"),
-        ('{"length":', '{"census":', "'census' is already defined by semraft"),
+        ('{"length":', '{"census":', "'census' is already"),
         ('{"mynet":', '{"small":', "'small' is already defined"),
         ("semraft.Term(values=length)", "length", "semraft.Term"),
         ("(values=length)", "(values=length, needs=('label',))", "labels1"),
@@ -268,7 +269,7 @@ def test_the_example_loss_reaches_the_runs_of_its_study(call):
     text = (EXAMPLES / "edge_loss.py").read_text()
     assert text.count("\n") <= 30
     Path("study.py").write_text(text.replace("(0, 1, 2)", "(0,)").replace('"edge:', '"egde:'))
-    assert "variant edge: unknown loss term 'egde'" in call("study run study.py", 2)
+    assert re.search("edge: unknown .*'egde'", call("study run study.py", 2))
     assert not Path("studies").exists()
     Path("folder").mkdir()
     Path("mine.py").rename("folder/network.py")
@@ -302,7 +303,7 @@ def test_the_example_networks(call, file, arch):
     sizes = "--data.world.size 128 128 --data.crop 128 128 --optim.batch 1 --optim.steps 1"
     plugin = f"--plugin {shlex.quote(str(EXAMPLES / file))}"
     output = call(f"train world-semantic-v1 {SHORT} {sizes} --model.arch {arch} --output run {plugin}")
-    assert "'matching' needs RAFT's features: skipped" in output
+    assert re.search("'matching'.*features.*skipped", output)
     call(f"evaluate run/checkpoints/last.pt --dataset world --pairs 1 --size 128 128 {plugin}")
     assert torch.load("run/checkpoints/last.pt")["arch"] == arch
 

@@ -1,4 +1,4 @@
-"""The script of docs/how-to/slurm.md that srun starts once a node, with SLURM's variables given by hand."""
+"""The script of docs/how-to/slurm.md that srun starts on each node, with simulated SLURM variables."""
 
 import os
 import re
@@ -94,7 +94,7 @@ def test_training_as_a_task_of_slurm_says_what_to_type(
     done = semraft("train", "world-base", "--device", "cpu", "--output", str(run), check=False)
     assert done.returncode == 2
     (line,) = done.stderr.splitlines()
-    assert line.startswith("semraft train: this is a job of 4 SLURM tasks")
+    assert re.match("semraft train: .*4 SLURM tasks", line)
     assert "srun --ntasks-per-node=1 torchrun" in line
     assert not run.exists()
 

@@ -138,9 +138,9 @@ def test_the_shipped_studies_are_listed(capsys: pytest.CaptureFixture[str]) -> N
     ("arguments", "says"),
     [
         (["run", "no-such-study"], "semraft study list"),
-        (["run", "smoke", "--seed", "3"], "--seed is set by the study"),
+        (["run", "smoke", "--seed", "3"], "--seed is set"),
         (["run", "smoke", "--loss.terms", "semantic-v1:0.5"], "same configuration"),
-        (["run", "smoke", "--loss.terms", "semantic-v1:x"], "weight is 'x': expected a number"),
+        (["run", "smoke", "--loss.terms", "semantic-v1:x"], "weight is 'x'"),
         (["run", "smoke", "--ray", "auto", "--jobs", "2"], "--jobs"),
         (["run", "smoke", "--ray", "127.0.0.1:1"], "no Ray cluster at"),
         (["status", "nowhere"], "no study"),

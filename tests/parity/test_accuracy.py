@@ -58,11 +58,11 @@ def distance(found: Mapping[str, Tensor], expected: Mapping[str, Tensor]) -> flo
 
 class Rounding(NamedTuple):
     flow_px: float
-    """The mean over pixels."""
+    """The mean error over all pixels."""
     flow_max: float
-    """The largest, in parts of the largest flow."""
+    """The largest error, relative to the largest flow."""
     gradient: float
-    """Of its length."""
+    """The error of the gradient, relative to its norm."""
 
 
 def roundings(

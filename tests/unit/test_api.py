@@ -186,7 +186,7 @@ def test_warp_and_flow_to_image_agree_between_arrays_and_tensors(rng):
     assert not colors[~sample.valid].any()
     with pytest.raises(ValueError, match=r"^flow: expected"):
         semraft.flow_to_image(batch.flow.permute(0, 2, 3, 1))
-    with pytest.raises(ValueError, match="image and flow differ in size"):
+    with pytest.raises(ValueError, match=r"image.*flow.*size"):
         semraft.warp(batch.image2[:1], batch.flow)
 
 

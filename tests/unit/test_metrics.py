@@ -250,7 +250,7 @@ def test_wrong_input_is_refused_by_name(rng: np.random.Generator) -> None:
     pair = make_pair(rng)
     truth = pair["flow_gt"].copy()
     truth[pair["valid"]] = np.nan
-    with pytest.raises(ValueError, match="flow_gt holds NaN or Inf at valid pixels"):
+    with pytest.raises(ValueError, match=r"flow_gt.*NaN"):
         evaluate_flow(pair["flow"], truth, pair["valid"])
     with pytest.raises(jaxtyping.TypeCheckError):
         evaluate_flow(pair["flow"][:-1], pair["flow_gt"], pair["valid"])
@@ -273,7 +273,7 @@ def test_arrays_of_other_types_are_refused_by_name(
 ) -> None:
     pair = make_pair(rng)
     arrays = {key: pair[key] for key in ("flow", "flow_gt", "valid")}
-    with pytest.raises(ValueError, match=f"^{name}: expected a numpy array of (float|bool), got"):
+    with pytest.raises(ValueError, match=rf"^{name}: .*numpy array.*(float|bool)"):
         inspect.unwrap(metrics.endpoint_error)(**arrays | {name: change(arrays[name])})
 
 
@@ -300,5 +300,5 @@ def test_every_pooled_name_is_in_the_table(rng: np.random.Generator) -> None:
     assert strata - {ALL, *CLASS_NAMES} <= set(metrics.STRATA)
     of_heads = {"miou_pct", "iou_pct", "temporal_consistency_pct", "occlusion_f1_pct"}
     assert {split_metric_name(name)[0] for name in pooled} == set(metrics.METRICS) - {"flow_px"} - of_heads
-    with pytest.raises(ValueError, match="'loss' is not a metric"):
+    with pytest.raises(ValueError, match=r"'loss'.*metric"):
         split_metric_name("loss")

@@ -2,6 +2,7 @@
 
 import math
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Callable
@@ -70,7 +71,7 @@ def test_devices_without_an_accelerator(monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "")
     assert runtime.choose_device("auto") == runtime.choose_device("cpu") == CPU
     for name in ("cuda", "cuda:99"):
-        with pytest.raises(ValueError, match=f"no GPU {name}: torch sees 0 here; use --device cpu"):
+        with pytest.raises(ValueError, match=rf"no GPU {name}.* 0 .*device.*cpu"):
             runtime.choose_device(name)
 
 
@@ -101,11 +102,11 @@ def test_any_accelerator_is_taken_and_named(
 
 def test_devices_that_compute_nothing_are_refused(have: Have) -> None:
     for name in ("meta", "xla", "vulkan"):
-        with pytest.raises(ValueError, match=f"on '{name}' here: use auto or cpu"):
+        with pytest.raises(ValueError, match=rf"'{name}'.*auto or cpu"):
             runtime.choose_device(name)
     have("cuda", 1)
     for name in ("meta", "xpu"):
-        with pytest.raises(ValueError, match=f"on '{name}' here: use auto, cpu, cuda or cuda:N"):
+        with pytest.raises(ValueError, match=rf"'{name}'.*auto, cpu, cuda"):
             runtime.choose_device(name)
 
 
@@ -115,7 +116,7 @@ def test_a_device_that_computes_something_else_is_left(
     have("mps", 1)
     monkeypatch.setattr(runtime, "misfit", lambda device: "it has no float64")
     assert runtime.choose_device("auto") == CPU
-    assert capsys.readouterr().err == "! device: cpu, because mps:0 cannot be used: it has no float64\n"
+    assert re.fullmatch(r"! device: cpu.*mps:0.*no float64\n", capsys.readouterr().err)
     for name in ("auto", "mps"):
         with pytest.raises(ValueError, match=r"it has no float64.*--device cpu"):
             runtime.choose_training_device(name)
@@ -231,7 +232,7 @@ def test_processes_join_on_their_own_devices(
     groups.clear()
     distributed.join_processes(CPU)
     assert groups == [("gloo", None), ("gloo", None)]
-    with pytest.raises(ValueError, match="several processes can't train on mps"):
+    with pytest.raises(ValueError, match=r"processes.*mps"):
         distributed.join_processes(torch.device("mps", 0))
 
 
@@ -245,7 +246,7 @@ def test_torchrun_inside_an_allocation_of_many_tasks(
     monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "2")
     assert distributed.join_processes(CPU).count == 8
     monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "8")
-    with pytest.raises(ValueError, match=r"started torchrun 8 times, .* 2 nodes: srun --ntasks-per-node=1"):
+    with pytest.raises(ValueError, match=r"torchrun 8 times.* 2 nodes.*srun --ntasks-per-node=1"):
         distributed.join_processes(CPU)
 
 

@@ -55,7 +55,7 @@ def test_the_sentence_has_the_change_and_its_interval(tmp_path):
     ends = [100 * epe["crossed"][end] / 2.02 for end in ("low", "high")]
     assert list(map(float, printed_interval(good["text"]))) == pytest.approx(ends, abs=0.051)
     assert "80 % power" in null["text"]
-    assert re.search("good is better than base; null shows no significant", numbers["verdict"]["answer"])
+    assert re.search("good is better.*null.*no significant", numbers["verdict"]["answer"])
 
 
 def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
@@ -77,7 +77,7 @@ def test_every_validation_set_gets_a_verdict(tmp_path):
     verdict = compare(runs, {}, "base", metric="epe_moving")["verdict"]
     found = [(result["split"], result["metric"], result["state"]) for result in verdict["results"]]
     assert found == [(SPLIT, "epe_moving", "better"), ("kitti", "epe", "worse")]
-    assert "moving objects is not available" in verdict["results"][1]["text"]
+    assert re.search("moving objects.*not available", verdict["results"][1]["text"])
     assert "kitti" in verdict["answer"]
     assert verdict["variants"] == verdict["results"][:1]
 
@@ -137,7 +137,7 @@ def test_the_setup_follows_the_configurations(tmp_path):
         return compare(runs, {}, "base", metric="epe_moving")["setup"]
 
     hidden, dense = setup("hidden", truth="static"), setup("dense", train="viper")
-    assert "ground truth of moving objects hidden" in hidden
+    assert "moving objects hidden" in hidden
     assert "hidden" not in dense
     assert all(
         fact in dense for fact in ("400 steps on viper", "differ in the loss", "EPE on moving objects")

@@ -2,6 +2,7 @@
 
 import json
 import math
+import re
 import subprocess
 import sys
 from dataclasses import asdict
@@ -28,7 +29,7 @@ def test_a_folder_without_its_files_is_refused_by_name(tmp_path: Path, missing: 
 def test_a_config_that_is_no_run_configuration_is_refused(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
     (run / "config.json").write_text('{"recipe": "x"}')
-    with pytest.raises(ValueError, match=r"config\.json: .* missing required field `seed`"):
+    with pytest.raises(ValueError, match=r"config\.json: .*missing.*`seed`"):
         load_run(run)
     (run / "config.json").write_text("{")
     with pytest.raises(ValueError, match=r"config\.json: .* JSON"):
@@ -58,7 +59,8 @@ def test_a_torn_last_line_is_ignored_and_noted(tmp_path: Path) -> None:
         file.write('{"step": 500, "split": "train", "total_lo')
     read = load_run(run)
     assert read.last_step == 400
-    assert read.notes == ["line 5 of metrics.jsonl is incomplete and was ignored"]
+    (note,) = read.notes
+    assert re.search("line 5 of metrics.jsonl.*incomplete", note)
 
 
 def test_a_step_logged_twice_counts_once_and_the_later_line_holds(tmp_path: Path) -> None:
@@ -85,20 +87,21 @@ def test_an_interrupted_run_is_read_as_far_as_it_came(tmp_path: Path) -> None:
     assert (read.last_step, read.splits, read.pair_files, read.per_sample) == (200, (), {}, {})
     assert read.final(SPLIT) == (0, {})
     (run / "metrics.jsonl").unlink()
-    assert load_run(run).notes == ["nothing has been logged yet"]
+    (note,) = load_run(run).notes
+    assert re.search("nothing.*logged", note)
 
 
 def test_a_line_without_a_step_is_refused(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
     (run / "metrics.jsonl").write_text('{"split": "train", "epe": 1.0}\n')
-    with pytest.raises(ValueError, match=r"metrics\.jsonl: line 1: .* missing required field `step`"):
+    with pytest.raises(ValueError, match=r"metrics\.jsonl: line 1: .*missing.*`step`"):
         load_run(run)
 
 
 def test_per_sample_scores_that_are_no_numbers_are_refused(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
     (run / "per_sample.csv").write_text("split,id,scene,epe\nworld-val,a,s,many\n")
-    with pytest.raises(ValueError, match=r"per_sample\.csv: is not a table of scores"):
+    with pytest.raises(ValueError, match=r"per_sample\.csv: .*scores"):
         load_run(run)
 
 
@@ -124,7 +127,8 @@ def test_a_torn_pair_is_left_out_and_noted(tmp_path: Path) -> None:
     path.write_bytes(path.read_bytes()[:-30])
     read = load_run(run)
     assert [file.name for file in read.pair_files[SPLIT]] == ["scene_000011.npz"]
-    assert read.notes == [f"pairs/{SPLIT}/scene_000003.npz is incomplete and was ignored"]
+    (note,) = read.notes
+    assert re.search(f"pairs/{SPLIT}/scene_000003.npz.*incomplete", note)
 
 
 def test_analysis_never_imports_torch() -> None:

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import re
 import shutil
 from pathlib import Path
 from typing import Any
@@ -62,9 +63,7 @@ def test_without_a_common_seed_there_is_no_difference(tmp_path: Path) -> None:
     runs = two_variants(tmp_path)
     numbers = compare([runs[0], runs[3]], {}, "world-base")
     assert numbers["comparisons"] == []
-    assert (
-        numbers["verdict"]["text"] == "Nothing is compared: no variant shares a counted seed with world-base."
-    )
+    assert re.search("no variant.*seed.*world-base", numbers["verdict"]["text"])
 
 
 def test_every_number_of_a_comparison(tmp_path: Path) -> None:

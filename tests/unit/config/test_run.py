@@ -134,8 +134,8 @@ def test_a_term_is_written_as_it_is_read(text: str, tmp_path: Path) -> None:
     [
         ("semantic-v1", "NAME:WEIGHT"),
         ("semantic-v1:", "NAME:WEIGHT"),
-        ("semantic-v1:heavy", "weight is 'heavy': expected a number"),
-        ("smoothness:1,mask=3", "mask is '3': choose from auto, none, exact"),
+        ("semantic-v1:heavy", "weight is 'heavy'.*number"),
+        ("smoothness:1,mask=3", "mask is '3'.*auto, none, exact"),
         ("smoothness:1,order", "'order' is not OPTION=VALUE"),
         ("smoothness:1,name=x", "'name=x' is not OPTION=VALUE"),
         ("smoothness:1,ramp=3,ramp=4", "given twice"),
@@ -143,7 +143,7 @@ def test_a_term_is_written_as_it_is_read(text: str, tmp_path: Path) -> None:
         ("smoothness:2,share=0.4", "if share is set"),
         ("smoothness:share=0", "above 0"),
         ("smoothness:1,ramp=-1", "0 or more"),
-        ("smoothness:nan", "weight is nan: expected a number"),
+        ("smoothness:nan", "weight is nan.*number"),
     ],
 )
 def test_a_term_written_wrongly_is_refused(text: str, complaint: str) -> None:

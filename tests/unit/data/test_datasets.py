@@ -76,18 +76,18 @@ def test_wrong_calls_say_what_was_expected(tmp_path: Path, name: str, split: str
 def test_root_that_is_not_given_or_not_there(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="viper: no root"):
         open_dataset("viper", None, "val", WorldConfig())
-    with pytest.raises(ValueError, match="nowhere is not a folder"):
+    with pytest.raises(ValueError, match=r"nowhere.*not a folder"):
         open_dataset("viper", tmp_path / "nowhere", "val", WorldConfig())
 
 
 def test_nothing_usable_names_the_files(tmp_path: Path) -> None:
     write_kitti(tmp_path / "training", [3])
     (tmp_path / "training/image_2/000003_11.png").unlink()
-    with pytest.raises(ValueError, match=r"no usable val pair; 1 files .*000003_11\.png \(missing\)"):
+    with pytest.raises(ValueError, match=r"val pair; 1 file.*000003_11\.png \(missing\)"):
         open_dataset("kitti", tmp_path, "val", WorldConfig())
     for kind in ("image_2", "flow_occ"):
         (tmp_path / "training" / kind / "000003_10.png").unlink()
-    with pytest.raises(ValueError, match="no file is named like"):
+    with pytest.raises(ValueError, match=r"no file.*named"):
         open_dataset("kitti", tmp_path, "val", WorldConfig())
 
 

@@ -1,6 +1,7 @@
 """Pairs are held out by a fraction of the scenes or by a list, for every dataset."""
 
 import dataclasses
+import re
 from pathlib import Path
 
 import pytest
@@ -74,7 +75,7 @@ def test_wrong_rules_are_named(rule: str, says: str) -> None:
 
 
 def test_one_scene_can_not_be_shared() -> None:
-    with pytest.raises(ValueError, match="no pair is left to train on"):
+    with pytest.raises(ValueError, match=r"no pair.*left"):
         part_of_split(made(scenes=1), "0.2", 0, "train")
 
 
@@ -116,9 +117,7 @@ def test_validation_on_training_pairs_is_recorded_and_said(tmp_path: Path) -> No
     validation, left_out = validation_data(config)
     record = data_record(training, validation, left_out)
     assert record["data"]["validation"]["kitti"]["trained_on"] == 4
-    assert any(
-        "kitti: 4 of 4 validation pairs are also training pairs" in line for line in record["warnings"]
-    )
+    assert any(re.search("kitti: 4 of 4 .*training pairs", line) for line in record["warnings"])
 
 
 def test_missing_files_are_skipped_or_refused(tmp_path: Path) -> None:

@@ -82,9 +82,7 @@ def test_nothing_hidden_is_the_data_set_itself(world: FlowDataset) -> None:
 
 def test_a_set_that_does_not_say_what_moves_is_refused(world: FlowDataset) -> None:
     silent = replace(world, provides=world.provides - {"moving1"})
-    with pytest.raises(
-        ValueError, match=r"--data\.truth static: dataset 'world' does not mark moving objects"
-    ):
+    with pytest.raises(ValueError, match=r"truth.*static.*'world'.*moving"):
         hide_truth(silent, "static", 1.0, 0)
 
 

@@ -1,5 +1,6 @@
 """Label tables are recognized from the contents of label files."""
 
+import re
 from pathlib import Path
 
 import numpy as np
@@ -86,7 +87,7 @@ def test_the_check_says_it_and_prints_the_names_of_the_table(tmp_path: Path) -> 
     write_streets(tmp_path, "train-ids")
     wrong = check_dataset(open_dataset("kitti", tmp_path, "val", WorldConfig()))
     assert not wrong.sound
-    assert "NOT SOUND: label files hold Cityscapes labelTrainIds" in as_text(wrong)
+    assert re.search("NOT SOUND: .*Cityscapes labelTrainIds", as_text(wrong))
     assert wrong.source_class_frac["rail track"] == pytest.approx(12 / 54)
     right = check_dataset(open_dataset("kitti", tmp_path, "val", WorldConfig(), label_table="train-ids"))
     assert right.doubtful_table == ""

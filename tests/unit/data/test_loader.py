@@ -105,7 +105,7 @@ def test_a_mixture_is_read(text: str, expected: tuple[tuple[str, float], ...]) -
         ("viper,viper", "twice"),
         ("viper:0.7,kitti", "kitti has no weight"),
         ("viper,kitti:0.7", "viper has no weight"),
-        ("viper:much", "'much' is not a number"),
+        ("viper:much", "'much'.*number"),
         ("viper:0", "above 0"),
         ("viper:-1", "above 0"),
         ("viper:nan", "above 0"),
@@ -168,7 +168,7 @@ def test_a_frame_smaller_than_the_crop_is_refused_unless_enlarging_was_asked_for
     write_kitti(tmp_path / "training", [1])
     kitti = open_dataset("kitti", tmp_path, "train", WorldConfig())
     config = DataConfig(crop=(64, 64))
-    with pytest.raises(WrongSize, match=r"000001_10.png: is 9x6 .*, smaller than the crop of 64x64.*enlarge"):
+    with pytest.raises(WrongSize, match=r"000001_10.png: .*9x6 .*64x64.*enlarge"):
         training_sample(0, 0, [kitti], [1.0], config)
     enlarged = training_sample(0, 0, [kitti], [1.0], dataclasses.replace(config, small_frames="enlarge"))
     assert enlarged.sample.valid.shape == (64, 64)
@@ -371,7 +371,7 @@ def test_the_death_of_a_worker_is_an_error_of_the_next_batch() -> None:
     assert signal.getsignal(signal.SIGCHLD) == before
     workers[0].kill()
     workers[0].join()
-    with pytest.raises(ChildProcessError, match=r"^a loader process was killed.*memory"):
+    with pytest.raises(ChildProcessError, match=r"loader.*killed.*memory"):
         list(batches)
     assert not any(worker.is_alive() for worker in workers)
 

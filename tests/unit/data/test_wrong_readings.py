@@ -281,7 +281,7 @@ class Planted(NamedTuple):
     plant: Plant
     named: str
     of_the_world: bool = False
-    """Planted in the driving world: frames of a plane look alike from a camera beside."""
+    """Use the driving scenes, because a plane looks the same from a second stereo camera."""
 
 
 PLANTED = {

@@ -1,6 +1,7 @@
 """The terminal, JSON and HTML output of `semraft diagnose`, also for unfinished, old and missing runs."""
 
 import json
+import re
 import subprocess
 import sys
 from dataclasses import asdict, replace
@@ -38,7 +39,7 @@ def test_the_terminal_says_first_symptom_cause_and_command(
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == f"{run.name}: worse since step {ONSET} (step 120 of 120)"
     assert lines[2].startswith(f"First symptom spike at step {ONSET}: ")
-    assert lines[3].startswith("Likely cause  learning rate, found by a check: the learning rate is 30 times")
+    assert re.match("Likely cause  learning rate.*check.* 30 times", lines[3])
     assert any(line.startswith("To test it    semraft train --from ") for line in lines[4:6])
     assert lines[-1] == f"page: {run / 'diagnosis.html'}"
 
@@ -106,7 +107,7 @@ def test_a_run_without_pulse_is_judged_by_its_metrics(
     assert "no pulse.jsonl" in found.notes[0]
     assert "swapped-flow" in {cause.name for cause in found.not_judged}
     assert main.run(["diagnose", str(tmp_path / "old")]) == 0
-    assert "! no pulse.jsonl: the diagnosis uses the 100 training lines" in capsys.readouterr().out
+    assert re.search("! no pulse.jsonl.* 100 .*lines", capsys.readouterr().out)
 
 
 def test_a_run_that_went_back_says_so_first(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

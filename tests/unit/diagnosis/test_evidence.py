@@ -49,8 +49,8 @@ def test_little_is_known_soon_after_the_onset_and_told() -> None:
 
 def test_whether_refinements_refine_since_then() -> None:
     record = made(pulse({"first_epe_px": 0.5}, onset=111))
-    assert says(of_steps(record, 111, "the last"), ("no better than the first", True))
-    assert says(of_steps(record, None, "the last"), ("is better than the first", False))
+    assert says(of_steps(record, 111, "the last"), ("no better", True))
+    assert says(of_steps(record, None, "the last"), ("is better", False))
 
 
 @pytest.mark.parametrize(("part", "supports"), [(0.8, True), (0.3, None), (0.1, False)])
@@ -68,12 +68,10 @@ def test_a_spell_of_hard_batches(motion: float, hard: bool) -> None:
     without = {"trusted_frac": 0.0, "epe_px": 0.0, "true_length_px": 0.0}
     lines = [line | (without if line["step"] <= 30 else {}) for line in lines]
     told = list(evidence.comes_back(made(lines), ONSET))
-    assert says(told, ("recovers at step 6", True), ("times as large as usual", hard))
+    assert says(told, ("recovers at step 6", True), ("as usual", hard))
     assert float(told[1].text.split()[6]) == pytest.approx(motion, rel=0.4)
     stays = pulse({"epe_px": 2.0})
-    assert says(
-        evidence.comes_back(made(stays), ONSET), ("has not recovered after 59 steps", False), ("", False)
-    )
+    assert says(evidence.comes_back(made(stays), ONSET), ("after 59 steps", False), ("", False))
 
 
 def test_training_since() -> None:

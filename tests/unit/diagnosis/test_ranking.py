@@ -1,5 +1,6 @@
 """The ranking of causes, their evidence, and the suggested commands."""
 
+import re
 import shlex
 from collections.abc import Callable
 from dataclasses import replace
@@ -55,11 +56,11 @@ def test_a_rate_is_too_high_where_steps_grow_and_not_where_they_do_not(tmp_path:
     )
     assert any("update module are 5 times" in text for text in growing.evidence_for)
     # The first iteration is unchanged, at 1.4 * 0.3 of the motion against 8 * 0.3.
-    assert any("no better than the first" in text for text in growing.evidence_for)
+    assert any("no better" in text for text in growing.evidence_for)
     better = pulse({"epe_px": 8.0, "first_epe_px": 8.0})
     steady = named(diagnose(write_run(tmp_path / "b", pulses=better, healths=health())), "rate-too-high")
     assert any("update module are 1 times" in text for text in steady.evidence_against)
-    assert any("is better than the first" in text for text in steady.evidence_against)
+    assert any("is better" in text for text in steady.evidence_against)
     assert len(growing.evidence_for) > len(steady.evidence_for)
 
 
@@ -99,7 +100,7 @@ def test_a_heavy_term_needs_a_sign(tmp_path: Path) -> None:
         diagnose(write_run(tmp_path / "a", pulses=worse, healths=health(share_pct=70))), "term-too-heavy"
     )
     assert (heavy.term, "70%" in heavy.evidence_for[0]) == ("matching", True)
-    assert any("with the flow loss (cosine 0.30)" in text for text in heavy.evidence_against)
+    assert any("flow loss (cosine 0.30)" in text for text in heavy.evidence_against)
     light = named(diagnose(write_run(tmp_path / "b", pulses=worse, healths=health())), "term-too-heavy")
     assert light.evidence_for == ()
 
@@ -108,7 +109,8 @@ def test_half_precision_is_suspected_only_where_it_is_used(tmp_path: Path) -> No
     worse = pulse({"epe_px": 8.0})
     half = replace(CONFIG, precision="float16")
     found = named(diagnose(write_run(tmp_path / "a", config=half, pulses=worse)), "half-precision")
-    assert found.evidence_for == ("the network runs in float16",)
+    (note,) = found.evidence_for
+    assert "in float16" in note
     assert "--precision float32" in found.experiment
     assert named(diagnose(write_run(tmp_path / "b", pulses=worse)), "half-precision").evidence_for == ()
 
@@ -122,10 +124,11 @@ def test_a_cause_comes_no_later_than_what_it_causes(tmp_path: Path) -> None:
         return named(diagnose(run), "learning-rate")
 
     late = rate_from("late", pulse(WORSE), 100)
-    assert any("long before the start of this cause at step 100" in text for text in late.evidence_against)
+    assert any(re.search("long before.*step 100", text) for text in late.evidence_against)
     together = rate_from("together", pulse(WORSE), ONSET)
-    assert any(f"to the start of this cause at step {ONSET}" in text for text in together.evidence_for)
-    assert rate_from("silent", pulse(), ONSET).evidence_against == ("the errors show no symptom so far",)
+    assert any(re.search(f"start.*step {ONSET}", text) for text in together.evidence_for)
+    (note,) = rate_from("silent", pulse(), ONSET).evidence_against
+    assert "no symptom" in note
 
 
 def test_those_who_cannot_be_judged_come_last(tmp_path: Path) -> None:
@@ -145,8 +148,8 @@ def terms_of(found: Diagnosis) -> dict[str, RankedCause]:
 def test_each_term_is_told_of_what_it_does_itself(tmp_path: Path) -> None:
     for name, values, expected in (
         ("dead-term", {"gradient_norm_matching": 0.0}, "gradient of matching is 0"),
-        ("term-biased", {"floor_matching": 0.2, "value_matching": 0.1}, "pulls away from the ground truth"),
-        ("term-too-heavy", {"cosine_matching_update": -0.5}, "cosine of -0.50 with the flow gradient"),
+        ("term-biased", {"floor_matching": 0.2, "value_matching": 0.1}, "pulls away"),
+        ("term-too-heavy", {"cosine_matching_update": -0.5}, "cosine of -0.50"),
     ):
         last = set_from(health(share_pct=30.0), onset=1, **values)[-1]
         lines = [last | {"step": step} for step in range(5, 121, 5)]
@@ -177,7 +180,8 @@ def test_a_hasty_start_is_suspected_where_the_context_is_switched_off(tmp_path: 
     assert "--optim.warm-up-frac 0.5" in found.experiment
     active = [{"inactive_context_pct": 25.0, **line} for line in health()]
     found = named(diagnose(write_run(tmp_path / "b", pulses=pulse(), healths=active)), "hasty-start")
-    assert found.evidence_against == ("at most 25% of the context channels are 0 for an entire batch",)
+    (note,) = found.evidence_against
+    assert re.search("at most 25%.*context", note)
     found = named(diagnose(write_run(tmp_path / "c", pulses=pulse(), healths=health())), "hasty-start")
     assert found.evidence_for == found.evidence_against == ()
 
@@ -208,18 +212,16 @@ def test_what_a_run_that_went_well_has_otherwise(tmp_path: Path) -> None:
     rate, overfitting, terms = named(found, "rate-too-high"), named(found, "overfitting"), terms_of(found)
     assert found.against is not None
     assert found.against.parted is not None
-    assert rate.evidence_for[-2:] == (
-        "optim.learning_rate is 0.005 here and 0.002 in well",
-        f"differences from well before the errors diverge at step {found.against.parted.step}: "
-        "moved_update (step 50)",
-    )
+    setting, quantities = rate.evidence_for[-2:]
+    assert re.match("optim.learning_rate.* 0.005 .* 0.002 in well", setting)
+    assert re.search(rf"step {found.against.parted.step}: moved_update \(step 50\)$", quantities)
     assert overfitting.evidence_for == ()
     assert "share_pct_matching (step 1)" in terms["matching"].evidence_for[-1]
     assert not any("differences from" in text for text in terms["census"].evidence_for)
     rising = validation([2.0, 1.9, 1.8, 1.9, 2.6, 2.9])
     run = write_run(tmp_path / "risen", config=config, pulses=pulse(noise=2), healths=lines, metrics=rising)
     told = named(diagnose(run, against=well), "overfitting").evidence_for
-    assert "data.train_pairs is 50 here and None in well" in told
+    assert any(re.match("data.train_pairs.* 50 .*None in well", text) for text in told)
     assert not any("learning_rate" in text for text in told)
     assert not any("differences from" in text for text in told)
 

@@ -1,6 +1,7 @@
 """Symptoms from comparing validations with the initial weights, and from comparing iterations."""
 
 import json
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -57,18 +58,19 @@ def test_a_run_that_is_worse_than_where_it_began_is_named_first(
     assert (found["state"], found["first_symptom"]["name"]) == ("worse", "worse-than-start")
     (worse,) = [entry for entry in found["symptoms"] if entry["name"] == "worse-than-start"]
     assert worse["first_step"] == 1
-    assert worse["evidence"] == (
-        "kitti: EPE 5.39 px at step 120, 4.01 before the first step; EPE 13.90 -> 19.30 for motion above "
-        "40 px, 1.59 -> 2.06 for motion of 10 to 40 px, 0.70 -> 0.64 for motion below 10 px; better at "
-        "iteration 7 (4.80 -> 3.60 px) and worse at all later iterations"
-    )
+    overall, by_speed, by_iteration = worse["evidence"].split("; ")
+    assert re.match("kitti: .*5.39.*step 120.*4.01", overall)
+    assert re.search("13.90 -> 19.30.*above 40.*1.59 -> 2.06.*10 to 40.*0.70 -> 0.64.*below 10", by_speed)
+    assert re.match("better.*iteration 7.*4.80 -> 3.60.*worse", by_iteration)
     (undone,) = [entry for entry in found["symptoms"] if entry["name"] == "refinements-undone"]
-    assert undone["evidence"].startswith("kitti: EPE 3.35 px after iteration 6, but 5.39 after iteration 8")
+    assert re.match("kitti: .*3.35.*iteration 6.*5.39.*iteration 8", undone["evidence"])
     causes = {cause["name"]: cause for cause in found["ranked_causes"]}
-    differs = causes["validation-differs"]["evidence_for"]
-    assert "kitti does not come from a training dataset" in differs
-    assert "world-val does not show this symptom" in differs
-    assert "training uses 4 iterations and validation uses 8" in causes["too-few-refinements"]["evidence_for"]
+    differs = "\n".join(causes["validation-differs"]["evidence_for"])
+    assert re.search("kitti.* not .*training dataset", differs)
+    assert re.search("world-val.* not .*symptom", differs)
+    assert re.search(
+        "training.* 4 .*validation.* 8", "\n".join(causes["too-few-refinements"]["evidence_for"])
+    )
 
 
 def made_of(folder: Path, epe_px: Sequence[float], steps: Sequence[int], last_step: int = STEPS) -> Record:

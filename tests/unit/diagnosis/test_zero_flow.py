@@ -109,7 +109,7 @@ def test_a_short_run_rules_out_nothing_that_it_cannot_show(tmp_path):
     lines = {"pulses": pulse()[:2], "healths": health()[:1], "metrics": scored({2: 2.5})}
     found = diagnose(write_run(tmp_path / "run", **lines))
     assert found.verdict.state == "healthy"
-    assert any("does not beat zero flow" in note for note in found.notes)
+    assert any("not beat zero" in note for note in found.notes)
     unknown = {"rate-too-high", "overfitting", "swapped-flow", "label-resize", "too-few-refinements"}
     assert unknown <= set(names(found.not_judged))
 

@@ -147,7 +147,7 @@ def test_a_damaged_pair_is_refused_or_named_and_left_out(samples: list[FlowSampl
         ("003", "d.png", "size", "is 3x4"),
     ]
     assert result.metrics == evaluate(shifted, dataset, [0, 2]).metrics
-    with pytest.raises(ValueError, match=r"none of 1 pairs could be scored; the first: b\.npz: truncated"):
+    with pytest.raises(ValueError, match=r"none of 1 .*b\.npz: truncated"):
         evaluate(shifted, dataset, [1], damaged="skip")
     with pytest.raises(ValueError, match="none of 0 pairs"):
         evaluate(shifted, dataset, [])
@@ -330,7 +330,7 @@ def test_every_baseline_scores_and_an_unknown_one_is_named(rng: np.random.Genera
     assert all(math.isfinite(value) for value in scores.values())
     truth = [np.linalg.norm(dataset[i].flow.astype(float), axis=-1)[dataset[i].valid] for i in range(2)]
     assert scores["zero"] == pytest.approx(np.concatenate(truth).mean(), rel=1e-12)
-    with pytest.raises(ValueError, match="unknown baseline 'tvl1': expected one of zero, constant"):
+    with pytest.raises(ValueError, match=r"'tvl1'.*zero, constant"):
         baseline("tvl1", dataset)
 
 

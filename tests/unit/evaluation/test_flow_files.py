@@ -1,6 +1,7 @@
 """Precomputed flow files are evaluated beside networks."""
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -46,8 +47,8 @@ def test_a_pixel_without_flow_is_wrong(tmp_path: Path, kitti: FlowDataset) -> No
     assert found.metrics["non_finite"] == unknown.sum() > 0
     assert found.metrics["1px"] == pytest.approx(1 - unknown.sum() / sample.valid.sum())
     said = table({"flow": found, "small": replace(found, finish="fused")})
-    assert f"flow: {unknown.sum()} valid pixels have no finite flow" in said
-    assert "small: the network's flow is fused with a classical flow" in said
+    assert re.search(f"flow: {unknown.sum()} .*no finite", said)
+    assert re.search("small: .*fused", said)
 
 
 def test_a_pair_without_a_file_or_of_another_size_is_named(
@@ -57,8 +58,8 @@ def test_a_pair_without_a_file_or_of_another_size_is_named(
     write_flow(tmp_path / "flow" / "000001_10.flo", np.zeros((8, 8, 2), np.float32))
     options = ["--dataset", "kitti", "--root", str(tmp_path / "kitti"), "--flow", str(tmp_path / "flow")]
     assert main.run(["evaluate", *options]) == 2
-    assert "no flow for 2 of 3 pairs, the first 000000 (" in capsys.readouterr().err
-    with pytest.raises(WrongSize, match=r"is 8x8 \(width x height\), but frame 1 of 000001 is"):
+    assert re.search("2 of 3 pairs.*000000", capsys.readouterr().err)
+    with pytest.raises(WrongSize, match=r"8x8 .*000001"):
         evaluate(flow_files(tmp_path / "flow", kitti, [1]), kitti, [1])
 
 

@@ -158,8 +158,6 @@ def test_the_three_seeds_that_were_one_are_refused(tmp_path: Path) -> None:
         (job.run / "environment.json").write_text(json.dumps(record))
         return job
 
-    with pytest.raises(
-        StudyStopped, match=r"v1: seeds 0 and 42 have the same sample order and first batches"
-    ):
+    with pytest.raises(StudyStopped, match=r"v1: seeds 0 and 42 .*sample order.*first batches"):
         check_comparable([begin(seed, config) for seed in (0, 42, 1234)], "v1")
     check_comparable([begin(seed, replace(config, altered=())) for seed in (0, 42)], "v1")

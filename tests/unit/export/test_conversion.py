@@ -84,9 +84,9 @@ def test_all_that_a_layout_does_not_keep_is_named(tmp_path: Path, capsys: pytest
 @pytest.mark.parametrize(
     ("change", "says"),
     [
-        ({"heads": ("occlusion",), "arch": "small"}, "no names for the head occlusion"),
-        ({"arch": "tiny"}, "no names for RAFT tiny"),
-        ({"arch": "small", "conditioning": "truth"}, "no names for label conditioning"),
+        ({"heads": ("occlusion",), "arch": "small"}, "head occlusion"),
+        ({"arch": "tiny"}, "RAFT tiny"),
+        ({"arch": "small", "conditioning": "truth"}, "label conditioning"),
     ],
 )
 def test_parts_that_only_semraft_has(

@@ -1,6 +1,7 @@
 """Exported networks reproduce semraft's flow at any size, without importing semraft."""
 
 import logging
+import re
 import resource
 from collections.abc import Iterator
 from pathlib import Path
@@ -103,7 +104,7 @@ def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     weights, out = tmp_path / "small.pt", tmp_path / "small.onnx"
     torch.save(build_model(ModelConfig(arch="small"), 1).state_dict(), weights)
     assert run(["export", str(weights), str(out), "--num-updates", "1"]) == 0
-    assert "1 iterations, flow on a synthetic pair differs by" in capsys.readouterr().out
+    assert re.search("1 iteration.*differs by", capsys.readouterr().out)
     image1, image2 = frames(72, 128)
     expected = semraft.predict(semraft.load(weights), image1, image2, 1, "float32")
     found = flow_by_onnxruntime(out, image1, image2)

@@ -1,5 +1,6 @@
 """Submissions, read by readers that share no code with the writers: struct, zipfile, OpenCV and h5py."""
 
+import re
 import shutil
 import struct
 import zipfile
@@ -154,7 +155,7 @@ def test_files_of_another_call_are_not_handed_in(
     command += ["--weights", str(weights), "--partial", "--num-updates"]
     assert run([*command, "1"]) == 0
     assert run([*command, "2"]) == 2
-    assert "holds flow from different weights, options or frames" in capsys.readouterr().err
+    assert "different weights" in capsys.readouterr().err
     command = ["submit", "kitti", str(tmp_path / "kitti"), "--out", str(tmp_path / "k.zip"), *command[5:]]
     found = []
     for updates in ("1", "2"):
@@ -247,14 +248,14 @@ def test_single_pairs_have_no_flow_before(
         "--partial",
     ]
     assert run([*command, "--start", "previous"]) == 2
-    assert "kitti has no consecutive pairs" in capsys.readouterr().err
+    assert re.search("kitti.*no consecutive", capsys.readouterr().err)
 
 
 @pytest.mark.parametrize(
     ("benchmark", "out", "says"),
     [
-        ("kitti", "out.zip", "has no test frames of kitti"),
-        ("viper", "out", "lists the pairs that VIPER scores"),
+        ("kitti", "out.zip", "no test frames"),
+        ("viper", "out", "VIPER scores"),
     ],
 )
 def test_wrong_calls(

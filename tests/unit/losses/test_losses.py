@@ -320,7 +320,7 @@ def test_a_term_of_weight_zero_equals_no_term(flows: list[Tensor], batch: FlowBa
 def test_terms_are_checked_before_the_first_step() -> None:
     config = LossConfig(terms=(TermConfig(name="semantic-v1", weight=0.5),))
     check_terms(config, {"viper": frozenset({"labels1", "labels2"})})
-    with pytest.raises(ValueError, match="needs labels2, which dataset 'kitti' does not have"):
+    with pytest.raises(ValueError, match=r"labels2.*'kitti'"):
         check_terms(config, {"kitti": frozenset({"labels1"})})
     with pytest.raises(ValueError, match=r"unknown loss term 'semantic'.*semantic-v1"):
         check_terms(LossConfig(terms=(TermConfig(name="semantic", weight=1.0),)), {})

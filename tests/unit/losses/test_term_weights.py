@@ -138,7 +138,7 @@ def test_a_term_without_a_gradient_has_no_share() -> None:
     idle = Objective(total=flow, values={"flow_loss": flow[None], "label_warp_loss": 0 * flow[None]})
     for step in range(1, 8):
         measure_shares(weights, idle, [shared], config, step, 1.0)
-    with pytest.raises(NoGradient, match=r"'label-warp' cannot be weighted .* over 8 batches up to step 8"):
+    with pytest.raises(NoGradient, match=r"'label-warp'.* 8 batches.*step 8"):
         measure_shares(weights, idle, [shared], config, 8, 1.0)
     weights = TermWeights()
     for step in range(1, 9):
@@ -202,5 +202,5 @@ def test_a_term_whose_share_is_known_too_late_is_named() -> None:
 
 def test_a_share_is_not_modulated() -> None:
     """Modulation would move the term away from the requested gradient-norm ratio."""
-    with pytest.raises(ValueError, match="smoothness modulation is uncertainty: expected the default"):
+    with pytest.raises(ValueError, match=r"smoothness modulation.*uncertainty"):
         parse_term("smoothness:share=0.3,modulation=uncertainty")

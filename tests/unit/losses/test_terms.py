@@ -112,29 +112,29 @@ def test_needs_follow_the_options() -> None:
         check_terms(config, {"some": EVERYTHING}, HEADS)
         assert needed_passes(config) == PASSES.intersection(heads)
         for field in fields:
-            with pytest.raises(ValueError, match=f"needs {field}, which dataset 'some' does not have"):
+            with pytest.raises(ValueError, match=rf"needs {field}.*'some'"):
                 check_terms(config, {"some": EVERYTHING - {field}}, HEADS)
         for head in set(heads) - PASSES:
-            with pytest.raises(ValueError, match=f"needs {head}, which the network does not return"):
+            with pytest.raises(ValueError, match=rf"needs {head}.*network"):
                 check_terms(config, {"some": EVERYTHING}, HEADS - {head})
 
 
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("label-warp:1,order=1", "'label-warp' has no option order; it has where, mask, labels, boundary"),
-        ("smoothness:1,sort=3", "'smoothness' has no option sort; it has .*boundary, order, penalty"),
-        ("smoothness:1,order=3", "'smoothness': order is '3': choose from 1, 2"),
-        ("label-distance:1,radius-px=far", "'label-distance': radius-px is 'far': expected a whole number"),
-        ("boundary-weight:1,gain=high", "'boundary-weight': gain is 'high': expected a number"),
-        ("matching:1,where=things", "'matching' has no option where; it has no term-specific options"),
+        ("label-warp:1,order=1", "'label-warp'.* order.*where, mask, labels, boundary"),
+        ("smoothness:1,sort=3", "'smoothness'.* sort.*boundary, order, penalty"),
+        ("smoothness:1,order=3", "'smoothness'.*order.*'3'.*1, 2"),
+        ("label-distance:1,radius-px=far", "'label-distance'.*radius-px.*'far'.*whole number"),
+        ("boundary-weight:1,gain=high", "'boundary-weight'.*gain.*'high'.*number"),
+        ("matching:1,where=things", "'matching'.*no option where"),
         ("census:1,where=cars", "class cars"),
         ("occlusion:1,mask=predicted", "does not support mask=predicted"),
         ("smoothness:1,labels=decoder,boundary=instance", "labels=decoder provides no instances"),
-        ("segmentation:1,labels=decoder", "'segmentation' has no option labels"),
+        ("segmentation:1,labels=decoder", "'segmentation'.*no option labels"),
         (
             "zero-forcing:1,where=things",
-            "'zero-forcing' has no option where; it has no term-specific options",
+            "'zero-forcing'.*no option where",
         ),
     ],
 )
@@ -162,7 +162,7 @@ def test_occluded_pixels_can_be_left_out_of_the_flow_loss() -> None:
     kept = objective(prediction, batch, LossConfig())
     assert kept.total.item() > 10
     check_terms(config, {"world": EVERYTHING})
-    with pytest.raises(ValueError, match=r"leave-out needs occluded1, which dataset 'kitti' does not have"):
+    with pytest.raises(ValueError, match=r"leave-out.*occluded1.*'kitti'"):
         check_terms(config, {"world": EVERYTHING, "kitti": EVERYTHING - {"occluded1"}})
 
 

@@ -112,7 +112,7 @@ def test_classes_of_cells() -> None:
 def test_no_flow_without_the_labels_it_needs() -> None:
     with pytest.raises(ValueError, match=r"--model\.conditioning truth"):
         tiny("truth")(*images(), 1, labels1=labels()[0])
-    with pytest.raises(ValueError, match=r"model\.conditioning is decoder: expected a decoder among"):
+    with pytest.raises(ValueError, match=r"model\.conditioning.*decoder.*heads"):
         ModelConfig(conditioning="decoder", heads=("occlusion",))
 
 

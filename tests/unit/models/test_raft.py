@@ -92,7 +92,7 @@ def test_padding_changes_nothing_inside() -> None:
 @pytest.mark.parametrize(
     ("sizes", "arguments", "message"),
     [
-        (((63, 80), (63, 80)), {}, r"63 x 80 px, but the minimum is 64 x 64"),
+        (((63, 80), (63, 80)), {}, "63 x 80.*64 x 64"),
         (((64, 80), (64, 88)), {}, r"\(2, 3, 64, 80\) and \(2, 3, 64, 88\)"),
         (((64, 80), (64, 80)), {"num_updates": 0}, "num_updates is 0"),
         (((64, 80), (64, 80)), {"flow_init": torch.zeros(2, 2, 64, 80)}, r"expected \(2, 2, 8, 10\)"),

@@ -97,7 +97,7 @@ def test_the_two_names_of_a_shortcut_norm_must_agree() -> None:
         ({"conv1.weight": torch.zeros(64, 3, 7, 7)}, "no known RAFT .* conv1.weight$"),
         ({}, "no known RAFT"),
         ({"model": {0: torch.zeros(2)}}, "no known RAFT .* tensors are 0$"),
-        ({"weights": {}, "epoch": 3}, "its keys are epoch, weights$"),
+        ({"weights": {}, "epoch": 3}, "keys.*epoch, weights$"),
         ({"semraft": 2, "arch": "tiny", "model": {}}, "format version 2"),
     ],
 )
@@ -122,7 +122,7 @@ def test_notes_of_other_code_are_not_ours() -> None:
 
 
 def test_a_refusal_is_not_its_own_cause() -> None:
-    with pytest.raises(ValueError, match="expected a dictionary of tensors") as refusal:
+    with pytest.raises(ValueError, match="dictionary of tensors") as refusal:
         load_model({"weights": 1})
     assert refusal.value.__cause__ is None
 
@@ -146,18 +146,18 @@ def test_files(tmp_path: Path) -> None:
     whole = (tmp_path / "last.pt").read_bytes()
     for name, content in (("empty", b""), ("half", whole[: len(whole) // 2]), ("text", b"not weights\n")):
         (tmp_path / name).write_bytes(content)
-        with pytest.raises(DamagedFile, match=f"{name}: is not a valid weights file"):
+        with pytest.raises(DamagedFile, match=rf"{name}: .*valid weights"):
             load_state(tmp_path / name)
     with pytest.raises(FileNotFoundError):
         load_state(tmp_path / "absent.pth")
-    with pytest.raises(ValueError, match=r"is a folder; pass a weights file: \S+last\.pt"):
+    with pytest.raises(ValueError, match=r"folder.*last\.pt"):
         load_state(tmp_path)
 
 
 def test_nobody_is_advised_to_run_what_a_file_holds(tmp_path: Path) -> None:
     """torch's own message recommends loading the file without its safeguard."""
     torch.save({"semraft": 1, "model": tmp_path}, tmp_path / "odd.pt")
-    with pytest.raises(DamagedFile, match=r"odd\.pt: is not a valid weights file: .* objects") as refused:
+    with pytest.raises(DamagedFile, match=r"odd\.pt: .*valid weights.* objects") as refused:
         load_state(tmp_path / "odd.pt")
     assert "weights_only" not in str(refused.value)
 

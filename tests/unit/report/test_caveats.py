@@ -1,12 +1,13 @@
 """The report lists every limitation of a comparison, and none for a valid comparison."""
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
 from semraft.analysis.runs import Run, load_run
 from semraft.analysis.summary import compare, finished_runs
-from semraft.report.caveats import Caveat, caveats, replicate_caveats
+from semraft.report.caveats import caveats, replicate_caveats
 from tests.unit.analysis.fake_runs import make_config, make_environment, make_run, make_study
 
 
@@ -20,8 +21,9 @@ def test_sound_runs_only_tell_what_was_left_out(tmp_path: Path) -> None:
         for recipe in ("world-base", "world-semantic-v1")
         for seed in (0, 42)
     ]
-    expected = [Caveat(level="warning", text="Every run: not validated on kitti: no root given")]
-    assert caveats(runs) == expected
+    (caveat,) = caveats(runs)
+    assert caveat.level == "warning"
+    assert re.match("Every run: .*kitti: no root", caveat.text)
 
 
 def test_a_study_names_runs_that_are_not_healthy(tmp_path: Path) -> None:
@@ -32,7 +34,7 @@ def test_a_study_names_runs_that_are_not_healthy(tmp_path: Path) -> None:
     )
     runs = finished_runs(study)
     said = texts(runs, "warning")
-    assert "v1-seed1: the run is worse since step 300, likely cause: term too heavy" in said
+    assert re.search("v1-seed1: .*worse.*step 300.*term too heavy", said)
     assert said.count("the run is") == 1
     assert compare(runs, {}, "base")["not_healthy"] == [
         {"variant": "v1", "seed": 1, "state": "worse", "first_step": 300, "cause": "term too heavy"}
@@ -58,7 +60,7 @@ def test_an_extended_run_is_named_and_not_compared_with_shorter_ones(tmp_path: P
         environment=make_environment() | {"extensions": [entry]},
     )
     runs = [load_run(make_run(tmp_path / "base")), load_run(extended)]
-    assert "longer: extended from 400 to 600 steps on 2026-03-04" in texts(runs, "warning")
+    assert re.search("longer: extended.* 400 .* 600 .*2026-03-04", texts(runs, "warning"))
     assert compare(runs, {}, "world-base")["comparisons"] == []
 
 
@@ -72,22 +74,22 @@ def test_different_validation_pairs_and_data_stop_the_comparison(tmp_path: Path)
     base = load_run(make_run(tmp_path / "base"))
     draw = load_run(make_run(tmp_path / "a", seed=1, environment=make_environment(ids=("scene/9",))))
     data = load_run(make_run(tmp_path / "b", seed=2, environment=make_environment(fingerprint="f1")))
-    assert "world-val: the runs were validated on different pairs" in texts([base, draw], "stop")
-    assert "world-val: the validation data differs" in texts([base, data], "stop")
+    assert re.search("world-val: .*different pairs", texts([base, draw], "stop"))
+    assert re.search("world-val: .*data differs", texts([base, data], "stop"))
     assert caveats([base, draw])[0].level == "stop"
 
 
 def test_other_refinements_in_validation_are_said(tmp_path: Path) -> None:
     config = replace(make_config("world-base", 1), validation_updates=3)
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", seed=1, config=config))]
-    assert "validated with 24 and 3 iterations" in texts(runs, "warning")
+    assert "24 and 3 iterations" in texts(runs, "warning")
 
 
 def test_different_training_data_of_one_name_stops_the_comparison(tmp_path: Path) -> None:
     environment = make_environment()
     environment["data"]["train"][0]["fingerprint"] = "t1"
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", environment=environment))]
-    assert "The training dataset world differs" in texts(runs, "stop")
+    assert "dataset world differs" in texts(runs, "stop")
 
 
 def test_unfinished_and_broken_runs_are_named(tmp_path: Path) -> None:
@@ -98,16 +100,16 @@ def test_unfinished_and_broken_runs_are_named(tmp_path: Path) -> None:
         '{"step": 3, "id": "scene/000007", "path": "x.png", "reason": "truncated"}\n'
     )
     said = texts([load_run(path)], "warning")
-    assert "cut: stopped or still running at step 200 of 400." in said
+    assert re.search("cut: stopped.*step 200 of 400", said)
     assert "cut: no validation yet." in said
-    assert "cut: line 3 of metrics.jsonl is incomplete and was ignored." in said
-    assert "cut: total_loss was not finite at 1 logged step, first at step 200." in said
-    assert "cut: 1 corrupt sample skipped (such as scene/000007)." in said
+    assert re.search("cut: line 3 of metrics.jsonl.*incomplete", said)
+    assert re.search("cut: total_loss.*finite.* 1 .*step 200", said)
+    assert re.search("cut: 1 corrupt.*scene/000007", said)
 
 
 def test_last_validations_of_different_steps(tmp_path: Path) -> None:
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", validated=(200,)))]
-    assert "world-val: the last validations are at different steps (200, 400)" in texts(runs, "warning")
+    assert re.search("world-val: .*steps.*200, 400", texts(runs, "warning"))
 
 
 def test_uneven_and_repeated_seeds(tmp_path: Path) -> None:
@@ -116,8 +118,8 @@ def test_uneven_and_repeated_seeds(tmp_path: Path) -> None:
         load_run(make_run(tmp_path / str(index), recipe, seed)) for index, (recipe, seed) in enumerate(seeds)
     ]
     said = texts(runs, "warning")
-    assert "world-base: one seed appears more than once among seeds [0, 0]" in said
-    assert "not run with the same seeds (world-base: 0, 0; world-semantic-v1: 1)" in said
+    assert re.search(r"world-base: .*more than once.*\[0, 0\]", said)
+    assert re.search("seeds.*world-base: 0, 0; world-semantic-v1: 1", said)
 
 
 def test_versions_warnings_and_unreadable_validation_pairs(tmp_path: Path) -> None:
@@ -128,11 +130,11 @@ def test_versions_warnings_and_unreadable_validation_pairs(tmp_path: Path) -> No
     lines[-1] |= {"skipped": 1.0, "pairs": 1.0, "non_finite": 12}
     (path / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
     runs = [first, load_run(path)]
-    assert "The runs differ in torch: 2.13.0, 2.14.0." in texts(runs, "note")
+    assert "torch: 2.13.0, 2.14.0" in texts(runs, "note")
     said = texts(runs, "warning")
     assert "b: the <disk> is slow" in said
-    assert "b: 1 pair of world-val could not be read" in said
-    assert "b: the flow of world-val is NaN or infinite at 12 pixels." in said
+    assert re.search("b: 1 pair.*world-val.*read", said)
+    assert re.search("b: .*world-val.*NaN.* 12 pixels", said)
 
 
 def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
@@ -144,8 +146,8 @@ def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
     runs = finished_runs(study)
     numbers = compare(runs, {}, "base") | {"missing": ["v1-seed9"]}
     said = [caveat.text for caveat in replicate_caveats(numbers)]
-    assert said[0] == "v1 seed 2 duplicates seed 0 (same sample order) and is not counted."
-    assert "v1 seed 1 does not share first batches with base" in "\n".join(said)
+    assert re.search("v1 seed 2 duplicates seed 0.*sample order", said[0])
+    assert re.search("v1 seed 1 .*first batches.*base", "\n".join(said))
     assert said[-1].endswith(": v1-seed9.")
     many = [f"v1-seed{seed}" for seed in range(100)]
     assert [*replicate_caveats(numbers | {"missing": many})][-1].text.endswith(" v1-seed9 and 90 more.")

@@ -204,7 +204,7 @@ def test_unknown_weights_are_one_line(tmp_path: Path, capsys: pytest.CaptureFixt
 
 
 def test_public_weights_are_not_taken_for_shipped_ones() -> None:
-    with pytest.raises(ValueError, match=r"raft-things\.pth is a public file .* get it from github"):
+    with pytest.raises(ValueError, match=r"raft-things\.pth.*public.*github"):
         shipped.weights_file("raft-things.pth")
 
 

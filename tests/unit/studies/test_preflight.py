@@ -69,14 +69,14 @@ def test_an_extended_run_is_none_of_its_study(good: Sequence[Job], tmp_path: Pat
     entry = {"after_step": 9, "steps": 12, "started": "2026-03-04T05:06:07+00:00"}
     ran = settled(replace(BASE, optim=replace(BASE.optim, steps=12)))
     longer = begin(tmp_path, "base", 2, ran=ran, extensions=[entry])
-    with pytest.raises(ValueError, match=r"base-seed2 was extended from 9 to 12 steps"):
+    with pytest.raises(ValueError, match=r"base-seed2.*extended.* 9 .* 12"):
         check_comparable([*good, longer], "base")
 
 
 @pytest.mark.parametrize("name", ["initial_weights", "sample_order", "first_batches"])
 def test_duplicate_seeds_are_no_replicates(name: str, good: Sequence[Job], tmp_path: Path) -> None:
     duplicate = begin(tmp_path, "base", 2, fingerprints=prints(2, **{name: f"{name} 0"}))
-    with pytest.raises(StudyStopped, match=f"base: seeds 0 and 2 have the same {name.replace('_', ' ')}"):
+    with pytest.raises(StudyStopped, match=rf"base: seeds 0 and 2 .*same {name.replace('_', ' ')}"):
         check_comparable([*good, duplicate], "base")
 
 
@@ -191,12 +191,12 @@ def test_variants_may_train_on_fewer_pairs_or_on_validation_pictures(
     jobs = [*good, begin(tmp_path, "few", 0, few, data=one)]
     check_comparable(jobs, "base")
     require_one_protocol([load_run(job.run) for job in begun(jobs)], {})
-    with pytest.raises(ValueError, match=r"different data under the name viper \(40 pairs\)"):
+    with pytest.raises(ValueError, match=r"different data.*viper \(40 pairs\)"):
         check_comparable([*jobs, begin(tmp_path, "few", 1, few, data=other)], "base")
 
 
 def test_other_pairs_by_an_option_are_not_blamed_on_files(good: Sequence[Job], tmp_path: Path) -> None:
     held = replace(BASE, data=replace(BASE.data, split="0.2"))
     data = DATA | {"train": [{"name": "viper", "fingerprint": "b"}]}
-    with pytest.raises(ValueError, match=r"give all variants the same data\.split"):
+    with pytest.raises(ValueError, match=r"same data\.split"):
         check_comparable([*good, begin(tmp_path, "held", 0, held, data=data)], "base")

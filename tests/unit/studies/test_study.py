@@ -25,7 +25,7 @@ def with_steps(config: RunConfig, steps: int) -> RunConfig:
 
 
 def test_variants_differ_in_what_the_study_is_about() -> None:
-    with pytest.raises(ValueError, match=r"base and v1 also differ in optim\.steps"):
+    with pytest.raises(ValueError, match=r"base and v1 .*optim\.steps"):
         replace(STUDY, variants={"base": BASE, "v1": with_steps(V1, 60)})
     replace(STUDY, variants={"base": BASE, "v1": with_steps(V1, 60)}, may_differ=("loss", "optim.steps"))
     with pytest.raises(ValueError, match="same configuration"):
@@ -41,8 +41,8 @@ def test_variants_differ_in_what_the_study_is_about() -> None:
         ({"against": {"v1": "other"}}, "names 'other'"),
         ({"seeds": (0, 1, 0)}, "distinct seeds"),
         ({"seeds": ()}, "one or more"),
-        ({"name": "../elsewhere"}, "invalid study or variant name"),
-        ({"variants": {"base": BASE, "v/1": V1}}, "invalid study or variant name"),
+        ({"name": "../elsewhere"}, "invalid .*name"),
+        ({"variants": {"base": BASE, "v/1": V1}}, "invalid .*name"),
         ({"start": replace(STUDY, variants={"base": BASE})}, "model.weights"),
         ({"start": STUDY}, "its start"),
         ({"start": replace(STUDY, variants={"base": BASE}, seeds=(0, 7))}, "its start"),
@@ -94,7 +94,7 @@ def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: P
 def test_an_override_reaches_every_variant_and_no_name() -> None:
     changed = override(STUDY, lambda config: with_steps(config, 60))
     assert {config.optim.steps for config in changed.variants.values()} == {60}
-    with pytest.raises(ValueError, match="--seed is set by the study"):
+    with pytest.raises(ValueError, match=r"seed.* set by"):
         override(STUDY, lambda config: replace(config, seed=3))
 
 

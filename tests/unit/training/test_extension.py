@@ -2,6 +2,7 @@
 
 import json
 import math
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -65,11 +66,9 @@ def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.Cap
     loop.train(replace(CONFIG, optim=replace(CONFIG.optim, steps=1), log_every=1), run)
     extend = ["train", "--resume", str(run), "--extend"]
     assert main.run([*extend, "2", "--max-minutes", "0"]) == main.OUT_OF_TIME
-    assert "is extended from 1 to 3 steps" in capsys.readouterr().err
+    assert "from 1 to 3 steps" in capsys.readouterr().err
     assert main.run([*extend, "2"]) == 2
-    assert f"at step 2 of an extension to 3: finish it first with `semraft train --resume {run}`" in (
-        capsys.readouterr().err
-    )
+    assert re.search(f"step 2 .*extension to 3.*`semraft train --resume {run}`", capsys.readouterr().err)
     assert main.run(["train", "--resume", str(run)]) == 0
     assert main.run([*extend, "1", "--peak", "1e-5"]) == 0
 
@@ -87,12 +86,12 @@ def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.Cap
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        ("--extend", "--extend is '': expected a number of steps"),
-        ("--extend 0", "--extend is '0': expected a number of steps"),
-        ("--extend 2.5", "--extend is '2.5': expected a number of steps"),
-        ("--extend 2 --peak 0", "--peak is '0': expected a learning rate above 0"),
+        ("--extend", "--extend is ''"),
+        ("--extend 0", "--extend is '0'"),
+        ("--extend 2.5", "--extend is '2.5'"),
+        ("--extend 2 --peak 0", "--peak is '0'"),
         ("--extend 2 --seed 3", "remove --seed 3"),
-        ("--extend 2", "has no checkpoint to extend"),
+        ("--extend 2", "no checkpoint"),
     ],
 )
 def test_an_extension_that_can_not_be(

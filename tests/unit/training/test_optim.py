@@ -37,7 +37,7 @@ def test_an_extension_has_a_cycle_of_its_own() -> None:
 
 @pytest.mark.parametrize("restarts", [((0, 1e-4),), ((60, 1e-4),), ((30, 1e-4), (20, 1e-4)), ((30, 0.0),)])
 def test_restarts_that_no_plan_can_have(restarts: tuple[tuple[int, float], ...]) -> None:
-    with pytest.raises(ValueError, match=r"--optim.restarts is .*: expected increasing steps below 60"):
+    with pytest.raises(ValueError, match=r"optim.restarts.*increasing.* 60"):
         OptimConfig(steps=60, restarts=restarts)
 
 

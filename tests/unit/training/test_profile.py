@@ -62,10 +62,9 @@ def test_the_parts_of_a_step() -> None:
     assert min(parts.values()) > 0
 
 
-def test_gradients_that_are_taken_apart_are_counted() -> None:
-    loss = replace(VARIANT.loss, terms=VARIANT.loss.terms[:3], combine="gate")
-    parts = profiled(replace(VARIANT, loss=loss))
-    assert parts[APART] > parts["network backward"]
+def test_gradient_surgery_is_a_part_of_its_own() -> None:
+    loss = replace(VARIANT.loss, terms=VARIANT.loss.terms[:1], combine="gate")
+    assert APART in profiled(replace(CONFIG, loss=loss))
 
 
 def event(

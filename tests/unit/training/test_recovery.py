@@ -1,6 +1,7 @@
 """Stopping or rolling back after a verdict, and the checkpoints that are kept for a rollback."""
 
 import json
+import re
 import shutil
 from collections.abc import Iterable
 from dataclasses import asdict, replace
@@ -67,7 +68,7 @@ def test_a_symptom_that_was_not_validated_over_such_runs_is_only_printed(
     assert not goes_back(monitor, state)
     said = capsys.readouterr().err.splitlines()
     (of_spike,) = [number for number, line in enumerate(said) if line.startswith("! spike since step 62")]
-    assert said[of_spike + 1].startswith("! --when-worse stop does not act on spike: ")
+    assert re.match("! --when-worse stop .*not act.*spike", said[of_spike + 1])
     assert "up to 180 steps" in said[of_spike + 1]
 
 

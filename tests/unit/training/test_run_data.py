@@ -1,5 +1,6 @@
 """The data that a run trains and validates on, and what the run records about it."""
 
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -126,9 +127,7 @@ def test_a_run_is_resumed_on_the_data_it_began_with(
         require_same_data(less, training, drawn, "refuse")  # An older version recorded fewer fields.
     next(tmp_path.glob("viper/val/flow/*/*.npz")).unlink()
     fewer = validation_data(config)[0]
-    with pytest.raises(
-        ValueError, match="validation set viper-val has 1 pairs, but had 2 when the run began: "
-    ):
+    with pytest.raises(ValueError, match=r"viper-val has 1 .*had 2"):
         require_same_data(record, training, fewer, "refuse")
     assert capsys.readouterr().err == ""
     require_same_data(record, training, fewer, "skip")
@@ -148,7 +147,7 @@ def test_resuming_asks_for_the_same_data(
     assert main.run([*command, "--output", run]) == 0
     next(tmp_path.glob("viper/val/flow/*/*.npz")).unlink()
     assert main.run(["train", "--resume", run, "--extend", "1"]) == 2
-    assert "validation set viper-val has 1 pairs, but had 2 when the run began" in capsys.readouterr().err
+    assert re.search("viper-val has 1 .*had 2", capsys.readouterr().err)
 
 
 def test_a_set_gives_its_pictures_only_and_the_other_keeps_its_labels(folders: Path) -> None:
@@ -166,5 +165,5 @@ def test_a_set_gives_its_pictures_only_and_the_other_keeps_its_labels(folders: P
     assert torch.equal(after.image2, before.image2)
     for labels in (after.labels1, after.labels2):
         assert torch.equal((required(labels) == IGNORE_LABEL).flatten(1).all(1), kitti)
-    with pytest.raises(ValueError, match=r"--data\.pictures-only sintel: the training sets are viper, kitti"):
+    with pytest.raises(ValueError, match=r"pictures.only.*sintel.*viper, kitti"):
         training_data(replace(whole, pictures_only=("sintel",)))

@@ -67,7 +67,7 @@ def test_a_share_is_measured_recorded_and_survives_a_resume(
 def test_a_share_of_nothing_stops_the_run(tmp_path: Path) -> None:
     config = config_of("label-warp:share=0.3", steps=STEPS)
     untrusted = replace(config, loss=replace(config.loss, max_flow_px=1e-9))
-    with pytest.raises(TrainingStopped, match="cannot be weighted by share"):
+    with pytest.raises(TrainingStopped, match="weighted by share"):
         loop.train(untrusted, tmp_path / "run")
 
 
@@ -93,9 +93,7 @@ def test_backward_flow_is_computed_where_a_term_reads_it(
 
 
 def test_a_term_that_needs_a_head_is_refused_before_the_first_step(tmp_path: Path) -> None:
-    with pytest.raises(
-        ValueError, match="'segmentation' needs segmentation1 and segmentation2, which the net"
-    ):
+    with pytest.raises(ValueError, match=r"'segmentation'.*segmentation1.*segmentation2.*network"):
         loop.train(config_of("segmentation:1", steps=2), tmp_path / "run")
     assert not (tmp_path / "run").exists()
 

@@ -61,13 +61,13 @@ def test_split_file(tmp_path: Path) -> None:
     write_flying_chairs(tmp_path, "112")
     path = tmp_path / "FlyingChairs_train_val.txt"
     path.write_text("1\n1\n")
-    with pytest.raises(ValueError, match="has pair 00003, but the split file has 2 lines"):
+    with pytest.raises(ValueError, match=r"00003.*2 lines"):
         flying_chairs.index(tmp_path, "train")
     path.write_text("1\n1\n0\n")
     with pytest.raises(DamagedFile, match="'0'"):
         flying_chairs.index(tmp_path, "train")
     path.unlink()
-    with pytest.raises(ValueError, match=r"no FlyingChairs_train_val\.txt .*put it there"):
+    with pytest.raises(ValueError, match=r"no FlyingChairs_train_val\.txt"):
         flying_chairs.index(tmp_path, "train")
 
 

@@ -145,7 +145,7 @@ FAULTS = {
     "an ambiguous scale": ({"scale_v": "1,280"}, "line 2: scale_v is '1,280'.* 1.2800 or 1280"),
     "unknown channels": ({"instance_channels": "cyan"}, "line 2: instance_channels is 'cyan'"),
     "dsec in a .flo file": ({"encoding": "DSEC"}, "line 2: .*dsec .*flow/0.flo"),
-    "no second frame": ({"image2": ""}, r"line 2: has no image2, which every row needs"),
+    "no second frame": ({"image2": ""}, "line 2: .*no image2"),
     "a pair twice": (
         {"image1": "frames/1.png", "image2": "frames/2.png"},
         r"line 3: the pair frames/1.png frames/2.png .* line 2",
@@ -154,12 +154,12 @@ FAULTS = {
         {"image1": "frames/../frames/1.png", "image2": "./frames/2.png"},
         r"line 3: the pair frames/1.png frames/2.png",
     ),
-    "one frame": ({"image2": "frames/0.png"}, "image1 and image2 are the same file"),
+    "one frame": ({"image2": "frames/0.png"}, "image1.*image2.*same"),
     "a strange split": (
         {"split": "holdout"},
-        "split is 'holdout': expected train, val, test or nothing",
+        "split is 'holdout'.*train, val, test",
     ),
-    "a strange encoding": ({"encoding": "sintel"}, "encoding is 'sintel': expected kitti, virtual-kitti"),
+    "a strange encoding": ({"encoding": "sintel"}, "encoding is 'sintel'.*kitti, virtual-kitti"),
     "png without one": ({"flow": "flow/0.png"}, "flow/0.png .* encoding must be kitti"),
 }
 
@@ -189,7 +189,7 @@ def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive:
     root = write(tmp_path, drive)
     for number, classes in enumerate(drive.classes):
         write_ids(root / "labels" / f"{number}.png", LABEL_IDS[classes])
-    with pytest.raises(ValueError, match=r"hold Cityscapes labelIds, but are read as .*labelTrainIds"):
+    with pytest.raises(ValueError, match=r"Cityscapes labelIds.*labelTrainIds"):
         refuse_doubtful_table(opened(root))
     refuse_doubtful_table(open_dataset("files", root, "train", WorldConfig(), label_table="label-ids"))
     text = (root / "classes.csv").read_text()
@@ -237,15 +237,15 @@ def test_classes_of_ones_own(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("4,,lake,water,,", "line 6: 'lake' .* 'water': write one of road, sidewalk"),
-        ("4,,lake,,,", "line 6: 'lake' has no common class: write one of"),
-        ("4,,dog,vegetation,,yes", "'dog' can move, but is vegetation"),
-        ("4,,bus,car,,no", "'bus' cannot move, but is car"),
+        ("4,,lake,water,,", "line 6: 'lake' .* 'water'.*road, sidewalk"),
+        ("4,,lake,,,", "line 6: 'lake'.*no common class"),
+        ("4,,dog,vegetation,,yes", "'dog' can .*vegetation"),
+        ("4,,bus,car,,no", "'bus' cannot .*car"),
         ("3,,lake,terrain,,", "line 6: 3 .* line 2"),
         ("4,,lawn,terrain,,", "line 6: lawn .* line 2"),
-        ("254,,lake,terrain,,", "id is '254': expected a number from 0 to 253, or 255"),
-        ("4,,lake,terrain,perhaps,", "thing is 'perhaps': expected yes, no or nothing"),
-        ("4,#12,lake,terrain,,", "color is '#12': expected red, green and blue"),
+        ("254,,lake,terrain,,", "id is '254'.* 253.* 255"),
+        ("4,,lake,terrain,perhaps,", "thing is 'perhaps'.*yes, no"),
+        ("4,#12,lake,terrain,,", "color is '#12'"),
         ("4,,lake,terrain,,,,x", "line 6: has 8 cells.* 6 columns"),
     ],
 )
@@ -288,7 +288,7 @@ def test_a_pack_does_not_go_on_after_a_correction(tmp_path: Path, drive: Sequenc
         packed.pack(source, root, tmp_path / "pack", ["train"], progress=stop)
     text = (root / "classes.csv").read_text()
     (root / "classes.csv").write_text(text.replace("building,building", "building,barrier"))
-    with pytest.raises(ValueError, match="unfinished pack with different data or options"):
+    with pytest.raises(ValueError, match=r"unfinished.*different"):
         packed.pack(source, root, tmp_path / "pack", ["train"])
 
 

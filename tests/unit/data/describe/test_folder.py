@@ -1,6 +1,7 @@
 """Pairs, flow, labels and classes are detected in folders of unknown layout, and doubts are reported."""
 
 import csv
+import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -157,10 +158,10 @@ def test_what_is_not_known_is_said(tmp_path: Path, drives: list[Sequence]) -> No
     both_ways_and_pictures(tmp_path, drives)
     found = describe(tmp_path)
     text = as_text(found, tmp_path)
-    assert "5 ids of no public table" in text
+    assert re.search("5 ids.*no public", text)
     assert "not used: bwd/#.npy: flow" in text
     assert "not used: flow_viz/#.png" in text
-    with pytest.raises(ValueError, match="'class 3' has no common class: write one of road"):
+    with pytest.raises(ValueError, match=r"'class 3'.*no common class.*road"):
         read_classes(write(found, tmp_path)[1])
 
 

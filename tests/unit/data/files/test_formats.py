@@ -357,7 +357,7 @@ def test_a_scalar_pfm_is_no_flow(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("shape", "dtype"), [((5, 8, 3), "u1"), ((5, 8), "u2"), ((5, 8, 4), "u2")])
 def test_flow_png_must_be_16_bit_rgb(tmp_path: Path, shape: tuple[int, ...], dtype: str) -> None:
     cv2.imwrite(str(tmp_path / "a.png"), np.ones(shape, dtype))
-    with pytest.raises(DamagedFile, match=r"expected flow in 16-bit RGB, got an? (8|16)-bit"):
+    with pytest.raises(DamagedFile, match=r"16-bit RGB.* (8|16)-bit"):
         read_flow(tmp_path / "a.png", "kitti")
 
 
@@ -384,7 +384,7 @@ def test_a_bare_npy_is_no_npz(tmp_path: Path) -> None:
     buffer = io.BytesIO()
     np.save(buffer, np.ones((3, 4)))
     (tmp_path / "a.npz").write_bytes(buffer.getvalue())
-    with pytest.raises(DamagedFile, match="its arrays can't be read: File is not a zip file"):
+    with pytest.raises(DamagedFile, match=r"arrays.*zip file"):
         read_flow(tmp_path / "a.npz")
 
 
@@ -401,9 +401,9 @@ def test_an_array_is_flow_in_either_order(tmp_path: Path, rng: np.random.Generat
     np.save(tmp_path / "far.npy", np.full((5, 7, 2), 1e300))
     assert not read_flow(tmp_path / "far.npy")[1].any()
     np.save(tmp_path / "d.npy", flow[..., 0])
-    with pytest.raises(DamagedFile, match=r"float32\(5, 7\), expected floats of shape \(H, W, 2\)"):
+    with pytest.raises(DamagedFile, match=r"float32\(5, 7\).*\(H, W, 2\)"):
         read_flow(tmp_path / "d.npy")
     content = (tmp_path / "a.npy").read_bytes()
     (tmp_path / "e.npy").write_bytes(content.replace(b"'<f4'", b"',f4'"))  # NumPy raises a SyntaxError.
-    with pytest.raises(DamagedFile, match="its arrays can't be read"):
+    with pytest.raises(DamagedFile, match="its arrays"):
         read_flow(tmp_path / "e.npy")

@@ -153,7 +153,7 @@ def test_an_interrupted_pack_says_so_and_goes_on(trees: dict[str, Path], tmp_pat
         packed.pack(source, root, out, ("train",), workers=1, progress=stop)
     with pytest.raises(ValueError, match=r"interrupted.*`semraft data pack`"):
         index("virtual-kitti", out)
-    with pytest.raises(ValueError, match="unfinished pack with different data"):
+    with pytest.raises(ValueError, match=r"unfinished.*different"):
         make_pack("kitti", trees["kitti"], out)
     before = {path: path.stat().st_mtime_ns for path in out.rglob("*.pack")}
     assert before
@@ -231,7 +231,7 @@ def test_a_file_that_cannot_be_opened_is_left_out_as_a_damaged_one(
 
 
 def test_a_pack_is_of_one_data_set_and_has_the_splits_asked_for(packs: dict[str, Path]) -> None:
-    with pytest.raises(ValueError, match="is a pack of viper, not of kitti"):
+    with pytest.raises(ValueError, match=r"of viper.*kitti"):
         index("kitti", packs["viper"])
     with pytest.raises(ValueError, match="only train"):
         index("viper", packs["viper"], "val")
@@ -241,7 +241,7 @@ def test_packing_overwrites_nothing(trees: dict[str, Path], tmp_path: Path) -> N
     (tmp_path / "mine").write_text("keep")
     with pytest.raises(ValueError, match="is not empty"):
         make_pack("kitti", trees["kitti"], tmp_path)
-    with pytest.raises(ValueError, match="has no files to pack"):
+    with pytest.raises(ValueError, match="no files"):
         make_pack("world", tmp_path, tmp_path / "new")
 
 

@@ -1,5 +1,6 @@
 """Frames are paired in order, and frames without a partner are reported."""
 
+import re
 from pathlib import Path
 
 import cv2
@@ -250,7 +251,8 @@ def test_frames_of_a_video_that_are_lost_are_said(tmp_path: Path) -> None:
     assert [pair.name for pair in found.pairs] == ["drive_000000", "drive_000003"]
     assert found.frames == 5
     assert found.damaged == 1
-    assert found.left_out == [f"{path}: 1 of 5 frames can't be decoded, from number 2 on"]
+    (note,) = found.left_out
+    assert re.search(f"{path}: 1 of 5 .*number 2", note)
 
 
 @pytest.mark.parametrize("inputs", [[], ["a.png"], ["a.png", "b.png", "c.png"], ["notes.txt"]])

@@ -182,5 +182,5 @@ def test_no_pair_spans_a_hole_in_the_file(tmp_path, name, codec):
 @pytest.mark.parametrize("content", [b"", b"not a video" * 100])
 def test_a_file_that_is_not_a_video_is_rejected(tmp_path, content):
     (tmp_path / "a.mp4").write_bytes(content)
-    with pytest.raises(ValueError, match=r"a\.mp4 can't be decoded as a video"):
+    with pytest.raises(ValueError, match=r"a\.mp4.*decoded"):
         frame_pairs([tmp_path / "a.mp4"])

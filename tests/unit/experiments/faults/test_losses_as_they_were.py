@@ -167,5 +167,5 @@ def test_no_term_has_such_an_option(option: str) -> None:
 def test_v1_needs_what_its_mask_reads() -> None:
     exact = LossConfig(terms=(parse_term("semantic-v1:5,mask=exact"),))
     check_terms(exact, {"some": frozenset({"labels1", "occluded1"})})
-    with pytest.raises(ValueError, match="needs occluded1, which dataset 'viper' does not have"):
+    with pytest.raises(ValueError, match=r"occluded1.*'viper'"):
         check_terms(exact, {"viper": frozenset({"labels1", "labels2"})})
