@@ -17,7 +17,7 @@ MODULES = {
     for file in sorted(SOURCE.rglob("*.py"))
 }
 LAYERS = [
-    ["notices"],
+    ["extras", "notices"],
     ["storage"],
     ["shipped"],
     ["kernels", "sample", "distributed"],

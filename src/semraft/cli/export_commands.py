@@ -8,6 +8,7 @@ from tyro.conf import Positional
 
 from semraft.cli.frame_options import Objects, model_or_none, require_detection
 from semraft.cli.options import (
+    Arch,
     Device,
     Finish,
     Kernels,
@@ -18,6 +19,7 @@ from semraft.cli.options import (
     selects_kernels,
 )
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
+from semraft.notices import inform
 
 
 def convert(
@@ -102,6 +104,7 @@ def submit(
     device: Device = "auto",
     partial: bool = False,
     *,
+    arch: Arch = "",
     finish: Finish = "as-validated",
     objects: Objects = "",
     label_table: LabelTable = None,
@@ -123,16 +126,18 @@ def submit(
             the sequence (Sintel and Spring).
         partial: Accept an incomplete test set, for a trial run. The server rejects such a submission.
     """
-    from semraft import inference, runtime
     from semraft.export.benchmark_files import identify_benchmark
     from semraft.export.submission import packing_command, write_submission
+    from semraft.inference.loading import choose_network, describe_network
+    from semraft.models.network import reference_tensor
     from semraft.objects.object_sources import open_object_source
 
     require_detection(objects, model, mask_model)
     if out.suffix == ".zip":
         require_writable(out)
-    where = runtime.choose_device(device)
-    network, source = inference.load(weights or None).to(where), None
+    network, source = choose_network(weights, arch, device), None
+    where = reference_tensor(network).device
+    inform(f"network: {describe_network(network)}")
     if objects:
         source = open_object_source(
             objects, where, label_table=label_table, model=model, mask_model=model_or_none(mask_model)

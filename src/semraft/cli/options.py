@@ -29,7 +29,14 @@ LabelTable = Annotated[
     IdTable | None, arg(help="The table of the ids in the label files. Default: the dataset's usual table.")
 ]
 Weights = Annotated[
-    str, arg(help="A name from `semraft weights`, a weights file, or a run folder (its last checkpoint).")
+    str,
+    arg(
+        help="A name from `semraft weights`, a weights file, a run folder (its last checkpoint), or the name "
+        "of a plugin's pretrained network."
+    ),
+]
+Arch = Annotated[
+    str, arg(help="The plugin's network to run, with its own weights or with a file of a plain state dict.")
 ]
 NumUpdates = Annotated[
     int | None,

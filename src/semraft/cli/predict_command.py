@@ -1,6 +1,5 @@
 """The command `semraft predict`."""
 
-import sys
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -19,6 +18,7 @@ from semraft.cli.frame_options import (
     video_cut,
 )
 from semraft.cli.options import (
+    Arch,
     Device,
     Finish,
     Kernels,
@@ -31,6 +31,7 @@ from semraft.cli.options import (
     selects_kernels,
 )
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
+from semraft.notices import inform
 from semraft.runs.find import is_run
 
 
@@ -53,6 +54,7 @@ def predict(
     device: Device = "auto",
     precision: PrecisionName = "as-validated",
     *,
+    arch: Arch = "",
     objects: Objects = "",
     fast: Fast = False,
     label_table: LabelTable = None,
@@ -80,7 +82,7 @@ def predict(
             stored with the weights.
     """
     with fast_imports():
-        from semraft import inference, runtime, shipped
+        from semraft.inference.loading import choose_network, describe_network
         from semraft.sequence.predict_files import predict_files
 
     if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
@@ -93,11 +95,8 @@ def predict(
         require_writable(overlay)
     if out is not None:
         require_output_folder(out)
-    where = runtime.choose_device(device)
-    runtime.keep_freed_memory()
-    network = inference.load(weights or None).to(where)
-    if warning := shipped.warning(weights):
-        print(f"! {warning}", file=sys.stderr)
+    network = choose_network(weights, arch, device)
+    inform(f"network: {describe_network(network)}")
     written, found, used_objects, video = predict_files(
         network,
         inputs,

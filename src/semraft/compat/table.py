@@ -157,7 +157,12 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.models.correlation": {"averaged": "pool_pyramid"},
     "semraft.models.encoder": {"convolved": "conv_norm_relu"},
     "semraft.models.memory": {"recomputed": "maybe_checkpoint", "Again": "RecomputeMode"},
-    "semraft.models.weights": {"bare": "build_empty_model", "unwrapped": "unwrap_state_dict"},
+    "semraft.models.weights": {
+        "PREFIXES": "semraft.models.state_dicts:PREFIXES",
+        "WRAPPERS": "semraft.models.state_dicts:WRAPPERS",
+        "bare": "build_empty_model",
+        "unwrapped": "unwrap_state_dict",
+    },
     "semraft.ops.fetch": {"fetched": "copy_to_cpu"},
     "semraft.ops.labels": {"present": "unique_labels"},
     "semraft.ops.occlusion": {"predicted": "occlusion_mask", "same_label": "label_mismatch"},

@@ -12,6 +12,7 @@ from jaxtyping import Float, UInt8
 from torch import Tensor, nn
 
 from semraft.export.conversion import made_pair
+from semraft.extras import install_command
 from semraft.inference.network import run_model
 from semraft.models.encoder import STRIDE
 from semraft.models.network import FlowNetwork
@@ -103,7 +104,7 @@ def write_graph(program: torch.export.ExportedProgram, out: Path, kind: ExportFo
     try:
         import onnxscript  # noqa: F401
     except ImportError as error:
-        raise ValueError("ONNX export needs the `export` extra: pip install 'semraft[export]'") from error
+        raise ValueError(f"ONNX export needs the `export` extra: {install_command('export')}") from error
     exported = torch.onnx.export(
         program, input_names=["image1", "image2"], output_names=["flow"], dynamo=True, verbose=False
     )

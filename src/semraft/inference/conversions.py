@@ -18,11 +18,10 @@ class FlowArray(np.ndarray):
 
     def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False) -> Any:
         """Return a plain scalar or array from a NumPy function, unless the result is a flow too."""
-        result = np.asarray(array)
-        if result.ndim == 0:
-            return result[()]
-        is_flow = result.ndim == 3 and result.shape[2] == 2 and result.dtype.kind == "f"
-        return result.view(FlowArray) if is_flow else result
+        if array.ndim == 0:
+            return array[()]
+        is_flow = array.ndim == 3 and array.shape[2] == 2 and array.dtype.kind == "f"
+        return array.view(FlowArray) if is_flow and not isinstance(array, FlowArray) else array
 
     def _repr_png_(self) -> bytes | None:
         """Return the color-coded flow as PNG, or None if the array is only a slice, such as one component."""

@@ -3,14 +3,22 @@
 from pathlib import Path
 from typing import Any
 
-from semraft import runtime
+import torch
+
+from semraft import runtime, shipped
 from semraft.config import CorrelationKind
 from semraft.inference.settings import require_one_of
-from semraft.models.network import FlowNetwork
+from semraft.models.custom import CUSTOM_ARCHITECTURES, as_network, unwrap_module
+from semraft.models.custom_weights import build_pretrained
+from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.raft import RAFT
+from semraft.models.tensor_files import digest_of
 from semraft.models.weights import load_model
+from semraft.notices import option, warn
 from semraft.plugins.loading import Plugins
-from semraft.plugins.registry import use_plugins
+from semraft.plugins.registry import active_plugins, use_plugins
+from semraft.runs.find import is_run
+from semraft.shipped import public
 
 
 def load(
@@ -19,20 +27,23 @@ def load(
     correlation: CorrelationKind = "auto",
     *,
     plugins: Plugins = (),
+    device: str | torch.device | None = None,
 ) -> FlowNetwork:
-    """Load a network on the CPU, in evaluation mode.
+    """Load a network, in evaluation mode.
 
     Loading is strict: every weight must be present and have the right shape. It never runs code that the
     file names.
 
     Args:
         path_or_state_dict: A name that `semraft weights` lists, a file (a semraft checkpoint, or weights of
-            the original RAFT or of torchvision), or the contents of such a file. Default: the included
-            weights.
-        arch: The architecture is read from the weights. This argument only checks it.
+            the original RAFT or of torchvision), the contents of such a file, or the name of a plugin's
+            pretrained network. Default: the pretrained network of `plugins`, or else the included weights.
+        arch: The plugin's architecture that a plain state dict belongs to. Other weights state their
+            architecture, which this argument only checks.
         correlation: Whether RAFT stores the all-pairs volume, computes correlations on demand, or chooses
             the faster of the two. The flow is the same up to rounding.
         plugins: The plugin that defines the architecture, for a checkpoint of a custom network.
+        device: A device such as "cuda:1", or "auto" for a GPU if there is one. Default: the CPU.
 
     Returns:
         A `RAFT`, or a `CustomNetwork` whose attribute `module` is the plugin's network.
@@ -46,8 +57,72 @@ def load(
     """
     require_one_of("correlation", correlation, CorrelationKind)
     runtime.bound_kernel_caches()
+    where = None if device is None else runtime.choose_device(str(device))
+    source = "" if path_or_state_dict is None else path_or_state_dict
     with use_plugins(plugins):
-        model = load_model("" if path_or_state_dict is None else path_or_state_dict, arch=arch).eval()
+        if isinstance(source, str) and _names_architecture(source):
+            model = _load_pretrained(source)
+        elif source == "" and arch is not None and arch in CUSTOM_ARCHITECTURES:
+            model = _load_pretrained(arch)
+        else:
+            # Only `plugins` change the default, because the code of an active plugin may call `load()` too.
+            model = _default_network() if plugins and source == "" and not arch else load_model(source, arch)
     if isinstance(model, RAFT):
         model.correlation = correlation
-    return model
+    model.has_default_device = where is None
+    return (model if where is None else model.to(where)).eval()
+
+
+def choose_network(weights: str = "", arch: str = "", device: str = "auto") -> FlowNetwork:
+    """Load the network that a command's options --weights, --arch, --plugin and --device select."""
+    runtime.keep_freed_memory()
+    network = load(weights, arch or None, plugins=[part.module for part in active_plugins()], device=device)
+    if network.source and (warning := shipped.warning(network.source)):
+        warn(warning)
+    return network
+
+
+def describe_network(network: FlowNetwork) -> str:
+    """Name the weights, the architecture and the device of a network, in one line."""
+    kind = f"RAFT {network.arch}" if isinstance(unwrap_module(network), RAFT) else network.arch
+    source = "included weights" if network.source == shipped.DEFAULT else network.source
+    return f"{kind}{f' ({source})' if source else ''} on {reference_tensor(network).device}"
+
+
+def fingerprint_of(network: FlowNetwork) -> str:
+    """Compute a digest of a network's weights and of its plugin's code. It does not depend on the device."""
+    plugin = getattr(network, "plugin", None)
+    return digest_of(unwrap_module(network).state_dict()) + (f"-{plugin['sha256'][:16]}" if plugin else "")
+
+
+def _names_architecture(name: str) -> bool:
+    """Check whether a name is a plugin's architecture, and not also the name of weights."""
+    if name not in CUSTOM_ARCHITECTURES:
+        return False
+    return not (public.find_downloadable(name) or Path(name).is_file() or is_run(Path(name)))
+
+
+def _default_network() -> FlowNetwork:
+    """Return the only network of the active plugins if it is pretrained, or else the included weights."""
+    if len(CUSTOM_ARCHITECTURES) > 1:
+        raise ValueError(
+            f"the plugins define several networks: choose one of {', '.join(CUSTOM_ARCHITECTURES)} with "
+            f"{option('arch')}, or name the weights ({shipped.DEFAULT} for the included ones)"
+        )
+    return (
+        _load_pretrained(*CUSTOM_ARCHITECTURES, is_default=True) if CUSTOM_ARCHITECTURES else load_model("")
+    )
+
+
+def _load_pretrained(arch: str, *, is_default: bool = False) -> FlowNetwork:
+    """Build a plugin's network with the weights that the plugin gives it."""
+    model, is_trained = build_pretrained(arch)
+    if not is_trained:
+        effect = "the included weights run instead" if is_default else "its flow is meaningless"
+        warn(f"the plugin's network {arch!r} has random weights, so {effect}: name a file of its weights")
+        if is_default:
+            return load_model("")
+    # A plugin may return one of semraft's networks, which has its own settings.
+    network = as_network(model.module) if isinstance(unwrap_module(model.module), FlowNetwork) else model
+    network.source = f"from the plugin {model.plugin['name'] if model.plugin else arch}"
+    return network

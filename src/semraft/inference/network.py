@@ -15,6 +15,7 @@ from semraft.kernels.conv2d import autocast
 from semraft.models.encoder import STRIDE
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.models.raft import MIN_SIZE_PX
+from semraft.notices import warn
 from semraft.ops.occlusion import occlusion_mask
 from semraft.ops.warp import in_frame
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
@@ -52,6 +53,9 @@ def run_model(
         ValueError: Such a network gets no labels.
     """
     parameter = reference_tensor(model)
+    if model.has_default_device and parameter.device.type == "cpu" and torch.accelerator.is_available():
+        model.has_default_device = False
+        warn('the network runs on the CPU, although there is a GPU: pass device="auto" or "cpu" to `load`')
     height, width = image1.shape[:2]
     padding_height, padding_width = -height % STRIDE, -width % STRIDE
     left, top = padding_width // 2, padding_height // 2 if top_padding == "half" else 0

@@ -8,8 +8,11 @@ from typing import Any, Literal, cast
 import torch
 from jaxtyping import Float, Int64
 from torch import Tensor, nn
+from torch.nn.parallel import DistributedDataParallel
+from torch.optim.swa_utils import AveragedModel
 
 from semraft.models.network import FlowNetwork
+from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.sample import Prediction
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
 
@@ -23,8 +26,8 @@ class CustomNetwork(FlowNetwork):
     The images are float tensors of shape (B, 3, H, W) with RGB values in 0..255. H and W are multiples of 8.
     Each flow has shape (B, 2, H, W) and is in pixels. The number of flows need not equal `num_updates`.
 
-    The state dict has the keys of the wrapped module, so that the weights of a checkpoint load into the
-    module without semraft.
+    The state dict has the keys of the module without wrappers such as torch.compile, so that the weights of
+    a checkpoint load into the module without semraft.
 
     Args:
         module: The network. It is available as the attribute `module`.
@@ -33,17 +36,19 @@ class CustomNetwork(FlowNetwork):
     """
 
     def __init__(self, module: nn.Module, arch: str = "", plugin: PluginRecord | None = None) -> None:
-        super().__init__(arch or type(module).__name__)
+        inner = unwrap_module(module)
+        super().__init__(arch or type(inner).__name__)
         self.module = module
         self.training = module.training
-        self.validation_updates = _default_updates(module) or self.validation_updates
-        self.has_validation_updates = bool(_default_updates(module))
+        self.validation_updates = _default_updates(inner) or self.validation_updates
+        self.has_validation_updates = bool(_default_updates(inner))
         self.plugin = plugin
         self._plugin_file = plugin["name"] if plugin else ""
-        self.location = locate(module.forward, CodeLocation(self._plugin_file or self.arch))
+        self.location = locate(inner.forward, CodeLocation(self._plugin_file or self.arch))
         # torchvision's RAFT has the same signature, but gives wrong flow without an error for 0..255.
-        forward = getattr(module, "_orig_mod", module).forward  # Look inside torch.compile.
-        self._normalizes = getattr(forward, "__module__", "") == "torchvision.models.optical_flow.raft"
+        is_scripted = isinstance(inner, torch.jit.ScriptModule)
+        home = inner._c.qualified_name if is_scripted else getattr(inner.forward, "__module__", "")  # type: ignore[union-attr]
+        self._normalizes = "torchvision.models.optical_flow.raft" in str(home)
 
     def forward(
         self,
@@ -123,27 +128,42 @@ class CustomNetwork(FlowNetwork):
         return self.forward(image2, image1, num_updates, flow_init).flow
 
     def state_dict(self, *arguments: Any, **options: Any) -> Any:
-        return self.module.state_dict(*arguments, **options)
+        return unwrap_module(self.module).state_dict(*arguments, **options)
 
     def load_state_dict(
         self, state_dict: Mapping[str, Any], strict: bool = True, assign: bool = False
     ) -> Any:
-        return self.module.load_state_dict(state_dict, strict, assign)
+        """Load weights that were saved with any wrappers, or inside a checkpoint of other training code."""
+        own = {plain_name(name): name for name in self.state_dict()}
+        if state_dict.keys() != set(own.values()):
+            found = unwrap_state_dict(state_dict, [max(own, key=len)] if own else [])
+            state_dict = {own.get(name, name): value for name, value in found.items()}
+        return unwrap_module(self.module).load_state_dict(state_dict, strict, assign)
+
+
+def unwrap_module(module: nn.Module) -> nn.Module:
+    """Return the module inside any number of torch's wrappers, such as DataParallel and torch.compile."""
+    if isinstance(module, nn.DataParallel | DistributedDataParallel | AveragedModel):
+        return unwrap_module(module.module)
+    inner = next((child for name, child in module.named_children() if f"{name}." in PREFIXES), None)
+    return module if inner is None else unwrap_module(inner)
 
 
 def as_network(model: object) -> FlowNetwork:
-    """Return one of semraft's networks unchanged, and wrap any other module in a `CustomNetwork`.
+    """Return one of semraft's networks with its stored settings, and wrap any other in a `CustomNetwork`.
 
     Raises:
         ValueError: `model` is not a torch.nn.Module.
     """
-    if isinstance(getattr(model, "_orig_mod", model), FlowNetwork):  # torch.compile forwards attributes.
-        return cast(FlowNetwork, model)
     if not isinstance(model, nn.Module):
         raise ValueError(
             f"model: expected a torch.nn.Module, got {type(model).__name__}; `semraft.load` reads weights"
         )
-    return CustomNetwork(model)
+    inner = unwrap_module(model)
+    if not isinstance(inner, FlowNetwork):
+        return CustomNetwork(model)
+    # torch.compile forwards attributes and is kept. DataParallel does not, and gains nothing on one pair.
+    return cast(FlowNetwork, next(part for part in model.modules() if hasattr(part, "validation_finish")))
 
 
 def _default_updates(module: nn.Module) -> int | None:

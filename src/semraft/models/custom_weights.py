@@ -1,14 +1,15 @@
 """Construction of the networks that plugins define, and loading of their weights."""
 
-import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import torch
 from torch import Tensor
 
 from semraft.config import ModelConfig
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
 from semraft.models.raft import ARCHITECTURES
+from semraft.notices import warn
 from semraft.storage.user_code import PluginError, PluginRecord, describe_change, describe_missing
 
 
@@ -23,7 +24,7 @@ def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> CustomNetw
         raise PluginError(describe_missing("architecture", arch, recorded, known))
     model = CUSTOM_ARCHITECTURES[arch]()
     if model.plugin and (change := describe_change(model.plugin, recorded)):
-        print(f"! {change}", file=sys.stderr)
+        warn(change)
     return model
 
 
@@ -34,15 +35,30 @@ def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRe
         PluginError: See `build_custom`; or the state dict does not fit the network or is not finite.
     """
     model = build_custom(arch, recorded)
-    for name, value in state.items():
-        if isinstance(value, Tensor) and value.isnan().any():  # Inf is legitimate in masks and observers.
-            raise PluginError(f"the weights hold NaN in {name}: use an earlier checkpoint")
     try:
         model.load_state_dict(state)
     except RuntimeError as error:
         reason = " ".join(str(error).split()).partition(": ")[2]
         raise PluginError(f"the weights do not fit architecture {arch!r}: {reason[:300]}") from error
+    for name, value in model.state_dict().items():
+        if isinstance(value, Tensor) and value.isnan().any():  # Inf is legitimate in masks and observers.
+            raise PluginError(f"the weights hold NaN in {name}: use an earlier checkpoint")
     return model
+
+
+def build_pretrained(arch: str) -> tuple[CustomNetwork, bool]:
+    """Build the network of an active plugin, and find out whether the plugin gives it trained weights.
+
+    The network is built with two seeds. It is untrained if most of its values depend on the seed.
+    """
+    with torch.random.fork_rng(devices=[]):
+        torch.default_generator.manual_seed(1)
+        other = build_custom(arch)
+        torch.default_generator.manual_seed(0)
+        model = build_custom(arch)
+    pairs = list(zip(model.parameters(), other.parameters(), strict=True))
+    random = sum(first.numel() for first, second in pairs if not torch.equal(first, second))
+    return model, 2 * random <= sum(first.numel() for first, _ in pairs)
 
 
 def reject_raft_options(config: ModelConfig) -> None:

@@ -28,7 +28,11 @@ class FlowNetwork(nn.Module):
         validation_precision: Precision that the weights were validated in.
         validation_start: Initial flow that the weights were validated with (`inference.Start`).
         validation_finish: Post-processing that the weights were validated with (`inference.Finish`).
+        source: The name or the file of the weights, or "" if semraft did not load them.
+        has_default_device: Whether `load` left the network on the CPU because no device was named.
     """
+
+    source, has_default_device = "", False
 
     def __init__(self, arch: str) -> None:
         super().__init__()

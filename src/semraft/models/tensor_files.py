@@ -1,10 +1,11 @@
 """Safe reading of weights from torch files and .safetensors files. No pickled code is run."""
 
-import argparse
 import hashlib
 import json
 import pickle
+import re
 import zipfile
+from collections import OrderedDict
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -17,9 +18,50 @@ from torch import Tensor
 from semraft.storage.records import DamagedFile
 from semraft.storage.versions import check_format_version
 
+_IGNORED = {
+    "argparse": "Namespace",
+    "builtins": "dict float frozenset int list range slice str tuple",
+    "datetime": "date datetime timedelta timezone",
+    "numpy": "dtype ndarray",
+    "numpy._core.multiarray": "_reconstruct scalar",
+    "numpy.core.multiarray": "_reconstruct scalar",
+    "omegaconf.base": "ContainerMetadata Metadata",
+    "omegaconf.dictconfig": "DictConfig",
+    "omegaconf.listconfig": "ListConfig",
+    "omegaconf.nodes": "AnyNode BooleanNode FloatNode IntegerNode PathNode StringNode",
+    "pathlib": "PosixPath PurePosixPath PureWindowsPath WindowsPath",
+    "pathlib._local": "PosixPath PurePosixPath PureWindowsPath WindowsPath",
+    "torch.torch_version": "TorchVersion",
+    "types": "SimpleNamespace",
+    "typing": "Any",
+}
+"""The scores, paths and settings that training code saves beside the weights, by module."""
+_DICTS = (
+    *("easydict.EasyDict", "yacs.config.CfgNode"),
+    *(f"{package}.utilities.data.AttributeDict" for package in ("lightning.fabric", "lightning_fabric")),
+)
+
+
+class _Ignored:
+    """Takes the place of an object that semraft does not need, so that none of the object's code runs."""
+
+    def __init__(self, *_: object) -> None: ...
+
+    def __setstate__(self, _: object) -> None: ...
+
+
+_STAND_INS: list[Any] = [
+    *((_Ignored, f"{module}.{name}") for module, names in _IGNORED.items() for name in names.split()),
+    *((OrderedDict, name) for name in _DICTS),
+    (lambda *_: {}, "collections.defaultdict"),
+    (lambda *_: [], "collections.deque"),
+]
+
 
 def read_tensors(path: Path | str) -> Any:
-    """Read a torch file that holds only tensors and plain values, or a .safetensors file.
+    """Read a torch file or a .safetensors file.
+
+    Tensors and plain values are read. NumPy's values, paths and common containers of settings are ignored.
 
     Raises:
         DamagedFile: The file cannot be read, or it holds other objects.
@@ -36,8 +78,7 @@ def read_tensors(path: Path | str) -> Any:
                 deflated = any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist())
             if deflated:  # A few compressed bytes could expand to gigabytes.
                 raise DamagedFile(path, "is not a valid weights file: it is compressed, unlike torch's files")
-        # torchvision's training script stores its arguments in the checkpoint.
-        with torch.serialization.safe_globals([argparse.Namespace]):
+        with torch.serialization.safe_globals(_STAND_INS):
             return _check_version(path, torch.load(path, map_location="cpu", weights_only=True))
     except (
         *(pickle.UnpicklingError, EOFError, RuntimeError, ValueError, TypeError, AttributeError),
@@ -47,7 +88,12 @@ def read_tensors(path: Path | str) -> Any:
             raise
         reason = next(iter(str(error).splitlines()), "it is empty")
         if isinstance(error, pickle.UnpicklingError):  # torch's message recommends an unsafe load.
-            reason = "it is corrupt, or it holds objects that could run code"
+            named = re.search(r"GLOBAL (\S+)", str(error))
+            reason = f"it holds {named[1]}, which" if named else "it is corrupt, or it holds objects that"
+            reason += (
+                " could run code. If you trust the file, load it in the program that wrote it and save only "
+                "the weights: torch.save(model.state_dict(), FILE)"
+            )
         raise DamagedFile(path, f"is not a valid weights file: {reason}") from error
 
 
@@ -75,11 +121,14 @@ def _read_safetensors(path: Path) -> dict[str, Any]:
     return {**values, **plugins, "model": tensors}
 
 
-def digest_of(tensors: Mapping[str, Tensor]) -> str:
+def digest_of(tensors: Mapping[str, Any]) -> str:
     """Compute a digest of the names, types, shapes and values of tensors."""
     digest = hashlib.sha256()
     for name, tensor in tensors.items():
-        array = np.ascontiguousarray(tensor.detach().cpu().numpy())
+        if not isinstance(tensor, Tensor):  # The extra state of a custom module.
+            continue
+        values = tensor.detach().cpu()
+        array = np.ascontiguousarray((values.float() if values.dtype == torch.bfloat16 else values).numpy())
         digest.update(f"{name} {array.dtype} {array.shape}".encode())
         digest.update(array.tobytes())
     return digest.hexdigest()[:16]

@@ -24,6 +24,7 @@ from semraft.models.custom_weights import build_custom, load_custom, reject_raft
 from semraft.models.heads import heads_of
 from semraft.models.network import FlowNetwork
 from semraft.models.raft import ARCHITECTURES, RAFT
+from semraft.models.state_dicts import shorten, unwrap_state_dict
 from semraft.models.tensor_files import read_tensors
 from semraft.runs.find import resolve_checkpoint
 from semraft.shipped import card, is_shipped, weights_file
@@ -94,10 +95,6 @@ RENAMES = (
     ("mask_head.layers.2.", "update_block.mask.2.", "mask_predictor.conv."),
 )
 """Fragments of semraft's tensor names and their equivalents in the public layouts, replaced in this order."""
-WRAPPERS = ("model", "state_dict", "model_state_dict")
-"""Keys under which torchvision, Lightning and other training code store the state dict."""
-PREFIXES = ("module.", "_orig_mod.", "raft.", "model.")
-"""Name prefixes added by DistributedDataParallel, torch.compile and enclosing modules."""
 
 CANDIDATES: tuple[tuple[Layout, str], ...] = (
     *(("semraft", arch) for arch in ARCHITECTURES),
@@ -187,9 +184,10 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
     if arch not in (None, model.arch):
         whose = "the weights" if file is None else file.name
         raise ValueError(
-            f"{whose}: the architecture is {model.arch}, but {arch} was requested; omit --model.arch (in "
-            "Python: `arch`) to read it from the weights"
+            f"{whose}: the architecture is {model.arch}, but {arch} was requested; omit the architecture "
+            "to read it from the weights"
         )
+    model.source = "a state dict" if file is None else str(source or file.stem)
     if file is not None and is_shipped(file):  # The public layout cannot store these.
         validated = card(file.stem)
         model.validation_updates, model.validation_start = validated["refinements"], validated["start"]
@@ -209,9 +207,17 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
         and arch in CUSTOM_ARCHITECTURES
         and isinstance(tensors, Mapping)
     ):
-        model = load_custom(arch, unwrap_state_dict(tensors, prefixes=PREFIXES[:2]))
+        model = load_custom(arch, tensors)
     else:
-        found, state = load_state(tensors)
+        try:
+            found, state = load_state(tensors)
+        except ValueError as error:
+            if checkpoint is not None or not CUSTOM_ARCHITECTURES:
+                raise
+            names = " or ".join(CUSTOM_ARCHITECTURES)
+            raise ValueError(
+                f"{error}; for a plugin's network, also name the architecture ({names})"
+            ) from error
         if broken := [name for name, tensor in state.items() if not tensor.isfinite().all()]:
             raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken)}: use an earlier checkpoint")
         model = build_empty_model(found, extras_of(state))
@@ -270,16 +276,6 @@ def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
     return validate_schema(Path(path), source, shape)
 
 
-def unwrap_state_dict(source: Mapping[str, Any], prefixes: tuple[str, ...] = PREFIXES) -> Mapping[str, Any]:
-    """Extract the state dict from a third-party checkpoint, and strip prefixes that all its names share."""
-    for _ in WRAPPERS:  # The loop is bounded, because a dict may contain itself.
-        source = next((source[name] for name in WRAPPERS if isinstance(source.get(name), Mapping)), source)
-    source = {str(name): value for name, value in source.items()}
-    while shared := [prefix for prefix in prefixes if source and all(n.startswith(prefix) for n in source)]:
-        source = {name.removeprefix(shared[0]): value for name, value in source.items()}
-    return source
-
-
 def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
     """Convert a state dict to semraft's layout. Its layout and architecture are recognized by names and
     shapes.
@@ -290,8 +286,9 @@ def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
     Raises:
         ValueError: See `load_state`.
     """
-    if not all(isinstance(value, Tensor) for value in state.values()):
+    if state and not any(isinstance(value, Tensor) for value in state.values()):
         raise ValueError(f"expected a dictionary of tensors, but its keys are {shorten(state)}")
+    state = {name: value for name, value in state.items() if isinstance(value, Tensor)}
     found = {(name, value.shape) for name, value in state.items()}
     layout, arch = max(CANDIDATES, key=lambda pair: len(found & expected_shapes(*pair).items()))
     if not found & expected_shapes(layout, arch).items():
@@ -370,9 +367,3 @@ def _is_plain(name: str, tensor: Tensor) -> bool:
     is_count = name.endswith("num_batches_tracked")
     has_values = tensor.layout == torch.strided and tensor.device.type != "meta" and not tensor.is_quantized
     return has_values and not tensor.is_complex() and tensor.is_floating_point() != is_count
-
-
-def shorten(keys: Any) -> str:
-    """List the first eight names in sorted order, and count the rest."""
-    listed = sorted(map(str, keys))
-    return ", ".join(listed[:8]) + (f" and {len(listed) - 8} more" if len(listed) > 8 else "")

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.data import CORES
+from semraft.extras import install_command
 from semraft.studies.job import GRACE_S, Job, Submit, run_job
 
 KNOCK_S = 5.0
@@ -95,7 +96,7 @@ def _connect(address: str) -> Any:
 
         ray.init(address=address, log_to_driver=False)
     except ImportError as error:
-        raise ValueError("--ray needs Ray: pip install 'semraft[ray]'") from error
+        raise ValueError(f"--ray needs Ray: {install_command('ray')}") from error
     except (OSError, RuntimeError, ValueError) as error:
         raise ValueError(f"no Ray cluster at {address}: {error}") from error
     signal.signal(signal.SIGTERM, handler)  # Ray has replaced it with a handler that exits without a message.

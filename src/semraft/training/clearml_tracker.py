@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from semraft.distributed import TrainingFailed, TrainingStopped
+from semraft.extras import install_command
 from semraft.runs.directory import (
     CHECKPOINTS,
     CONFIG,
@@ -70,7 +71,7 @@ class ClearMLSession:
         try:
             from clearml import Task
         except ImportError as error:
-            raise ValueError("--tracker clearml needs ClearML: pip install 'semraft[clearml]'") from error
+            raise ValueError(f"--tracker clearml needs ClearML: {install_command('clearml')}") from error
         self._run = run
         self._status: Status = "completed"
         self._reason = ""

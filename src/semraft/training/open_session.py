@@ -20,6 +20,7 @@ from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import Validation
+from semraft.extras import install_command
 from semraft.losses.shares import never_acting
 from semraft.models.heads import is_of_head
 from semraft.models.raft import RAFT
@@ -114,7 +115,7 @@ def _prepare(
     if not resume:
         directory.require_new_run(run, to_json(config))
     if config.tracker == "clearml" and find_spec("clearml") is None:
-        raise ValueError("--tracker clearml needs ClearML: pip install 'semraft[clearml]'")
+        raise ValueError(f"--tracker clearml needs ClearML: {install_command('clearml')}")
     if config.tracker == "clearml" and processes.is_main:
         check_credentials()
     training, weights = run_data.checked_training_data(config)

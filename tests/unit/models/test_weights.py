@@ -140,7 +140,7 @@ def test_files(tmp_path: Path) -> None:
     arch, ours = load_state(str(tmp_path / "last.pt"))
     assert arch == "tiny"
     assert all(torch.equal(ours[name], tiny[name]) for name in tiny)
-    with pytest.raises(ValueError, match=r"last\.pt: .*tiny.*large.*--model\.arch"):
+    with pytest.raises(ValueError, match=r"last\.pt: .*tiny.*large"):
         load_model(tmp_path / "last.pt", arch="large")
 
     whole = (tmp_path / "last.pt").read_bytes()
@@ -156,8 +156,8 @@ def test_files(tmp_path: Path) -> None:
 
 def test_nobody_is_advised_to_run_what_a_file_holds(tmp_path: Path) -> None:
     """torch's own message recommends loading the file without its safeguard."""
-    torch.save({"semraft": 1, "model": tmp_path}, tmp_path / "odd.pt")
-    with pytest.raises(DamagedFile, match=r"odd\.pt: .*valid weights.* objects") as refused:
+    torch.save({"semraft": 1, "model": print}, tmp_path / "odd.pt")
+    with pytest.raises(DamagedFile, match=r"odd\.pt: is not a valid weights file: .*print") as refused:
         load_state(tmp_path / "odd.pt")
     assert "weights_only" not in str(refused.value)
 

@@ -17,6 +17,7 @@ from jaxtyping import Bool, Float, Float32
 from semraft.data.files import png
 from semraft.data.files.arrays import read_flow_array, read_mask_file, validity_key
 from semraft.data.files.pictures import chosen, encode, stored_pixels
+from semraft.extras import install_command
 from semraft.sample import Choose, DamagedFile, FramePart
 from semraft.sample import require_size as require_same_size
 from semraft.storage.atomic import atomic_write, write_bytes
@@ -216,7 +217,7 @@ def hdf5() -> Any:
     try:
         import h5py
     except ImportError as error:
-        raise ValueError("Spring's .flo5 files need h5py: pip install 'semraft[spring]'") from error
+        raise ValueError(f"Spring's .flo5 files need h5py: {install_command('spring')}") from error
     return h5py
 
 

@@ -1,0 +1,73 @@
+"""Find a network's state dict in a checkpoint that other training code wrote."""
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from torch import Tensor
+
+from semraft.notices import warn
+
+WRAPPERS = ("model", "state_dict", "model_state_dict", "model_state", "net", "network", "module")
+"""The usual keys of the state dict. They are preferred to others, such as the key of a moving average."""
+PREFIXES = ("_orig_mod.", "_checkpoint_wrapped_module.", "_fsdp_wrapped_module.")
+"""What torch.compile and other wrappers insert into the names of tensors, at any depth."""
+RAFT_ANCHORS = ("context_encoder.", "cnet.")
+"""In every layout of RAFT, some names begin with one of these."""
+
+
+def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT_ANCHORS) -> dict[str, Any]:
+    """Extract a network's state dict from a checkpoint, without the prefix of any enclosing modules.
+
+    Args:
+        source: A state dict, or a dict that holds one at any key.
+        anchors: Beginnings of the network's own names. Whatever precedes them is the prefix.
+
+    Raises:
+        ValueError: The checkpoint holds several networks.
+    """
+    for _ in range(4):  # The loop is bounded, because a dict may contain itself.
+        keys = [key for key in WRAPPERS if isinstance(source.get(key), Mapping)][:1]
+        if not keys and not _has_anchor(source, anchors):
+            keys = [key for key, value in source.items() if _has_anchor(value, anchors)]
+        if keys:
+            source = source[_only(keys)]
+    state = {plain_name(str(name)): value for name, value in source.items()}
+    prefixes = {prefix for name in state if (prefix := _prefix_of(name, anchors)) is not None}
+    if not prefixes or "" in prefixes:
+        return state
+    prefix = _only(sorted(prefixes))
+    if others := [name for name in state if not name.startswith(prefix) and isinstance(state[name], Tensor)]:
+        warn(f"the network's weights are under {prefix!r}; not loaded: {shorten(others)}")
+    return {name.removeprefix(prefix): value for name, value in state.items() if name.startswith(prefix)}
+
+
+def plain_name(name: str) -> str:
+    """Remove what wrappers have inserted into the name of a tensor."""
+    return re.sub("|".join(map(re.escape, PREFIXES)), "", name)
+
+
+def _prefix_of(name: str, anchors: Collection[str]) -> str | None:
+    places = [place for anchor in anchors if (place := f".{name}".find(f".{anchor}")) >= 0]
+    return name[: min(places)] if places else None
+
+
+def _has_anchor(state: object, anchors: Collection[str]) -> bool:
+    return isinstance(state, Mapping) and any(
+        isinstance(value, Tensor) and _prefix_of(plain_name(str(name)), anchors) is not None
+        for name, value in state.items()
+    )
+
+
+def _only(keys: list[Any]) -> Any:
+    if len(keys) > 1:
+        raise ValueError(
+            f"the checkpoint holds several networks ({shorten(keys)}): save one of them by itself"
+        )
+    return keys[0]
+
+
+def shorten(keys: Any) -> str:
+    """List the first eight names in sorted order, and count the rest."""
+    listed = sorted(map(str, keys))
+    return ", ".join(listed[:8]) + (f" and {len(listed) - 8} more" if len(listed) > 8 else "")

@@ -1,0 +1,119 @@
+"""Checkpoints of other training code, and networks inside torch's wrappers."""
+
+import argparse
+import collections
+import datetime
+import inspect
+import os
+import types
+from pathlib import Path, PureWindowsPath
+
+import benchmarks.tools.torchvision_here  # noqa: F401
+import numpy as np
+import pytest
+import torch
+from torch import nn
+from torchvision.models.optical_flow import raft_small
+
+import semraft
+from semraft.models.custom import CustomNetwork, as_network
+from semraft.models.tensor_files import digest_of
+from semraft.notices import SemraftWarning
+from semraft.storage.records import DamagedFile
+
+WRAPPERS = {
+    "parallel": nn.DataParallel,
+    "compiled": lambda module: torch.compile(module, backend="eager"),
+    "both": lambda module: torch.compile(nn.DataParallel(module), backend="eager"),
+    "averaged": torch.optim.swa_utils.AveragedModel,
+}
+
+
+@pytest.fixture(scope="module")
+def state():
+    return semraft.raft_tiny().state_dict()
+
+
+def prefixed(prefix, state):
+    return {prefix + name: value for name, value in state.items()}
+
+
+@pytest.mark.parametrize("is_zip", [True, False])
+def test_scores_paths_and_settings_beside_the_weights_are_ignored(state, tmp_path, is_zip):
+    beside = {
+        "best": np.mean([1.2, 1.4]),
+        "history": np.arange(3, dtype=np.float32),
+        "names": np.array(["a", None], object),
+        "random": np.random.RandomState(0).get_state(),
+        "args": argparse.Namespace(root=Path("data"), out=PureWindowsPath("C:/runs"), best=np.int64(3)),
+        "config": types.SimpleNamespace(steps=range(3)),
+        "log": collections.defaultdict(list, epe=[np.float32(1)]),
+        "recent": collections.deque([1, 2], 5),
+        "saved": datetime.datetime(2024, 5, 1, tzinfo=datetime.UTC),
+        "torch": torch.__version__,
+    }
+    torch.save({"model": state, **beside}, tmp_path / "best.pth", _use_new_zipfile_serialization=is_zip)
+    assert digest_of(semraft.load(tmp_path / "best.pth").state_dict()) == digest_of(state)
+
+
+def test_a_rejected_checkpoint_names_the_object_and_runs_nothing(state, tmp_path):
+    class Maker:
+        def __reduce__(self):
+            return os.mkdir, (str(tmp_path / "made"),)
+
+    for held, named in ((Maker(), "mkdir"), (np.array([Maker()]), "mkdir"), (nn.ReLU(), "ReLU")):
+        torch.save({"model": state, "other": held}, tmp_path / "best.pth")
+        with pytest.raises(DamagedFile, match=rf"{named}.*state_dict\(\)"):
+            semraft.load(tmp_path / "best.pth")
+    assert not (tmp_path / "made").exists()
+
+
+@pytest.mark.parametrize("key", ["net", "model_state", "generator_weights"])
+@pytest.mark.parametrize("prefix", ["net.", "module.flow._orig_mod."])
+def test_weights_are_found_under_any_key_and_prefix(state, key, prefix):
+    loaded = semraft.load({key: prefixed(prefix, state), "optimizer": {"state": {}}, "epoch": 3})
+    assert digest_of(loaded.state_dict()) == digest_of(state)
+
+
+def test_other_tensors_are_named_and_two_networks_are_rejected(state):
+    with pytest.warns(SemraftWarning, match="loss.weight"):
+        semraft.load({"state_dict": prefixed("flow.", state) | {"loss.weight": torch.ones(1)}})
+    for two in (
+        {"student": state, "teacher": state},
+        prefixed("student.", state) | prefixed("teacher.", state),
+    ):
+        with pytest.raises(ValueError, match=r"student.*teacher"):
+            semraft.load(two)
+
+
+@pytest.mark.parametrize("wrap", WRAPPERS.values(), ids=WRAPPERS)
+def test_wrappers_keep_the_stored_settings(wrap):
+    model = semraft.raft_tiny()
+    model.validation_updates, model.validation_start, model.validation_finish = 3, "coarse", "fused"
+    found = inspect.unwrap(as_network)(wrap(model))  # The type checks reject a compiled network.
+    assert (found.validation_updates, found.validation_start, found.validation_finish) == (
+        3,
+        "coarse",
+        "fused",
+    )
+
+
+@pytest.mark.parametrize("wrap", WRAPPERS.values(), ids=WRAPPERS)
+def test_wrappers_keep_the_input_range_of_torchvisions_raft(wrap):
+    network, seen = as_network(wrap(raft_small())), []
+    network.module.forward = lambda image1, *_: seen.append(image1) or [image1[:, :2]]
+    network(torch.zeros(1, 3, 8, 8), torch.zeros(1, 3, 8, 8))
+    assert seen[0].unique().tolist() == [-1]
+    assert network.validation_updates == 12
+
+
+@pytest.mark.parametrize("wrap", WRAPPERS.values(), ids=WRAPPERS)
+def test_a_wrapped_network_has_plain_names_and_loads_either_kind(wrap):
+    plain, network = nn.Linear(2, 2), CustomNetwork(wrap(nn.Linear(2, 2)))
+    assert list(network.state_dict()) == ["weight", "bias"]
+    for prefix in ("", "_orig_mod.", "module."):
+        nn.init.normal_(plain.weight)
+        network.load_state_dict(prefixed(prefix, plain.state_dict()))
+        assert digest_of(network.state_dict()) == digest_of(plain.state_dict())
+    with pytest.raises(RuntimeError, match="extra"):
+        network.load_state_dict(plain.state_dict() | {"extra": torch.ones(1)})

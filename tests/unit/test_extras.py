@@ -1,0 +1,24 @@
+"""The install commands in messages and documents."""
+
+import re
+import tomllib
+from pathlib import Path
+
+from semraft.extras import EXTRAS
+
+ROOT = Path(__file__).parents[2]
+
+
+def test_the_extras_are_those_of_the_package():
+    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    assert {name: listed for name, listed in declared.items() if name not in ("dev", "docs")} == EXTRAS
+
+
+def test_nothing_asks_pypi_for_semraft():
+    files = [
+        ROOT / "README.md",
+        *ROOT.glob("docs/**/*.md"),
+        *ROOT.glob("docs/**/*.ipynb"),
+        *ROOT.glob("src/**/*.py"),
+    ]
+    assert [file.name for file in files if re.search(r"[Ii]nstall ['`]?semraft\[", file.read_text())] == []
