@@ -1,10 +1,6 @@
-"""The public surface, frozen: options, commands, public names, the first steps of training.
-
-`make golden` writes the files anew; a commit that does so says why.
-"""
+"""The samples and the first steps of training. `make golden` rewrites their golden files."""
 
 import json
-import re
 import subprocess
 import sys
 from dataclasses import replace
@@ -16,18 +12,14 @@ import numpy as np
 import pytest
 import torch
 
-import semraft
-from semraft.cli.main import COMMANDS
 from semraft.config import ModelConfig, OptimConfig
 from semraft.config.recipes import RECIPES
 from semraft.data.loader import training_batches
-from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.losses.objective import objective
 from semraft.models.weights import build_model
 from semraft.sample import FlowDataset, FlowSample, Pair
 from semraft.training.optim import make_optimizer
 from semraft.training.run_data import training_data
-from tests.e2e.test_training import semraft as called
 from tests.helpers import PATIENCE_S
 
 HERE = Path(__file__).parent
@@ -39,45 +31,6 @@ def compare(name: str, found: Any, request: pytest.FixtureRequest) -> Any:
     if request.config.getoption("--update-golden"):
         path.write_text(json.dumps(found, indent=1) + "\n")
     return json.loads(path.read_text())
-
-
-def lost_names(name: str, offered: dict[str, list[str]], request: pytest.FixtureRequest) -> list[str]:
-    """Return the names in tests/golden/NAME that are not offered. --update-golden only adds names to it."""
-    path = HERE / name
-    frozen = json.loads(path.read_text())
-    if request.config.getoption("--update-golden"):
-        for group, names in offered.items():
-            known = frozen.setdefault(group, [])
-            known += [new for new in names if new not in known]
-        path.write_text(json.dumps(frozen, indent=1) + "\n")
-    return [
-        f"{group}: {old}" for group in frozen for old in frozen[group] if old not in offered.get(group, [])
-    ]
-
-
-def test_options_are_frozen(request: pytest.FixtureRequest) -> None:
-    options = {
-        command: sorted(set(re.findall(r"--[a-z][\w.-]*", called(*command.split(), "--help").stdout)))
-        for command in COMMANDS
-        if command != "train"
-    }
-    every = called("train", "world-base", "--help-all").stdout
-    options["train RECIPE"] = sorted(set(re.findall(r"(?m)^  (--[a-z][\w.-]*)", every)))
-    assert lost_names("cli_options.json", options, request) == []
-
-
-def test_public_names_are_frozen(request: pytest.FixtureRequest) -> None:
-    from semraft import losses, metrics
-
-    names = {
-        "semraft": sorted(semraft.__all__),
-        "semraft.losses": sorted(losses.__all__),
-        "metrics": list(metrics.METRICS),
-        "recipes": sorted(RECIPES | ALTERED_RECIPES),
-    }
-    assert lost_names("public_names.json", names, request) == []
-    for name in semraft.__all__:
-        assert getattr(semraft, name) is not None
 
 
 def test_the_samples_of_training(request: pytest.FixtureRequest) -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 from tests.helpers import PATIENCE_S
 
 ROOT = Path(__file__).parents[2]
-FIRST, RELEASE = "77f29d0", "60f3d2a"
-"""The two published commits. Both call themselves 0.1.0."""
+RELEASES = FIRST, SECOND, THIRD = "77f29d0", "60f3d2a", "a4455f6"
+"""The published commits. The first two call themselves 0.1.0, and the third is 0.2.0."""
 SOURCES = ROOT / "build" / "releases"
 """Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
 
@@ -27,7 +27,7 @@ def run_at_commit(commit: str, script: str, folder: Path) -> None:
     """Run a script of this directory in `folder`, with the semraft package of an earlier commit."""
     source = SOURCES / commit
     source.mkdir(parents=True, exist_ok=True)
-    archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True, check=True)
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
     # At these sizes, optimizing the Numba kernels takes longer than it saves.
     variables = {"PYTHONPATH": str(source / "src"), "OMP_NUM_THREADS": "1", "NUMBA_OPT": "0"}

@@ -4,6 +4,7 @@ import functools
 import inspect
 import json
 import shlex
+import warnings
 from importlib import import_module
 from importlib.util import find_spec
 from inspect import Parameter
@@ -11,6 +12,7 @@ from inspect import Parameter
 import pytest
 import tyro
 
+from semraft import SemraftWarning
 from semraft.cli import main
 from semraft.cli.options import run_config
 from semraft.cli.study_commands import RunOptions
@@ -19,9 +21,9 @@ from semraft.losses.auxiliary_term import check_options
 from semraft.losses.terms import TERMS
 from tests.releases import write_interface
 from tests.releases.freeze import interface_file
-from tests.releases.history import FIRST, RELEASE
+from tests.releases.history import RELEASES, SECOND, THIRD
 
-FROZEN = {commit: json.loads(interface_file(commit).read_text()) for commit in (FIRST, RELEASE)}
+FROZEN = {commit: json.loads(interface_file(commit).read_text()) for commit in RELEASES}
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
@@ -77,7 +79,10 @@ def breaks_of(entry, signature):
     """Return what is wrong today with `module:name` or `module:Class.member`."""
     path, _, names = entry.partition(":")
     name, _, member = names.partition(".")
-    value = getattr(import_module(path), name, Parameter.empty)
+    try:
+        value = getattr(import_module(path), name or "__name__", Parameter.empty)
+    except ModuleNotFoundError:
+        return ["is in a module that is gone"]
     if value is Parameter.empty or (
         member and member not in {*dir(value), *write_interface.members_of(value)}
     ):
@@ -88,8 +93,9 @@ def breaks_of(entry, signature):
     return incompatibilities(parse_signature(signature), now) if now else ["is not callable"]
 
 
-def test_python_names_and_signatures():
-    entries = FROZEN[RELEASE]["python"].items()
+@pytest.mark.parametrize("commit", [SECOND, THIRD])
+def test_python_names_and_signatures(commit):
+    entries = FROZEN[commit]["python"].items()
     available = [(name, text) for name, text in entries if "_triton:" not in name or find_spec("triton")]
     assert [f"{name}: {reason}" for name, text in available for reason in breaks_of(name, text)] == []
 
@@ -153,11 +159,21 @@ def lost_keys(old, new, path=""):
             yield from lost_keys(inner, new[key], f"{path}{key} > ")
 
 
+def lost_in(section, now):
+    return [key for frozen in FROZEN.values() for key in lost_keys(frozen.get(section, {}), now)]
+
+
 def test_keys_of_json_output_and_of_files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    assert list(lost_keys(FROZEN[RELEASE]["json_keys"], write_interface.json_keys())) == []
+    assert lost_in("json_keys", write_interface.json_keys()) == []
+
+
+def test_names_of_predicted_files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with warnings.catch_warnings(action="ignore", category=SemraftWarning):
+        assert lost_in("predicted_files", write_interface.predicted_files()) == []
 
 
 @pytest.mark.slow
 def test_keys_of_the_profile():
-    assert list(lost_keys(FROZEN[RELEASE]["profile_keys"], write_interface.profile_keys())) == []
+    assert lost_in("profile_keys", write_interface.profile_keys()) == []

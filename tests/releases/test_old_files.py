@@ -11,11 +11,18 @@ import torch
 import semraft
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
-from tests.releases.history import FIRST, RELEASE, has_commit, run_at_commit
-from tests.releases.write_files import STEPS, made_up_images, prepare_built_in_studies, run
+from tests.releases.history import RELEASES, SECOND, THIRD, has_commit, run_at_commit
+from tests.releases.write_files import (
+    PLAIN_FLOW,
+    STEPS,
+    made_up_images,
+    made_up_labels,
+    prepare_built_in_studies,
+    run,
+)
 
 
-@pytest.fixture(scope="module", params=[FIRST, RELEASE])
+@pytest.fixture(scope="module", params=RELEASES)
 def written(request, tmp_path_factory):
     """The folder that `write_files.py` filled at one commit."""
     if not has_commit(request.param):
@@ -92,7 +99,7 @@ def test_a_study_finishes_its_stopped_run_and_repeats_none():
     assert (len(summary["runs"]), summary["missing"]) == (4, [])
 
 
-@pytest.mark.parametrize("written", [RELEASE], indirect=True)
+@pytest.mark.parametrize("written", [SECOND, THIRD], indirect=True)
 def test_the_built_in_studies_have_the_same_protocols():
     """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
@@ -119,9 +126,28 @@ def test_a_pack_is_read_whole_and_its_run_resumes():
     assert [line["step"] for line in training_lines("on-pack")] == [1, 2, 3]
 
 
-@pytest.mark.parametrize("written", [RELEASE], indirect=True)
+@pytest.mark.parametrize("written", [SECOND, THIRD], indirect=True)
 def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
     for split in ("train", "val"):
         assert_same_pairs("files", "viper", split)
     run("train --resume on-files")
     assert [line["step"] for line in training_lines("on-files")] == [1, 2, 3]
+
+
+@pytest.mark.parametrize("written", [THIRD], indirect=True)
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+def test_a_folder_of_labels_is_read_whole():
+    run("predict frames --fast --objects frames --out with-objects")
+    assert len(list(Path("with-objects").glob("*.flo"))) == 2
+    run("data describe frames")
+    dataset = open_dataset("files", Path("frames"), "train", WorldConfig())
+    sample, (classes, instances) = dataset[0], made_up_labels()
+    np.testing.assert_array_equal(sample.labels1, classes)
+    np.testing.assert_array_equal(sample.instances2, instances)
+
+
+@pytest.mark.parametrize("written", [THIRD], indirect=True)
+def test_a_folder_of_predictions_is_written_again_with_the_same_flow():
+    before = semraft.read_flow("flow/000001.flo")[0]
+    run(f"predict frames --out flow {PLAIN_FLOW}")
+    np.testing.assert_allclose(semraft.read_flow("flow/000001.flo")[0], before, atol=1e-3)

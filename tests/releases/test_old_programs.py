@@ -1,4 +1,4 @@
-"""Programs and command lines written for the two published commits keep working."""
+"""Programs and command lines written for the published commits keep working."""
 
 import importlib.resources
 import pickle
@@ -43,6 +43,11 @@ def test_every_way_to_start_the_command(launch):
 def test_torchrun_starts_the_package_cli():
     torchrun = ["-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2"]
     assert python(*torchrun, "-m", "semraft.cli", "--version").count("semraft") == 2
+
+
+@pytest.mark.parametrize("command", ["evaluate", "predict", "submit", "convert", "data check", "data pack"])
+def test_plugins_are_in_the_help(command):
+    assert "--plugin" in semraft(*command.split(), "--help").stdout
 
 
 def test_the_first_recipes_module_has_all_recipes():

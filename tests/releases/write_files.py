@@ -12,7 +12,9 @@ from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
+from unittest.mock import Mock, patch
 
+import cv2
 import numpy as np
 from torch.optim.optimizer import register_optimizer_step_post_hook
 
@@ -22,6 +24,8 @@ from semraft.studies import runner
 from semraft.studies.study import load_study
 
 IS_FIRST_COMMIT = not hasattr(cli, "__path__")
+HAS_LABELS = not IS_FIRST_COMMIT and semraft.__version__ != "0.1.0"
+"""Whether the commit has `semraft label`. From the same version on, only documented names are promised."""
 STEPS = 5
 TINY = (
     "--data.crop 64 64 --data.validation-pairs 2 --data.workers 0 --optim.batch 1 --num-updates 1 "
@@ -29,6 +33,7 @@ TINY = (
     "--device cpu --precision float32"
 )
 WORLD = f"{TINY} --data.world.size 64 72 --data.world.scenes 4 --optim.steps {STEPS} --health-every {STEPS}"
+PLAIN_FLOW = "--weights finished/checkpoints/last.pt --num-updates 1 --start zero --finish none"
 STUDY_FILE = """\
 from dataclasses import replace
 from semraft.config import LossConfig, TermConfig
@@ -98,6 +103,31 @@ def write_data() -> None:
         run("data describe viper")
 
 
+def made_up_labels() -> tuple[np.ndarray, np.ndarray]:
+    """Return the classes and the instance ids of an image of 64 x 72 pixels that shows two cars."""
+    instances = np.zeros((64, 72), np.int32)
+    instances[10:30, 5:35], instances[35:60, 40:70] = 1, 300
+    return np.where(instances > 0, 7, 255).astype(np.uint8), instances
+
+
+def write_frames() -> None:
+    """Write three frames into `frames/`."""
+    Path("frames").mkdir()
+    for number in range(3):
+        cv2.imwrite(f"frames/{number:06}.png", np.roll(made_up_images()[0], number, axis=1))
+
+
+def write_labels_and_flow() -> None:
+    """Write the folders of `semraft label` and `semraft predict`. Fixed labels replace the detector's."""
+    from semraft.inference.labeling import labeler
+
+    write_frames()
+    model = Mock(return_value=labeler.ImageLabels(*made_up_labels()), notice="")
+    with patch.object(labeler, "Labeler", return_value=model):
+        run("label frames --out frames")
+    run(f"predict frames --out flow {PLAIN_FLOW}")
+
+
 def use_old_source() -> None:
     """Check that the earlier commit was imported, and avoid compiling the kernels that it can do without."""
     assert Path(semraft.__file__).is_relative_to(os.environ["PYTHONPATH"]), f"imported {semraft.__file__}"
@@ -119,6 +149,8 @@ def main() -> None:
     if not IS_FIRST_COMMIT:
         run_and_stop(f"train files-semantic {on_data} --data.root viper --output on-files")
         prepare_built_in_studies()
+    if HAS_LABELS:
+        write_labels_and_flow()
 
 
 if __name__ == "__main__":

@@ -11,6 +11,8 @@ import enum
 import functools
 import inspect
 import json
+import pkgutil
+import re
 import typing
 from importlib import import_module
 from pathlib import Path
@@ -22,8 +24,9 @@ import torch
 import semraft
 
 if __package__:
-    from tests.releases import write_files
+    from tests.releases import documented, write_files
 else:
+    import documented
     import write_files
 
 Parameter = inspect.Parameter
@@ -78,18 +81,42 @@ def members_of(kind: type) -> set[str]:
 
 
 def python_interface() -> dict[str, str]:
-    """Return `module:name` and `module:Class.member` -> its signature, or "" if it is not callable."""
-    source, found = Path(semraft.__file__).parent, {}
+    """Return `module:`, `module:name` and `module:Class.member` -> its signature, or "" if it has none."""
+    source = Path(semraft.__file__).parent
+    found = {f"semraft:{name}": "" for name in dir(semraft) if not name.startswith("_")}
     for file in sorted(source.rglob("*.py")):
         path = ".".join(file.relative_to(source.parent).with_suffix("").parts).removesuffix(".__init__")
         module, (defined, exported) = import_module(path), public_names(file)
-        found |= {f"{path}:{name}": "" for name in exported}
+        found |= {f"{path}:{name}": "" for name in exported or ([] if defined else [""])}
         for name in defined:
             value = getattr(module, name)
             found[f"{path}:{name}"] = signature_text(value)
             if inspect.isclass(value) and value.__module__ == path:
                 for member in sorted(members_of(value)):
                     found[f"{path}:{name}.{member}"] = signature_text(getattr(value, member, None))
+    return found
+
+
+def promised_interface() -> dict[str, str]:
+    """Return the documented part of `python_interface`, and the signatures that earlier names have gained."""
+    names = documented.documented_names(Path(semraft.__file__).parents[2])
+    every, definitions = python_interface(), documented.with_their_types(names)
+    owners = {f"{value.__module__}:{value.__qualname__}" for value in definitions}
+    owners |= {":".join(name.rsplit(".", 1)) for name in names}
+    found = dict.fromkeys(
+        sorted(name for name in owners if re.fullmatch(r"[\w.]+:(?!_[a-z])\w+", name, re.I)), ""
+    )
+    for entry, text in every.items():
+        path, _, name = entry.partition(":")
+        value = getattr(import_module(path), name.partition(".")[0], None)
+        if entry in owners or any(value is definition for definition in definitions):
+            found[entry] = text
+    for file in sorted(Path(__file__).parents[1].glob("golden/interface_*.json")):
+        if semraft.__file__.count(file.stem.removeprefix("interface_")):
+            continue
+        for entry, text in json.loads(file.read_text()).get("python", {}).items():
+            if text and (now := signature_text(pkgutil.resolve_name(entry))) != text:
+                found[entry] = now
     return found
 
 
@@ -164,9 +191,10 @@ def term_options() -> dict[str, dict[str, list[str]]]:
 
 
 def listed_names() -> dict[str, list[str]]:
-    """Return the names of the recipes, studies, loss terms and datasets."""
-    commands = ("recipes", "study list", "losses", "datasets")
-    return {command: list(json.loads(write_files.run(f"{command} --json"))) for command in commands}
+    """Return the names of the recipes, studies, loss terms, datasets, architectures and metrics."""
+    commands = ["recipes", "study list", "losses", "datasets"] + ["architectures"] * write_files.HAS_LABELS
+    found = {command: list(json.loads(write_files.run(f"{command} --json"))) for command in commands}
+    return found | ({"metrics": list(semraft.metrics.METRICS)} if write_files.HAS_LABELS else {})
 
 
 def keys_of(value: Any) -> Any:
@@ -205,6 +233,19 @@ def json_keys() -> dict[str, Any]:
     return keys_of(found)
 
 
+def predicted_files() -> dict[str, Any]:
+    """Predict flow in the working directory, and return the options -> the names of the files they write."""
+    write_files.write_frames()
+    every = "flo kitti color sheet backward untrusted moving"
+    runs = ["frames", "frames/000000.png frames/000001.png", f"frames --formats {every}"]
+    for number, options in enumerate(runs):
+        write_files.run(f"predict {options} --fast --out flow{number}")
+    return {
+        options: {file.name: {} for file in sorted(Path(f"flow{number}").iterdir())}
+        for number, options in enumerate(runs)
+    }
+
+
 def profile_keys() -> dict[str, Any]:
     """Return the tree of the keys that `semraft train --profile --json` prints."""
     printed = write_files.run(f"train world-semantic-v1 --profile --json {write_files.WORLD}")
@@ -216,7 +257,10 @@ def main() -> None:
     write_files.use_old_source()
     found = {"commands": command_line(), "term_options": term_options(), "listed": listed_names()}
     if not write_files.IS_FIRST_COMMIT:
-        found |= {"python": python_interface(), "profile_keys": profile_keys(), "json_keys": json_keys()}
+        python = promised_interface() if write_files.HAS_LABELS else python_interface()
+        found |= {"python": python, "profile_keys": profile_keys(), "json_keys": json_keys()}
+    if write_files.HAS_LABELS:
+        found["predicted_files"] = predicted_files()
     Path("interface.json").write_text(json.dumps(found))
 
 
