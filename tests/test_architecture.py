@@ -97,7 +97,7 @@ def test_light_modules_do_not_import_torch(module: str) -> None:
     assert run_python(f"import sys, {module}; print('torch' in sys.modules)").strip() == "False"
 
 
-def test_what_is_optional_is_not_imported() -> None:
+def test_optional_packages_are_not_imported() -> None:
     """Each of these packages takes a second to import and may not be installed."""
     modules = "semraft.cli.main, semraft.models.raft, semraft.training.loop"
     optional = run_python(f"import sys, {modules}; print({{'triton', 'clearml', 'ray'}} & {{*sys.modules}})")

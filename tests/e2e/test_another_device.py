@@ -74,7 +74,7 @@ def semraft_there(told: Told, *commands: tuple[str, ...]) -> None:
     assert codes == [0] * len(commands)
 
 
-def test_every_term_and_head_says_the_same_on_another_device(told: Told, tmp_path: Path) -> None:
+def test_terms_and_heads_give_the_same_values_on_another_device(told: Told, tmp_path: Path) -> None:
     heads_and_terms = ("--model.heads", "occlusion", "decoder", "--loss.terms", *TERMS)
     options = (*SMALL, *heads_and_terms, "--optim.steps", "2", "--health-every", "9")
     options += ("--precision", "float32", "--optim.ema", "0.9", "--loss.occluded", "leave-out")
@@ -272,7 +272,7 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
 
 
 @pytest.mark.parametrize("archs", [("tiny", "small"), pytest.param(("large",), marks=pytest.mark.slow)])
-def test_a_step_keeps_what_the_rule_for_recomputing_believes(told: Told, archs: tuple[str, ...]) -> None:
+def test_the_estimate_of_activation_memory_is_right(told: Told, archs: tuple[str, ...]) -> None:
     """The weights are not counted, because they do not grow with the image."""
     kept = told(
         f"""

@@ -158,7 +158,7 @@ def test_a_missing_launcher_is_named(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_training_goes_on_in_the_next_job(tmp_path: Path, cluster: dict[str, str]) -> None:
+def test_a_run_resumes_in_the_next_job(tmp_path: Path, cluster: dict[str, str]) -> None:
     run, command = tmp_path / "runs" / "a", ["bash", "job.sh"]
     job = subprocess.Popen(command, cwd=tmp_path, env=cluster)
     wait_for(lambda: logged(run) > 3, job)

@@ -73,7 +73,7 @@ def done_on_less(command: list[str]) -> list[str]:
     ],
 )
 @pytest.mark.filterwarnings("default:.*not the complete test set")
-def test_the_commands_of_a_page_do_what_it_says(
+def test_the_commands_of_a_page_run(
     page: str, made: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The commands run in order in one folder, because later commands read the files of earlier ones."""

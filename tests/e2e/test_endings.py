@@ -52,7 +52,7 @@ def last_step(folder: Path, case: str) -> int:
     return int(torch.load(folder / case / "checkpoints" / "last.pt", weights_only=True)["step"])
 
 
-def test_both_stop_where_one_is_asked_to_and_go_on_as_if_nothing_had_been(endings: Path) -> None:
+def test_both_ranks_stop_when_one_is_signaled_and_resume_exactly(endings: Path) -> None:
     assert ended(endings, "sound") == ["together: done"] * 2
     for said in ended(endings, "asked"):
         assert re.match(f"together: TrainingStopped: .*step 2.*{SAVED}", said)
@@ -70,7 +70,7 @@ def test_both_refuse_a_loss_that_is_not_finite_in_one(endings: Path, case: str) 
     assert last_step(endings, case) == 2
 
 
-def test_both_go_back_to_a_sound_checkpoint(endings: Path) -> None:
+def test_both_ranks_roll_back_to_a_healthy_checkpoint(endings: Path) -> None:
     assert ended(endings, "gone_back") == ["together: done"] * 2
     assert len((endings / "gone_back" / "rollbacks.jsonl").read_text().splitlines()) == 1
     assert last_step(endings, "gone_back") == 4
@@ -100,7 +100,7 @@ def test_both_refuse_a_share_that_cannot_be_measured(endings: Path) -> None:
         assert re.match("together: NoShare: .*'smoothness'", said)
 
 
-def test_the_other_ends_with_a_line_when_one_is_killed(endings: Path) -> None:
+def test_a_rank_reports_that_the_other_was_killed(endings: Path) -> None:
     said = (endings / "killed-0.txt").read_text()
     assert re.match("alone: TrainingStopped: .*0 of 2.*lost", said)
     assert SAVED in said

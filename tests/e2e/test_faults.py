@@ -50,7 +50,7 @@ def test_an_overflow_ends_the_run_with_its_cause(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_what_helps_nothing_ends(tmp_path: Path) -> None:
+def test_a_run_stops_when_rollbacks_do_not_help(tmp_path: Path) -> None:
     """The fault returns after each of the three allowed rollbacks."""
     run = tmp_path / "run"
     options = [*SHORT, "--optim.steps", "30", "--altered", "half-overflow@12", "--when-worse", "lower-rate"]
@@ -72,7 +72,7 @@ def test_it_stops_where_it_should(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_it_goes_back_and_on_without_the_guilty_term(tmp_path: Path) -> None:
+def test_a_rollback_drops_the_faulty_term(tmp_path: Path) -> None:
     run, again = tmp_path / "run", tmp_path / "again"
     options = [*SHORT, "--optim.steps", "60", "--altered", "v1-weight@25", "--when-worse", "drop-term"]
     done = semraft("train", "fault-v1-weight", *options, "--output", str(run))

@@ -27,7 +27,7 @@ def pretrain(*arguments: str) -> str:
 
 
 @pytest.mark.slow
-def test_the_chain_ends_wherever_its_sittings_are(tmp_path: Path) -> None:
+def test_the_stages_finish_however_they_are_interrupted(tmp_path: Path) -> None:
     carried = str(tmp_path / "carried.pt")
     alone = pretrain("--out", str(tmp_path / "a"), "--carry", carried)
     assert "all stages are finished" in alone

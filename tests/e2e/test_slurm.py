@@ -86,7 +86,7 @@ def test_two_tasks_of_a_step_train_together(script: Path) -> None:
     assert [out for out, _ in said] == ["2 3.0\n"] * 2, said
 
 
-def test_training_as_a_task_of_slurm_says_what_to_type(
+def test_training_as_a_slurm_task_prints_the_right_command(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "4")

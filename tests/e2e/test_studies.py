@@ -146,7 +146,7 @@ def test_the_shipped_studies_are_listed(capsys: pytest.CaptureFixture[str]) -> N
         (["status", "nowhere"], "no study"),
     ],
 )
-def test_what_a_user_gets_wrong_is_one_line(
+def test_invalid_arguments_give_a_one_line_error(
     arguments: Sequence[str],
     says: str,
     tmp_path: Path,

@@ -152,7 +152,7 @@ def test_killed_at_any_step_it_ends_with_the_same_weights(
 
 
 @pytest.mark.parametrize("processes", [1, pytest.param(2, marks=pytest.mark.slow)])
-def test_a_sitting_of_no_minutes_takes_a_step_in_every_process(processes: int, tmp_path: Path) -> None:
+def test_a_zero_time_limit_takes_one_step_in_every_process(processes: int, tmp_path: Path) -> None:
     run, start = tmp_path / "run", semraft if processes == 1 else on_two_processes
     options = ("--optim.steps", "3", "--max-minutes", "0", "--output", str(run))
     done = start("train", "world-base", *SMALL, *options, check=False)
@@ -256,7 +256,7 @@ def apart(one: Path, other: Path, part: str = "") -> float:
         (["teleport"], 2, "teleport"),
     ],
 )
-def test_what_a_user_gets_wrong_is_one_clear_line(
+def test_invalid_arguments_give_a_clear_error(
     arguments: list[str], code: int, says: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     try:
@@ -301,7 +301,7 @@ def test_a_checkpoint_is_scored_from_the_command_line(undisturbed: Path, tmp_pat
     assert both["dis"]["metrics"]["epe"] < both["zero"]["metrics"]["epe"]
 
 
-def test_flow_for_two_pictures_from_the_command_line(undisturbed: Path, tmp_path: Path) -> None:
+def test_flow_for_two_images_from_the_command_line(undisturbed: Path, tmp_path: Path) -> None:
     images = [tmp_path / "a.png", tmp_path / "b.png"]
     with np.load(next((undisturbed / "pairs" / "world-val").iterdir())) as pair:
         write_image(images[0], pair["image1"])

@@ -90,7 +90,7 @@ def in_float64(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     ("arch", "frames"),
     combinations_of(TORCHVISION, ("textures", "kitti"), short=[("large", "textures"), ("small", "kitti")]),
 )
-def test_every_refinement_in_float32(arch: str, frames: str) -> None:
+def test_every_iteration_in_float32(arch: str, frames: str) -> None:
     """Both networks compute the same sums in a different order, so they differ only by rounding."""
     theirs, ours = make_pair(arch)
     image1, image2 = textures(128, 144) if frames == "textures" else real_frames()
@@ -104,7 +104,7 @@ def test_every_refinement_in_float32(arch: str, frames: str) -> None:
 
 
 @ARCHS
-def test_every_refinement_and_gradient_in_float64(arch: str, in_float64: None) -> None:
+def test_every_iteration_and_gradient_in_float64(arch: str, in_float64: None) -> None:
     theirs, ours = make_pair(arch)
     image1, image2 = (image.double() for image in textures(128, 136))
     expected = run_theirs(theirs.train(), image1, image2, 2)

@@ -85,7 +85,7 @@ def test_flow_still_leads_to_the_same_point(
     mirrored=st.sampled_from([(), (0,), (1,), (0, 1)]),
 )
 @settings(max_examples=60, deadline=None)
-def test_an_affine_flow_is_transformed_as_algebra_says(
+def test_an_affine_flow_is_transformed_exactly(
     window: Window, crop: tuple[int, int], coefficients: list[float], mirrored: tuple[int, ...]
 ) -> None:
     a, b, c, d, e, f = coefficients

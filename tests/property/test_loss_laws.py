@@ -168,7 +168,7 @@ def test_weight_zero_equals_no_term(term: TermConfig, seed: int) -> None:
 @every_term
 @given(seed=seeds)
 @examples
-def test_what_is_not_known_never_leaks(term: TermConfig, seed: int) -> None:
+def test_invalid_ground_truth_has_no_effect(term: TermConfig, seed: int) -> None:
     prediction, batch = make(seed)
     result, expected = learn(prediction, batch, term)
     poison = torch.where(batch.valid, 0, torch.nan)
@@ -181,7 +181,7 @@ def test_what_is_not_known_never_leaks(term: TermConfig, seed: int) -> None:
 @each_term(lambda term: "labels1" in TERMS[term.name].needs)
 @given(seed=seeds)
 @examples
-def test_ignored_pixels_teach_the_flow_nothing(term: TermConfig, seed: int) -> None:
+def test_ignored_pixels_give_no_flow_gradient(term: TermConfig, seed: int) -> None:
     """The census loss is excluded, because its patches also cover ignored pixels."""
     prediction, batch = make(seed)
     batch = replace(batch, valid=torch.zeros_like(batch.valid))  # This disables the flow loss.
@@ -298,7 +298,7 @@ def test_arithmetic_is_float32_under_autocast(term: TermConfig, seed: int) -> No
 
 
 @every_term
-def test_terms_that_need_no_truth_teach_without_it(term: TermConfig) -> None:
+def test_unsupervised_terms_have_a_gradient_without_ground_truth(term: TermConfig) -> None:
     prediction, batch = make(3)
     batch = replace(batch, valid=torch.zeros_like(batch.valid), flow=torch.zeros_like(batch.flow))
     result, gradients = learn(prediction, batch, term)

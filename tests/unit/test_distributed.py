@@ -45,11 +45,13 @@ def test_the_gravest_ending_of_all_counts(other: list[float], own: StopReason, o
     assert agreed_ending(own, NOT_FINITE) is StopReason.NOT_FINITE
 
 
-def test_an_ending_alone_is_the_own() -> None:
+def test_a_single_process_keeps_its_stop_reason() -> None:
     assert [agreed_ending(own, FINITE) for own in StopReason] == list(StopReason)
 
 
-def test_a_process_that_never_comes_is_a_line(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_process_that_never_joins_gives_a_one_line_error(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     alone = {"RANK": "0", "WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": "0"}
     for name, value in alone.items():
         monkeypatch.setenv(name, value)
@@ -77,7 +79,7 @@ def test_work_has_failed_for_all_when_it_has_in_one(other: list[float]) -> None:
     assert (done, other) == (["here", "here"], [0.0])
 
 
-def test_an_exchange_with_a_lost_process_is_told_in_a_line() -> None:
+def test_a_lost_process_gives_a_one_line_error() -> None:
     two, run = Processes(rank=1, count=2), Path("runs/a")
     for lost in (RuntimeError(GLOO), torch.distributed.DistBackendError("NCCL error: remote process exited")):
         with pytest.raises(TrainingStopped) as told, lost_processes_named(two, run):

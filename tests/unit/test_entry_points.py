@@ -28,7 +28,7 @@ from tests.unit.analysis.fake_runs import make_run
 ROOT = Path(__file__).parents[2]
 
 
-def test_dir_shows_what_there_is() -> None:
+def test_dir_lists_the_public_names() -> None:
     assert {*semraft.__all__, "losses", "metrics"} == set(dir(semraft))
 
 
@@ -135,7 +135,7 @@ def test_view_serves_pictures_and_nothing_else(tmp_path: Path) -> None:
         server.shutdown()
 
 
-def test_view_writes_the_report_anew(tmp_path: Path) -> None:
+def test_view_rewrites_the_report(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
     pages = Pages(run)
     first = pages.current()

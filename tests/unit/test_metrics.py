@@ -240,7 +240,7 @@ def test_strata_complement_each_other(rng: np.random.Generator) -> None:
     assert sums["sidewalk"].valid + sums["terrain"].valid == sums["ground"].valid > 0
 
 
-def test_without_labels_or_masks_only_what_the_flow_tells(rng: np.random.Generator) -> None:
+def test_without_labels_or_masks_only_flow_strata_remain(rng: np.random.Generator) -> None:
     pair = make_pair(rng)
     names = set(measure(pair["flow"], pair["flow_gt"], pair["valid"]))
     assert names == {ALL, "out_of_frame", "speed_0_10", "speed_10_40", "speed_40"}

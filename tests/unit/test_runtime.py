@@ -190,7 +190,7 @@ def test_a_batch_script_of_several_tasks_trains_once(monkeypatch: pytest.MonkeyP
     assert distributed.join_processes(CPU).count == 1
 
 
-def test_several_tasks_of_slurm_without_torchrun_are_told_what_to_type(
+def test_several_slurm_tasks_without_torchrun_are_rejected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("SLURM_STEP_NUM_TASKS", "4")

@@ -159,7 +159,7 @@ def test_a_verdict_as_the_design_has_it(tmp_path: Path) -> None:
         {"state": "stopped", "first_step": None, "causes": None},
     ],
 )
-def test_a_verdict_that_says_little(tmp_path: Path, verdict: Any) -> None:
+def test_a_verdict_with_missing_fields(tmp_path: Path, verdict: Any) -> None:
     assert with_verdict(tmp_path, verdict) == Health(run="run", state="stopped", first_step=None, causes=())
 
 

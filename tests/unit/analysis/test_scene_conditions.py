@@ -21,7 +21,7 @@ IDS = ("val/night-00001", "val/fog-00002", "val/night-00003", "val/clear-00004")
         ("alley_1/frame_0001", None),
     ],
 )
-def test_what_ids_tell(pair_id: str, condition: str | None) -> None:
+def test_conditions_are_derived_from_ids(pair_id: str, condition: str | None) -> None:
     assert condition_of(pair_id) == condition
 
 

@@ -155,7 +155,7 @@ def over_seeds(variant: Sums, base: Sums, parts: np.ndarray) -> Interval:
     return Interval(paired.low, paired.high)
 
 
-def test_influence_is_what_leaving_a_little_out_changes(rng: np.random.Generator) -> None:
+def test_influence_equals_the_finite_difference(rng: np.random.Generator) -> None:
     """The influence of a scene is the derivative of the pooled metric with respect to the scene's weight."""
     weights = rng.uniform(1, 9, (2, 9, 3)) * (rng.random((2, 9, 3)) > 0.3)
     weights[:, :, 2] = 0
@@ -248,13 +248,13 @@ def test_seeds_needed_as_in_the_tables(effect: float, seeds: int) -> None:
     assert smallest_visible(2.0 / seeds**0.5, seeds - 1) == pytest.approx(2 * effect, rel=0.06)
 
 
-def test_power_is_what_simulation_finds(rng: np.random.Generator) -> None:
+def test_power_matches_a_simulation(rng: np.random.Generator) -> None:
     seen = paired_t(rng.normal(0.9, 0.6, (4, 20_000))).p < 0.05
     assert power(2 * 0.9 / 0.6, 3) == pytest.approx(seen.mean(), abs=0.01)
     assert power(1e6, 2) == pytest.approx(1.0)
 
 
-def test_what_no_number_of_seeds_would_see() -> None:
+def test_effects_that_no_number_of_seeds_can_detect() -> None:
     assert seeds_needed(0.0, 1.0) is None
     assert seeds_needed(1e-4, 1.0) is None
     assert seeds_needed(0.0285, 1.0) is not None

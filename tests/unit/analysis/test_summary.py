@@ -152,7 +152,7 @@ def test_one_scene_carries_no_verdict(tmp_path: Path) -> None:
     assert epe["state"] == "undecided"
 
 
-def test_a_gain_that_one_scene_makes_is_no_gain(tmp_path: Path) -> None:
+def test_a_gain_from_a_single_scene_does_not_count(tmp_path: Path) -> None:
     """The gain is significant over seeds and over scenes, but not once scene 7 is left out."""
     kind = 0.7 * np.cos(1.7 * (np.arange(24) - 7) + np.pi)
     kind[7] = -2.4
@@ -210,7 +210,7 @@ def test_weights_from_a_file_may_be_the_same_for_all_seeds(tmp_path: Path) -> No
     ]
 
 
-def test_variants_of_a_seed_that_saw_other_batches_are_no_pair(tmp_path: Path) -> None:
+def test_runs_with_different_batches_are_not_paired(tmp_path: Path) -> None:
     study = make_study(tmp_path, {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)})
     path = study / "runs" / "v1-seed1" / "environment.json"
     path.write_text(path.read_text().replace("first_batches 1", "something else"))
@@ -219,7 +219,7 @@ def test_variants_of_a_seed_that_saw_other_batches_are_no_pair(tmp_path: Path) -
     assert comparison(numbers, "v1")["by_seed"].keys() == {"0", "2"}
 
 
-def test_runs_that_did_not_record_what_they_began_with_are_named(tmp_path: Path) -> None:
+def test_runs_without_fingerprints_are_reported(tmp_path: Path) -> None:
     numbers = compare(two_variants(tmp_path), {}, "world-base")
     assert numbers["without_fingerprints"] == [
         "world-base-0", "world-base-42", "world-semantic-v1-42", "world-semantic-v1-7"
@@ -245,7 +245,7 @@ def test_runs_of_another_protocol_are_refused(tmp_path: Path, what: str) -> None
         summarize_study(study)
 
 
-def test_unfinished_runs_are_missing_and_what_is_none_is_refused(tmp_path: Path) -> None:
+def test_unfinished_runs_are_missing_and_other_folders_are_rejected(tmp_path: Path) -> None:
     study = make_study(tmp_path, {"base": (0.0,) * 2, "v1": (-0.3, -0.2)})
     shutil.rmtree(study / "runs" / "v1-seed0")
     lines = (study / "runs" / "v1-seed1" / "metrics.jsonl").read_text().splitlines()

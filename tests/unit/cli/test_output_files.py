@@ -62,7 +62,7 @@ def unhandled() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("unhandled")
-def test_a_command_that_is_terminated_takes_back_what_it_began(
+def test_a_terminated_command_removes_its_partial_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     scene: Callable[..., Any] = export.scene

@@ -15,7 +15,7 @@ except BaseException:
 """
 
 
-def test_ctrl_c_while_modules_load_is_a_line(tmp_path: Path) -> None:
+def test_ctrl_c_during_imports_prints_one_line(tmp_path: Path) -> None:
     """The imported module swallows exceptions, as some modules of torch do."""
     (tmp_path / "swallowing.py").write_text(SWALLOWING)
     code = (

@@ -419,7 +419,7 @@ def test_off_is_a_crop_of_the_original_pixels(rng: np.random.Generator) -> None:
     np.testing.assert_array_equal(result.flow, window.of(sample.flow))
 
 
-def test_what_the_data_does_not_say_stays_none() -> None:
+def test_missing_fields_stay_none() -> None:
     sample = still_sample()
     bare = dataclasses.replace(
         sample,

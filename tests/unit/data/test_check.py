@@ -206,7 +206,7 @@ def test_kitti_flow_read_as_virtual_kitti(tmp_path: Path) -> None:
         assert (verdict(report), best_reading(report)) == (expected, best)
 
 
-def test_what_is_there_and_what_is_wrong(tmp_path: Path) -> None:
+def test_the_check_lists_contents_and_problems(tmp_path: Path) -> None:
     write_viper(tmp_path, "train", "001", [10, 20, 30, 40, 50, 60])
     (tmp_path / "train/img/001/001_00011.jpg").unlink()
     (tmp_path / "train/flow/001/001_00020.npz").write_bytes(b"")
@@ -258,7 +258,7 @@ def test_nothing_to_read(tmp_path: Path) -> None:
     json.dumps(report.to_json())
 
 
-def test_nothing_is_never_sound(tmp_path: Path) -> None:
+def test_an_empty_dataset_fails_the_check(tmp_path: Path) -> None:
     nothing = check_dataset(dataset_of())
     assert not nothing.sound
     assert "NOT SOUND: nothing found" in as_text(nothing)

@@ -110,7 +110,7 @@ def test_every_data_set_can_be_parted(name: str, rule: str, tmp_path: Path) -> N
     assert record["data"]["validation"][split]["trained_on"] == 0
 
 
-def test_validation_on_training_pairs_is_recorded_and_said(tmp_path: Path) -> None:
+def test_validation_on_training_pairs_is_recorded_and_reported(tmp_path: Path) -> None:
     write_tree("kitti", tmp_path)
     config = DataConfig(train="kitti", root=str(tmp_path), validation=("kitti",))
     training, _ = training_data(config)

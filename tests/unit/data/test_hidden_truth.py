@@ -48,7 +48,7 @@ def test_static_hides_what_moves_and_nothing_else(world: FlowDataset) -> None:
     assert hidden.provides == world.provides - {"backward_flow", "backward_valid"}
 
 
-def test_hidden_truth_still_tells_what_leaves_the_crop(world: FlowDataset) -> None:
+def test_hidden_flow_still_marks_pixels_that_leave_the_crop(world: FlowDataset) -> None:
     config = DataConfig(crop=(64, 72))
     config = replace(config, augment=replace(config.augment, eraser_probability=1.0))
     occluded = 0
@@ -86,7 +86,7 @@ def test_a_set_that_does_not_say_what_moves_is_refused(world: FlowDataset) -> No
         hide_truth(silent, "static", 1.0, 0)
 
 
-def test_a_domain_without_truth_is_that_of_the_conditions_named(world: FlowDataset) -> None:
+def test_ground_truth_is_hidden_in_the_named_conditions(world: FlowDataset) -> None:
     dark = {"night", "dusk"}
     hidden = hide_truth(world, "all", 1.0, 0, dark)
     for number, pair in enumerate(world.pairs):

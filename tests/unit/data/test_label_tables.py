@@ -52,7 +52,7 @@ def test_each_table_is_recognised(table: str, sky: bool, void_rows: int, tmp_pat
         assert (contradiction(counts, other) == "") == (other == table)
 
 
-def test_without_evidence_nobody_is_accused(tmp_path: Path) -> None:
+def test_no_table_is_flagged_without_evidence(tmp_path: Path) -> None:
     indoors = np.full((60, 90), 11, np.uint8)
     assert recognize_table(counts_of(tmp_path, indoors)) is None
     assert recognize_table(counts_of(tmp_path)) is None
@@ -83,7 +83,7 @@ def test_a_run_refuses_files_of_another_table_until_one_is_chosen(tmp_path: Path
     assert set(np.unique(chosen[0].labels1)) <= {0, 3, 6, 7, 10}
 
 
-def test_the_check_says_it_and_prints_the_names_of_the_table(tmp_path: Path) -> None:
+def test_the_check_reports_a_wrong_table_with_its_class_names(tmp_path: Path) -> None:
     write_streets(tmp_path, "train-ids")
     wrong = check_dataset(open_dataset("kitti", tmp_path, "val", WorldConfig()))
     assert not wrong.sound
@@ -95,7 +95,7 @@ def test_the_check_says_it_and_prints_the_names_of_the_table(tmp_path: Path) -> 
     assert any(line.split() == ["sky", "22.22%", "sky"] for line in as_text(right).splitlines())
 
 
-def test_sound_trees_are_not_doubted(tmp_path: Path) -> None:
+def test_valid_datasets_are_not_flagged(tmp_path: Path) -> None:
     write_kitti(tmp_path / "kitti/training", [1])
     write_viper(tmp_path / "viper", "val", "001", [10])
     for name in ("kitti", "viper"):

@@ -128,7 +128,7 @@ def test_roots(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["seed=3,lr=1e-4", "a,b", "kitti=2015", "x,viper=y"])
-def test_roots_may_hold_what_else_parts_an_option(
+def test_roots_may_contain_separator_characters(
     tmp_path: Path, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder = tmp_path / name
@@ -241,7 +241,7 @@ def test_workers_do_not_change_the_batches(workers: int) -> None:
         assert_same(one, other)
 
 
-def test_a_resume_goes_on_where_it_stopped() -> None:
+def test_the_loader_resumes_where_it_stopped() -> None:
     whole = list(training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM))
     rest = list(training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM, first_step=3))
     assert len(rest) == 2
@@ -261,7 +261,7 @@ def test_the_parts_of_two_processes_are_the_batch_of_one() -> None:
         assert torch.equal(batch.flow, torch.cat([left.flow, right.flow]))
 
 
-def test_a_batch_has_what_all_data_sets_have_whoever_is_in_it() -> None:
+def test_a_batch_has_only_the_fields_that_all_datasets_share() -> None:
     knowing, other = make_dataset("one"), make_dataset("two")
     other = dataclasses.replace(other, provides=other.provides - {"occluded1"})
     for datasets, is_there in (([knowing], True), ([knowing, other], False)):
@@ -441,7 +441,7 @@ class Crossings(TorchDispatchMode):
         return found
 
 
-def test_what_is_sent_to_a_device_is_small_and_becomes_a_batch_there() -> None:
+def test_batches_are_sent_to_the_device_in_compact_types() -> None:
     """Sending float images and int64 labels would take two and a half times as many bytes."""
     with Crossings() as crossings:
         there = torch.device("meta")

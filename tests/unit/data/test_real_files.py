@@ -28,7 +28,7 @@ PFM = reference("pfm")
 
 
 @pytest.mark.parametrize("name", FLOW)
-def test_flow_is_what_the_independent_decode_says(name: str) -> None:
+def test_flow_equals_the_reference_values(name: str) -> None:
     expected = FLOW[name]
     flow, valid = read_flow(REAL_DATA / name, "kitti" if name.endswith(".png") else None)
     assert flow.shape == (expected["h"], expected["w"], 2)
@@ -48,14 +48,14 @@ def test_flow_is_what_the_independent_decode_says(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", IMAGES)
-def test_images_are_what_the_independent_decode_says(name: str) -> None:
+def test_images_equal_the_reference_values(name: str) -> None:
     image = read_image(REAL_DATA / name)
     assert image.shape == (IMAGES[name]["h"], IMAGES[name]["w"], 3)
     assert image.mean() == pytest.approx(IMAGES[name]["mean"], abs=6e-4)
 
 
 @pytest.mark.parametrize("name", PFM)
-def test_scalar_pfm_is_what_the_independent_decode_says(name: str) -> None:
+def test_scalar_pfm_equals_the_reference_values(name: str) -> None:
     values = read_pfm(REAL_DATA / name)
     assert values.shape == (PFM[name]["h"], PFM[name]["w"])
     got = {"mean": values.mean(), "min": values.min(), "max": values.max()}
@@ -63,7 +63,7 @@ def test_scalar_pfm_is_what_the_independent_decode_says(name: str) -> None:
 
 
 @pytest.mark.parametrize("pair", ["01", "10"])
-def test_pfm_rows_lie_as_those_of_the_mask_they_belong_to(pair: str) -> None:
+def test_pfm_rows_are_aligned_with_their_mask(pair: str) -> None:
     folder = REAL_DATA / "mmflow_testvectors"
     weights = read_pfm(folder / f"0000000-occ_weights_{pair}.pfm")
     occluded = read_mask(folder / f"0000000-occ_{pair}.png")

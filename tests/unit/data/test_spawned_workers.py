@@ -52,7 +52,7 @@ def viper(root: Path, split: str = "train") -> FlowDataset:
     return open_dataset("viper", root, split, WorldConfig())
 
 
-def test_workers_go_on_when_the_training_is_asked_to_stop() -> None:
+def test_workers_survive_a_stop_signal() -> None:
     """A terminal, torchrun and SLURM all send their signal to the loader workers as well."""
     dataset = open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=3))
     steps = OptimConfig(steps=12, batch=2)

@@ -57,7 +57,7 @@ def checked(name: str, root: Path) -> Report:
 
 
 @pytest.mark.parametrize("name", WRITERS)
-def test_sound_layouts_are_sound(name: str, sound: Path) -> None:
+def test_valid_layouts_pass_the_check(name: str, sound: Path) -> None:
     report = checked(name, sound / name)
     assert report.sound, as_text(report)
     assert report.alignment.verdict == "aligned"
@@ -66,7 +66,7 @@ def test_sound_layouts_are_sound(name: str, sound: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["viper", "virtual-kitti", "kitti"])
-def test_synthesized_layouts_are_sound(name: str, tmp_path: Path) -> None:
+def test_synthesized_layouts_pass_the_check(name: str, tmp_path: Path) -> None:
     synthesize(tmp_path / name, name, train=6, val=0, size=(96, 160), seed=3, progress=False)
     report = checked(name, tmp_path / name)
     assert report.sound, as_text(report)
@@ -74,14 +74,14 @@ def test_synthesized_layouts_are_sound(name: str, tmp_path: Path) -> None:
 
 @needs_real_data
 @pytest.mark.parametrize("folder", ["kitti2015", "kitti2015_pairs"])
-def test_real_kitti_is_sound(folder: str) -> None:
+def test_real_kitti_passes_the_check(folder: str) -> None:
     report = checked("kitti", REAL_DATA / folder)
     assert report.sound, as_text(report)
     assert report.alignment.verdict == "aligned"
 
 
 @needs_real_data
-def test_real_sintel_with_haze_is_sound() -> None:
+def test_real_sintel_with_haze_passes_the_check() -> None:
     """In ambush_2 the haze moves differently from the scene, and estimated motion follows the haze."""
     report = checked("sintel-final", REAL_DATA / "sintel_pairs")
     assert report.sound, as_text(report)
@@ -420,7 +420,7 @@ PLANTED = {
 """Name of a wrong reading -> how it is planted, and its name in the report."""
 
 
-def test_thirty_kinds_are_planted() -> None:
+def test_thirty_kinds_of_mistakes_are_covered() -> None:
     assert len(PLANTED) >= 30
     assert {planted.dataset for planted in PLANTED.values()} == set(WRITERS)
 

@@ -57,7 +57,7 @@ def again(options: str, suffix: str) -> str:
         ("too-few-refinements", CONFIG, again("--num-updates 24", "refinements-24")),
     ],
 )
-def test_what_it_changes(name: str, config: RunConfig, expected: str) -> None:
+def test_an_experiment_changes_the_setting_of_its_cause(name: str, config: RunConfig, expected: str) -> None:
     assert experiment(name, made(RATES, config=config), RUN)[0] == expected
 
 

@@ -110,7 +110,7 @@ def test_a_run_without_pulse_is_judged_by_its_metrics(
     assert re.search("! no pulse.jsonl.* 100 .*lines", capsys.readouterr().out)
 
 
-def test_a_run_that_went_back_says_so_first(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_rollback_is_reported_first(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     run = write_run(tmp_path / "run", pulses=pulse(), healths=health())
     config = replace(load_config(run / "config.json"), when_worse="lower-rate")
     cause = Finding(name="spike", first_step=25, evidence="it jumped")

@@ -42,12 +42,12 @@ def test_how_long_gradients_are(times: float, supports: bool | None) -> None:
     assert says(told, *([] if supports is None else [(f"{times:.2g} times as large", supports)]))
 
 
-def test_little_is_known_soon_after_the_onset_and_told() -> None:
+def test_little_evidence_is_given_soon_after_the_onset() -> None:
     late = made(pulse({"gradient_norm": 4.0}, onset=115))
     assert says(of_steps(late, 115, "the gradient"), ("4 times as large", True))
 
 
-def test_whether_refinements_refine_since_then() -> None:
+def test_whether_later_iterations_help_after_the_onset() -> None:
     record = made(pulse({"first_epe_px": 0.5}, onset=111))
     assert says(of_steps(record, 111, "the last"), ("no better", True))
     assert says(of_steps(record, None, "the last"), ("is better", False))
@@ -91,7 +91,7 @@ def test_training_since() -> None:
         ("float16", 1e4, (1, 2, 4), (True, False, False)),
     ],
 )
-def test_what_numbers_can_hold(
+def test_evidence_about_the_numeric_range(
     precision: Literal["float32", "bfloat16", "float16"],
     largest: float,
     scales: Sequence[float],
@@ -103,7 +103,7 @@ def test_what_numbers_can_hold(
     assert tuple(fact.supports for fact in told) == expected
 
 
-def test_what_a_term_does() -> None:
+def test_evidence_about_a_term() -> None:
     for share, heavy in ((50.0, True), (40.0, False)):
         lines = set_from(health(share_pct=share), onset=100, share_pct_matching=4.0)
         says_share = (f"up to {share:g}% of the gradient, most recently 4%", heavy)

@@ -25,7 +25,7 @@ def named(found: Diagnosis, name: str) -> RankedCause:
     return next(cause for cause in found.causes if cause.name == name)
 
 
-def test_nobody_is_suspected_of_a_healthy_run(tmp_path: Path) -> None:
+def test_a_healthy_run_has_no_suspected_cause(tmp_path: Path) -> None:
     run = write_run(tmp_path / "run", pulses=pulse(), healths=health(share_pct=60), metrics=HEALTHY)
     found = diagnose(run)
     assert (found.verdict.state, found.likely, found.notes) == ("healthy", (), ())
@@ -131,7 +131,7 @@ def test_a_cause_comes_no_later_than_what_it_causes(tmp_path: Path) -> None:
     assert "no symptom" in note
 
 
-def test_those_who_cannot_be_judged_come_last(tmp_path: Path) -> None:
+def test_causes_without_evidence_come_last(tmp_path: Path) -> None:
     found = diagnose(write_run(tmp_path / "run", pulses=[{"step": 1, "rate_ratio": 1.0}]))
     judged = [bool(cause.evidence_for or cause.evidence_against) for cause in found.causes]
     assert judged == sorted(judged, reverse=True)
@@ -145,7 +145,7 @@ def terms_of(found: Diagnosis) -> dict[str, RankedCause]:
     return {cause.term: cause for cause in found.causes if cause.term}
 
 
-def test_each_term_is_told_of_what_it_does_itself(tmp_path: Path) -> None:
+def test_each_term_gets_only_its_own_evidence(tmp_path: Path) -> None:
     for name, values, expected in (
         ("dead-term", {"gradient_norm_matching": 0.0}, "gradient of matching is 0"),
         ("term-biased", {"floor_matching": 0.2, "value_matching": 0.1}, "pulls away"),
@@ -187,7 +187,9 @@ def test_a_hasty_start_is_suspected_where_the_context_is_switched_off(tmp_path: 
 
 
 @pytest.mark.parametrize(("pairs", "times", "often"), [(20, 48, True), (100, 9.6, False)])
-def test_few_pairs_are_learnt_by_heart(tmp_path: Path, pairs: int, times: float, often: bool) -> None:
+def test_few_training_pairs_suggest_overfitting(
+    tmp_path: Path, pairs: int, times: float, often: bool
+) -> None:
     data, optim = replace(CONFIG.data, train_pairs=pairs), replace(CONFIG.optim, batch=8)
     rising = validation([2.0, 1.9, 1.8, 1.9, 2.6, 2.9])
     config = replace(CONFIG, data=data, optim=optim)
@@ -198,7 +200,7 @@ def test_few_pairs_are_learnt_by_heart(tmp_path: Path, pairs: int, times: float,
     assert f"{pairs} training pairs were seen {times:g} times each" in told
 
 
-def test_what_a_run_that_went_well_has_otherwise(tmp_path: Path) -> None:
+def test_differences_from_a_healthy_run_are_evidence(tmp_path: Path) -> None:
     config = replace(
         TWO,
         optim=replace(TWO.optim, learning_rate=5e-3),

@@ -54,7 +54,7 @@ def test_validations_by_split_and_no_training_lines(run: Path) -> None:
     }
 
 
-def test_a_torn_last_line_is_no_line(run: Path) -> None:
+def test_a_truncated_last_line_is_ignored(run: Path) -> None:
     (run / "health.jsonl").write_text(json.dumps({"step": 1}) + '\n{"step"')
     assert read_whole_lines(run / "health.jsonl", StepLine) == [{"step": 1}]
     assert read_whole_lines(run / "none.jsonl", StepLine) == []

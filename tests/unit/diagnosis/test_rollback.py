@@ -44,7 +44,7 @@ def test_only_validated_causes_are_acted_on(names: tuple[str, ...], steps: int, 
         ("drop-term", "census", "", 0.5),
     ],
 )
-def test_what_is_changed(
+def test_the_settings_that_a_rollback_changes(
     wish: Literal["lower-rate", "drop-term"], term: str, dropped: str, rate_frac: float
 ) -> None:
     config = replace(CONFIG, when_worse=wish, optim=CONFIG.optim.extended(9, peak=1e-5))

@@ -83,7 +83,7 @@ def set_from(step: int, value: float) -> Callable[[np.ndarray, np.ndarray], np.n
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_sound_noise_is_healthy(seed: int) -> None:
+def test_ordinary_noise_is_healthy(seed: int) -> None:
     verdict = judge(sound(seed))
     assert (verdict.state, verdict.symptoms, verdict.causes) == ("healthy", (), ())
 
@@ -272,7 +272,7 @@ def test_the_new_rate_of_an_extension_is_no_symptom() -> None:
     assert "2.00 at step 200, before the extension" in worse.evidence
 
 
-def test_again() -> None:
+def test_a_repeated_symptom_needs_three_of_five_lines() -> None:
     found = {
         text: symptoms.again(np.array([mark == "x" for mark in text])) for text in ("..x.x.x", "xx...x", "x")
     }
@@ -371,7 +371,7 @@ def holds(check: invariants.Invariant, record: Record) -> bool:
     return found is not None and found.first_step is None
 
 
-def test_what_may_be_is_no_contradiction() -> None:
+def test_valid_records_violate_no_invariant() -> None:
     learning = changed(sound(), "batch_norm_sum", lambda steps, values: values + steps)
     assert holds(invariants.batch_norm, learning)
     searching = changed(sound(), "optimizer_steps_missing", lambda steps, values: np.minimum(steps, 6.0))
@@ -429,7 +429,7 @@ def test_a_term_is_heavy_where_it_pulls_with_much_of_the_gradient() -> None:
     assert not list(invariants.heavy_term(replace(early, health=replace(early.health, steps=steps))))
 
 
-def test_what_is_certain_comes_first() -> None:
+def test_violated_invariants_are_ranked_first() -> None:
     record = changed(sound(), "rate_ratio", set_from(120, 30.0))
     verdict = judge(changed(record, "share_pct_semantic-v1", set_from(90, 30.0)))
     assert [cause.name for cause in verdict.causes] == ["learning-rate", "term-biased"]
@@ -437,7 +437,7 @@ def test_what_is_certain_comes_first() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_batches_without_truth_say_nothing(seed: int) -> None:
+def test_batches_without_ground_truth_are_ignored(seed: int) -> None:
     record, rng = sound(seed), np.random.default_rng(seed)
     without = rng.random(STEPS) < 0.33
     for name in (

@@ -126,7 +126,7 @@ def test_refinements_that_undo_earlier_ones(
     assert [finding.first_step for finding in found] == ([] if since is None else [since])
 
 
-def test_a_network_that_has_learnt_nothing_yet_undoes_nothing(tmp_path: Path) -> None:
+def test_an_untrained_network_raises_no_alarm_about_iterations(tmp_path: Path) -> None:
     pulses = [entry | {"first_epe_px": entry["true_length_px"]} for entry in pulse()]
     lines = [line(step, "kitti", (3.0, 3.5)) for step in (60, STEPS)]
     record = record_of(tmp_path / "run", pulses=pulses, metrics=lines)
@@ -135,7 +135,7 @@ def test_a_network_that_has_learnt_nothing_yet_undoes_nothing(tmp_path: Path) ->
     assert len(list(refinements_undone(given))) == 1
 
 
-def test_the_start_is_no_best_value_that_validation_left(tmp_path: Path) -> None:
+def test_the_initial_validation_does_not_count_as_the_best(tmp_path: Path) -> None:
     values = [2.0, 2.15, 2.14, 2.13, 2.12, 2.11]
     lines = [entry | {"step": entry["step"] - 20} for entry in validation(values)]
     assert diagnose(write_run(tmp_path / "run", pulses=pulse(), metrics=lines)).verdict.state == "healthy"

@@ -7,7 +7,7 @@ from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict, write_verdict
 
 
-def test_what_is_written(tmp_path: Path) -> None:
+def test_the_fields_of_the_verdict_file(tmp_path: Path) -> None:
     spike = Finding(name="spike", first_step=31, evidence="4.2 times")
     heavy = Finding(name="term-too-heavy", first_step=30, evidence="60 %", term="semantic-v1")
     write_verdict(tmp_path, Verdict(state="worse", first_step=30, causes=(heavy,), symptoms=(spike,)))

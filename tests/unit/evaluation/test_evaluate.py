@@ -268,7 +268,7 @@ def test_predict_runs_in_the_callers_thread_and_in_order(samples: list[FlowSampl
     assert seen == [(f"{i:03d}", threading.get_ident()) for i in range(5)]
 
 
-def test_an_end_on_the_way_waits_for_no_pair_that_is_being_read(samples: list[FlowSample]) -> None:
+def test_stopping_early_does_not_wait_for_pending_reads(samples: list[FlowSample]) -> None:
     """A Ctrl-C during such a wait would be lost and printed as a traceback."""
     dataset, is_over, read_late = make_dataset(samples), threading.Event(), threading.Event()
 
@@ -355,7 +355,7 @@ REAL_PAIRS = {
 
 @needs_real_data
 @pytest.mark.parametrize("name", REAL_PAIRS)
-def test_opencv_dis_on_real_frames_scores_as_an_independent_decode_says(name: str) -> None:
+def test_dis_on_real_frames_matches_the_reference_scores(name: str) -> None:
     """DIS is compared within 2 %, because OpenCV's versions round differently."""
     reference = json.loads((REAL_DATA / "reference_values.json").read_text())["pairs"][name]
     image1, image2, flow_file = (REAL_DATA / part for part in REAL_PAIRS[name])

@@ -71,7 +71,7 @@ def test_damage_is_refused_unless_told_otherwise(broken: Path) -> None:
         scored(broken, "refuse")
 
 
-def test_a_missing_partner_alone_stops_nothing(broken: Path) -> None:
+def test_a_missing_second_frame_is_skipped(broken: Path) -> None:
     """The official VIPER download lacks some second frames."""
     for number in ("002", "003"):
         for folder in (broken / "val").iterdir():
@@ -160,7 +160,7 @@ def test_one_checkpoint_has_one_error(layout: Literal["viper", "kitti"], tmp_pat
     assert by_hand.metrics["epe"] == pytest.approx(validated, abs=1e-5)
 
 
-def test_numbers_unlike_those_of_the_run_say_why(tmp_path: Path) -> None:
+def test_settings_that_differ_from_the_run_are_reported(tmp_path: Path) -> None:
     root, path = tmp_path / "viper", tmp_path / "last.pt"
     synthesize(root, "viper", train=1, val=1, size=(64, 96), seed=0, progress=False)
     config = RunConfig(model=ModelConfig(arch="tiny"), precision="float32", validation_updates=2)

@@ -50,7 +50,7 @@ def test_a_network_is_scored_as_its_flows_are(
     assert found.metrics[f"epe_iter_{updates - 1:03d}"] == found.metrics["epe"]
 
 
-def test_a_pair_is_kept_with_what_heads_say(rng: np.random.Generator, tmp_path: Path) -> None:
+def test_a_saved_pair_includes_the_head_outputs(rng: np.random.Generator, tmp_path: Path) -> None:
     sample = dataclasses.replace(make_sample(rng), occluded1=None)
     assert sample.labels1 is not None
     found = Estimate(

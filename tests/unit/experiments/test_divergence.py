@@ -83,7 +83,7 @@ def test_a_fault_alone_is_one_change_of_v1() -> None:
     assert every == set(AS_IT_WAS) - {"fixed-draws"}
 
 
-def test_what_takes_the_floor_away_takes_nothing_else() -> None:
+def test_variants_without_the_floor_change_nothing_else() -> None:
     (held,) = STUDY.variants["v1-5"].loss.terms
     for variant, name in WITHOUT_FLOOR.items():
         (term,) = STUDY.variants[variant].loss.terms
@@ -121,7 +121,7 @@ def test_more_seeds_are_of_the_same_runs() -> None:
     assert added == {"v1-exact-static"}
 
 
-def test_the_cure_is_told_apart_by_its_terms_alone() -> None:
+def test_the_cure_differs_only_by_its_terms() -> None:
     cured = STUDIES["divergence-cured"]
     base = cured.variants[cured.base]
     planes, things = ("motion-model", "static"), ("boundary-weight", "things")

@@ -124,7 +124,7 @@ def test_submissions_are_read_back(
         np.testing.assert_allclose(read_independently(benchmark, out, name), expected, atol=1 / 100)
 
 
-def test_an_interrupted_submission_goes_on(weights: Path, tmp_path: Path) -> None:
+def test_an_interrupted_submission_resumes(weights: Path, tmp_path: Path) -> None:
     make_frames(tmp_path / "data", "sintel")
     out = tmp_path / "small-1.2"
     command = [

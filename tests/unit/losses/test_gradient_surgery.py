@@ -68,7 +68,7 @@ def test_laws(flow: np.ndarray, term: np.ndarray, combining: Combining, cap: flo
     assert np.array_equal(term, given_term.numpy())
 
 
-def test_what_is_not_finite_is_not_hidden() -> None:
+def test_non_finite_gradients_are_passed_on() -> None:
     """The gradient scaler must see the value in order to lower the loss scale."""
     flow, term = torch.tensor([1.0, 2.0]), torch.tensor([1.0, math.inf])
     for left in (constrain(flow, -term, GATE), constrain(flow, -term, PROJECT), constrain(flow, term, CAP)):
@@ -122,7 +122,7 @@ def test_one_cosine_for_all_that_flow_and_term_share() -> None:
     assert {name: float(value) for name, value in kept_frac.items()} == {"label-warp": 1, "matching": 0}
 
 
-def test_the_projection_leaves_what_a_term_alone_reaches() -> None:
+def test_the_projection_skips_term_specific_parameters() -> None:
     total, kept_frac = gradients_by(
         LossConfig(terms=TERMS, combine="project"), {"label-warp": 0.0, "matching": 0.5}
     )
@@ -169,7 +169,7 @@ def test_gradients_share_no_memory() -> None:
         assert all((gradient == 0.5).all() for gradient in gradients)
 
 
-def test_processes_agree_on_what_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_processes_agree_on_which_parameters_have_gradients(monkeypatch: pytest.MonkeyPatch) -> None:
     """A process that sent nothing for a parameter would leave the other process waiting."""
     first, second, third = (nn.Parameter(torch.ones(size)) for size in (2, 3, 1))
 

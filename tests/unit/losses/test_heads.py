@@ -79,7 +79,7 @@ def test_temporal_consistency_equals_the_loop(rng: np.random.Generator) -> None:
 
 
 @pytest.mark.parametrize("gradient", ["both", "segmentation", "flow"])
-def test_temporal_consistency_teaches_whom_it_should(rng: np.random.Generator, gradient: Any) -> None:
+def test_temporal_consistency_trains_the_intended_outputs(rng: np.random.Generator, gradient: Any) -> None:
     case = make(rng)
     scores = logits(rng), logits(rng)
     temporal_consistency(case.flows, *scores, case.mask, gradient).backward()

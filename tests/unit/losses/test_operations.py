@@ -37,7 +37,7 @@ def test_terms_ask_a_device_for_little() -> None:
 
 
 @pytest.mark.parametrize("term", VARIANTS, ids=lambda term: f"{term.name}-{term.where}")
-def test_flows_may_be_judged_one_after_another_or_at_once(term: TermConfig) -> None:
+def test_sequential_and_batched_iterations_give_the_same_loss(term: TermConfig) -> None:
     prediction, batch = make(7)
     prediction.flows = [flow.detach().double().requires_grad_() for flow in prediction.flows]
     trusted = batch.valid

@@ -257,7 +257,7 @@ def test_labels_of_the_decoder_take_the_place_of_the_data_s(name: str) -> None:
     assert all(frame.grad is None for frame in logits)
 
 
-def test_a_head_is_taught_by_what_has_a_gradient_to_it() -> None:
+def test_a_head_counts_as_trained_only_if_it_gets_a_gradient() -> None:
     for text, heads in (
         ("segmentation:1", DECODED),
         ("temporal-consistency:1", DECODED),

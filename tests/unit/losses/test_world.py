@@ -63,7 +63,7 @@ def value(batch: FlowBatch, flow: Tensor, term: str, heads: FlowBatch | None = N
         ("temporal-consistency:1", 0.03),
     ],
 )
-def test_the_truth_is_better_than_what_is_not(batch: FlowBatch, term: str, at_most: float) -> None:
+def test_the_true_flow_has_a_lower_loss_than_wrong_flow(batch: FlowBatch, term: str, at_most: float) -> None:
     truth = batch.flow
     moved = [
         truth + torch.tensor([u, v]).view(1, 2, 1, 1) for u, v in ((2.0, 0), (-2.0, 0), (0, 2.0), (0, -2.0))
@@ -103,7 +103,7 @@ def test_two_occlusion_masks_of_the_truth_agree(batch: FlowBatch) -> None:
     assert unmasked > 2 * max(by_data, by_check)
 
 
-def test_heads_that_say_the_truth_lose_next_to_nothing(batch: FlowBatch) -> None:
+def test_correct_heads_have_almost_no_loss(batch: FlowBatch) -> None:
     moved = replace(
         batch,
         labels1=required(batch.labels1).roll(3, 2),

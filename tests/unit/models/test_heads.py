@@ -30,7 +30,9 @@ def images(generator: torch.Generator) -> tuple[Tensor, Tensor]:
 
 @pytest.mark.parametrize("arch", ["tiny", "small"])
 @pytest.mark.parametrize("decoder", ["decoder", "decoder-down"])
-def test_what_heads_give(arch: Literal["tiny", "small"], decoder: Head, generator: torch.Generator) -> None:
+def test_the_outputs_of_the_heads(
+    arch: Literal["tiny", "small"], decoder: Head, generator: torch.Generator
+) -> None:
     config = ModelConfig(arch=arch, heads=("occlusion", decoder))
     model = build_model(config, 0)
     assert model.heads == ("occlusion", decoder)
@@ -74,7 +76,7 @@ def test_occlusion_is_upsampled_as_flow_is_without_the_factor(generator: torch.G
     torch.testing.assert_close(occlusion[:, 8:56, 8:80], torch.ones(2, 48, 72), rtol=1e-5, atol=1e-5)
 
 
-def test_what_heads_read(generator: torch.Generator) -> None:
+def test_the_inputs_of_the_heads(generator: torch.Generator) -> None:
     model = tiny(*BOTH)
     prediction = model(*images(generator), 2)
     prediction.segmentation2.square().mean().backward(retain_graph=True)

@@ -44,7 +44,7 @@ def test_nothing_is_recomputed_until_memory_is_short(
 
 
 @pytest.mark.parametrize("kind", ["nothing", "ends", "everything"])
-def test_what_is_asked_for_is_done(monkeypatch: pytest.MonkeyPatch, kind: Recompute) -> None:
+def test_an_explicit_setting_is_followed(monkeypatch: pytest.MonkeyPatch, kind: Recompute) -> None:
     free(monkeypatch, 0)
     for device in (THERE, "cpu"):
         assert choose_recompute(kind, "large", torch.empty(1, 3, 64, 64, device=device), 1) == kind

@@ -249,7 +249,7 @@ def test_cell_positions_are_x_then_y() -> None:
         short=[("large", "on-demand"), ("small", "all-pairs"), ("tiny", "on-demand")],
     ),
 )
-def test_what_is_computed_again_is_the_same(arch: str, kind: CorrelationKind) -> None:
+def test_recomputation_gives_the_same_gradients(arch: str, kind: CorrelationKind) -> None:
     results = []
     for mode in RECOMPUTED:
         torch.manual_seed(0)
@@ -269,7 +269,7 @@ def test_what_is_computed_again_is_the_same(arch: str, kind: CorrelationKind) ->
         ARCHITECTURES, (HALF, DOUBLE), short=[("large", DOUBLE), ("small", HALF), ("tiny", DOUBLE)]
     ),
 )
-def test_what_is_computed_again_is_the_same_in_other_types(arch: str, dtype: torch.dtype) -> None:
+def test_recomputation_gives_the_same_gradients_in_other_types(arch: str, dtype: torch.dtype) -> None:
     """In bfloat16, a weight that both frames share is rounded either once or twice."""
     gradients, statistics = [], []
     for mode in RECOMPUTED:

@@ -154,7 +154,7 @@ def test_files(tmp_path: Path) -> None:
         load_state(tmp_path)
 
 
-def test_nobody_is_advised_to_run_what_a_file_holds(tmp_path: Path) -> None:
+def test_the_error_does_not_recommend_unsafe_loading(tmp_path: Path) -> None:
     """torch's own message recommends loading the file without its safeguard."""
     torch.save({"semraft": 1, "model": print}, tmp_path / "odd.pt")
     with pytest.raises(DamagedFile, match=r"odd\.pt: is not a valid weights file: .*print") as refused:

@@ -34,7 +34,7 @@ def test_sums_are_those_of_the_definition(seed: int, error_px: float, length_px:
 
 
 @pytest.mark.parametrize("poison", [math.nan, math.inf, -math.inf])
-def test_what_is_not_finite_is_an_infinite_error_where_valid_and_nothing_elsewhere(poison: float) -> None:
+def test_non_finite_flow_counts_as_infinite_only_at_valid_pixels(poison: float) -> None:
     flow_gt, valid = torch.zeros(2, 2, 5, 7), torch.ones(2, 5, 7, dtype=torch.bool)
     valid[1, 3, 4] = False
     outside, inside = torch.full((2, 2, 2, 5, 7), 3.0).unbind(0)

@@ -40,7 +40,7 @@ def test_tolerance_is_of_squared_norms() -> None:
     assert forward_backward(constant(3, 0), constant(0.800 - 3, 0))[:, :, :6].all()
 
 
-def test_a_head_calls_occluded_what_is_more_likely_than_not() -> None:
+def test_predicted_occlusion_is_thresholded_at_one_half() -> None:
     logits = torch.tensor([[[-2.0, -0.1, 0.1], [0.4, 0.6, 3.0]]] * 2)
     assert occlusion_mask(logits).tolist() == [[[False, False, True], [True, True, True]]] * 2
 

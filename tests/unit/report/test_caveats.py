@@ -15,7 +15,7 @@ def texts(runs: list[Run], level: str) -> str:
     return "\n".join(caveat.text for caveat in caveats(runs) if caveat.level == level)
 
 
-def test_sound_runs_only_tell_what_was_left_out(tmp_path: Path) -> None:
+def test_healthy_runs_report_only_skipped_validation_sets(tmp_path: Path) -> None:
     runs = [
         load_run(make_run(tmp_path / f"{recipe}{seed}", recipe, seed))
         for recipe in ("world-base", "world-semantic-v1")
@@ -41,7 +41,7 @@ def test_a_study_names_runs_that_are_not_healthy(tmp_path: Path) -> None:
     ]
 
 
-def test_a_run_that_went_back_says_so(tmp_path: Path) -> None:
+def test_a_rollback_is_reported(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
     (run / "verdict.json").write_text(
         '{"state": "healthy", "causes": [], "rollbacks": ["went back from step 30 to 20"]}'
@@ -79,7 +79,7 @@ def test_different_validation_pairs_and_data_stop_the_comparison(tmp_path: Path)
     assert caveats([base, draw])[0].level == "stop"
 
 
-def test_other_refinements_in_validation_are_said(tmp_path: Path) -> None:
+def test_different_validation_iterations_are_reported(tmp_path: Path) -> None:
     config = replace(make_config("world-base", 1), validation_updates=3)
     runs = [load_run(make_run(tmp_path / "a")), load_run(make_run(tmp_path / "b", seed=1, config=config))]
     assert "24 and 3 iterations" in texts(runs, "warning")

@@ -127,7 +127,7 @@ def test_variants_are_shown_by_one_seed_in_whatever_order_they_are_given(tmp_pat
     assert [run.label for run in pair.runs] == ["world-base seed 0", "world-semantic-v1 seed 0"]
 
 
-def test_what_heads_say_stands_below_the_flow_of_their_run(tmp_path: Path) -> None:
+def test_head_outputs_are_shown_below_the_flow(tmp_path: Path) -> None:
     paths = [make_run(tmp_path / "a"), make_run(tmp_path / "b", seed=1)]
     labels, occluded = np.full((37, 53), 10, np.uint8), np.zeros((37, 53), bool)
     labels[:9], occluded[:, :5] = 255, True

@@ -185,7 +185,7 @@ def test_a_folder_of_runs_is_compared_with_its_base_by_the_given_metric(tmp_path
         write_report([make_study(tmp_path, {"base": (0.0,)})], tmp_path / "report.html", metric="fl")
 
 
-def test_what_is_not_comparable_is_said_and_not_marked(tmp_path: Path) -> None:
+def test_incomparable_runs_are_reported_and_not_ranked(tmp_path: Path) -> None:
     other = make_environment(ids=("scene/000099",))
     runs = [
         make_run(tmp_path / "a"),
@@ -272,7 +272,7 @@ def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
     assert sizes[0] + 11 * (sizes[1] - sizes[0]) < 8e6, f"with one and two pairs: {sizes} bytes"
 
 
-def test_a_page_without_the_pictures_of_a_split_is_that_of_runs_that_saved_none(tmp_path: Path) -> None:
+def test_omitting_a_split_s_images_equals_saving_none(tmp_path: Path) -> None:
     runs, out = make_four(tmp_path), tmp_path / "report.html"
     write_report(runs, out)
     before = out.read_text()

@@ -107,9 +107,7 @@ def test_another_network_or_mixture_has_its_own_digests(good: Sequence[Job], tmp
 
 
 @pytest.mark.parametrize("name", ["initial_weights", "sample_order", "first_batches"])
-def test_a_study_of_several_data_sets_is_held_to_what_each_pair_should_share(
-    name: str, tmp_path: Path
-) -> None:
+def test_a_study_of_several_datasets_is_checked_per_comparison(name: str, tmp_path: Path) -> None:
     origin = STUDIES["origin"]
     jobs = []
     for variant, config in origin.variants.items():

@@ -85,7 +85,7 @@ def test_cells_share_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     assert {record["OMP_NUM_THREADS"] for record in saw} == {"3"}
 
 
-def test_cells_are_told_their_part_of_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_jobs_share_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(8)), raising=False)
     monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     for gpus, jobs, cores in ((["0", "1"], 2, "4"), ([], 4, "2")):
@@ -113,7 +113,9 @@ def test_a_gpu_that_is_hidden_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
         assert runner.visible_gpus() == names
 
 
-def test_a_failed_cell_is_named_and_stops_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_job_is_reported_and_does_not_stop_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("FAKE", '{"fails": "base-seed1"}')
     jobs = runner.prepare(STUDY, tmp_path)
     failed = runner.run_jobs(jobs, "base", engine(1))
@@ -216,7 +218,7 @@ def test_a_cell_is_not_one_of_the_tasks_of_its_allocation(
     assert "\nRANK=" not in said
 
 
-def test_done_is_what_was_copied_too_and_not_what_was_half_linked(tmp_path: Path) -> None:
+def test_copied_runs_count_as_done_but_half_linked_runs_do_not(tmp_path: Path) -> None:
     job = Job(study=tmp_path, variant="base", seed=0, steps=6)
     folder = job.last_checkpoint.parent
     folder.mkdir(parents=True)

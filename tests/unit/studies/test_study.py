@@ -48,7 +48,7 @@ def test_variants_differ_in_what_the_study_is_about() -> None:
         ({"start": replace(STUDY, variants={"base": BASE}, seeds=(0, 7))}, "its start"),
     ],
 )
-def test_what_is_no_study(change: dict[str, object], says: str) -> None:
+def test_invalid_studies_are_rejected(change: dict[str, object], says: str) -> None:
     with pytest.raises(ValueError, match=says):
         replace(STUDY, **change)
 
@@ -65,7 +65,7 @@ def test_the_protocol_is_what_the_variants_share() -> None:
     assert (config.seed, config.loss) == (42, V1.loss)
 
 
-def test_what_a_seed_starts_from_is_no_protocol() -> None:
+def test_per_seed_initial_weights_are_not_part_of_the_protocol() -> None:
     contents = STUDIES["movers"].to_json()
     assert "model.weights" not in contents["protocol"] | contents["differences"]["base"]
     assert contents["start"]["protocol"]["model.weights"] == ""
@@ -132,7 +132,9 @@ def test_a_file_of_ones_own_that_fails_is_named_with_its_error(
 
 
 @pytest.mark.parametrize("wish", [KeyboardInterrupt, SystemExit])
-def test_a_wish_to_stop_is_no_error_of_the_file(wish: type[BaseException], tmp_path: Path) -> None:
+def test_an_interrupt_is_not_reported_as_an_error_in_the_file(
+    wish: type[BaseException], tmp_path: Path
+) -> None:
     file = tmp_path / "mine.py"
     file.write_text(f"raise {wish.__name__}")
     with pytest.raises(wish):

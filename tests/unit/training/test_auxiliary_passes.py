@@ -73,7 +73,7 @@ def of_step(model: nn.Module, batch: FlowBatch, number: int, *terms: str) -> tup
 
 
 @pytest.mark.parametrize("number", range(12))
-def test_a_network_that_moves_with_its_pictures_is_consistent(number: int) -> None:
+def test_an_equivariant_network_has_no_consistency_loss(number: int) -> None:
     batch = ramps()
     prediction, losses = of_step(Ruler(), batch, number, "transform-consistency:1")
     assert prediction.viewed is not None

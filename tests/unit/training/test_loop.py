@@ -82,9 +82,7 @@ def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
     assert json.loads((whole / "pulse.jsonl").read_text())["seen_samples"] == 4
 
 
-def test_a_process_that_does_not_write_keeps_nothing_to_tell(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_other_ranks_do_not_accumulate_statistics(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kept: list[int] = []
 
     def counted(state: state.TrainingState, *arguments: Any) -> StepResult:
@@ -181,7 +179,7 @@ def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> N
     assert set(records[0]) == {"initial_weights", "sample_order", "first_batches"}
 
 
-def test_a_run_in_sittings_of_a_step_is_the_run_in_one(tmp_path: Path) -> None:
+def test_resuming_after_every_step_equals_an_uninterrupted_run(tmp_path: Path) -> None:
     config = replace(CONFIG, optim=replace(CONFIG.optim, steps=3, ema=0.9), validate_every=2, log_every=2)
     whole, sittings = tmp_path / "whole", tmp_path / "sittings"
     loop.train(config, whole)
@@ -197,14 +195,14 @@ def test_a_run_in_sittings_of_a_step_is_the_run_in_one(tmp_path: Path) -> None:
     assert (sittings / "metrics.jsonl").read_text() == (whole / "metrics.jsonl").read_text()
 
 
-def test_a_sitting_ends_when_its_minutes_are_over(tmp_path: Path) -> None:
+def test_a_run_stops_at_its_time_limit(tmp_path: Path) -> None:
     """Each step takes 20 seconds on the fake clock."""
     times_s = iter([100.0, 120.0, 140.0, 160.0, 180.0])
     with pytest.raises(OutOfTime, match=r"stopped after step 3"):
         loop.train(CONFIG, tmp_path / "run", max_minutes=1.0, clock=lambda: next(times_s))
 
 
-def test_the_average_is_what_is_scored_and_handed_out(
+def test_the_averaged_weights_are_validated_and_saved(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     scored: list[dict[str, torch.Tensor]] = []

@@ -78,7 +78,7 @@ def test_the_average_of_a_few_steps_is_of_these_steps() -> None:
     assert all(parameter.grad_fn is None for parameter in average.parameters())
 
 
-def test_a_checkpoint_of_a_gpu_goes_on_as_its_new_device_does() -> None:
+def test_a_gpu_checkpoint_resumes_with_the_new_device_s_settings() -> None:
     model = nn.Linear(2, 3)
     optimizer = make_optimizer(model, OptimConfig())
     saved = optimizer.state_dict()

@@ -104,7 +104,7 @@ def test_a_backward_operation_counts_for_the_range_that_recorded_it() -> None:
     )
 
 
-def test_what_is_printed() -> None:
+def test_the_printed_profile() -> None:
     seconds = {"network forward": 3.0, "flow loss": 1.0, "network backward": 5.0, "optimiser": 1.0}
     found = Profile(clock="wall time", parts=seconds | {"heads": 2.0, "smoothness": 4.0, "matching": 1.0})
     values = found.to_json()

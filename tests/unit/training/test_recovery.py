@@ -48,7 +48,7 @@ def kept(run: Path) -> list[str]:
     return sorted(path.stem for path in (run / "checkpoints").iterdir())
 
 
-def test_a_sound_run_goes_on(run: Path, state: TrainingState) -> None:
+def test_a_healthy_run_continues(run: Path, state: TrainingState) -> None:
     monitor = monitor_of(run, state, "stop")
     assert not goes_back(monitor, state)
     monitor.judge()
@@ -81,7 +81,7 @@ def test_it_stops_where_that_was_asked_for(run: Path, state: TrainingState) -> N
 
 
 @pytest.mark.parametrize("linked", [True, False])
-def test_it_goes_back_to_the_last_sound_checkpoint(
+def test_a_rollback_returns_to_the_last_healthy_checkpoint(
     run: Path, state: TrainingState, linked: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """On a file system without hard links, the best checkpoint is a copy."""

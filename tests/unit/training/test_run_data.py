@@ -150,7 +150,7 @@ def test_resuming_asks_for_the_same_data(
     assert re.search("viper-val has 1 .*had 2", capsys.readouterr().err)
 
 
-def test_a_set_gives_its_pictures_only_and_the_other_keeps_its_labels(folders: Path) -> None:
+def test_pictures_only_affects_only_the_named_dataset(folders: Path) -> None:
     whole = DataConfig(train="viper,kitti", root=str(folders), crop=(64, 64), workers=0)
     before, after = (
         next(training_batches(*training_data(config), config, 0, OptimConfig(steps=1, batch=8))).batch

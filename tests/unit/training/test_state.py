@@ -60,7 +60,7 @@ def devices(tree: Any) -> Any:
 
 
 @pytest.mark.filterwarnings("ignore:.*copying from a non-meta parameter:UserWarning")
-def test_what_a_checkpoint_holds_comes_back_where_it_belongs(tmp_path: Path) -> None:
+def test_checkpoint_tensors_are_restored_to_their_devices(tmp_path: Path) -> None:
     """On a GPU, AdamW is fused and keeps its step counters on the device."""
     (tmp_path / directory.CHECKPOINTS).mkdir()
     saved = initial_state(CONFIG, CPU)

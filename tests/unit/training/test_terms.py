@@ -98,7 +98,7 @@ def test_a_term_that_needs_a_head_is_refused_before_the_first_step(tmp_path: Pat
     assert not (tmp_path / "run").exists()
 
 
-def test_the_motion_model_is_told_by_class(tmp_path: Path) -> None:
+def test_the_motion_model_is_logged_per_class(tmp_path: Path) -> None:
     loop.train(config_of("motion-model:1", steps=1), tmp_path / "with")
     first, _ = lines(tmp_path / "with" / "metrics.jsonl")
     told = {name: value for name, value in first.items() if name.startswith("motion_model_loss_")}

@@ -185,7 +185,7 @@ def test_a_validation_that_left_lines_but_no_checkpoint_is_repeated(
     assert_same(run, undisturbed)
 
 
-def test_a_step_that_failed_takes_back_what_it_moved() -> None:
+def test_a_failed_step_restores_the_state() -> None:
     config = RunConfig(model=ModelConfig(arch="large"), precision="float32", device="cpu")
     found = state.initial_state(config, torch.device("cpu"))
     found.end_step()
@@ -296,7 +296,7 @@ def test_a_damaged_last_checkpoint_names_the_sound_one_before(tmp_path: Path, un
         state.load_last_checkpoint(tmp_path / "run")
 
 
-def test_a_training_with_nothing_to_learn_from_ends_with_a_line(tmp_path: Path) -> None:
+def test_training_without_a_gradient_stops_with_an_error(tmp_path: Path) -> None:
     config = replace(CONFIG, log_every=1, loss=replace(CONFIG.loss, max_flow_px=1e-6))
     seen: list[StepResult] = []
     with pytest.raises(TrainingFailed, match=r"gradient.* 4 steps.*step 4.* 0"):

@@ -197,7 +197,7 @@ def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive:
     refuse_doubtful_table(opened(root))
 
 
-def test_what_is_not_there_has_a_way_out(tmp_path: Path, drive: Sequence) -> None:
+def test_errors_about_missing_data_suggest_a_fix(tmp_path: Path, drive: Sequence) -> None:
     with pytest.raises(ValueError, match="semraft data describe"):
         opened(tmp_path)
     root = write(tmp_path / "own", drive)
@@ -275,7 +275,7 @@ def test_another_mapping_is_other_data(tmp_path: Path, drive: Sequence) -> None:
     assert fingerprint(opened(tmp_path)) != changed
 
 
-def test_a_pack_does_not_go_on_after_a_correction(tmp_path: Path, drive: Sequence) -> None:
+def test_packing_does_not_resume_after_a_table_changed(tmp_path: Path, drive: Sequence) -> None:
     root = write(tmp_path / "own", drive)
 
     def stop(results: Iterable[Any], total: int) -> list[Any]:
@@ -312,7 +312,7 @@ def test_runs_mix_hold_out_and_pack_them(tmp_path: Path, drive: Sequence) -> Non
             np.testing.assert_array_equal(getattr(copy[number], field), getattr(source[number], field))
 
 
-def test_a_pack_keeps_apart_what_pairs_say_for_themselves(tmp_path: Path, drive: Sequence) -> None:
+def test_a_pack_keeps_per_pair_settings(tmp_path: Path, drive: Sequence) -> None:
     root, out = write(tmp_path / "own", drive), tmp_path / "pack"
     pairs = ["frames/0.png,frames/1.png,occ/0.png,yes", "frames/0.png,frames/2.png,occ/1.png,"]
     (root / "pairs.csv").write_text("\n".join(["image1,image2,occlusion,sparse", *pairs]))

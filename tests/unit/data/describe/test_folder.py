@@ -154,7 +154,7 @@ def test_a_layout_is_found(
         assert main.run(["data", "check", str(tmp_path), "--dataset", "files"]) == 0
 
 
-def test_what_is_not_known_is_said(tmp_path: Path, drives: list[Sequence]) -> None:
+def test_undecided_questions_are_reported(tmp_path: Path, drives: list[Sequence]) -> None:
     both_ways_and_pictures(tmp_path, drives)
     found = describe(tmp_path)
     text = as_text(found, tmp_path)
@@ -169,7 +169,7 @@ def pairs_of(found: Description) -> list[tuple[str, str]]:
     return [(row["image1"], row["image2"]) for row in found.rows]
 
 
-def test_without_flow_eyes_are_no_pair(tmp_path: Path, drives: list[Sequence]) -> None:
+def test_stereo_views_are_not_paired_without_flow(tmp_path: Path, drives: list[Sequence]) -> None:
     for number, image in enumerate(drives[0].images[:3]):
         put(tmp_path / "left" / f"{number}.png", image)
         put(tmp_path / "right" / f"{number}.png", np.roll(image, 7, axis=1))

@@ -137,7 +137,7 @@ def test_a_check_of_a_pack_reads_like_one_of_the_files(
 # ---- corrupt packs -----------------------------------------------------------------------------------------
 
 
-def test_an_interrupted_pack_says_so_and_goes_on(trees: dict[str, Path], tmp_path: Path) -> None:
+def test_an_interrupted_pack_is_reported_and_resumed(trees: dict[str, Path], tmp_path: Path) -> None:
     root, out = trees["virtual-kitti"], tmp_path / "pack"
 
     class Interrupted(Exception):

@@ -155,7 +155,7 @@ def test_ids_beyond_16_bits_are_refused(tmp_path: Path, wrong: int) -> None:
         write_ids(tmp_path / "a.png", np.array([[3, wrong]], np.int32))
 
 
-def test_colours_are_no_ids_and_ids_no_colours(tmp_path: Path, image: np.ndarray) -> None:
+def test_color_and_id_labels_are_not_confused(tmp_path: Path, image: np.ndarray) -> None:
     write_image(tmp_path / "colors.png", image)
     write_ids(tmp_path / "ids.png", image[..., 0])
     assert not holds_ids(tmp_path / "colors.png")

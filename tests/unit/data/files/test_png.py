@@ -87,7 +87,7 @@ def test_large_files_are_as_opencv_reads_them(rng: np.random.Generator, filters:
     np.testing.assert_array_equal(read[..., ::-1], window.of(image))
 
 
-def test_what_is_wrong_with_the_data_is_damage(rng: np.random.Generator) -> None:
+def test_corrupt_pixel_data_is_rejected(rng: np.random.Generator) -> None:
     """All these files have correct chunk checksums, so only the decoder can detect the corruption."""
     pixels = rng.integers(0, 256, (6, 5, 3)).astype("u1")
     sound = zlib.compress(filtered(pixels, [1] * 6), 0)

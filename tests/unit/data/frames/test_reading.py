@@ -180,7 +180,9 @@ def test_pairs_of_folders_keep_the_folder_in_their_name(tmp_path: Path) -> None:
     ],
     ids=["KITTI", "Spring"],
 )
-def test_truth_beside_the_frames_is_no_frame(tmp_path: Path, frames: tuple[str, ...], truth: str) -> None:
+def test_ground_truth_files_are_not_read_as_frames(
+    tmp_path: Path, frames: tuple[str, ...], truth: str
+) -> None:
     numbers, kinds = (10, 11), ("flow_occ", "semantic", "obj_map")
     files = [name.format(number) for name in frames for number in numbers]
     files += [truth.format(kind, number) for kind in kinds for number in numbers]
@@ -239,7 +241,7 @@ def test_a_video_gives_its_consecutive_frames(tmp_path: Path) -> None:
     assert found.left_out == []
 
 
-def test_frames_of_a_video_that_are_lost_are_said(tmp_path: Path) -> None:
+def test_lost_video_frames_are_reported(tmp_path: Path) -> None:
     path = video_of(tmp_path / "drive.avi", (10, 60, 110, 160, 210))
     data = path.read_bytes()
     starts = [at for at in range(len(data)) if data.startswith(b"\xff\xd8\xff", at)]
@@ -280,7 +282,7 @@ def test_a_linked_folder_and_a_lost_link_are_seen(tmp_path: Path) -> None:
     assert "3.png" in found.left_out[0]
 
 
-def test_frames_missing_between_others_are_said(tmp_path: Path) -> None:
+def test_gaps_between_frames_are_reported(tmp_path: Path) -> None:
     found = listed(tmp_path / "gap", ["f1.png", "f2.png", "f4.png", "f5.png"])
     assert "between f2.png and f4.png" in found.gaps
     found = listed(tmp_path / "two", ["a/1.png", "a/2.png", "b/5.png", "b/6.png"])

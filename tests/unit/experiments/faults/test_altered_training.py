@@ -71,7 +71,7 @@ def lines_of(fault: Fault, batch: FlowBatch, steps: int, run: Path) -> list[dict
 @pytest.mark.parametrize(
     "fault", ["learning-rate", "normalization", "no-clipping", "v1-weight", "v1-constant"]
 )
-def test_what_the_configuration_becomes(fault: Fault) -> None:
+def test_faults_change_the_configuration(fault: Fault) -> None:
     config = config_of(fault)
     state = initial_state(config, torch.device("cpu"))
     assert inject(fault_of(config.altered), config, state) == config

@@ -50,7 +50,7 @@ def changed(one: TrainingBatch, two: TrainingBatch) -> set[str]:
         ("invalid-zeros", {"valid"}),
     ],
 )
-def test_it_begins_at_its_step_and_touches_what_it_should(
+def test_a_fault_starts_at_its_step_and_changes_only_its_fields(
     kind: Fault, touches: set[str], sound: list[TrainingBatch]
 ) -> None:
     fault = replace(SOUND, kind=kind, step=3)

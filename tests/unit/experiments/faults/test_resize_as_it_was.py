@@ -45,7 +45,7 @@ def shares(crop: tuple[int, int]) -> Iterator[tuple[int, int, list[tuple[int, in
 
 @pytest.mark.parametrize("crop", CROPS)
 @pytest.mark.parametrize(("resized", "nothing_px"), [(ZEROS, 0.0), (HUGE, 65504.0)])
-def test_targets_blended_with_what_is_not_known_by_loops(
+def test_blending_with_invalid_flow_equals_the_loop(
     resized: Resize, nothing_px: float, crop: tuple[int, int], rng: np.random.Generator
 ) -> None:
     sample = make_sample(rng, *SIZE)

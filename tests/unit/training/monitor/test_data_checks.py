@@ -122,7 +122,7 @@ def test_classes_between_others() -> None:
     assert float(between_frac(torch.full((2, 3, 5), 4))) == 0
 
 
-def test_no_point_is_no_misfit() -> None:
+def test_a_sample_without_points_is_not_flagged() -> None:
     image = torch.from_numpy(np.full((1, 3, 64, 72), 7.0, np.float32))
     found = read(image, image, torch.zeros(1, 2, 64, 72), torch.ones(1, 64, 72, dtype=torch.bool))
     # All 16 x 18 points are static and match.

@@ -132,7 +132,7 @@ def length(gradients: Gradients) -> float:
     return float(gradient.norm())
 
 
-def test_what_rounding_leaves_is_no_gradient() -> None:
+def test_rounding_noise_is_not_a_flow_gradient() -> None:
     """The flow gradient is the total minus the terms' gradients, which leaves rounding noise here."""
     generator = torch.Generator().manual_seed(0)
     terms = {name: [torch.randn(1000, generator=generator)] for name in ("one", "other")}

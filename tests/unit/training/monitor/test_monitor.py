@@ -79,7 +79,7 @@ def state_of(run: Path) -> str:
     return verdict
 
 
-def test_a_line_of_as_many_steps_as_it_is_the_mean_of(run: Path, state: TrainingState) -> None:
+def test_each_line_is_the_mean_of_its_steps(run: Path, state: TrainingState) -> None:
     monitor = monitor_of(run, state, replace(CONFIG, health_every=3))
     tracker = cast(Mock, monitor.tracker)
     for step in range(1, 5):
