@@ -52,8 +52,12 @@ def signal_batch_script(slurm, job, folder):
 
 
 def restart_now(slurm, job, partition="normal"):
-    """Skip the two minutes that a requeued job waits."""
-    changes = (f"Partition={partition}", "TimeLimit=24:00:00", "StartTime=now")
+    """Shorten the two minutes that a requeued job waits.
+
+    Requeuing revokes all credentials of the job up to the current whole second. A job that restarts within
+    that second fails with "Job credential revoked".
+    """
+    changes = (f"Partition={partition}", "TimeLimit=24:00:00", "StartTime=now+2")
     slurm.run("scontrol", "update", f"JobId={job}", *changes)
 
 
