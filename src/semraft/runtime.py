@@ -1,6 +1,7 @@
 """The machine that a run uses: its device, its precision, and the record of its environment."""
 
 import ctypes
+import json
 import os
 import platform
 import subprocess
@@ -9,10 +10,12 @@ import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from importlib.metadata import PackageNotFoundError, version
+from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path
 from typing import Any, Literal, cast, get_args
 
+import cv2
+import numpy
 import torch
 import torch.distributed
 from torch import Tensor
@@ -21,9 +24,11 @@ import semraft
 from semraft.config import ModelConfig, Precision
 from semraft.config.data import CORES
 from semraft.distributed import Processes
+from semraft.kernels.conv2d import exact_float32
 from semraft.kernels.gpu.hardware import unusable_gpu
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
+from semraft.notices import inform, option, warn
 from semraft.storage.versions import FORMAT_VERSIONS
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
@@ -65,18 +70,18 @@ def choose_device(name: str) -> torch.device:
     """Select a device for prediction or evaluation, and make it torch's current device.
 
     `auto` selects this process's accelerator (cuda, xpu or mps) if it passes a trial against the CPU, and
-    prints its name. If an accelerator is present but unusable, `auto` prints the cause and selects the CPU.
+    reports its name. If an accelerator is present but unusable, `auto` warns and selects the CPU.
 
     Raises:
         ValueError: The device does not exist, or one of several processes cannot use its accelerator.
     """
     device, problem = _find_device(name, trial=name == "auto")
     if problem and (name != "auto" or int(os.environ.get("WORLD_SIZE", "1")) > 1):
-        raise ValueError(f"{problem}; to run on the CPU, pass --device cpu to all processes")
+        raise ValueError(f"{problem}; to run on the CPU, set {option('device')} to cpu in all processes")
     if problem:
-        print(f"! device: cpu, because {problem}", file=sys.stderr)
+        warn(f"device: cpu, because {problem}")
     elif name == "auto" and device.type != "cpu" and _local_rank() == 0:
-        print(f"device: {device} ({device_name(device)})", file=sys.stderr)
+        inform(f"device: {device} ({device_name(device)})")
     return device
 
 
@@ -84,14 +89,18 @@ def choose_training_device(name: str) -> torch.device:
     """Select a device for training, and make it torch's current device.
 
     Unlike `choose_device`, this never falls back to the CPU, where a job would use up its time limit.
+    Only on a Mac does `auto` select the CPU.
 
     Raises:
         ValueError: The device does not exist, or an accelerator is present but unusable and `name` is not
             "cpu".
     """
+    if name == "auto" and torch.backends.mps.is_available():
+        warn(f"device: cpu, because training on mps is untested; set {option('device')} to mps to try it")
+        name = "cpu"
     device, problem = _find_device(name, trial=True)
     if problem:
-        raise ValueError(f"{problem}; to train on the CPU instead, pass --device cpu")
+        raise ValueError(f"{problem}; to train on the CPU instead, set {option('device')} to cpu")
     return device
 
 
@@ -122,15 +131,13 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     if not kind and (problem := unusable_gpu(torch_warning)):
         return cpu, problem
     if device.type != kind or (device.index or 0) >= count:
-        raise ValueError(f"no GPU {device}: torch sees {count} here; use --device cpu")
+        raise ValueError(f"no GPU {device}: torch sees {count} here; set {option('device')} to cpu")
     if ":" not in name:
         device = torch.device(kind, _local_rank() % count)  # A launcher may show a process only its device.
     try:
         torch.accelerator.set_device_index(device.index)
     except RuntimeError as error:  # For example, another process has the GPU in exclusive mode.
         return cpu, f"{device} cannot be used: {describe_error(error)}"
-    # By default cuDNN rounds the inputs of float32 convolutions to the 10 bits of TF32.
-    torch.backends.cudnn.allow_tf32 = False
     if trial and (problem := misfit(device)):
         return cpu, f"{device} cannot be used: {problem}"
     return device, ""
@@ -190,14 +197,14 @@ def _trial(device: torch.device, images: Sequence[Tensor]) -> dict[str, Tensor]:
     """Compute a small network's flow and gradient on a device, and return both on the CPU."""
     # The reference runs in float64, which is more accurate and bypasses the Numba kernels.
     dtype = torch.float64 if device.type == "cpu" else torch.float32
-    with torch.inference_mode(False), torch.enable_grad():
+    with torch.inference_mode(False), torch.enable_grad(), exact_float32(device):
         model = build_model(ModelConfig(arch="tiny"), seed=0).to(device, dtype)
         image1, image2 = (image.to(device, dtype, copy=True) for image in images)
         flow = model(image1, image2, 2).flow
         flow.abs().mean().backward()
     gradients = [parameter.grad for parameter in model.parameters() if parameter.grad is not None]
-    gradient = torch.cat([gradient.double().flatten() for gradient in gradients])
-    return {"flow": flow.detach().double().cpu(), "gradient": gradient.cpu()}
+    gradient = torch.cat([gradient.cpu().double().flatten() for gradient in gradients])
+    return {"flow": flow.detach().cpu().double(), "gradient": gradient}
 
 
 def device_name(device: torch.device) -> str:
@@ -260,6 +267,11 @@ def _cpu_has_bfloat16() -> bool:
     return any(getattr(torch.cpu, query, bool)() for query in queries)
 
 
+def widen(values: Tensor) -> Tensor:
+    """Convert values to float64 for a long sum, or to float32 on Apple's GPU, which has no float64."""
+    return values.float() if values.device.type == "mps" else values.double()
+
+
 def synchronize(device: torch.device) -> None:
     """Wait until the device has finished all queued work. This does nothing on a CPU."""
     if device.type != "cpu":
@@ -272,8 +284,8 @@ def environment_record(device: torch.device, precision: str, processes: Processe
         "format": FORMAT_VERSIONS["run"],
         "semraft": semraft.__version__,
         "torch": torch.__version__,
-        "numpy": _version("numpy"),
-        "opencv": _version("opencv-python-headless"),
+        "numpy": numpy.__version__,
+        "opencv": cv2.__version__,
         "python": platform.python_version(),
         "platform": platform.platform(),
         "device": device_name(device),
@@ -286,20 +298,23 @@ def environment_record(device: torch.device, precision: str, processes: Processe
     }
 
 
-def _version(package: str) -> str | None:
-    try:
-        return version(package)
-    except PackageNotFoundError:
-        return None
-
-
 def _commit() -> str | None:
-    """Return the commit of the checkout that semraft runs from, or None for an installed package."""
+    """Return the commit that semraft runs from: of its checkout, or of its installation from git, or None."""
     git = ["git", "-C", str(Path(__file__).resolve().parent)]
     described = ["describe", "--always", "--abbrev=40", "--exclude=*", "--dirty=+changes"]
     try:
         for arguments in (["ls-files", "--error-unmatch", __file__], described):
             found = subprocess.run([*git, *arguments], capture_output=True, text=True, check=True)
     except (OSError, subprocess.CalledProcessError):  # git is missing, or this is not a checkout.
-        return None
+        return _installed_commit()
     return found.stdout.strip()
+
+
+def _installed_commit() -> str | None:
+    try:
+        installed = distribution("semraft")
+        if not Path(str(installed.locate_file("semraft/runtime.py"))).samefile(__file__):
+            return None  # Another copy of semraft comes first on the path.
+        return str(json.loads(installed.read_text("direct_url.json") or "{}")["vcs_info"]["commit_id"])
+    except (PackageNotFoundError, OSError, KeyError, ValueError):
+        return None

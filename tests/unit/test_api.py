@@ -18,6 +18,7 @@ from semraft.config import AugmentConfig, load_config
 from semraft.data import DATASETS
 from semraft.data.files.pictures import write_image
 from semraft.distributed import OutOfTime
+from semraft.inference import FlowArray
 from tests.helpers import make_sample
 
 PUBLIC = {
@@ -227,3 +228,36 @@ def test_a_root_may_be_a_string(tmp_path):
         == 2
     )
     assert len(semraft.evaluate("zero", "viper", root=str(tmp_path)).per_sample) == 1
+
+
+def test_reductions_of_a_flow_are_plain_numbers():
+    flow = same = np.full((4, 6, 2), 3, np.float32).view(FlowArray)
+    flow *= 2
+    assert flow is same
+    assert round(np.hypot(flow[..., 0], flow[..., 1]).mean()) == 8
+    assert {type(value) for value in (flow.max(), flow[..., 0].sum(), np.median(flow))} == {np.float32}
+    assert type(flow / 2) is FlowArray
+
+
+@pytest.mark.parametrize("ids", [np.uint8([7, 24, 26]), np.uint16([0, 26001, 26002]), 2**40 + np.arange(3)])
+def test_labels_are_warped_without_mixing(ids, rng):
+    labels, flow = rng.choice(ids, (6, 9)), np.broadcast_to(np.float32([1.4, -0.6]), (6, 9, 2))
+    expected = np.zeros_like(labels)
+    expected[1:, :-2] = labels[:-1, 1:-1]
+    np.testing.assert_array_equal(semraft.warp(labels, flow)[0], expected, strict=True)
+    np.testing.assert_array_equal(semraft.warp(labels[..., None], flow)[0], expected[..., None])
+    np.testing.assert_array_equal(semraft.warp(labels == ids[1], flow)[0], expected == ids[1])
+    colors = semraft.warp(np.dstack([labels] * 3), flow, mode="nearest")[0]
+    np.testing.assert_array_equal(colors[..., 2], expected)
+    flows = torch.tensor(flow).permute(2, 0, 1).expand(2, -1, -1, -1)
+    warped, inside = semraft.warp(torch.tensor(np.stack([labels] * 2)), flows)
+    assert warped.tolist() == [expected.tolist()] * 2
+    assert inside.shape == warped.shape
+
+
+def test_a_gray_image_is_interpolated(rng):
+    gray, flow = (
+        rng.integers(0, 128, (9, 12), np.uint8) * 2,
+        np.broadcast_to(np.float32([0.5, 0]), (9, 12, 2)),
+    )
+    np.testing.assert_array_equal(semraft.warp(gray, flow)[0][:, :-1], gray[:, :-1] // 2 + gray[:, 1:] // 2)

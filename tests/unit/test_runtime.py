@@ -2,18 +2,21 @@
 
 import math
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Callable
 from datetime import timedelta
+from importlib.metadata import Distribution
+from pathlib import Path
 from typing import Any
 
 import pytest
 import torch
+from torch.utils._python_dispatch import TorchDispatchMode
 
 from semraft import distributed, runtime
 from semraft.kernels.conv2d import autocast
+from semraft.notices import SemraftWarning
 
 CPU = torch.device("cpu")
 
@@ -88,12 +91,11 @@ def test_each_process_of_a_machine_has_a_device_of_its_own(
 
 
 @pytest.mark.parametrize("kind", ["cuda", "xpu", "mps"])
-def test_any_accelerator_is_taken_and_named(
-    have: Have, capsys: pytest.CaptureFixture[str], kind: str
-) -> None:
+def test_any_accelerator_is_taken_and_named(have: Have, caplog: pytest.LogCaptureFixture, kind: str) -> None:
+    caplog.set_level("INFO", "semraft")
     current = have(kind, 2)
     assert runtime.choose_device("auto") == runtime.choose_device(kind) == torch.device(kind, 0)
-    assert capsys.readouterr().err == f"device: {kind}:0 (H999)\n"
+    assert caplog.messages == [f"device: {kind}:0 (H999)"]
     assert runtime.choose_device(f"{kind}:1") == torch.device(kind, 1)
     assert current == [0, 0, 1]
     with pytest.raises(ValueError, match=f"no GPU {kind}:2: torch sees 2 here"):
@@ -110,20 +112,18 @@ def test_devices_that_compute_nothing_are_refused(have: Have) -> None:
             runtime.choose_device(name)
 
 
-def test_a_device_that_computes_something_else_is_left(
-    have: Have, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_device_that_computes_something_else_is_left(have: Have, monkeypatch: pytest.MonkeyPatch) -> None:
     have("mps", 1)
     monkeypatch.setattr(runtime, "misfit", lambda device: "it has no float64")
-    assert runtime.choose_device("auto") == CPU
-    assert re.fullmatch(r"! device: cpu.*mps:0.*no float64\n", capsys.readouterr().err)
+    with pytest.warns(SemraftWarning, match=r"cpu.*mps:0.*no float64"):
+        assert runtime.choose_device("auto") == CPU
     for name in ("auto", "mps"):
-        with pytest.raises(ValueError, match=r"it has no float64.*--device cpu"):
+        with pytest.raises(ValueError, match=r"it has no float64.*device to cpu"):
             runtime.choose_training_device(name)
     assert runtime.choose_training_device("cpu") == CPU
     assert runtime.choose_device("mps") == torch.device("mps", 0)  # An explicit request is honored.
     monkeypatch.setenv("WORLD_SIZE", "2")
-    with pytest.raises(ValueError, match="--device cpu"):
+    with pytest.raises(ValueError, match="device to cpu"):
         runtime.choose_device("auto")
 
 
@@ -274,12 +274,63 @@ def test_freed_memory_is_kept() -> None:
     assert kept < 0.05 * given_back + 50  # The memory is 350,000 pages of 4 kB, or 720 pages of 2 MB.
 
 
-def test_float32_is_float32_on_a_gpu(have: Have, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(torch.backends.cudnn, "allow_tf32", True)
-    with autocast(torch.device("cuda", 0), "float32"):
-        assert not torch.backends.cudnn.allow_tf32
-    assert torch.backends.cudnn.allow_tf32
+def test_an_installation_from_git_records_its_commit(tmp_path, monkeypatch):
+    (tmp_path / "semraft").symlink_to(Path(runtime.__file__).parent)
+    (info := tmp_path / "semraft-1.dist-info").mkdir()
+    (info / "direct_url.json").write_text('{"url": "file:///x", "vcs_info": {"commit_id": "abc123"}}')
+    monkeypatch.setattr(runtime, "distribution", lambda _: Distribution.at(info))
+    monkeypatch.setenv("PATH", "")
+    assert runtime.environment_record(CPU, "float32", distributed.Processes())["commit"] == "abc123"
+    (tmp_path / "semraft").unlink()
+    assert runtime.environment_record(CPU, "float32", distributed.Processes())["commit"] is None
+
+
+def test_a_mac_trains_on_the_cpu_unless_its_gpu_is_named(have, monkeypatch):
+    have("mps", 1)
+    monkeypatch.setattr(torch.backends.mps, "is_available", lambda: True)
+    with pytest.warns(SemraftWarning, match="mps"):
+        assert runtime.choose_training_device("auto") == CPU
+    assert runtime.choose_training_device("mps").type == "mps"
+
+
+def test_the_trial_asks_a_device_for_no_float64():
+    class NoFloat64(TorchDispatchMode):
+        def __torch_dispatch__(self, function, types, args=(), kwargs=None):
+            kwargs = kwargs or {}
+            if kwargs.get("device") == CPU and function is torch.ops.aten._to_copy.default:
+                return torch.zeros(args[0].shape, dtype=kwargs.get("dtype"))
+            result = function(*args, **kwargs)
+            assert not (getattr(result, "is_meta", False) and result.dtype == torch.float64)
+            return result
+
+    with NoFloat64():
+        found = runtime._trial(torch.device("meta"), [torch.full((1, 3, 64, 72), 9.0)] * 2)
+    assert {(values.device, values.dtype) for values in found.values()} == {(CPU, torch.float64)}
+
+
+@pytest.mark.skipif(not hasattr(torch.backends.cudnn, "conv"), reason="needs torch 2.9")
+@pytest.mark.parametrize(
+    "choose",
+    [
+        lambda: None,
+        lambda: setattr(torch.backends.cudnn.conv, "fp32_precision", "ieee"),
+        lambda: setattr(torch.backends, "fp32_precision", "ieee"),
+        lambda: setattr(torch.backends, "fp32_precision", "tf32"),
+        lambda: torch.set_float32_matmul_precision("medium"),
+    ],
+)
+def test_float32_is_exact_on_a_gpu_and_the_callers_switches_are_kept(have, choose):
+    def switches():
+        return [torch.backends.cudnn.conv.fp32_precision, torch.backends.cuda.matmul.fp32_precision]
+
     have("cuda", 1)
-    runtime.choose_device("cuda")
-    assert not torch.backends.cudnn.allow_tf32
-    assert torch.get_float32_matmul_precision() == "highest"
+    try:
+        choose()
+        before = switches()
+        with autocast(runtime.choose_device("cuda"), "float32"):
+            assert "tf32" not in switches()
+        with autocast(CPU, "float32"):
+            assert switches() == before
+    finally:
+        torch.backends.fp32_precision, torch.backends.cudnn.allow_tf32 = "none", True
+        torch.set_float32_matmul_precision("highest")

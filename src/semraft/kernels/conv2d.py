@@ -80,8 +80,27 @@ def direct(x: Float[Tensor, "B C H W"], kernel: Kernel, stride: int = 1) -> Floa
 def autocast(device: torch.device, precision: str) -> contextlib.AbstractContextManager[Any]:
     """Return the context manager for a forward pass in this precision. For float32 it disables TF32."""
     if precision == "float32":
-        return _cudnn("allow_tf32", False)
+        return exact_float32(device)
     return torch.autocast(device.type, dtype=getattr(torch, precision))
+
+
+@contextlib.contextmanager
+def exact_float32(device: torch.device) -> Iterator[None]:
+    """Keep a CUDA device from rounding float32 to the 10 bits of TF32, as cuDNN does by default."""
+    with contextlib.ExitStack() as stack:
+        if device.type == "cuda":
+            # torch has two sets of switches, and reading an older one raises an error if the sets disagree.
+            # The older ones come first, so that they stay readable for a custom network.
+            with contextlib.suppress(RuntimeError):
+                stack.enter_context(_switch(torch.backends.cudnn, "allow_tf32", False))
+            with contextlib.suppress(RuntimeError):
+                if (before := torch.get_float32_matmul_precision()) != "highest":
+                    torch.set_float32_matmul_precision("highest")
+                    stack.callback(torch.set_float32_matmul_precision, before)
+            for backend in (getattr(torch.backends.cudnn, "conv", None), torch.backends.cuda.matmul):
+                if getattr(backend, "fp32_precision", "") == "tf32":  # Since torch 2.9.
+                    stack.enter_context(_switch(backend, "fp32_precision", "ieee"))
+        yield
 
 
 @contextlib.contextmanager
@@ -91,19 +110,19 @@ def one_size() -> Iterator[None]:
     cuDNN then times its algorithms once per input size and uses the fastest. The mode stays off when
     deterministic algorithms are requested, because another process could select another algorithm.
     """
-    with _cudnn("benchmark", not torch.are_deterministic_algorithms_enabled()):
+    with _switch(torch.backends.cudnn, "benchmark", not torch.are_deterministic_algorithms_enabled()):
         yield
 
 
 @contextlib.contextmanager
-def _cudnn(name: str, value: bool) -> Iterator[None]:
-    """Set an attribute of `torch.backends.cudnn` for the duration of the context."""
-    before = getattr(torch.backends.cudnn, name)
-    setattr(torch.backends.cudnn, name, value)
+def _switch(backend: object, name: str, value: object) -> Iterator[None]:
+    """Set an attribute of one of `torch.backends` for the duration of the context."""
+    before = getattr(backend, name)
+    setattr(backend, name, value)
     try:
         yield
     finally:
-        setattr(torch.backends.cudnn, name, before)
+        setattr(backend, name, before)
 
 
 def computed_in(x: Tensor) -> torch.dtype:

@@ -1,6 +1,6 @@
 """`semraft.flow_to_image` and `semraft.warp`, which accept both NumPy arrays and tensors."""
 
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
 import torch
@@ -47,15 +47,21 @@ def flow_to_image(
     return _from_batch(torch.from_numpy(colors).view(batch, height, width, 3).permute(0, 3, 1, 2), flow)
 
 
-def warp(image: np.ndarray | Tensor, flow: np.ndarray | Tensor) -> tuple[Any, Any]:
-    """Sample an image at p + flow(p) with bilinear interpolation.
+def warp(
+    image: np.ndarray | Tensor, flow: np.ndarray | Tensor, mode: Literal["bilinear", "nearest"] | None = None
+) -> tuple[Any, Any]:
+    """Sample an image, a mask or a map of labels at p + flow(p).
 
-    Warping image 2 with the flow from image 1 to image 2 reconstructs image 1. For tensors the result is
-    differentiable with respect to both arguments.
+    Warping image 2 with the flow from image 1 to image 2 reconstructs image 1. For tensors the bilinear
+    result is differentiable with respect to both arguments.
 
     Args:
-        image: An array (H, W, C), or a tensor (C, H, W) or (B, C, H, W), with any range of values.
+        image: An array (H, W) or (H, W, C), or a tensor (H, W), (C, H, W) or (B, C, H, W), with any range of
+            values. With a batch of flows, a tensor (B, H, W) is a batch of maps.
         flow: An array (H, W, 2), or a tensor (2, H, W) or (B, 2, H, W), in pixels.
+        mode: "bilinear" interpolates, and "nearest" takes the value of the nearest pixel, which keeps labels
+            from being mixed. Default: "nearest" for a mask or a map of ids (one channel of integers, with few
+            values or flat regions), and otherwise "bilinear".
 
     Returns:
         The warped image in the layout and data type of `image`, and a bool mask (H, W) or (B, H, W) of the
@@ -71,7 +77,12 @@ def warp(image: np.ndarray | Tensor, flow: np.ndarray | Tensor) -> tuple[Any, An
         >>> warped.tolist(), inside.tolist()
         ([[[1.0, 2.0, 3.0, 0.0]]], [[True, True, True, False]])
     """
-    images, flows = _to_batch("image", image), _to_batch("flow", flow, channels=2)
+    if mode not in (None, "bilinear", "nearest"):
+        raise ValueError(f"mode is {mode!r}: expected bilinear or nearest")
+    flows, axes = _to_batch("flow", flow, channels=2), getattr(image, "ndim", 0)
+    is_map = axes == 2 or (isinstance(image, Tensor) and (axes, flow.ndim) == (3, 4) and len(flows) > 1)
+    planes = image if not is_map else image.unsqueeze(-3) if isinstance(image, Tensor) else image[..., None]
+    images = _to_batch("image", planes)
     if (len(images), *images.shape[2:]) != (len(flows), *flows.shape[2:]):
         raise ValueError(
             f"image and flow differ in size: {tuple(image.shape)} and {tuple(flow.shape)}; channels "
@@ -79,10 +90,35 @@ def warp(image: np.ndarray | Tensor, flow: np.ndarray | Tensor) -> tuple[Any, An
         )
     # Half precision cannot represent the coordinates of large images.
     dtype = torch.promote_types(torch.promote_types(images.dtype, flows.dtype), torch.float32)
-    warped, inside = warping.warp(images.to(dtype), flows.to(images.device, dtype))
-    warped = (warped if images.is_floating_point() else warped.round()).to(images.dtype)
-    inside = inside if image.ndim == 4 else inside[0]
-    return _from_batch(warped, image), inside if isinstance(image, Tensor) else inside.numpy()
+    flows = flows.to(images.device, dtype)
+    if mode == "nearest" or (mode is None and _holds_ids(images)):
+        warped, inside = _warp_nearest(images, flows)
+    else:
+        warped, inside = warping.warp(images.to(dtype), flows)
+        warped = (warped if images.is_floating_point() else warped.round()).to(images.dtype)
+    inside = inside if planes.ndim == 4 else inside[0]
+    result = _from_batch(warped, planes).reshape(image.shape)
+    return result, inside if isinstance(image, Tensor) else inside.numpy()
+
+
+def _holds_ids(images: Tensor) -> bool:
+    """Distinguish masks and maps of ids from camera images."""
+    if images.shape[1] > 1 or images.is_floating_point():
+        return images.dtype == torch.bool
+    values = images.long()
+    is_flat = (values[..., 1:] == values[..., :-1]).float().mean() >= 0.8
+    return images.dtype not in (torch.uint8, torch.uint16) or bool(is_flat) or len(values.unique()) <= 32
+
+
+def _warp_nearest(images: Tensor, flows: Tensor) -> tuple[Tensor, Tensor]:
+    """Warp by indexing, which keeps ids that float32 cannot represent."""
+    x, y = warping.target(flows)
+    inside = warping.in_frame(x, y)
+    columns, rows = ((values.masked_fill(~inside, 0) + 0.5).long() for values in (x, y))
+    samples = torch.arange(len(images), device=images.device).view(-1, 1, 1)
+    values = images if images.is_floating_point() else images.long()  # torch cannot index uint16.
+    warped = values[samples, :, rows, columns].masked_fill(~inside[..., None], 0)
+    return warped.permute(0, 3, 1, 2).to(images.dtype), inside
 
 
 def _to_batch(name: str, value: object, channels: int | None = None) -> Tensor:

@@ -45,6 +45,11 @@ def use_plugins(plugins: Plugins) -> Iterator[None]:
             for kind, parts in plugin.parts.items():
                 for name, part in parts.items():
                     _register(plugin, kind, name, part, stack)
+            if plugin.parts["ARCHITECTURES"] or plugin.parts["TERMS"]:
+                from torch._functorch import config
+
+                # By default, compiled code allows only one backward pass. Training makes one for each term.
+                stack.enter_context(config.patch(donated_buffer=False))
             _active.append(plugin)
             stack.callback(_active.pop)
         yield

@@ -30,8 +30,15 @@ def make_optimizer(
         eps=config.epsilon,
         fused=fused or None,
     )
-    if extra:
+
+    def wait_for_overflow_flag(stepped: Any, *_: object) -> None:
+        """Copy the gradient scaler's flag to the CPU. Fused AdamW reads its own copy without waiting."""
+        if (flag := getattr(stepped, "found_inf", None)) is not None:
+            stepped.found_inf = flag.cpu()
+
+    if extra:  # They are on the CPU.
         optimizer.add_param_group({"params": list(extra), "weight_decay": 0.0})
+        optimizer.register_step_pre_hook(wait_for_overflow_flag)
 
     def as_made(_: torch.optim.Optimizer, saved: dict[str, Any]) -> dict[str, Any]:
         """Replace the `fused` setting of a checkpoint with the setting for the current device."""

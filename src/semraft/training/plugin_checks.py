@@ -8,8 +8,10 @@ import torch
 
 from semraft.config import RunConfig
 from semraft.losses.objective import objective
+from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
+from semraft.notices import warn
 from semraft.plugins.records import describe_changes
 from semraft.runs import directory
 from semraft.runs.schema import Environment
@@ -42,8 +44,20 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
     where = model.location if isinstance(model, CustomNetwork) else CodeLocation(state.plugins[0]["name"])
     if not prediction.flow.requires_grad:
         raise PluginError(f"{where}: the flow of network {model.arch!r} has no gradient: is it detached?")
+    try:
+        gradients_of(total, [parameter for parameter in model.parameters() if parameter.requires_grad])
+    except Exception:  # An error that has another cause recurs in the backward pass.
+        state.can_separate_terms = False
     with report_errors(where, f"the backward pass of {'the network or ' * is_custom}a loss term"):
         torch.autograd.backward(total)
+    if not state.can_separate_terms:
+        problem = (
+            f"{where}: the gradients of the loss terms cannot be computed separately; with "
+            "torch.utils.checkpoint, pass use_reentrant=False"
+        )
+        if config.loss.has_surgery or any(chosen.share is not None for chosen in config.loss.terms):
+            raise PluginError(f"{problem}, or use plain weights for the terms")
+        warn(f"{problem}. The run records no statistics of these gradients")
     model.zero_grad(set_to_none=True)
     for buffer, kept in zip(model.buffers(), buffers, strict=False):
         buffer.detach().copy_(kept)

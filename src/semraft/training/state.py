@@ -75,6 +75,8 @@ class TrainingState:
     """Whether a loss term needs extra forward passes (`training.auxiliary_passes`)."""
     plugins: list[PluginRecord] = field(default_factory=list)
     """The plugins whose parts the run uses."""
+    can_separate_terms: bool = True
+    """Whether the plugins allow one backward pass for each loss term, which some statistics need."""
     step: int = 0
     """Number of completed steps."""
     window: dict[str, Tensor] = field(default_factory=dict)

@@ -12,7 +12,7 @@ from torch.profiler import record_function
 from semraft import runtime
 from semraft.config import LossConfig, RunConfig
 from semraft.distributed import StopReason, TrainingFailed, largest_over_processes
-from semraft.kernels.conv2d import autocast, one_size
+from semraft.kernels.conv2d import autocast, exact_float32, one_size
 from semraft.losses.gradient_surgery import (
     Gradients,
     StepGradients,
@@ -63,8 +63,9 @@ def training_step(
     with seeded_step(config.seed, state.step, batch.image1.device) if state.plugins else nullcontext():
         prediction = predict(state, batch, config)
         losses = (loss_function or objective)(prediction, batch, config.loss, weights)
-    measured = measure_due_shares(losses, state, config)
-    gradients = backward(losses, weights, state, config, separate_terms)
+    with exact_float32(batch.image1.device):
+        measured = measure_due_shares(losses, state, config)
+        gradients = backward(losses, weights, state, config, separate_terms and state.can_separate_terms)
     ending = agreed_ending(own_ending(), is_finite(losses, gradients, state))
     result = StepResult(
         step=state.step + 1,

@@ -85,3 +85,14 @@ def test_a_gpu_checkpoint_resumes_with_the_new_device_s_settings() -> None:
     saved["param_groups"][0]["fused"] = True
     optimizer.load_state_dict(saved)
     assert optimizer.param_groups[0]["fused"] is None
+
+
+def test_parameters_on_the_cpu_wait_for_the_overflow_flag_of_the_scaler():
+    class Flag:
+        def cpu(self):
+            raise InterruptedError
+
+    optimizer = make_optimizer(nn.Linear(2, 2), OptimConfig(), [nn.Parameter(torch.zeros(()))])
+    optimizer.found_inf = Flag()
+    with pytest.raises(InterruptedError):
+        optimizer.step()

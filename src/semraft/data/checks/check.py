@@ -303,10 +303,11 @@ def _lines(report: Report) -> Iterator[str]:
         if test.occlusion_verdict is not None:
             yield f"  occlusion {test.occlusion_verdict}: {test.occlusion_reason}"
         yield f"  photometric error {test.photometric_flow:.2f}, with zero flow {test.photometric_zero:.2f}"
-        yield f"  error on the {test.moving_frac:.1%} of the pixels that move, by how the flow is read:"
-        by_error = sorted(test.readings.items(), key=lambda reading: reading[1])
-        yield from (f"    {error:7.2f}  {name}" for name, error in by_error)
-        yield f"  ({alignment.CRITERION})"
+        if test.verdict != "aligned":
+            yield f"  error on the {test.moving_frac:.1%} of the pixels that move, by how the flow is read:"
+            by_error = sorted(test.readings.items(), key=lambda reading: reading[1])
+            yield from (f"    {error:7.2f}  {name}" for name, error in by_error)
+            yield f"  ({alignment.CRITERION})"
     yield from (f"warning: {line}" for line in report.split_overlaps)
     if report.scene_changes:
         count, names = len(report.scene_changes), ", ".join(report.scene_changes[:MAX_NAMED])

@@ -41,6 +41,8 @@ class Description:
     guesses: list[Guess]
     unused: list[str]
     """One line for each group of files that is not in the table, with the reason."""
+    has_unfit_flow: bool = False
+    """Whether the folder has flow, but none in the size of the frames."""
     crop: tuple[int, int]
     """Height and width of the largest suitable training crop, in pixels."""
 
@@ -94,6 +96,10 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
     root = f"./{out}" if str(out).startswith("-") else out
     splits = {row["split"] for row in description.rows}
     columns = {name for row in description.rows for name in row}
+    if description.has_unfit_flow:
+        yield "resize the frames to the size of the flow, or resize the flow and scale its vectors likewise;"
+        yield f"then delete {out / TABLES[0]} and describe the folder again"
+        return
     if description.classes and description.classes.unsure:
         yield f"fill in the column `common` of {out / CLASSES_FILE}, then run:"
     check = ["semraft", "data", "check", root, "--dataset", "files"]

@@ -14,7 +14,8 @@ from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Fit, Pairs, fam
 from semraft.data.describe.roles import Roles, assign_roles
 from semraft.data.describe.scenes import assign_splits, group_scenes
 from semraft.data.describe.stated import Role, Stated
-from semraft.data.files.pictures import read_full_depth
+from semraft.data.files.formats import read_flow
+from semraft.data.files.pictures import narrow_range, read_full_depth, used_bits
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.labels.label_images import Sure, has_common_palette
 from semraft.sample import DamagedFile, spread
@@ -57,11 +58,14 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         )
     paired = {frame for pair, _ in pairs for frame in (pair.image1, pair.image2)}
     roles = assign_roles(folder, families, paired, fit, stated)
+    sizes = {family: text for family in flows if (text := _size_mismatch(folder, family))}
+    if sizes and fit is None and stated.has("flow"):
+        raise ValueError(f"--flow {' '.join(stated.patterns['flow'])}: {next(iter(sizes.values()))}")
     _require_stated_roles(stated, roles, fit)
     scene_of = group_scenes(folder, pairs, fit)
     sparse = fit is not None and _is_sparse(folder, fit)
     unused = [
-        f"{family.name}: {reason}"
+        f"{family.name}: {sizes.get(family) or reason}"
         for family in families
         if not (fit and family is fit.family) and (reason := roles.reason_not_used(family))
     ]
@@ -75,11 +79,13 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         classes=roles.classes,
         guesses=[
             _guess_of_frames(series, bits, stated),
+            *_low_contrast(folder, deep_frames),
             *_guesses_of_pairs(pairs, fit, scene_of, sparse, stated),
             *_scene_changes(folder, pairs, bits or 16),
             *_guesses_of_roles(roles, paired),
         ],
         unused=unused,
+        has_unfit_flow=bool(sizes) and fit is None,
         crop=_largest_crop(folder, sorted(paired)),
     )
 
@@ -129,13 +135,31 @@ def _require_stated_roles(stated: Stated, roles: Roles, fit: Fit | None) -> None
         raise ValueError("--label-table and --label-channel need labels, but none were found: pass --labels")
 
 
+def _size_mismatch(folder: Path, flows: Family) -> str:
+    """Describe how the first of some flow files differs in size from its frame, or return ""."""
+    path, (frame, *_) = next(iter(flows.files.items()))
+    with suppress(DamagedFile, OSError):
+        arrays = read_flow(folder / path, flows.kind.encoding)[0], read_full_depth(folder / frame)
+        flow_size, frame_size = (f"{array.shape[1]}x{array.shape[0]}" for array in arrays)
+        if flow_size != frame_size:
+            return f"the flow's size is {flow_size}, but the frames are {frame_size}"
+    return ""
+
+
+def _low_contrast(folder: Path, frames: Sequence[Path]) -> Iterator[Guess]:
+    with suppress(DamagedFile, OSError):
+        if frames and (narrow := narrow_range([read_full_depth(folder / frames[0])])):
+            why = "training keeps few of these levels: stretch the frames to 8 bits first"
+            yield Guess("contrast", f"{frames[0]} holds values from {narrow[0]} to {narrow[1]}", "sure", why)
+
+
 def _bits_used(folder: Path, frames: Sequence[Path]) -> int:
     """Return the smallest common bit depth that holds the values in a sample of 16-bit frames."""
     largest = 0
     for frame in spread(frames, FRAMES_LOOKED_AT):
         with suppress(DamagedFile, OSError):
             largest = max(largest, int(read_full_depth(folder / frame).max()))
-    return next(bits for bits in (8, 10, 12, 14, 16) if largest < 2**bits)
+    return used_bits(largest)
 
 
 def _largest_crop(folder: Path, frames: Sequence[Path]) -> tuple[int, int]:
@@ -236,8 +260,8 @@ def _guesses_of_pairs(
     scenes = len(set(scene_of.values()))
     found = f"{len(pairs)} in {scenes} scene{'s' if scenes > 1 else ''}: "
     if fit is None:
-        why = "by the numbers in their names; there is no flow of their size to verify this"
-        yield Guess("pairs", f"{found}{NEXT}", "guess", why)
+        why = "by their names; there is no flow of their size to verify this"
+        yield Guess("pairs", f"{found}{pairs[0][0].how}", "guess", why)
     else:
         camera = f", camera {' '.join(fit.camera)}" if fit.camera and fit.how == NEXT else ""
         fits = fit.error <= MAX_ERROR_RATIO * fit.zero_error

@@ -51,14 +51,15 @@ class FrameNames:
 
     A file belongs to the frame whose file name has the same numbers. If there is none, the numbers of either
     name may be a run of the numbers of the other. A file without a number in its name is matched by the
-    numbers of its folders. Among several frames, the best matches share the most words and numbers with the
-    file's path, not counting the words that all frames have.
+    numbers of its folders, or else to the two frames beside it. Among several frames, the best matches share
+    the most words and numbers with the file's path, not counting the words that all frames have.
     """
 
     def __init__(self, frames: Sequence[Path]) -> None:
         self.whole: dict[tuple[int, ...], list[Path]] = defaultdict(list)
         self.parts: dict[tuple[int, ...], list[Path]] = defaultdict(list)
         self.by_folder: dict[tuple[int, ...], list[Path]] = defaultdict(list)
+        self.beside: dict[Path, list[Path]] = defaultdict(list)
         self.common: Counter[str] = (
             reduce(and_, map(words, frames), words(frames[0])) if frames else Counter()
         )
@@ -67,14 +68,17 @@ class FrameNames:
             self.whole[own].append(frame)
             for part in _parts(own):
                 self.parts[part].append(frame)
-            for part in _parts(numbers(frame.as_posix())):
+            self.beside[frame.parent].append(frame)
+            every = numbers(frame.as_posix())
+            for part in (*_parts(every), *([every] if every and not own else [])):
                 self.by_folder[part].append(frame)
 
     def candidates(self, path: Path) -> list[Path]:
         """Return all frames that have the same numbers as a file."""
         own = numbers(path.stem)
         if not own:
-            return self.by_folder.get(numbers(path.parent.as_posix()), [])
+            beside = self.beside.get(path.parent, [])
+            return self.by_folder.get(numbers(path.parent.as_posix())) or (beside if len(beside) == 2 else [])
         found = self.whole.get(own) or self.parts.get(own)
         return found or [frame for part in _parts(own) for frame in self.whole.get(part, ())]
 

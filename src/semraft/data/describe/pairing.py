@@ -38,6 +38,10 @@ ALIKE_RATIO = 1.05
 MAX_RESCALED_RATIO = 0.7
 """An encoding other than the format's usual one is chosen only if it reduces the error to this fraction."""
 NEXT = "each frame with the next one"
+_IN_ORDER = re.compile(
+    r"first (source|src|prev|previous|first|before), then (target|tgt|dst|next|curr?|current|second|after)$"
+)
+"""Matches the pairings of `_across` whose names state the order of the frames."""
 
 
 @dataclass(eq=False)
@@ -114,8 +118,9 @@ def pair_up(
 ) -> tuple[list[tuple[Candidate, Path | None]], Fit | None]:
     """Find the frame pairs that the flow explains best, and return them with their flow files and the fit.
 
-    If no flow has the size of the frames, the pairs are consecutive frames, of the left camera if there are
-    two. `units` is the stated encoding of the flow, and `bits` is the number of bits that 16-bit frames use.
+    If no flow has the size of the frames, the pairs are frames with names such as source and target, or else
+    consecutive frames, of the left camera if there are two. `units` is the stated encoding of the flow, and
+    `bits` is the number of bits that 16-bit frames use.
 
     Raises:
         ValueError: If `units` fits none of the flow files.
@@ -133,6 +138,8 @@ def pair_up(
         raise ValueError(f"--encoding and --flow-scale do not apply: {found}")
     fits = [fit for family in flows for fit in _fits(folder, family, by_first, units, bits)]
     if not fits:
+        if named := [candidate for candidate in _across(frames) if _IN_ORDER.search(candidate.how)]:
+            return [(pair, None) for pair in sorted(named, key=lambda pair: in_order(pair.image1))], None
         names = {frame.as_posix().lower() for frame in frames}
         eyes = {name for name in names if "right" in name and name.replace("right", "left") in names}
         return [(pair, None) for pair in following if pair.image1.as_posix().lower() not in eyes], None

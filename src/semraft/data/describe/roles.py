@@ -49,12 +49,15 @@ class Roles:
     chosen: dict[Role, Choice] = field(default_factory=dict)
     classes: ClassGuess | None = None
     instance_channels: Channels = ()
+    has_flow: bool = False
 
     def reason_not_used(self, family: Family) -> str:
         """Explain why a group of files is unused and how to use it. The result is empty if it is used."""
         if any(choice.family is family for choice in self.chosen.values()):
             return ""
         match family.kind.name:
+            case "flow" if not self.has_flow:
+                return "flow that belongs to no pair of frames, or has no valid pixel"
             case "flow":
                 return "flow that fits the frames no better than the chosen flow; pass --flow to use it"
             case "mask":
@@ -67,7 +70,7 @@ def assign_roles(
     folder: Path, families: Sequence[Family], frames: set[Path], fit: Fit | None, stated: Stated
 ) -> Roles:
     """Choose the labels, the instances and the masks that belong to the paired `frames`."""
-    roles = Roles()
+    roles = Roles(has_flow=fit is not None)
     if labels := _choose_labels(folder, _eligible(families, "labels", stated), frames, stated):
         roles.chosen["labels"], roles.classes = labels
     if instances := _choose_instances(_eligible(families, "instances", stated), frames):

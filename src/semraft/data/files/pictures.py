@@ -8,6 +8,7 @@ BITMAPINFOHEADER) and WebP. Other formats are rejected, even if OpenCV supports 
 
 import re
 import struct
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -99,6 +100,24 @@ def read_full_depth(path: Path) -> UInt8[np.ndarray, "H W 3"] | UInt16[np.ndarra
 def to_8_bits(image: UInt16[np.ndarray, "H W 3"], bits: int = 16) -> UInt8[np.ndarray, "H W 3"]:
     """Scale the values of an image from 0..2**bits - 1 to 0..255, with rounding."""
     return cv2.convertScaleAbs(image, alpha=255 / (2**bits - 1))
+
+
+def narrow_range(images: Sequence[np.ndarray]) -> tuple[int, int] | None:
+    """Return the range of 16-bit images if `to_8_bits` would leave them fewer than 64 levels.
+
+    The range excludes zeros, which fill borders, and the outer 0.1 % at each end, such as hot pixels.
+    """
+    if any(image.dtype != np.uint16 for image in images):
+        return None
+    values = np.concatenate([image[::3, ::3].ravel() for image in images])
+    bits = used_bits(max(int(image.max()) for image in images))
+    low, high = np.percentile(values[values > 0], (0.1, 99.9)) if values.any() else (0, 0)
+    return (int(low), int(high)) if bits > 8 and 0 < high - low < 2**bits / 4 else None
+
+
+def used_bits(largest: int) -> int:
+    """Return the smallest common bit depth that holds a value."""
+    return next(bits for bits in (8, 10, 12, 14, 16) if largest < 2**bits)
 
 
 def _decode_full_depth(

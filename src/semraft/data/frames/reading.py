@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.data.files.pictures import read_full_depth, to_8_bits
+from semraft.data.files.pictures import narrow_range, read_full_depth, to_8_bits, used_bits
 from semraft.data.frames.folders import IMAGES, find_frames
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
@@ -268,18 +268,28 @@ class _ImageReader:
 
     Cameras store 10, 12 or 14 bits in 16-bit files without scaling them. Such images are scaled by the
     smallest depth that holds all values read so far, and the frames of a pair always get the same scale.
+    Values that use only a narrow part of that range, as from a thermal camera, are stretched for each pair.
     """
 
     def __init__(self, found: Frames | FramePairs) -> None:
-        self.found, self.bits = found, 0
+        self.found, self.bits, self.has_stretched = found, 0, False
         # The second frame of a pair is the first frame of the next pair, and is read only once.
         self._stored = lru_cache(maxsize=2)(self._read_stored)
         self._scaled = lru_cache(maxsize=2)(self._scale)
 
     def read(self, *paths: Path) -> list[Image] | None:
         """Return the images, or None if one of them can't be read."""
-        if any([self._stored(path) is None for path in paths]):  # A list, so that every error is recorded.
+        images = [image for path in paths if (image := self._stored(path)) is not None]
+        if len(images) < len(paths):
             return None
+        if narrow := narrow_range(images):
+            low, high = narrow
+            if not self.has_stretched:
+                self.found.notices.append(
+                    f"the narrow range of 16-bit images is stretched: {low} to {high} in {paths[0]}"
+                )
+            self.has_stretched, gain = True, 255 / max(high - low, 255)
+            return [np.rint((image.clip(low, high) - low) * gain).astype(np.uint8) for image in images]
         return [self._scaled(path, self.bits) for path in paths]
 
     def _read_stored(self, path: Path) -> np.ndarray | None:
@@ -290,7 +300,7 @@ class _ImageReader:
             self.found.damaged += 1
             return None
         if image.dtype == np.uint16:
-            bits = next(bits for bits in (8, 10, 12, 14, 16) if int(image.max()) < 2**bits)
+            bits = used_bits(int(image.max()))
             if bits > self.bits and (self.bits or bits < 16):
                 self.found.notices.append(f"16-bit images are scaled as {bits}-bit data from {path} on")
             self.bits = max(self.bits, bits)

@@ -23,7 +23,7 @@ from av.stream import Disposition
 from av.video.reformatter import VideoReformatter
 from jaxtyping import UInt8
 
-from semraft.notices import option
+from semraft.notices import option, warn
 from semraft.sample import Image
 from semraft.storage.npz import MAX_PIXELS, require_size
 
@@ -144,7 +144,7 @@ def read_frames(
     key = max(bisect_right(index.key_numbers, cut.first) - 1, 0) if seek else 0
     position, start = (index.key_positions[key], index.key_numbers[key]) if index.key_positions else (0, 0)
     stop = None if cut.last is None else cut.last + 1 - start
-    converter, matrix = VideoReformatter(), None
+    converter, matrix, is_flat = VideoReformatter(), None, False
     with _open(index.path, index.track) as (container, stream):
         frames = enumerate(_deinterlace(_decode(container, stream, position, index.holes)), start)
         for number, frame in islice(frames, cut.first - start, stop, cut.every):
@@ -152,7 +152,16 @@ def read_frames(
                 yield number, None
                 continue
             matrix = matrix or _display_matrix(frame)
-            pixels = converter.reformat(frame, format="rgb24").to_ndarray()
+            try:
+                pixels = converter.reformat(frame, format="rgb24").to_ndarray()
+            except av.FFmpegError as error:
+                raise ValueError(
+                    f"{index.path}: FFmpeg cannot convert its colors to RGB ({frame.format.name}, color space "
+                    f"{frame.colorspace} of ITU-T H.273): encode the video again as BT.709"
+                ) from error
+            if frame.format.name.startswith("gray1") and not is_flat and 0 < np.ptp(pixels) < 64:
+                is_flat = True
+                warn(f"{index.path} keeps few gray levels in 8 bits: save its frames as 16-bit PNG files")
             yield number, _orient(pixels.astype(np.uint8, copy=False), matrix)
 
 

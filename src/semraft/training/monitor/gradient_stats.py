@@ -28,6 +28,7 @@ from semraft.metrics import SPEED_EDGES_PX, SPEEDS, measure, metric_name, pool
 from semraft.models.raft import RAFT
 from semraft.ops.classes import CLASSES
 from semraft.ops.fetch import copy_to_cpu
+from semraft.runtime import widen
 from semraft.sample import FlowBatch, Prediction
 
 STEPS_PER_TERM = 60
@@ -287,10 +288,10 @@ def _mean(values: Float[Tensor, "B H W"], among: Bool[Tensor, "B H W"]) -> Float
 def _norm(tensors: Sequence[Tensor], device: torch.device) -> Float[Tensor, ""]:
     if not tensors:
         return torch.zeros((), device=device)
-    return torch.stack([tensor.double().square().sum() for tensor in tensors]).sum().sqrt()
+    return torch.stack([widen(tensor).square().sum() for tensor in tensors]).sum().sqrt()
 
 
 def _cosine(pairs: Sequence[tuple[Tensor, Tensor]], device: torch.device) -> Float[Tensor, ""]:
-    product = torch.stack([(one.double() * two.double()).sum() for one, two in pairs]).sum()
+    product = torch.stack([(widen(one) * widen(two)).sum() for one, two in pairs]).sum()
     norms = _norm([one for one, _ in pairs], device) * _norm([two for _, two in pairs], device)
     return torch.where(norms > SMALLEST, product / norms, 0.0)

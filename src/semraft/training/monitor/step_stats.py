@@ -17,6 +17,7 @@ from semraft.losses.objective import supervised_pixels
 from semraft.losses.reduction import masked_mean
 from semraft.losses.terms import TERMS
 from semraft.ops.fetch import copy_to_cpu
+from semraft.runtime import widen
 from semraft.sample import FlowBatch
 from semraft.training.monitor.data_checks import between_frac, read
 from semraft.training.step_result import StepResult
@@ -115,7 +116,7 @@ def update_statistics(
         found["clipped_ratio_max"] = norm / config.optim.clip_norm
     norms = [module for module in model.modules() if isinstance(module, nn.BatchNorm2d)]
     if norms:
-        means = [norm.running_mean.double().sum() for norm in norms if norm.running_mean is not None]
+        means = [widen(norm.running_mean).sum() for norm in norms if norm.running_mean is not None]
         found["batch_norm_sum"] = torch.stack(means).sum()
     return found
 

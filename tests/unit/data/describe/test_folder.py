@@ -267,3 +267,30 @@ def test_frames_in_a_folder_called_color_are_frames(tmp_path: Path, drives: list
     for number, image in enumerate(drives[0].images[:3]):
         put(tmp_path / "color" / f"{number}.png", image)
     assert len(describe(tmp_path).rows) == 2
+
+
+@pytest.mark.parametrize("name", ["{number:04d}/{part}", "pairs/{number}_{part}", "{word}/{part}"])
+@pytest.mark.parametrize("has_flow", [True, False])
+def test_frames_named_source_and_target_form_pairs(tmp_path, drives, name, has_flow):
+    expected = []
+    for number, word in enumerate(("alley", "bridge", "market")):
+        source, target, flow = (
+            name.format(number=number, word=word, part=part)
+            for part in ("source.png", "target.png", "flow.flo")
+        )
+        put(tmp_path / source, drives[0].images[2 * number])
+        put(tmp_path / target, drives[0].images[2 * number + 1])
+        if has_flow:
+            put(tmp_path / flow, drives[0].flows[2 * number])
+        expected.append((source, target, flow if has_flow else None))
+    assert [(row["image1"], row["image2"], row.get("flow")) for row in describe(tmp_path).rows] == expected
+
+
+def test_flow_of_another_size_is_named_with_both_sizes(tmp_path, drives):
+    height, width = drives[0].images[0].shape[:2]
+    for number in range(3):
+        put(tmp_path / f"frames/{number}.png", drives[0].images[number])
+        put(tmp_path / f"flow/{number}.flo", np.ones((2 * height, 2 * width, 2), np.float32))
+    text = as_text(describe(tmp_path), tmp_path)
+    assert re.search(f"{2 * width}x{2 * height}.*{width}x{height}", text)
+    assert "semraft train" not in text

@@ -387,3 +387,16 @@ def test_single_frames_have_the_names_of_the_pairs(tmp_path):
     (pair,) = frame_pairs([video], Cut(1, None, 2)).pairs
     assert [name for name, _ in single_frames([video], Cut(1, None, 2)).frames] == [pair.name, pair.name2]
     assert [name for name, _ in single_frames([tmp_path / "b/7.png"] * 2).frames] == ["7", "7_2"]
+
+
+@pytest.mark.parametrize(("offset", "span"), [(29000, 1200), (7800, 400)])
+def test_a_narrow_range_of_16_bits_keeps_its_contrast(tmp_path, offset, span):
+    for number in range(3):
+        raw = np.rint(offset + frame(number)[..., 0] / 255 * span).astype(np.uint16)
+        raw[0, 0], raw[-3:] = 65535, 0  # A hot pixel and a border.
+        cv2.imwrite(str(tmp_path / f"{number}.png"), raw)
+    found = frame_pairs([tmp_path])
+    for pair in list(found.pairs):
+        assert pair.image1[1:-3].std() > 0.9 * frame(0)[..., 0].std()
+        np.testing.assert_array_equal(pair.image1[1:-4, :-3], pair.image2[2:-3, 3:])
+    assert sum("stretched" in notice for notice in found.notices) == 1

@@ -184,3 +184,20 @@ def test_a_file_that_is_not_a_video_is_rejected(tmp_path, content):
     (tmp_path / "a.mp4").write_bytes(content)
     with pytest.raises(ValueError, match=r"a\.mp4.*decoded"):
         frame_pairs([tmp_path / "a.mp4"])
+
+
+def test_a_color_space_that_ffmpeg_cannot_convert_is_named(tmp_path):
+    path = write_clip(
+        tmp_path / "odd.mp4", [frame(0), frame(1)], options={"x264-params": "colormatrix=YCgCo"}
+    )
+    with pytest.raises(ValueError, match=r"odd\.mp4.*color space 8"):
+        list(frame_pairs([path]).pairs)
+
+
+def test_a_16_bit_video_with_a_narrow_range_is_reported(tmp_path):
+    dull = [frame(number) // 32 + 100 for number in range(2)]
+    path = write_clip(
+        tmp_path / "ir.mkv", dull, "ffv1", prepare=lambda stream: setattr(stream, "pix_fmt", "gray16le")
+    )
+    with pytest.warns(UserWarning, match="16-bit PNG"):
+        list(frame_pairs([path]).pairs)
