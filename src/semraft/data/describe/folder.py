@@ -10,7 +10,16 @@ import numpy as np
 from semraft.data.describe.description import Description, Guess
 from semraft.data.describe.kinds import Kind, kind_of
 from semraft.data.describe.names import files_in, series_name
-from semraft.data.describe.pairing import MAX_ERROR_RATIO, NEXT, Fit, Pairs, families_of, pair_up, read_frame
+from semraft.data.describe.pairing import (
+    MAX_ERROR_RATIO,
+    NEXT,
+    Family,
+    Fit,
+    Pairs,
+    families_of,
+    pair_up,
+    read_frame,
+)
 from semraft.data.describe.roles import Roles, assign_roles
 from semraft.data.describe.scenes import assign_splits, group_scenes
 from semraft.data.describe.stated import Role, Stated

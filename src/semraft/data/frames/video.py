@@ -156,7 +156,7 @@ def read_frames(
                 pixels = converter.reformat(frame, format="rgb24").to_ndarray()
             except av.FFmpegError as error:
                 raise ValueError(
-                    f"{index.path}: FFmpeg cannot convert its colors to RGB ({frame.format.name}, color space "
+                    f"{index.path}: cannot convert its colors to RGB ({frame.format.name}, color space "
                     f"{frame.colorspace} of ITU-T H.273): encode the video again as BT.709"
                 ) from error
             if frame.format.name.startswith("gray1") and not is_flat and 0 < np.ptp(pixels) < 64:
