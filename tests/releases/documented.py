@@ -69,7 +69,10 @@ def with_their_types(names):
         if not _is_ours(value) or value in found:
             continue
         found.add(value)
-        waiting += typing.get_type_hints(value).values()
+        try:
+            waiting += typing.get_type_hints(value).values()
+        except (NameError, TypeError):  # An annotation in quotes, which only a type checker can evaluate.
+            waiting += inspect.get_annotations(value).values()
         waiting += map(exceptions.get, re.findall(r"\w+", value.__doc__ or ""))
         if inspect.isclass(value):
             members = (item for name, item in vars(value).items() if name[0] != "_" or name == "__init__")

@@ -14,8 +14,13 @@ def test_every_exported_name_is_listed():
 
 
 def test_the_names_that_pages_use_and_their_types_are_listed():
-    listed = list(map(value_of, LISTED))
-    used = documented_names(ROOT)
-    unlisted = [name for name in used if not any(value_of(name) is value for value in listed)]
-    unlisted += [kind for kind in with_their_types(used) if isinstance(kind, type) and kind not in listed]
-    assert unlisted == []
+    listed, used = {id(value_of(name)) for name in LISTED}, documented_names(ROOT)
+    assert [name for name in used if id(value_of(name)) not in listed] == []
+    assert [
+        kind for kind in with_their_types(used) if isinstance(kind, type) and id(kind) not in listed
+    ] == []
+
+
+def test_the_citation_and_the_changelog_name_this_version():
+    assert f"\nversion: {semraft.__version__}\n" in (ROOT / "CITATION.cff").read_text()
+    assert f"\n## {semraft.__version__}\n" in (ROOT / "CHANGELOG.md").read_text()

@@ -103,9 +103,7 @@ def promised_interface() -> dict[str, str]:
     every, definitions = python_interface(), documented.with_their_types(names)
     owners = {f"{value.__module__}:{value.__qualname__}" for value in definitions}
     owners |= {":".join(name.rsplit(".", 1)) for name in names}
-    found = dict.fromkeys(
-        sorted(name for name in owners if re.fullmatch(r"[\w.]+:(?!_[a-z])\w+", name, re.I)), ""
-    )
+    found = {name: "" for name in sorted(owners) if re.fullmatch(r"[\w.]+:(?!_[a-zA-Z])\w+", name)}
     for entry, text in every.items():
         path, _, name = entry.partition(":")
         value = getattr(import_module(path), name.partition(".")[0], None)

@@ -161,7 +161,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "PREFIXES": "semraft.models.state_dicts:PREFIXES",
         "WRAPPERS": "semraft.models.state_dicts:WRAPPERS",
         "bare": "build_empty_model",
-        "unwrapped": "unwrap_state_dict",
+        "unwrapped": "semraft.compat.retired:unwrapped",
     },
     "semraft.ops.fetch": {"fetched": "copy_to_cpu"},
     "semraft.ops.labels": {"present": "unique_labels"},
