@@ -15,6 +15,9 @@ logger = logging.getLogger("semraft")
 is_command_line = False
 """Whether the caller is the command `semraft`, whose users know options and not arguments."""
 
+_FLAGS = {"plugins": "plugin"}
+"""The arguments whose command-line option has another name."""
+
 
 class SemraftWarning(UserWarning):
     """A notice about the input or the result, such as an image pair that shows no rigid scene."""
@@ -33,6 +36,14 @@ def inform(text: str) -> None:
     logger.info(text)
 
 
-def option(name: str) -> str:
-    """Spell the name of an argument as the caller knows it: `num_updates`, or `--num-updates`."""
-    return f"--{name.replace('_', '-')}" if is_command_line else name
+def option(name: str, value: object = None) -> str:
+    """Spell an argument or a configuration field, and optionally its value, as the caller knows it.
+
+    A Python caller reads `num_updates` or `data.small_frames='enlarge'`. The user of a command reads
+    `--num-updates` or `--data.small-frames enlarge`.
+    """
+    if is_command_line:
+        flag = f"--{_FLAGS.get(name, name).replace('_', '-')}"
+        return flag if value is None else f"{flag} {value}"
+    name = name.replace("-", "_")
+    return name if value is None else f"{name}={(str(value) if isinstance(value, Path) else value)!r}"

@@ -4,7 +4,6 @@ import functools
 import inspect
 import json
 import shlex
-import warnings
 from importlib import import_module
 from importlib.util import find_spec
 from inspect import Parameter
@@ -12,7 +11,6 @@ from inspect import Parameter
 import pytest
 import tyro
 
-from semraft import SemraftWarning
 from semraft.cli import main
 from semraft.cli.options import run_config
 from semraft.cli.study_commands import RunOptions
@@ -170,8 +168,7 @@ def test_keys_of_json_output_and_of_files(tmp_path, monkeypatch):
 
 def test_names_of_predicted_files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    with warnings.catch_warnings(action="ignore", category=SemraftWarning):
-        assert lost_in("predicted_files", write_interface.predicted_files()) == []
+    assert lost_in("predicted_files", write_interface.predicted_files()) == []
 
 
 @pytest.mark.slow

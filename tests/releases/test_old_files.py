@@ -135,7 +135,6 @@ def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
 
 
 @pytest.mark.parametrize("written", [THIRD], indirect=True)
-@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_a_folder_of_labels_is_read_whole():
     run("predict frames --fast --objects frames --out with-objects")
     assert len(list(Path("with-objects").glob("*.flo"))) == 2

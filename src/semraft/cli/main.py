@@ -7,7 +7,6 @@ time limit. A user's error is one line on standard error, and SEMRAFT_TRACEBACK=
 import os
 import signal
 import sys
-import warnings
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Annotated
@@ -25,7 +24,7 @@ from semraft.cli import (
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
 from semraft.cli.listings import print_recipes
-from semraft.cli.messages import command_messages, show_warning
+from semraft.cli.messages import command_messages
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.plugin_option import command_plugins, split_plugins
@@ -152,7 +151,6 @@ def main() -> None:
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
     if sys.argv[1:2] != ["train"]:  # Training installs a handler that saves a checkpoint.
         signal.signal(signal.SIGTERM, stop)
-    warnings.showwarning = show_warning  # type: ignore[assignment]
     try:
         code = run(sys.argv[1:])
         sys.stdout.flush()

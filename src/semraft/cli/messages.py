@@ -2,6 +2,7 @@
 
 import logging
 import sys
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -21,7 +22,7 @@ def _write_line(text: str) -> None:
         print(text, file=sys.stderr)
 
 
-def show_warning(message: Warning | str, category: type[Warning], *location: object) -> None:
+def _show_warning(message: Warning | str, category: type[Warning], *location: object) -> None:
     """Print a warning as one line, without its source code. This replaces `warnings.showwarning`."""
     is_notice = category in (UserWarning, notices.SemraftWarning)
     _write_line(f"! {message}" if is_notice else f"! {category.__name__}: {message}")
@@ -29,13 +30,18 @@ def show_warning(message: Warning | str, category: type[Warning], *location: obj
 
 @contextmanager
 def command_messages() -> Iterator[None]:
-    """Make the library name options instead of arguments, and print its progress messages."""
+    """Make the library name options instead of arguments, and print its notices and progress messages.
+
+    The notices are part of a command's output, so they are printed whatever the warning filters are.
+    """
     logger, handler = notices.logger, _StderrHandler()
     before = notices.is_command_line, logger.level, logger.propagate, logger.handlers
     notices.is_command_line, logger.propagate, logger.handlers = True, False, [handler]
     logger.setLevel(logging.INFO)
     try:
-        yield
+        with warnings.catch_warnings(action="default", category=notices.SemraftWarning):
+            warnings.showwarning = _show_warning  # type: ignore[assignment]
+            yield
     finally:
         notices.is_command_line, level, logger.propagate, logger.handlers = before
         logger.setLevel(level)
