@@ -19,7 +19,7 @@ MODULES = {
 LAYERS = [
     ["extras", "notices"],
     ["storage"],
-    ["shipped"],
+    ["shipped", "scene_types"],
     ["kernels", "sample", "distributed"],
     ["config"],
     ["ops", "runs"],

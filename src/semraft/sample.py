@@ -18,6 +18,7 @@ import numpy as np
 import torch
 from jaxtyping import Bool, Float, Float32, Int32, Int64, UInt8
 
+from semraft.scene_types import Scene
 from semraft.storage.records import DamagedFile as DamagedFile
 
 Image = UInt8[np.ndarray, "H W 3"]
@@ -325,6 +326,8 @@ class Estimate:
     labels2: Labels | None = None
     moving1: Mask | None = None
     """The independently moving pixels of frame 1. It is None unless the geometry refined the flow."""
+    scene: Scene | None = None
+    """The result of the post-processing "rigid", whose flow is the last of `flows`."""
 
 
 class Problem(NamedTuple):

@@ -11,12 +11,11 @@ import torch
 from semraft.config.data import IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.evaluation.evaluate import Evaluation, Predict
-from semraft.inference.classical import fuse_with_classical
-from semraft.inference.rigid.objects import ObjectIds
-from semraft.inference.rigid.refine import refine
+from semraft.inference.finishing import apply_finish
 from semraft.inference.settings import Finish, resolve_finish
 from semraft.objects.object_sources import objects_of_sample, open_object_source
 from semraft.sample import Estimate, FlowDataset, FlowSample
+from semraft.scene.matches import ObjectIds
 
 
 class SampleObjects(NamedTuple):
@@ -103,14 +102,9 @@ def score_other_method(
         found = predict(sample)
         flow = (found.flows if isinstance(found, Estimate) else found)[-1]
         known = np.isfinite(flow).all(axis=2, keepdims=True)
-        complete, moving = np.where(known, flow, np.float32(0)), None
-        if chosen == "fused":
-            complete = fuse_with_classical(sample.image1, sample.image2, complete, complete)
-        elif refined := refine(
-            sample.image1, sample.image2, complete, objects and objects.objects_of(sample)
-        ):
-            complete, moving = refined
+        complete, ids = np.where(known, flow, np.float32(0)), objects and objects.objects_of(sample)
+        found = apply_finish(sample.image1, sample.image2, Estimate(flows=[complete]), complete, chosen, ids)
         # A pixel without flow in its file still counts as an error.
-        return Estimate(flows=[np.where(known, complete, flow)], moving1=moving)
+        return replace(found, flows=[np.where(known, found.flows[-1], flow)])
 
     return score_with_finish(score, finished, chosen, objects)

@@ -13,9 +13,9 @@ from semraft.config import Precision, RunConfig
 from semraft.distributed import Processes, all_gather_objects, by_all, process_count
 from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs, write_per_sample
 from semraft.evaluation.geometry import SampleObjects
-from semraft.inference.finishing import apply_finish, estimate_fast
-from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
-from semraft.inference.settings import Finish, Start, resolve_settings
+from semraft.inference.finishing import estimate_pair
+from semraft.inference.network import run_model, to_estimate
+from semraft.inference.settings import Finish, Start, TopPadding, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
@@ -39,23 +39,32 @@ def network_predictor(
 ) -> Callable[[FlowSample], Estimate]:
     """Wrap a network as a predictor that returns its flow, its error per iteration and its heads' outputs.
 
-    Only two flows are copied from the device. The errors of the other iterations are summed on the device.
+    Without post-processing, only the last flow is copied from the device, where the other errors are summed.
     """
     settings = resolve_settings(
         model, num_updates, precision, start, finish, fast=fast, needs_geometry="--objects" if objects else ""
     )
 
     def predict(sample: FlowSample) -> Estimate:
-        ids = objects.objects_of(sample) if objects else None
-        if fast and (found := estimate_fast(sample.image1, sample.image2, ids, backward=False)):
-            return found
+        padding: TopPadding = "none" if sample.dataset in PADDED_BELOW else "half"
+        if settings.finish != "none":
+            return estimate_pair(
+                model,
+                sample.image1,
+                sample.image2,
+                settings,
+                objects=objects.objects_of(sample) if objects else None,
+                keep="last" if fast else "all",
+                top_padding=padding,
+                labels=(sample.labels1, sample.labels2),
+            )
         prediction = run_model(
             model,
             sample.image1,
             sample.image2,
             num_updates,
             precision=precision,
-            top_padding="none" if sample.dataset in PADDED_BELOW else "half",
+            top_padding=padding,
             labels1=sample.labels1,
             labels2=sample.labels2,
             start=settings.start,
@@ -64,9 +73,7 @@ def network_predictor(
         flow_gt = torch.from_numpy(sample.flow).to(last.device).permute(2, 0, 1)[None]
         valid = torch.from_numpy(sample.valid).to(last.device)[None]
         errors_px = endpoint_error_sums(before, flow_gt, valid)
-        found = to_estimate(replace(prediction, flows=[prediction.flows[:EARLY_UPDATES][-1], last]))
-        found = apply_finish(sample.image1, sample.image2, found, found.flows[0], settings.finish, ids)
-        return replace(found, flows=found.flows[1:], errors_px=None if fast else errors_px)
+        return replace(to_estimate(replace(prediction, flows=[last])), errors_px=errors_px)
 
     return predict
 

@@ -1,6 +1,6 @@
 """Inference: load a network, predict the flow of two images, and post-process it."""
 
-from semraft.inference.api import estimate, predict, refine_flow
+from semraft.inference.api import estimate, estimate_scene, predict, refine_flow
 from semraft.inference.conversions import FlowArray
 from semraft.inference.loading import load
 from semraft.inference.network import EARLY_UPDATES, carried_forward
@@ -15,6 +15,7 @@ __all__ = [
     "TopPadding",
     "carried_forward",
     "estimate",
+    "estimate_scene",
     "load",
     "precision_of",
     "predict",

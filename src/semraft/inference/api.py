@@ -1,11 +1,11 @@
 """Predict the flow of two images, and refine the flow of any method."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any, Literal
 
 import numpy as np
 import torch
+from numpy.typing import ArrayLike
 from torch import nn
 
 from semraft.config import Precision
@@ -15,17 +15,17 @@ from semraft.inference.conversions import (
     require_image_array,
     to_flow_arrays,
     to_image_pairs,
-    to_object_arrays,
     to_tensor_like,
 )
-from semraft.inference.finishing import apply_finish, estimate_fast
-from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
-from semraft.inference.rigid.refine import refine
+from semraft.inference.finishing import Keep, estimate_pair
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.raft import MIN_SIZE_PX
-from semraft.objects.object_sources import number_objects
+from semraft.notices import warn
+from semraft.objects import AnyObjects, to_instances, to_instances_per_pair
 from semraft.sample import Estimate, Image
+from semraft.scene.pipeline import refine_scene
+from semraft.scene_types import Hints, Scene, SceneOptions
 
 
 def predict(
@@ -38,8 +38,9 @@ def predict(
     start: Start | torch.Tensor = "as-validated",
     finish: Finish = "as-validated",
     *,
-    objects: np.ndarray | torch.Tensor | None = None,
+    objects: AnyObjects = None,
     fast: bool = False,
+    max_side: int | None = None,
 ) -> Any:
     """Predict the flow from image1 to image2, in pixels.
 
@@ -64,6 +65,7 @@ def predict(
         objects: The objects of image1, as for `refine_flow`. They imply the finish "rigid".
         fast: Refine the flow of OpenCV's DIS instead of the network's. The network runs only if the scene is
             not rigid. This implies the finish "rigid".
+        max_side: Reduce larger images to this longer side, in pixels. The flow is scaled back to their size.
 
     Returns:
         A float32 array (H, W, 2). If image1 is a tensor, a tensor (2, H, W) or (B, 2, H, W) on its device.
@@ -87,6 +89,7 @@ def predict(
     starts: Sequence[Start] = (
         [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
     )
+    per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs])
     flows = [
         estimate(
             network,
@@ -99,8 +102,9 @@ def predict(
             finish=finish,
             objects=ids,
             fast=fast,
+            max_side=max_side,
         ).flows[0]
-        for images, initial, ids in zip(pairs, starts, to_object_arrays(objects, len(pairs)), strict=True)
+        for images, initial, ids in zip(pairs, starts, per_pair, strict=True)
     ]
     return to_tensor_like(flows, image1) if isinstance(image1, torch.Tensor) else flows[0].view(FlowArray)
 
@@ -109,13 +113,11 @@ def refine_flow(
     image1: AnyImage,
     image2: AnyImage,
     flow: np.ndarray | torch.Tensor,
-    objects: np.ndarray | torch.Tensor | None = None,
+    objects: AnyObjects = None,
 ) -> Any:
     """Improve the flow of any method with the geometry of a driving scene and the motions of its objects.
 
-    The camera's motion is estimated from the flow. The static scene is matched again along its epipolar lines
-    and is completed where it is occluded or leaves the image. Each object gets an affine motion if that
-    matches better. If the scene is not rigid, the flow is returned unchanged. The refinement runs on the CPU.
+    This returns the flow of `estimate_scene`, also for batches. It runs on the CPU.
 
     Args:
         image1: The first image, as for `predict`.
@@ -139,22 +141,96 @@ def refine_flow(
         >>> semraft.refine_flow(sample.image1, sample.image2, flow, sample.instances1).shape
         (160, 320, 2)
     """
-    pairs, refined = to_image_pairs(image1, image2), []
-    flows, labels = to_flow_arrays("flow", flow, len(pairs)), to_object_arrays(objects, len(pairs))
-    for (first, second), given, ids in zip(pairs, flows, labels, strict=True):
-        _require_pair(first, second)
-        if given.shape[:2] != first.shape[:2]:
-            raise ValueError(
-                f"flow has height and width {given.shape[:2]}, but the images have {first.shape[:2]}"
-            )
-        copy = np.array(given, np.float32, order="C")
-        found = refine(first, second, copy, None if ids is None else number_objects(ids, first.shape))
-        refined.append(found.flow if found else copy)
+    pairs = to_image_pairs(image1, image2)
+    flows = to_flow_arrays("flow", flow, len(pairs))
+    per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs])
+    refined = [
+        estimate_scene(*images, given, ids).flow
+        for images, given, ids in zip(pairs, flows, per_pair, strict=True)
+    ]
     if isinstance(flow, torch.Tensor):
         return to_tensor_like(refined, flow)
     if len(refined) > 1:
         raise ValueError("flow: expected a tensor (B, 2, H, W) for a batch of images, got an array")
     return refined[0].view(FlowArray)
+
+
+def estimate_scene(
+    image1: AnyImage,
+    image2: AnyImage,
+    flow: np.ndarray | torch.Tensor | None,
+    objects: AnyObjects = None,
+    *,
+    intrinsics: ArrayLike | None = None,
+    fixed: ArrayLike | None = None,
+    options: SceneOptions = SceneOptions(),
+) -> Scene:
+    """Refine the flow of one image pair, and estimate the camera's motion, the depth and what moves.
+
+    The camera's motion is estimated from the flow. A small network then chooses for each pixel among the
+    given flow, OpenCV's DIS, the static scene, the road and the motions of objects. A pair that shows no
+    rigid scene gets only the choice between the first two, and a `SemraftWarning`.
+
+    Args:
+        image1: The first image, as for `predict`.
+        image2: The second image, of the same size.
+        flow: The flow of any method, as for `refine_flow`, or None to start from DIS.
+        objects: The objects of image1, as for `refine_flow`.
+        intrinsics: The camera matrix (3, 3) in pixels of these images. The camera's motion and the depth are
+            approximate without it. The flow hardly depends on it.
+        fixed: A mask (H, W) that is nonzero where the image is fixed to the camera, such as on a hood or on
+            text. These pixels get zero flow.
+        options: The stages to run, and their thresholds.
+
+    Raises:
+        ValueError: An argument has a wrong type or size, the flow holds NaN or Inf, or the images are smaller
+            than 64 x 64 pixels.
+
+    Examples:
+        >>> sample = semraft.open_dataset("world", split="val", size=(160, 320))[0]
+        >>> scene = semraft.estimate_scene(sample.image1, sample.image2, None)
+        >>> scene.status, scene.confidence.shape
+        ('driving', (160, 320))
+    """
+    pairs = to_image_pairs(image1, image2)
+    if len(pairs) > 1:
+        raise ValueError(f"image1: expected one image, got a batch of {len(pairs)}: pass one pair at a time")
+    first, second = pairs[0]
+    _require_pair(first, second)
+    given = None if flow is None else np.array(to_flow_arrays("flow", flow, 1)[0].clip(-1e9, 1e9), np.float32)
+    if given is not None and given.shape[:2] != first.shape[:2]:
+        raise ValueError(
+            f"flow has height and width {given.shape[:2]}, but the images have {first.shape[:2]}"
+        )
+    ids = None if objects is None else to_instances(objects, first.shape).ids
+    scene = refine_scene(first, second, given, ids, options, to_hints(intrinsics, fixed, first.shape))
+    _warn_if_rejected(scene)
+    return scene
+
+
+def to_hints(intrinsics: ArrayLike | None, fixed: ArrayLike | None, size: tuple[int, ...]) -> Hints:
+    """Check a camera matrix and a mask of fixed pixels for images of a height and width."""
+    matrix = None if intrinsics is None else np.array(intrinsics, np.float64)
+    if matrix is not None and not (
+        matrix.shape == (3, 3)
+        and np.isfinite(matrix).all()
+        and min(matrix[0, 0], matrix[1, 1]) >= 2
+        and np.allclose([matrix[1, 0], *matrix[2]], [0, 0, 0, 1])
+    ):
+        raise ValueError(
+            f"intrinsics: expected [[fx, 0, cx], [0, fy, cy], [0, 0, 1]] in pixels, got {matrix.tolist()}"
+        )
+    mask = None if fixed is None else np.ascontiguousarray(np.asarray(fixed) != 0)
+    if mask is not None and mask.shape != size[:2]:
+        raise ValueError(
+            f"fixed: expected a mask of the images' height and width {size[:2]}, got {mask.shape}"
+        )
+    return Hints(intrinsics=matrix, fixed=mask)
+
+
+def _warn_if_rejected(scene: Scene | None) -> None:
+    if scene is not None and scene.is_rejected:
+        warn(f"the images show no rigid scene ({scene.reason}), so their flow is not refined by the geometry")
 
 
 def estimate(
@@ -164,19 +240,20 @@ def estimate(
     num_updates: int | None,
     *,
     precision: Precision | Literal["as-validated"] = "float32",
-    keep: Literal["all", "last"] = "all",
+    keep: Keep = "all",
     top_padding: TopPadding = "half",
     backward: bool = False,
     start: Start = "as-validated",
     finish: Finish = "as-validated",
-    objects: np.ndarray | None = None,
+    objects: AnyObjects = None,
     fast: bool = False,
+    max_side: int | None = None,
 ) -> Estimate:
     """Predict one pair of uint8 RGB arrays, and return the flow together with the other outputs.
 
     These are the flows of all iterations (unless `keep` is "last"), the backward flow if `backward` is set,
-    the outputs of the network's heads, and the mask of independently moving pixels. Only the last flow and
-    the backward flow are post-processed. The other arguments are as for `predict`.
+    the outputs of the network's heads, and the `Scene` of the finish "rigid". Only the last flow and the
+    backward flow are post-processed. The other arguments are as for `predict`.
     """
     network = as_network(model)
     settings = resolve_settings(
@@ -187,32 +264,20 @@ def estimate(
         finish,
         fast=fast,
         needs_geometry="" if objects is None else "objects",
+        max_side=max_side,
     )
     image1, image2 = require_image_array("image1", image1), require_image_array("image2", image2)
-    ids = None if objects is None else number_objects(objects, image1.shape)
-    if settings.fast:
-        _require_pair(image1, image2)
-        if found := estimate_fast(image1, image2, ids, backward):
-            return found
-    prediction = run_model(
-        network,
-        image1,
-        image2,
-        settings.num_updates,
-        precision=settings.precision,
-        keep=EARLY_UPDATES if keep == "last" and settings.finish != "none" else keep,
-        top_padding=top_padding,
-        backward=backward,
-        start=settings.start,
+    _require_pair(image1, image2)
+    ids = None if objects is None else to_instances(objects, image1.shape).ids
+    found = estimate_pair(
+        network, image1, image2, settings, objects=ids, keep=keep, backward=backward, top_padding=top_padding
     )
-    found = to_estimate(prediction)
-    early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
-    found = apply_finish(image1, image2, found, early, settings.finish, ids)
-    return found if keep == "all" else replace(found, flows=found.flows[-1:])
+    _warn_if_rejected(found.scene)
+    return found
 
 
 def _require_pair(image1: np.ndarray, image2: np.ndarray) -> None:
-    """Check that two images have the same size and are large enough, for callers that run no network."""
+    """Check that two images have the same size and are large enough."""
     sizes = [f"{image.shape[1]}x{image.shape[0]}" for image in (image1, image2)]
     if sizes[0] != sizes[1]:
         raise ValueError(

@@ -1,7 +1,6 @@
-"""Classical optical flow, and its fusion with the flow of a network."""
+"""The post-processing `fused`, which combines the flow of a network with classical flow."""
 
 from collections.abc import Sequence
-from typing import Any, Literal
 
 import cv2
 import numpy as np
@@ -9,6 +8,7 @@ from jaxtyping import Float32, Shaped, UInt8
 
 from semraft.ops.warp import in_frame, match_positions
 from semraft.sample import Flow, Image
+from semraft.scene.dense import opencv_flow, refine_variationally
 
 CELL_PX = 4
 """Side length of the square blocks. One flow proposal is chosen per block."""
@@ -26,38 +26,6 @@ _SWITCH_PX = 3.0
 """Flow difference between neighboring blocks at which the smoothness cost reaches its maximum."""
 _OTHER_COST = 0.01
 """The extra cost of every proposal except the network's, which breaks ties in regions without texture."""
-_SMOOTHNESS = 40.0
-"""The weight of smoothness against brightness constancy in the variational refinement."""
-
-
-def opencv_flow(
-    image1: Image, image2: Image, method: Literal["dis", "farneback"] = "dis", start: Flow | None = None
-) -> Flow:
-    """Compute the flow of two RGB images with OpenCV, in pixels, optionally from an initial flow.
-
-    `dis` is Dense Inverse Search (Kroeger et al., ECCV 2016) with the preset medium. `farneback` is
-    polynomial expansion (Farneback, SCIA 2003) with 5 pyramid levels and 15 px windows.
-    """
-    # OpenCV's annotations do not allow None as the initial flow.
-    first: Any = None if start is None else start.copy()
-    grey1, grey2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
-    if method == "dis":
-        search = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
-        flow = search.calc(grey1, grey2, first)
-    else:
-        flow = cv2.calcOpticalFlowFarneback(
-            grey1,
-            grey2,
-            first,
-            pyr_scale=0.5,
-            levels=5,
-            winsize=15,
-            iterations=3,
-            poly_n=5,
-            poly_sigma=1.2,
-            flags=0 if start is None else cv2.OPTFLOW_USE_INITIAL_FLOW,
-        )
-    return np.asarray(flow, dtype=np.float32)
 
 
 def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -> Flow:
@@ -85,15 +53,6 @@ def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -
     of_pixels = cv2.resize(of_cells, (width, height), interpolation=cv2.INTER_NEAREST).astype(np.intp)
     best = np.take_along_axis(proposals, of_pixels[None, ..., None], axis=0)[0]
     return refine_variationally(image1, image2, best)
-
-
-def refine_variationally(image1: Image, image2: Image, flow: Flow, iterations: int = 5) -> Flow:
-    """Add subpixel detail to a flow with OpenCV's variational refinement (Brox et al., ECCV 2004)."""
-    refinement = cv2.VariationalRefinement.create()
-    refinement.setAlpha(_SMOOTHNESS)
-    refinement.setFixedPointIterations(iterations)
-    gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
-    return np.asarray(refinement.calc(gray1, gray2, flow), np.float32)
 
 
 def _length(vectors: Float32[np.ndarray, "*N 2"]) -> Float32[np.ndarray, "*N"]:

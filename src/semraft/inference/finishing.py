@@ -1,15 +1,118 @@
-"""Post-processing of a network's flow, and the fast pipeline that needs no network."""
+"""The prediction of one pair with resolved settings: the network, and then the post-processing."""
 
 from dataclasses import replace
+from typing import Any, Literal
 
 import numpy as np
 
-from semraft.inference.classical import fuse_with_classical, opencv_flow
-from semraft.inference.rigid.objects import ObjectIds
-from semraft.inference.rigid.refine import refine
-from semraft.inference.settings import Finish
-from semraft.ops.warp import in_frame, match_positions
-from semraft.sample import Estimate, Flow, Image, Mask
+from semraft.inference.classical import fuse_with_classical
+from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
+from semraft.inference.settings import Finish, Settings, TopPadding
+from semraft.models.network import FlowNetwork
+from semraft.sample import Estimate, Flow, Image, Labels
+from semraft.scene.bars import find_picture
+from semraft.scene.matches import ObjectIds
+from semraft.scene.pipeline import reduced_size, refine_scene
+from semraft.scene_types import Hints, Scene, resize, resize_flow, resize_mask
+
+Keep = Literal["all", "last"]
+"""Whether to return the flows of all iterations or only the last one."""
+
+
+def estimate_pair(
+    network: FlowNetwork,
+    image1: Image,
+    image2: Image,
+    settings: Settings,
+    *,
+    objects: ObjectIds | None = None,
+    hints: Hints = Hints(),
+    keep: Keep = "last",
+    backward: bool = False,
+    top_padding: TopPadding = "half",
+    labels: tuple[Labels | None, Labels | None] = (None, None),
+) -> Estimate:
+    """Predict one pair without checking the arguments and without warnings. See `estimate` for both.
+
+    `labels` are the classes of both images, for a network that is conditioned on them.
+    """
+    size = image1.shape[:2]
+    working = size
+    if settings.max_side is not None:
+        working = reduced_size(size, size[0] * size[1] * (settings.max_side / max(size)) ** 2)
+    first, second = resize(image1, working), resize(image2, working)
+    ids = None if objects is None else resize_mask(objects, working)
+    small_hints, found = hints.resized(size, working), None
+    if settings.fast:
+        scene = refine_scene(first, second, None, ids, hints=small_hints)
+        if not scene.is_rejected:
+            back = _refine_backward(first, second, None, small_hints) if backward else None
+            found = _with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
+    if found is None:
+        found = _run_network(network, first, second, settings, keep, backward, top_padding, labels)
+        early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
+        found = replace(found, flows=found.flows[-1:]) if keep == "last" else found
+        found = apply_finish(first, second, found, early, settings.finish, ids, small_hints)
+    if working == size:
+        return found
+    found = _resized(found, size)
+    if found.scene is not None and hints.fixed is not None:  # Interpolation has blurred the mask's outline.
+        found.scene.flow[hints.fixed] = 0
+    return found
+
+
+def _run_network(
+    network: FlowNetwork,
+    image1: Image,
+    image2: Image,
+    settings: Settings,
+    keep: Keep,
+    backward: bool,
+    top_padding: TopPadding,
+    labels: tuple[Labels | None, Labels | None],
+) -> Estimate:
+    """Run the network, if the settings say so on the reduced picture between the black bars."""
+    size, start = image1.shape[:2], settings.start
+    box, small = (slice(0, size[0]), slice(0, size[1])), size
+    if settings.network_pixels is not None:
+        box = find_picture(image1, image2)
+        small = reduced_size(image1[box].shape, settings.network_pixels)
+    picture = image1[box].shape[:2]
+    if isinstance(start, np.ndarray) and small != size:  # A start may have any resolution.
+        start = resize_flow(resize(np.ascontiguousarray(start, np.float32), size)[box], small)
+    labels1, labels2 = (None if one is None else resize_mask(one[box], small) for one in labels)
+    prediction = run_model(
+        network,
+        resize(image1[box], small),
+        resize(image2[box], small),
+        settings.num_updates,
+        precision=settings.precision,
+        keep=EARLY_UPDATES if keep == "last" and settings.finish == "fused" else keep,
+        top_padding=top_padding,
+        backward=backward,
+        labels1=labels1,
+        labels2=labels2,
+        start=start,
+    )
+    margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
+    return _resized(to_estimate(prediction), picture, margins if picture != size else None)
+
+
+def _resized(
+    found: Estimate, size: tuple[int, ...], margins: list[tuple[int, int]] | None = None
+) -> Estimate:
+    """Resize all outputs to a height and width, and then pad them with zeros."""
+
+    def convert(values: np.ndarray) -> np.ndarray:
+        resized = resize_flow(values, size) if values.ndim == 3 else resize_mask(values, size)
+        return resized if margins is None else np.pad(resized, [*margins, (0, 0)][: values.ndim])
+
+    names = "backward_flow", "occluded1", "labels1", "labels2"
+    others: dict[str, Any] = {
+        name: convert(one) for name in names if (one := getattr(found, name)) is not None
+    }
+    resized = replace(found, flows=[convert(flow) for flow in found.flows], **others)
+    return resized if found.scene is None else _with_scene(resized, found.scene.resized(size))
 
 
 def apply_finish(
@@ -19,6 +122,7 @@ def apply_finish(
     early: Flow,
     finish: Finish,
     objects: ObjectIds | None = None,
+    hints: Hints = Hints(),
 ) -> Estimate:
     """Post-process the last flow of an estimate, and its backward flow if it has one.
 
@@ -26,43 +130,31 @@ def apply_finish(
         image1: The first image.
         image2: The second image.
         found: The network's output.
-        early: The flow after `EARLY_UPDATES` iterations, or after the last one if there are fewer.
+        early: For "fused", the flow after `EARLY_UPDATES` iterations, or after the last if there are fewer.
         finish: "none", "fused" or "rigid".
         objects: The objects of image 1. The backward flow is refined without them.
+        hints: What else is known about the pair.
     """
-    if finish == "none":
-        return found
     *before, last = found.flows
-    flow, moving = _finish(image1, image2, last, early, finish, objects)
     back = found.backward_flow
-    if back is not None:
-        back, _ = _finish(image2, image1, back, back, finish, None)
-    return replace(found, flows=[*before, flow], backward_flow=back, moving1=moving)
+    if finish == "fused":
+        back = None if back is None else fuse_with_classical(image2, image1, back, back)
+        return replace(
+            found, flows=[*before, fuse_with_classical(image1, image2, last, early)], backward_flow=back
+        )
+    if finish == "none" or not np.isfinite(last).all():  # A diverged network must not seem to work.
+        return found
+    if back is not None and np.isfinite(back).all():
+        found = replace(found, backward_flow=_refine_backward(image1, image2, back, hints))
+    return _with_scene(found, refine_scene(image1, image2, last, objects, hints=hints))
 
 
-def _finish(
-    image1: Image, image2: Image, flow: Flow, early: Flow, finish: Finish, objects: ObjectIds | None
-) -> tuple[Flow, Mask | None]:
-    if finish == "fused" or not np.isfinite(flow).all():
-        return fuse_with_classical(image1, image2, flow, early), None
-    # In a driving scene, the geometry replaces the fusion and needs only DIS. DIS is accurate for small
-    # motions, but cannot track a pixel that leaves the image.
-    stays = in_frame(*match_positions(flow))[..., None]
-    start = np.where(stays, opencv_flow(image1, image2, start=np.ascontiguousarray(flow)), flow)
-    if drive := refine(image1, image2, start, objects, drive_only=True):
-        return drive
-    fused = fuse_with_classical(image1, image2, flow, early)
-    return refine(image1, image2, fused, objects) or (fused, None)
+def _refine_backward(image1: Image, image2: Image, back: Flow | None, hints: Hints) -> Flow:
+    return refine_scene(
+        image2, image1, back, hints=replace(hints, road=hints.road and hints.road.reversed())
+    ).flow
 
 
-def estimate_fast(image1: Image, image2: Image, objects: ObjectIds | None, backward: bool) -> Estimate | None:
-    """Refine the flow of OpenCV's DIS with the scene's geometry, or return None if the scene is not rigid."""
-    forward = refine(image1, image2, opencv_flow(image1, image2), objects)
-    if forward is None:
-        return None
-    back = None
-    if backward:
-        back = opencv_flow(image2, image1)
-        if refined := refine(image2, image1, back, None):
-            back = refined.flow
-    return Estimate(flows=[forward.flow], backward_flow=back, moving1=forward.moving)
+def _with_scene(found: Estimate, scene: Scene) -> Estimate:
+    moving = None if scene.is_rejected else scene.moving
+    return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)

@@ -9,6 +9,8 @@ from jaxtyping import Float32
 from semraft import runtime
 from semraft.config import Precision
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.raft import MIN_SIZE_PX
+from semraft.notices import option
 
 TopPadding = Literal["half", "none"]
 """How much of the vertical padding goes above the image: half (RAFT on Sintel) or none (on KITTI)."""
@@ -29,6 +31,13 @@ Finish = Literal["as-validated", "none", "fused", "rigid"]
 images better. `rigid` refines the flow with the geometry of the scene and the motions of its objects.
 """
 
+NETWORK_PIXELS = 150_000
+"""The size at which weights that were validated with the finish "rigid" run under that finish.
+
+The refinement restores the detail that the included network loses at this size. Other weights may know more
+than the refinement, so they run at the full size.
+"""
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Settings:
@@ -40,6 +49,10 @@ class Settings:
     finish: Finish
     fast: bool = False
     """Refine a classical flow, and run the network only if the scene is not rigid."""
+    max_side: int | None = None
+    """The longer side, in pixels, to which larger images are reduced. The flow is scaled back."""
+    network_pixels: int | None = None
+    """The number of pixels to which the images are reduced for the network alone."""
 
 
 def resolve_settings(
@@ -51,6 +64,7 @@ def resolve_settings(
     *,
     fast: bool = False,
     needs_geometry: str = "",
+    max_side: int | None = None,
 ) -> Settings:
     """Check the options of a prediction, and replace "as-validated" by the values stored with the weights.
 
@@ -62,16 +76,24 @@ def resolve_settings(
         finish: The post-processing.
         fast: See `Settings.fast`.
         needs_geometry: The name of another option that was given and that implies the finish "rigid".
+        max_side: See `Settings.max_side`.
 
     Raises:
         ValueError: An option has an unknown value, or contradicts `finish`.
     """
+    if max_side is not None and max_side < MIN_SIZE_PX:
+        raise ValueError(f"{option('max_side')}: expected at least {MIN_SIZE_PX} pixels, got {max_side}")
+    chosen = resolve_finish(
+        finish, model.validation_finish, needs_geometry or (option("fast") if fast else "")
+    )
     return Settings(
         num_updates=model.validation_updates if num_updates is None else num_updates,
         precision=precision_of(model, precision),
         start=resolve_start(model, start),
-        finish=resolve_finish(finish, model.validation_finish, needs_geometry or ("fast" if fast else "")),
+        finish=chosen,
         fast=fast,
+        max_side=max_side,
+        network_pixels=NETWORK_PIXELS if chosen == model.validation_finish == "rigid" else None,
     )
 
 

@@ -17,11 +17,11 @@ from semraft.data.files.pictures import write_image, write_mask, write_palette
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.labels.taxonomy import PALETTE
 from semraft.inference.network import carried_forward
-from semraft.inference.rigid.objects import ObjectIds
 from semraft.objects.object_sources import ObjectSource
 from semraft.ops.color import flow_to_color
 from semraft.ops.warp import warp
 from semraft.sample import Estimate, Flow, Image, Mask
+from semraft.scene.matches import ObjectIds
 from semraft.sequence.contact_sheet import contact_sheet, untrusted
 from semraft.sequence.overlay import Overlay
 from semraft.storage.output_folder import OutputFolder, written_before

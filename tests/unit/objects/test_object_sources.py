@@ -15,7 +15,7 @@ from semraft.data.files.pictures import read_mask, write_ids, write_image, write
 from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, PALETTE
 from semraft.objects.label_files import LabelFiles
 from semraft.objects.object_sources import number_objects, open_object_source
-from tests.unit.inference.rigid.street import HEIGHT, WIDTH, degraded, street
+from tests.unit.scene.street import HEIGHT, WIDTH, degraded, street
 
 CPU = torch.device("cpu")
 SCENE = street(car_m=(1.5, 0.0, 0.0))

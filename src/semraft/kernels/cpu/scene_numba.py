@@ -1,4 +1,4 @@
-"""Numba kernels of the rigid-scene refinement: plane sweep, semi-global matching and edge-aware filtering.
+"""Numba kernels of the scene estimation: plane sweep, semi-global matching, filtering and selection.
 
 Volumes are `h w L`, with the L levels of a pixel next to each other, so that the inner loops use SIMD.
 """
@@ -188,32 +188,82 @@ def planes_of_moments(moments, ridge, fit):
 
 @njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
 @no_type_check
-def guided_median(flow, key, low, high, colors, weight_of_distance, rows, columns, radius, out):
-    """Write, at the given pixels, the flow of the weighted median of `key` among neighbors of similar color.
+def best_correlations(patches1, patches2, points1, points2, reach_x, reach_y, best, best_scores, rivals):
+    """Write the best match within reach of each patch of image 1, and the best score of each of image 2.
 
-    The neighbors are every second pixel within `radius`. Their keys lie between `low` and `high`, which are
-    divided into 16 bins. A pixel whose key is in the bin of the median or next to it keeps its flow.
+    The points of image 2 are sorted by x.
     """
-    height, width = key.shape
-    sums = np.empty((16, 3), np.float32)
-    for index in range(len(rows)):
-        y, x = rows[index], columns[index]
-        sums[:] = 0
-        total, scale = np.float32(0), np.float32(15.99) / (high[y, x] - low[y, x])
-        red, green, blue = np.int32(colors[y, x, 0]), np.int32(colors[y, x, 1]), np.int32(colors[y, x, 2])
-        for v in range(max(y - radius, 0), min(y + radius + 1, height), 2):
-            for u in range(max(x - radius, 0), min(x + radius + 1, width), 2):
-                distance = (
-                    abs(colors[v, u, 0] - red) + abs(colors[v, u, 1] - green) + abs(colors[v, u, 2] - blue)
-                )
-                weight, place = weight_of_distance[distance], np.uint32((key[v, u] - low[y, x]) * scale)
-                sums[place, 0] += weight * flow[v, u, 0]
-                sums[place, 1] += weight * flow[v, u, 1]
-                sums[place, 2] += weight
-                total += weight
-        median, below = 0, sums[0, 2]
-        while median < 15 and below < total / 2:
-            median += 1
-            below += sums[median, 2]
-        if abs(median - np.int32((key[y, x] - low[y, x]) * scale)) > 1:
-            out[y, x, 0], out[y, x, 1] = sums[median, 0] / sums[median, 2], sums[median, 1] / sums[median, 2]
+    for i in range(len(patches1)):
+        one, x, y = patches1[i], points1[0, i], points1[1, i]
+        for j in range(np.searchsorted(points2[0], x - reach_x), len(patches2)):
+            if points2[0, j] > x + reach_x:
+                break
+            if abs(points2[1, j] - y) <= reach_y:
+                other, score = patches2[j], np.float32(0)
+                for k in range(len(one)):
+                    score += one[k] * other[k]
+                rivals[j] = max(rivals[j], score)
+                if score > best_scores[i]:
+                    best[i], best_scores[i] = j, score
+
+
+@njit(cache=True, nogil=True, error_model="numpy")
+@no_type_check
+def count_arrivals(targets, cost, cell_px, counts, lowest):
+    """Count the targets in each cell of image 2, and write the lowest cost among them."""
+    height, width = counts.shape
+    for y in range(targets.shape[1]):
+        for x in range(targets.shape[2]):
+            u, v = targets[0, y, x] / cell_px, targets[1, y, x] / cell_px
+            if 0 <= u < width and 0 <= v < height:
+                counts[int(v), int(u)] += 1
+                lowest[int(v), int(u)] = min(lowest[int(v), int(u)], cost[y, x])
+
+
+@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
+@no_type_check
+def blend_proposals(given, proposals, weights, columns, rows, out, given_share):
+    """Write each pixel's likeliest proposal, averaged with the proposals that are within 1 px + 3 % of it.
+
+    Proposal 0 is the flow `given` at full resolution, and the others (`h w K-1 2`) are on the half grid.
+    `weights` (`h w K`) are on the same grid. `columns` and `rows` are the pixels' positions on it.
+    """
+    height, width, count = weights.shape
+    one, least = np.float32(1), np.float32(0.02)
+    here, u, v = np.empty(count, np.float32), np.empty(count, np.float32), np.empty(count, np.float32)
+    for y in range(len(rows)):
+        top = min(int(rows[y]), height - 2)
+        down = rows[y] - np.float32(top)
+        for x in range(len(columns)):
+            left = min(int(columns[x]), width - 2)
+            right = columns[x] - np.float32(left)
+            a, b, c, d = (
+                (one - down) * (one - right),
+                (one - down) * right,
+                down * (one - right),
+                down * right,
+            )
+            w00, w01, w10, w11 = (
+                weights[top, left], weights[top, left + 1], weights[top + 1, left], weights[top + 1, left + 1]
+            )  # fmt: skip
+            best = 0
+            for k in range(count):
+                here[k] = a * w00[k] + b * w01[k] + c * w10[k] + d * w11[k]
+                best = k if here[k] > here[best] else best
+            u[0], v[0] = given[y, x, 0], given[y, x, 1]
+            p00, p01 = proposals[top, left], proposals[top, left + 1]
+            p10, p11 = proposals[top + 1, left], proposals[top + 1, left + 1]
+            for k in range(1, count):
+                if here[k] > least:
+                    u[k] = a * p00[k - 1, 0] + b * p01[k - 1, 0] + c * p10[k - 1, 0] + d * p11[k - 1, 0]
+                    v[k] = a * p00[k - 1, 1] + b * p01[k - 1, 1] + c * p10[k - 1, 1] + d * p11[k - 1, 1]
+            reach = one + np.float32(0.03) * (abs(u[best]) + abs(v[best]))
+            total, sum_u, sum_v, own = np.float32(0), np.float32(0), np.float32(0), np.float32(0)
+            for k in range(count):
+                if here[k] > least and abs(u[k] - u[best]) + abs(v[k] - v[best]) < reach:
+                    total += here[k]
+                    sum_u += here[k] * (u[k] - u[best])
+                    sum_v += here[k] * (v[k] - v[best])
+                    own = here[k] if k == 0 else own
+            out[y, x, 0], out[y, x, 1] = u[best] + sum_u / total, v[best] + sum_v / total
+            given_share[y, x] = own / total

@@ -20,7 +20,7 @@ from semraft.objects.labeling.class_names import class_lookup
 from semraft.objects.labeling.labeler import Labeler
 from semraft.objects.object_sources import open_object_source
 from tests.helpers import PATIENCE_S, REAL_DATA
-from tests.unit.inference.rigid.street import street
+from tests.unit.scene.street import street
 from tests.unit.objects.labeling.tiny_models import save_tiny_models
 
 

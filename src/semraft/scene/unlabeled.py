@@ -11,9 +11,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.inference.rigid.affine import MAX_SEARCH_PX, Affine, Points, align_affine, fit_affine
-from semraft.inference.rigid.links import HALF, find_links
-from semraft.inference.rigid.matching import (
+from semraft.kernels.cpu import scene_numba
+from semraft.scene.matching import (
     NEUTRAL_COST,
     Box,
     ImagePair,
@@ -24,73 +23,64 @@ from semraft.inference.rigid.matching import (
     dilate,
     length,
     local_mean,
+    to_half_grid,
     transform,
 )
-from semraft.inference.rigid.selection import choose_regions, reached_in_image2
+from semraft.scene.object_motion import MAX_SEARCH_PX, Affine, Points, align, fit_affine, to_motion
 
-MIN_CORRELATION = 0.7
+MIN_PATCH_CORRELATION = 0.7
 MIN_MATCHES = 6
 """Minimum number of consistent matches for a motion proposal."""
 MAX_PROPOSALS = 12
 AGREE_PX, MAX_STRAIN = 3.0, 0.2
 """Maximum flow difference between matches of one object: a constant, plus a fraction of their distance."""
 NEIGHBOR_PX = 80
-MAX_CROSSING_SLOPE = 0.25
-HULL_BONUS, OUTSIDE_MARGIN = 0.1, 0.05
-"""A proposal is favored inside the convex hull of its matches, because reflections on a car make per-pixel
-costs unreliable. Outside the hull, it must match better by the margin."""
+HULL_BONUS = 0.15
+"""Where motions overlap, one is favored inside the convex hull of its matches."""
 
 _PATCH, _CORNERS, _CANDIDATES = 9, 800, 6000
 """The patch size on the half grid, and the numbers of patches that are sampled in image 1 and image 2."""
 
 
-def add_unlabeled_objects(
-    pair: ImagePair, ends: Positions, scene: Positions, free: Region, crossing_only: bool
-) -> tuple[Positions, Region]:
-    """Replace the given flow where a proposed motion matches better.
+def find_unlabeled_objects(
+    pair: ImagePair, explained: Positions, free: Region
+) -> tuple[Positions, Region, Region]:
+    """Propose affine motions where the scene has no match.
 
     Args:
         pair: The images.
-        ends: The endpoints of the given flow.
-        scene: The endpoints of the static scene and of the labeled objects.
-        free: The pixels that may belong to an unlabeled object.
-        crossing_only: Propose only large, horizontal motions. Without a road,
-            nothing else indicates that a moving region is a compact, rigid vehicle.
+        explained: The targets of the static scene and of the labeled objects.
+        free: The points that may belong to an unlabeled object.
 
     Returns:
-        The new endpoints, and the cores of the objects that were found.
+        The proposed targets, the surroundings of the objects in which these are set, and the convex hulls of
+        the objects' matches.
     """
-    scene_cost = pair.cost(scene)
-    unexplained1 = local_mean(scene_cost, 11) > NEUTRAL_COST + 1e-3
-    unexplained2 = ~reached_in_image2(scene, ~unexplained1, 6)
-    starts, match_ends = _match_patches(pair, (unexplained1 & free)[HALF], unexplained2)
-    x, y = starts.astype(np.intp)
-    own_motion = match_ends - scene[:, y, x]
-    is_new = length(own_motion) > AGREE_PX
-    if crossing_only:
-        is_new &= (np.abs(own_motion[1]) < MAX_CROSSING_SLOPE * np.abs(own_motion[0])) & (
-            length(own_motion) > _PATCH
-        )
-    ends, cost, cores = ends.copy(), pair.cost(ends), np.zeros(pair.size, bool)
-    for motion, points in _propose_motions(starts[:, is_new], match_ends[:, is_new]):
+    unexplained1 = local_mean(pair.cost(explained), 5) > NEUTRAL_COST + 1e-3
+    x, y = (explained[:, ~unexplained1 & pair.contains(explained)] / 2).astype(np.int32)
+    reached = np.zeros_like(free)
+    reached[y, x] = True
+    starts, ends = _match_patches(pair, unexplained1 & free, dilate(~dilate(reached, 3), 3))
+    x, y = (starts / 2).astype(np.intp)
+    is_new = length(ends - explained[:, y, x]) > AGREE_PX
+    targets, cost, hulls = explained.copy(), np.full(free.shape, np.inf, np.float32), np.zeros_like(free)
+    for affine, points in _propose_motions(starts[:, is_new], ends[:, is_new]):
         around = (points[..., None] + np.mgrid[-4:5:2, -4:5:2].reshape(2, 1, -1)).reshape(2, -1)
-        motion = align_affine(motion, around.astype(np.float32), [pair.features])
-        box, hull = _surroundings(points, pair.size)
-        proposed = transform(motion, pair.pixels[:, *box])
-        proposed_cost = pair.cost(proposed, box)
-        bonus = np.where(hull, np.float32(HULL_BONUS), np.float32(-OUTSIDE_MARGIN))
-        taken = choose_regions(cost[box] - proposed_cost + bonus, find_links(pair.image1[box])) & free[box]
-        cores[box] |= taken & hull & (length(proposed - scene[:, *box]) > AGREE_PX)
-        taken &= length(proposed - ends[:, *box]) > AGREE_PX  # Where they agree, the given flow is finer.
-        np.copyto(ends[:, *box], proposed, where=taken)
-        np.copyto(cost[box], proposed_cost, where=taken)
-    return ends, cores
+        around = around.astype(np.float32)
+        box, hull = _surroundings(points / 2, free.shape)
+        proposed = align(to_motion(affine, around), around, [pair.features]).targets(pair.pixels[:, *box])
+        own_cost = local_mean(pair.cost(proposed, box) - np.float32(HULL_BONUS) * hull, 15)
+        taken = (own_cost < cost[box]) & free[box]
+        np.copyto(targets[:, *box], proposed, where=taken)
+        np.copyto(cost[box], own_cost, where=taken)
+        np.copyto(hulls[box], hull, where=taken)
+    return targets, np.isfinite(cost), hulls
 
 
 def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[Points, Points]:
     """Match corners of image 1 with image 2 by mutual best correlation, within regions of the half grid."""
-    halves = (np.ascontiguousarray(cv2.GaussianBlur(gray, (0, 0), 1.0)[HALF]) for gray in pair.grays)
-    image1, image2 = (np.ascontiguousarray(contrast_features(half, 0.3, 15)[..., 0]) for half in halves)
+    halves = (to_half_grid(features)[..., 3].copy() for features in pair.features)
+    image1, image2 = (np.ascontiguousarray(contrast_features(half, 0.45, 15)[..., 0]) for half in halves)
     corners = cv2.goodFeaturesToTrack(image1, _CORNERS, 1e-3, 2, mask=region1.astype(np.uint8))
     # All textured pixels of image 2 are candidates, because a corner detector does not select the same points
     # twice.
@@ -98,15 +88,16 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[P
     places = np.flatnonzero(texture > 1e-4)
     if corners is None or len(places) == 0:
         return np.zeros((2, 0), np.float32), np.zeros((2, 0), np.float32)
-    places = places[np.argsort(-texture[places], kind="stable")[:_CANDIDATES]]
-    first = corners[:, 0].T.astype(np.int16)
-    second = np.stack(np.divmod(places, image2.shape[1])[::-1]).astype(np.int16)
-    scores = _patches(image1, first) @ _patches(image2, second).T
-    for axis, reach in enumerate((MAX_SEARCH_PX // 2, MAX_SEARCH_PX // 6)):
-        scores *= np.abs(first[axis, :, None] - second[axis]) <= reach
-    best = scores.argmax(axis=1)
-    best_scores = scores[np.arange(len(best)), best]
-    mutual = (best_scores > MIN_CORRELATION) & (best_scores >= scores.max(axis=0)[best])
+    if len(places) > _CANDIDATES:
+        places = places[texture[places] >= np.partition(texture[places], -_CANDIDATES)[-_CANDIDATES]]
+    first, second = corners[:, 0].T.astype(np.int32), np.stack(np.divmod(places, image2.shape[1])[::-1])
+    best, best_scores = np.zeros(first.shape[1], np.intp), np.zeros(first.shape[1], np.float32)
+    rivals = np.zeros(len(places), np.float32)
+    reach = MAX_SEARCH_PX // 2, MAX_SEARCH_PX // 6
+    second = second[:, np.argsort(second[0], kind="stable")]
+    patches = _patches(image1, first), _patches(image2, second)
+    scene_numba.best_correlations(*patches, first, second, *reach, best, best_scores, rivals)
+    mutual = (best_scores > MIN_PATCH_CORRELATION) & (best_scores >= rivals[best])
     return 2 * first[:, mutual].astype(np.float32), 2 * second[:, best[mutual]].astype(np.float32)
 
 
@@ -156,9 +147,9 @@ def _least_squares(starts: Points, flow: Points) -> Affine:
 def _surroundings(points: Points, size: tuple[int, ...]) -> tuple[Box, Region]:
     """Return a box that holds the object around some points, and the convex hull of the points within it."""
     low, high = points.min(axis=1), points.max(axis=1)
-    border = 0.7 * (high - low) + 20
+    border = 0.7 * (high - low) + 10
     left, top = np.maximum(low - border, 0).astype(int).tolist()
     right, bottom = np.minimum(high + border, size[::-1]).astype(int).tolist()
     hull = np.zeros((bottom - top, right - left), np.uint8)
     cv2.fillConvexPoly(hull, cv2.convexHull((points.T - [left, top]).astype(np.int32)), 1)
-    return (slice(top, bottom), slice(left, right)), dilate(hull > 0, 9)
+    return (slice(top, bottom), slice(left, right)), dilate(hull > 0, 5)

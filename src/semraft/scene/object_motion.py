@@ -1,20 +1,14 @@
-"""Estimation of affine object motion by fitting to matches, correlation search and image alignment."""
+"""Polynomial motions of objects, from matches, from a correlation search and from image alignment."""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
-from semraft.inference.rigid.matching import (
-    SLOPE_GAIN,
-    Box,
-    Features,
-    ImagePair,
-    Region,
-    is_inside,
-    sample,
-)
+from semraft.ops.warp import in_frame
+from semraft.scene.matching import SLOPE_GAIN, Box, Features, ImagePair, Region, sample
 
 Affine = Float[np.ndarray, "2 3"]
 """A matrix that maps (x, y, 1) in image 1 to (x, y) in image 2."""
@@ -32,10 +26,10 @@ _PATCH_PX = 48
 """For the search, the images are downscaled until the object's box has about this side length."""
 
 
-def fit_affine(starts: Points, ends: Points, tolerance_px: float) -> Affine | None:
+def fit_affine(starts: Points, targets: Points, tolerance_px: float) -> Affine | None:
     """Fit an affine motion to matches with RANSAC. Return None if the fit fails."""
     step = max(1, starts.shape[1] // 500)
-    first, second = (np.ascontiguousarray(points.T[::step]) for points in (starts, ends))
+    first, second = (np.ascontiguousarray(points.T[::step]) for points in (starts, targets))
     motion, _ = cv2.estimateAffine2D(first, second, ransacReprojThreshold=tolerance_px, maxIters=300)
     return None if motion is None or not np.isfinite(motion).all() else np.asarray(motion)
 
@@ -75,7 +69,36 @@ def _scaled_size(array: np.ndarray, scale: float) -> tuple[int, int]:
     return max(1, round(array.shape[1] * scale)), max(1, round(array.shape[0] * scale))
 
 
-def align_affine(motion: Affine, points: Points, scales: Sequence[tuple[Features, Features]]) -> Affine:
+class Motion(NamedTuple):
+    """A polynomial that maps pixels of image 1 to their targets, with 3 affine or 6 quadratic terms."""
+
+    coefficients: Float[np.ndarray, "2 _"]
+    center: Float32[np.ndarray, " 2"]
+    radius_px: float
+    """The terms are relative to the object, so that all have the same unit and can share a damping factor."""
+
+    def terms(self, pixels: Float32[np.ndarray, "2 ..."]) -> np.ndarray:
+        """Evaluate 1, x, y and the quadratic terms."""
+        x, y = ((pixels[axis] - self.center[axis]) / np.float32(self.radius_px) for axis in (0, 1))
+        higher = [x * x, x * y, y * y] if self.coefficients.shape[1] > 3 else []
+        return np.stack([np.ones_like(x), x, y, *higher])
+
+    def targets(self, pixels: Float32[np.ndarray, "2 ..."]) -> np.ndarray:
+        """Apply the motion."""
+        return np.tensordot(self.coefficients.astype(np.float32), self.terms(pixels), 1)
+
+    def as_quadratic(self) -> "Motion":
+        """Return an affine motion with quadratic terms of zero."""
+        return self._replace(coefficients=np.pad(self.coefficients, ((0, 0), (0, 3))))
+
+
+def to_motion(affine: Affine, points: Points) -> Motion:
+    """Express an affine motion relative to the pixels of its object."""
+    center, radius_px = points.mean(axis=1), float(points.std(axis=1).max()) + 1
+    return Motion(np.c_[affine @ [*center, 1], affine[:, :2] * radius_px], center, radius_px)
+
+
+def align(motion: Motion, points: Points, scales: Sequence[tuple[Features, Features]]) -> Motion:
     """Refine a motion by robust Gauss-Newton steps on the photometric error (Lucas and Kanade, 1981).
 
     Args:
@@ -83,26 +106,19 @@ def align_affine(motion: Affine, points: Points, scales: Sequence[tuple[Features
         points: The pixels of the object in image 1.
         scales: The features of both images, from the most blurred to the sharpest.
     """
-    # Coordinates relative to the object give all six parameters the same unit, so they can share a damping
-    # factor.
-    center, radius = points.mean(axis=1), points.std(axis=1).max() + 1
-    to_image = np.array([[radius, 0, center[0]], [0, radius, center[1]], [0, 0, 1]])
-    basis = np.vstack([(points - center[:, None]) / radius, np.ones_like(points[:1])])
-    local = motion @ to_image
+    terms, coefficients = motion.terms(points), motion.coefficients.copy()
     for features1, features2 in scales:
         wanted = sample(features1, points[:, None])[0, :, 0]
         for _ in range(8):
-            ends = local.astype(np.float32) @ basis
-            brightness, slope_x, slope_y = sample(features2, ends[:, None])[0].T
-            jacobian, residual = (
-                np.vstack([slope_x * basis, slope_y * basis]) / SLOPE_GAIN,
-                wanted - brightness,
-            )
-            weighted = jacobian * (is_inside(ends, features2.shape) / (1 + (residual / 0.3) ** 2))
+            targets = coefficients.astype(np.float32) @ terms
+            brightness, slope_x, slope_y, _ = sample(features2, targets[:, None])[0].T
+            jacobian = np.vstack([slope_x * terms, slope_y * terms]) / SLOPE_GAIN
+            residual, inside = wanted - brightness, in_frame(*targets, features2.shape[:2])
+            weighted = jacobian * (inside / (1 + (residual / 0.3) ** 2))
             normal = (weighted @ jacobian.T).astype(np.float64)
-            damping = (1e-3 * np.trace(normal) / 6 + 1e-6) * np.eye(6)
+            damping = (1e-3 * np.trace(normal) / len(normal) + 1e-6) * np.eye(len(normal))
             update = np.linalg.solve(normal + damping, weighted @ residual)
-            local += update.reshape(2, 3)
+            coefficients += update.reshape(2, -1)
             if np.abs(update).max() < 0.02:
                 break
-    return np.asarray(local @ np.linalg.inv(to_image))
+    return motion._replace(coefficients=coefficients)

@@ -4,9 +4,11 @@ import cv2
 import numpy as np
 from jaxtyping import UInt32
 
-from semraft.inference.rigid.camera import MovingCamera
-from semraft.inference.rigid.links import HALF, Links, smooth_costs, to_full_grid
-from semraft.inference.rigid.matching import (
+from semraft.kernels.cpu import scene_numba
+from semraft.ops.warp import in_frame
+from semraft.scene.affinities import Affinities
+from semraft.scene.camera import Camera
+from semraft.scene.matching import (
     NEUTRAL_COST,
     Features,
     ImagePair,
@@ -15,11 +17,10 @@ from semraft.inference.rigid.matching import (
     Region,
     contrast_features,
     feature_distance,
-    is_inside,
     local_mean,
     sample,
+    to_half_grid,
 )
-from semraft.kernels.cpu import scene_numba
 
 NEAREST = 1.6
 """The upper end of the sweep, as a multiple of the 99th percentile of the known parallax."""
@@ -42,39 +43,35 @@ _UNIT = 3 * _CODE_SCALE
 
 def sweep(
     pair: ImagePair,
-    camera: MovingCamera,
+    camera: Camera,
     parallax: Map,
     px_per_unit: Map,
     known: Region,
     lowest: Map,
-    links: Links,
+    affinities: Affinities,
 ) -> tuple[Map, Region]:
     """Match every pixel of the half grid along its epipolar line.
 
     Args:
         pair: The images.
         camera: The camera's motion.
-        parallax: The parallax of the given flow.
+        parallax: The parallax of the matches.
         px_per_unit: The flow that one unit of parallax causes.
         known: Where the given parallax is trusted. It sets the range of the sweep and breaks ties.
         lowest: The smallest plausible parallax of each pixel.
-        links: The links of image 1.
+        affinities: The affinities of the grid.
 
     Returns:
-        The parallax of the best match, and where that match is reliable, both on the full grid.
+        The parallax of the best match, and where that match is reliable.
     """
-    parallax, px_per_unit, known, lowest = (
-        np.ascontiguousarray(array[HALF]) for array in (parallax, px_per_unit, known, lowest)
-    )
-    camera = camera.subsampled(2)
     levels = _choose_levels(parallax[known], px_per_unit)
     features1, features2 = (contrast_features(gray, 1.2, 19, step_px=2) for gray in pair.grays)
-    features1 = np.ascontiguousarray(features1[HALF])
+    features1 = to_half_grid(features1)
 
     matches = np.empty((*known.shape, len(levels)), np.uint8)
     codes = _to_codes(features1), _to_codes(features2)
     scene_numba.sweep_costs(
-        *codes, camera.far, camera.epipole, levels, int(NEUTRAL_COST * _UNIT), _UNIT, matches
+        *codes, camera.at_infinity, camera.epipole, levels, int(NEUTRAL_COST * _UNIT), _UNIT, matches
     )
     costs = np.empty_like(matches)
     pull, below = known * np.float32(PULL_COST * _UNIT), np.float32(BELOW_ROAD_COST * _UNIT)
@@ -82,17 +79,23 @@ def sweep(
         matches, levels, px_per_unit / SURFACE_PX, parallax, pull, lowest, below, costs
     )
     best = np.empty_like(parallax)
-    total = smooth_costs(costs, links, STEP_COST * _UNIT, STEP_COST * _UNIT, JUMP_COST * _UNIT)
+    jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
+    total = np.zeros(costs.shape, np.int16)
+    scene_numba.semi_global_costs(costs, *jumps, np.int16(STEP_COST * _UNIT), total)
     scene_numba.best_levels(total, best)
 
     found = levels[0] + (levels[1] - levels[0]) * best
-    ends = camera.ends(found)
-    cost = local_mean(feature_distance(features1, sample(features2, ends)), 5)
-    reliable = is_inside(ends, pair.size, margin_px=4) & (cost < NEUTRAL_COST)
-    reliable &= np.abs(_best_at_same_end(found, ends, cost, reliable) - found) * px_per_unit < SURFACE_PX
+    targets = camera.targets(found)
+    cost = local_mean(feature_distance(features1, sample(features2, targets)), 5)
+    reliable = in_frame(targets[0] - 4, targets[1] - 4, (pair.size[0] - 8, pair.size[1] - 8)) & (
+        cost < NEUTRAL_COST
+    )
+    reliable &= (
+        np.abs(_best_at_same_target(found, targets, cost, reliable) - found) * px_per_unit < SURFACE_PX
+    )
     patches = np.where(reliable, best + 1.5, 0).astype(np.int16)
     cv2.filterSpeckles(patches, 0, MIN_PATCH, 1)
-    return to_full_grid(found, pair.size), to_full_grid(patches > 0, pair.size)
+    return found, patches > 0
 
 
 def _choose_levels(known_parallax: np.ndarray, px_per_unit: Map) -> np.ndarray:
@@ -107,14 +110,14 @@ def _choose_levels(known_parallax: np.ndarray, px_per_unit: Map) -> np.ndarray:
 
 
 def _to_codes(features: Features) -> UInt32[np.ndarray, "_ _"]:
-    """Pack the three features of each pixel into one integer, so that a match needs one read from memory."""
+    """Pack the features of each pixel into one integer, so that a match needs one read from memory."""
     quantized = cv2.convertScaleAbs(features, alpha=_CODE_SCALE, beta=128)
-    return np.asarray(cv2.cvtColor(quantized, cv2.COLOR_RGB2RGBA).view(np.uint32)[..., 0])
+    return np.asarray(quantized.view(np.uint32)[..., 0])
 
 
-def _best_at_same_end(values: Map, ends: Positions, cost: Map, use: Region) -> Map:
-    """Return the value of the best of all matches that share an endpoint. The other matches are occluded."""
-    x, y = np.rint(ends[:, use] / 2).astype(np.int32)
+def _best_at_same_target(values: Map, targets: Positions, cost: Map, use: Region) -> Map:
+    """Return the value of the best of all matches that share a target. The other matches are occluded."""
+    x, y = np.rint(targets[:, use] / 2).astype(np.int32)
     places, order = y * use.shape[1] + x, np.argsort((255 * cost[use]).astype(np.uint8), kind="stable")[::-1]
     winners, best = np.zeros(use.size, np.float32), values.copy()
     winners[places[order]] = values[use][order]  # The last assignment wins, and has the lowest cost.

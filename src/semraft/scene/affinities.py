@@ -1,0 +1,77 @@
+"""Affinities between neighbors on the half grid, and edge-aware interpolation based on them."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from jaxtyping import Integer, UInt8
+
+from semraft.kernels.cpu import scene_numba
+from semraft.scene.matching import Box, Map, Positions, Region, length
+
+REACH_PX = 40.0
+"""The distance at which the influence of a pixel has fallen to 1/e in a region of one color."""
+EDGE_LEVELS = 40.0
+"""The color difference that weakens an affinity to 1/e."""
+OUTLINE_AFFINITY = 3e-4
+"""The factor for neighbors across an object's outline. It is above 0, so that every pixel can be filled."""
+_RIDGE = 1.25
+"""Regularizer of the slope of planes that are fitted to few pixels, in squared steps of the half grid."""
+
+
+class Affinities(NamedTuple):
+    """Weights from 0 to 1 for whether a point and its right or lower neighbor lie on the same surface."""
+
+    rows: Map
+    columns: Map
+
+    def within(self, box: Box) -> "Affinities":
+        """Return the affinities of a part of the grid."""
+        rows, columns = box
+        return Affinities(
+            np.ascontiguousarray(self.rows[rows, columns.start : columns.stop - 1]),
+            np.ascontiguousarray(self.columns[rows.start : rows.stop - 1, columns]),
+        )
+
+
+def find_affinities(colors: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndarray, "h w"]) -> Affinities:
+    """Compute the affinities of neighbors from their colors, and weaken them across object outlines."""
+    affinities, decay = [], np.full((1, 3), 1 / (3 * EDGE_LEVELS), np.float32)
+    for one, other in ((np.s_[:, 1:], np.s_[:, :-1]), (np.s_[1:], np.s_[:-1])):
+        difference = cv2.absdiff(colors[one], colors[other]).astype(np.float32)
+        affinity = np.exp(-2 / REACH_PX - cv2.transform(difference, decay))
+        affinity[objects[one] != objects[other]] *= OUTLINE_AFFINITY
+        affinities.append(affinity)
+    return Affinities(*affinities)
+
+
+def fit_local_planes(values: Map, known: Region, px_per_unit: Map, affinities: Affinities) -> Map:
+    """Interpolate known values by fitting a robust, edge-aware local plane at each point.
+
+    Args:
+        values: The values on the half grid.
+        known: The mask of the values that may be used.
+        px_per_unit: The flow that one unit of the value causes. A residual of 1 px halves a value's weight.
+        affinities: The affinities of the grid.
+    """
+    weights = known.astype(np.float32)
+    moments, fit = np.empty((*values.shape, 9)), np.empty_like(values)
+    for _ in range(3):
+        scene_numba.weighted_moments(values, weights, moments)
+        scene_numba.spread_along_links(moments, *affinities)
+        scene_numba.planes_of_moments(moments, _RIDGE, fit)
+        weights = known / (1 + ((fit - values) * px_per_unit) ** 2)
+    return fit
+
+
+def correct_model(
+    model: Positions, pixels: Positions, matches: Positions, trusted: Region, affinities: Affinities
+) -> Positions:
+    """Add to a motion model the local mean offset of the trusted matches that lie within 2 px + 5 % of it."""
+    offsets = matches - model
+    kept = trusted & (length(offsets) < 2 + 0.05 * length(model - pixels))
+    sums = np.dstack([*(offsets * kept), kept]).astype(np.float64)
+    scene_numba.spread_along_links(sums, *affinities)
+    # The constant lets the offset fade where the kept matches are far away.
+    means = (sums[..., :2] / (sums[..., 2:] + 0.01)).astype(np.float32).transpose(2, 0, 1)
+    return np.ascontiguousarray(np.where(kept, matches, model + means))

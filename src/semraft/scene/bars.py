@@ -1,0 +1,30 @@
+"""Detection of the black bars of a letterboxed or pillarboxed video."""
+
+import numpy as np
+
+from semraft.sample import Image
+from semraft.scene.matching import Box
+
+BLACK_LEVEL = 24
+"""The brightest value of a bar. Video black is 16, and compression adds some noise."""
+MIN_BAR_PX, MIN_PICTURE_PX = 4, 64
+
+
+def find_picture(image1: Image, image2: Image) -> Box:
+    """Return the rows and columns of two images that lie between their black bars.
+
+    Flow into a bar leaves the picture, but without this cut it would look like a bad match.
+    """
+    rows = _between_bars(np.maximum(image1[:, ::16], image2[:, ::16]).max(axis=2))
+    return rows, _between_bars(np.maximum(image1[rows][::16], image2[rows][::16]).max(axis=2).T)
+
+
+def _between_bars(lines: np.ndarray) -> slice:
+    """Return the range of the lines without the black ones at both ends."""
+    lit = np.flatnonzero(lines.max(axis=1) > BLACK_LEVEL)
+    if len(lit) < MIN_PICTURE_PX:
+        return slice(0, len(lines))
+    # A bar ends at an edge along much of its length, which a night sky does not.
+    first, last = (np.mean(lines[line] > BLACK_LEVEL) > 0.3 for line in (lit[0] + 3, lit[-1] - 3))
+    start = int(lit[0]) if first and lit[0] >= MIN_BAR_PX else 0
+    return slice(start, int(lit[-1]) + 1 if last and len(lines) - lit[-1] > MIN_BAR_PX else len(lines))

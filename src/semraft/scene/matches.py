@@ -1,0 +1,56 @@
+"""The dense matches from which the geometry and the motions of objects are estimated."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from jaxtyping import Int32, UInt8
+
+from semraft.scene.affinities import Affinities, find_affinities
+from semraft.scene.matching import (
+    NEUTRAL_COST,
+    ImagePair,
+    Positions,
+    Region,
+    dilate,
+    local_mean,
+    to_half_grid,
+)
+
+ObjectIds = Int32[np.ndarray, "_ _"]
+"""An instance map with 0 for the background and 1 to N for the objects."""
+
+MAX_TRUSTED_COST = 0.7
+"""A match is trusted if its target is inside the image and its local matching cost is below this value."""
+
+
+class Matches(NamedTuple):
+    """A match for each point of the half grid, and how far it can be relied on."""
+
+    targets: Positions
+    usable: Region
+    """The points that are neither fixed to the camera nor next to an outline, where matches mix surfaces."""
+    trusted: Region
+    """The usable points whose match is plausible."""
+    voters: Region
+    """The trusted background points that match well and have texture, without which any flow matches."""
+    objects: ObjectIds
+    colors: UInt8[np.ndarray, "_ _ 3"]
+    affinities: Affinities
+
+
+def find_matches(
+    pair: ImagePair, given: Positions, dis: Positions, objects: ObjectIds, fixed: Region, min_texture: float
+) -> Matches:
+    """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
+    targets, cost = given, local_mean(pair.cost(given), 5)
+    if dis is not given:
+        other_cost = local_mean(pair.cost(dis), 5)
+        is_better = pair.contains(given) & (other_cost < cost)
+        targets, cost = np.where(is_better, dis, given), np.where(is_better, other_cost, cost)
+    outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0
+    usable = ~outlines & ~dilate(fixed, 5)
+    trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)
+    voters = trusted & (objects == 0) & (cost < NEUTRAL_COST) & (pair.texture > min_texture)
+    colors = to_half_grid(cv2.GaussianBlur(pair.image1, (0, 0), 1.0))
+    return Matches(targets, usable, trusted, voters, objects, colors, find_affinities(colors, objects))

@@ -1,0 +1,137 @@
+"""The cost of matching pixels between two images."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from jaxtyping import Bool, Float, Float32
+
+from semraft.ops.warp import in_frame
+from semraft.sample import Image
+
+Positions = Float32[np.ndarray, "2 _ _"]
+"""The x and y coordinates of a grid of points, in pixels."""
+Map = Float32[np.ndarray, "_ _"]
+"""A scalar value for each point of a grid."""
+Region = Bool[np.ndarray, "_ _"]
+"""A boolean mask over the points of a grid."""
+Features = Float32[np.ndarray, "_ _ 4"]
+"""The locally normalized brightness, its gradients in x and y, and the gray level."""
+Box = tuple[slice, slice]
+"""The rows and columns of a part of a grid."""
+
+HALF = np.s_[::2, ::2]
+"""The index of the half grid."""
+EVERYWHERE: Box = slice(None), slice(None)
+NEUTRAL_COST = 0.45
+"""A cost between a good match (about 0.2) and a random one (about 0.7).
+
+It is the threshold for a good match, and the cost of a match outside the image.
+"""
+SLOPE_GAIN = 4
+"""The scale of the gradient features, which gives them about the same range as the brightness."""
+_NOISE = 4
+"""Gray levels that are added to the local contrast, so that noise in flat regions is not amplified."""
+_COST_WEIGHTS = np.array([[1, 1, 1, 0]], np.float32) / 3
+
+
+class ImagePair(NamedTuple):
+    """An image pair with its precomputed matching features."""
+
+    image1: Image
+    grays: tuple[Map, Map]
+    features: tuple[Features, Features]
+    sources: Features
+    """The features of image 1 on the half grid."""
+    pixels: Positions
+    """The position of each point of the half grid."""
+    texture: Map
+    """The standard deviation of the gray levels around each point of the half grid."""
+
+    @property
+    def size(self) -> tuple[int, int]:
+        """Height and width of the images."""
+        return self.image1.shape[0], self.image1.shape[1]
+
+    def contains(self, targets: Float[np.ndarray, "2 ..."]) -> np.ndarray:
+        """Return True for the positions that lie inside the images."""
+        return in_frame(targets[0], targets[1], self.size)
+
+    def cost(self, targets: Positions, box: Box = EVERYWHERE) -> Map:
+        """Compute the cost (0 to 1) of matching each point in `box` of the half grid with its target."""
+        cost = feature_distance(self.sources[box], sample(self.features[1], targets))
+        cost[~self.contains(targets)] = NEUTRAL_COST
+        return cost
+
+    def targets_of(self, flow: Float32[np.ndarray, "_ _ 2"]) -> Positions:
+        """Return the targets of the half grid under a flow of the whole image."""
+        return np.ascontiguousarray(self.pixels + flow[HALF].transpose(2, 0, 1))
+
+
+def prepare_pair(image1: Image, image2: Image) -> ImagePair:
+    """Compute the features of two RGB images."""
+    gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32) for image in (image1, image2))
+    features = contrast_features(gray1, 0.8, 9), contrast_features(gray2, 0.8, 9)
+    sources = to_half_grid(features[0])
+    gray = np.ascontiguousarray(sources[..., 3])
+    texture = np.sqrt(np.abs(local_mean(gray * gray, 5) - local_mean(gray, 5) ** 2))
+    pixels = 2 * np.indices(gray.shape, np.float32)[::-1]
+    return ImagePair(image1, (gray1, gray2), features, sources, np.ascontiguousarray(pixels), texture)
+
+
+def to_half_grid(image: np.ndarray) -> np.ndarray:
+    """Copy every second row and column of an image. NumPy is several times slower for few channels."""
+    if len(image) % 2 or image.shape[1] % 2:
+        image = cv2.copyMakeBorder(image, 0, len(image) % 2, 0, image.shape[1] % 2, cv2.BORDER_REPLICATE)
+    return np.asarray(cv2.resize(image, None, fx=0.5, fy=0.5, interpolation=cv2.INTER_NEAREST))
+
+
+def contrast_features(gray: Map, blur_px: float, window_px: int, step_px: int = 1) -> Features:
+    """Compute features of which the first three do not depend on exposure and shadows.
+
+    Args:
+        gray: Gray levels, 0 to 255.
+        blur_px: Standard deviation of the blur that is applied first.
+        window_px: Side of the neighborhood whose mean and contrast are removed.
+        step_px: The distance over which gradients are measured.
+    """
+    smooth = np.asarray(cv2.GaussianBlur(gray, (0, 0), blur_px))
+    mean = local_mean(smooth, window_px)
+    variance = local_mean(smooth * smooth, window_px) - mean * mean
+    relative = (smooth - mean) / (np.sqrt(np.abs(variance)) + _NOISE)
+    derivative, average = np.zeros((2, 2 * step_px + 1), np.float32)
+    derivative[[0, -1]] = -SLOPE_GAIN / 2, SLOPE_GAIN / 2
+    average[[0, step_px, -1]] = 0.25, 0.5, 0.25
+    slope_x = cv2.sepFilter2D(relative, -1, derivative, average)
+    slope_y = cv2.sepFilter2D(relative, -1, average, derivative)
+    return np.asarray(cv2.merge([relative, slope_x, slope_y, smooth]))
+
+
+def feature_distance(one: Features, other: Features) -> Map:
+    """Return the mean absolute difference of the three normalized features, limited to 1."""
+    return np.minimum(cv2.transform(cv2.absdiff(one, other), _COST_WEIGHTS), 1)
+
+
+def local_mean(values: Map, side: int) -> Map:
+    """Apply a box filter, which averages over a square window around each point."""
+    return np.asarray(cv2.blur(values, (side, side)))
+
+
+def sample(image: Float32[np.ndarray, "..."], at: Positions) -> np.ndarray:
+    """Interpolate bilinearly. Positions outside the image take the value of its border."""
+    return np.asarray(cv2.remap(image, at[0], at[1], cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE))
+
+
+def length(vectors: Float[np.ndarray, "2 ..."]) -> np.ndarray:
+    """Return the length of each vector."""
+    return np.asarray(np.sqrt(vectors[0] * vectors[0] + vectors[1] * vectors[1]))
+
+
+def transform(matrix: Float[np.ndarray, "rows 3"], points: Float32[np.ndarray, "2 ..."]) -> np.ndarray:
+    """Multiply each point (x, y, 1) by a matrix. The result has one plane for each row of the matrix."""
+    return np.stack([a * points[0] + b * points[1] + c for a, b, c in matrix.astype(np.float32)])
+
+
+def dilate(region: Region, side: int) -> Region:
+    """Dilate a mask with a square structuring element."""
+    return np.asarray(cv2.dilate(region.astype(np.uint8), np.ones((side, side), np.uint8)) > 0)

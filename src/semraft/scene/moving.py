@@ -1,0 +1,64 @@
+"""Detection of independently moving pixels."""
+
+import cv2
+import numpy as np
+
+from semraft.scene.matches import ObjectIds
+from semraft.scene.matching import Box, Map, Positions, Region, dilate, length
+from semraft.scene.objects import object_masks
+from semraft.scene.proposals import Proposals
+
+MOVING_PX, MOVING_FRAC = 1.0, 0.03
+"""Minimum distance of moving flow from any static flow: a constant, plus a fraction of the flow's length."""
+FOOT_FRAC = 0.2
+"""Maximum relative difference between the parallax of a static object and of the road below it."""
+_MIN_REGION = 3
+
+
+def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> Region:
+    """Find the points whose flow no static scene has, where the selector finds that the images support this.
+
+    A labeled object is marked as a whole. Traffic that drives parallel to the camera stays on its epipolar
+    lines and looks like a static object at another distance. It is found if it would lie below the road, or
+    if it is labeled and its contact with the road is visible.
+    """
+    camera, road, objects = proposals.geometry.camera, proposals.geometry.road, proposals.objects
+    parallax, px_per_unit = camera.parallax(targets)
+    lowest = 0 if road is None else (1 - FOOT_FRAC) * road.clip(0)
+    tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - proposals.pair.pixels)
+    deviates = length(targets - camera.targets(np.maximum(parallax, lowest))) > tolerance_px
+    unlabeled = deviates & (probability > 0.5) & (objects == 0)
+    moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
+    for box, mask in object_masks(objects):
+        moves = deviates[box][mask].mean() > 0.5
+        if not moves and road is not None:
+            moves = _is_off_the_road(box, mask, parallax, px_per_unit, road, objects)
+        moving[box] |= mask & moves
+    return np.asarray(moving)
+
+
+def static_parallax(proposals: Proposals, targets: Positions, moving: Region) -> Map:
+    """Return the parallax of the flow. A moving object gets the parallax of the road at its lowest row."""
+    parallax, road = proposals.geometry.camera.parallax(targets)[0], proposals.geometry.road
+    if road is not None and moving.any():
+        count, regions = cv2.connectedComponents((moving & (proposals.objects == 0)).astype(np.uint8))
+        regions = np.where(moving & (proposals.objects > 0), count + proposals.objects, regions)
+        for box, mask in object_masks(regions):
+            parallax[box][mask] = road[box][-1].mean()
+    return np.asarray(parallax.clip(0))
+
+
+def _is_off_the_road(
+    box: Box, mask: Region, parallax: Map, px_per_unit: Map, road: Map, objects: ObjectIds
+) -> bool:
+    """Return whether an object would float above the road or sink into it if it were static."""
+    rows, columns = box
+    foot = mask & (np.arange(len(mask)) >= 0.75 * len(mask))[:, None]
+    below = np.s_[rows.stop + 1 : rows.stop + 3, columns]
+    if objects[below].size == 0 or (objects[below] > 0).mean() > 0.5 or not foot.any():
+        return False  # The image border or another object hides its contact with the road.
+    expected = float(np.median(road[rows.stop - 1, columns]))
+    if abs(np.median(parallax[below] - road[below])) > FOOT_FRAC * expected:
+        return False  # Something other than the road is below it.
+    difference = abs(float(np.median(parallax[box][foot])) - expected)
+    return difference > FOOT_FRAC * expected + MOVING_PX / 2 / float(np.median(px_per_unit[box][foot]))

@@ -1,0 +1,88 @@
+"""The motion of each labeled object."""
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from semraft.scene.camera import Camera
+from semraft.scene.matches import Matches, ObjectIds
+from semraft.scene.matching import (
+    NEUTRAL_COST,
+    Box,
+    ImagePair,
+    Positions,
+    Region,
+    contrast_features,
+    feature_distance,
+    sample,
+)
+from semraft.scene.object_motion import Motion, Points, align, fit_affine, search_affine, to_motion
+from semraft.scene.rigid_body import fit_rigid_body
+
+NEAR_POINTS = 500
+"""The size on the half grid from which an object is also fitted as a rigid body."""
+_SCALES = (3.0, 21), (1.0, 9)
+"""The blur and window size of the features at each level of the alignment, from coarse to fine."""
+_FIT_PX, _MIN_MATCHES, _MAX_POINTS = 2.0, 10, 2000
+
+
+def move_objects(
+    pair: ImagePair, matches: Matches, camera: Camera, static: Positions, near_objects: bool
+) -> tuple[Positions, Positions, Region]:
+    """Propose two motions for each object.
+
+    Three initial motions are aligned to the images: a fit to the object's trusted matches, a fit to all its
+    matches, and a search that ignores them. The best one is the start of the rigid body.
+
+    Returns:
+        The targets under the affine motions and as rigid bodies, which equal `static` outside
+        the objects, and the mask of the objects that have a motion.
+    """
+    first, second = ([contrast_features(gray, *scale) for scale in _SCALES] for gray in pair.grays)
+    scales = list(zip(first, second, strict=True))
+    affine, near, has_motion = static.copy(), static.copy(), np.zeros(static.shape[1:], bool)
+    for box, mask in object_masks(matches.objects):
+        pixels, targets, trusted = pair.pixels[:, *box], matches.targets[:, *box], matches.trusted[box] & mask
+        starts = [
+            fit_affine(pixels[:, part], targets[:, part], _FIT_PX)
+            for part in (trusted, mask)
+            if part.sum() >= _MIN_MATCHES
+        ]
+        starts.append(search_affine(pair, *_to_full_grid(box, mask)))
+        points = pixels[:, mask]
+        some = np.ascontiguousarray(points[:, :: -(-points.shape[1] // _MAX_POINTS)])
+        motions = [align(to_motion(start, some), some, scales) for start in starts if start is not None]
+        if not motions:
+            continue
+        motion = motions[np.argmin([_mean_cost(pair, some, motion) for motion in motions])]
+        proposed = motion.targets(pixels)
+        np.copyto(affine[:, *box], proposed, where=mask)
+        if near_objects and mask.sum() >= NEAR_POINTS:
+            proposed = fit_rigid_body(
+                pair, camera, box, mask & matches.usable[box], align(motion.as_quadratic(), some, scales)
+            )
+        np.copyto(near[:, *box], proposed, where=mask)
+        has_motion[box] |= mask
+    return affine, near, has_motion
+
+
+def object_masks(objects: ObjectIds) -> Iterator[tuple[Box, Region]]:
+    """Yield the bounding box of each object, and its mask within the box."""
+    if not objects.any():
+        return
+    from scipy import ndimage  # The import takes half a second, and only frames with objects need it.
+
+    for number, box in enumerate(ndimage.find_objects(objects), start=1):
+        if box is not None:
+            yield box, objects[box] == number
+
+
+def _to_full_grid(box: Box, mask: Region) -> tuple[Box, Region]:
+    rows, columns = (slice(2 * axis.start, 2 * axis.stop - 1) for axis in box)
+    return (rows, columns), mask.repeat(2, 0).repeat(2, 1)[:-1, :-1]
+
+
+def _mean_cost(pair: ImagePair, points: Points, motion: Motion) -> float:
+    targets = motion.targets(points)
+    features = sample(pair.features[0], points[:, None]), sample(pair.features[1], targets[:, None])
+    return float(np.where(pair.contains(targets), feature_distance(*features), NEUTRAL_COST).mean())

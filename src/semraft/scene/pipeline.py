@@ -1,0 +1,118 @@
+"""The scene estimation, which runs the stages of this package in order."""
+
+from dataclasses import replace
+
+import cv2
+import numpy as np
+
+from semraft.sample import Flow, Image
+from semraft.scene.bars import find_picture
+from semraft.scene.dense import refine_variationally
+from semraft.scene.matches import ObjectIds
+from semraft.scene.matching import Box, Map, Positions
+from semraft.scene.moving import find_moving, static_parallax
+from semraft.scene.proposals import propose
+from semraft.scene.selection import select
+from semraft.scene_types import Hints, Scene, SceneOptions, resize, resize_flow, resize_mask
+
+MIN_SIDE_PX = 64
+
+
+def refine_scene(
+    image1: Image,
+    image2: Image,
+    flow: Flow | None,
+    objects: ObjectIds | None = None,
+    options: SceneOptions = SceneOptions(),
+    hints: Hints = Hints(),
+) -> Scene:
+    """Refine a finite flow, or DIS if it is None. `semraft.estimate_scene` checks the arguments."""
+    size = image1.shape[:2]
+    box = find_picture(image1, image2)
+    if image1[box].shape[:2] != size:
+        parts = [
+            None if array is None else np.ascontiguousarray(array[box])
+            for array in (image1, image2, flow, objects)
+        ]
+        scene = _with_bars(_refine(*parts, options, hints.cropped(*box)), box, size)
+    else:
+        scene = _refine(image1, image2, flow, objects, options, hints)
+    if hints.fixed is not None:
+        for values in (scene.flow, scene.static_flow, scene.moving, scene.inverse_depth):
+            if values is not None:
+                values[hints.fixed] = 0
+        scene.confidence[hints.fixed] = 1
+    return scene
+
+
+def reduced_size(size: tuple[int, ...], max_pixels: float) -> tuple[int, int]:
+    """Scale a height and width down to at most `max_pixels`, but no side below `MIN_SIDE_PX`."""
+    scale = min(1.0, max((max_pixels / (size[0] * size[1])) ** 0.5, MIN_SIDE_PX / min(size[:2])))
+    return round(size[0] * scale), round(size[1] * scale)
+
+
+def _refine(
+    image1: Image,
+    image2: Image,
+    flow: Flow | None,
+    objects: ObjectIds | None,
+    options: SceneOptions,
+    hints: Hints,
+) -> Scene:
+    size = image1.shape[:2]
+    small = reduced_size(size, options.max_pixels)
+    if flow is not None:  # No match lies farther away than this, and the limit keeps all products finite.
+        flow = np.ascontiguousarray(flow.clip(-4 * max(size), 4 * max(size)), np.float32)
+    proposals, start = propose(
+        resize(image1, small),
+        resize(image2, small),
+        None if flow is None else resize_flow(flow, small),
+        None if objects is None else resize_mask(objects, small),
+        hints.resized(size, small),
+        options,
+    )
+    selection = select(proposals, resize_flow(start, size) if flow is None else flow)
+    refined = selection.flow
+    if options.subpixel:  # A network's flow that the selector prefers has its own detail.
+        change = refine_variationally(image1, image2, refined.copy(), iterations=2) - refined
+        refined += change if flow is None else change * cv2.merge([1 - selection.given_share] * 2)
+
+    pair, geometry = proposals.pair, proposals.geometry
+    targets = pair.targets_of(resize_flow(refined, small))
+    moving = np.zeros(pair.texture.shape, bool)
+    if geometry.motion is not None:
+        moving = find_moving(proposals, targets, selection.moving)
+    parallax = static_parallax(proposals, targets, moving)
+    static: Positions = geometry.camera.targets(parallax) - pair.pixels
+    scene = Scene(
+        flow=refined,
+        confidence=_to_full_grid(selection.confidence, small),
+        moving=_to_full_grid(moving.astype(np.float32), small) > 0.5,
+        status=geometry.status,
+        reason=geometry.reason,
+        has_road=geometry.road is not None,
+        camera=geometry.motion,
+        inverse_depth=_to_full_grid(parallax, small) if geometry.status == "driving" else None,
+        static_flow=_to_full_grid(cv2.merge(tuple(static)), small) if geometry.motion else refined.copy(),
+    )
+    return scene.resized(size)
+
+
+def _to_full_grid(values: Map | Flow, size: tuple[int, int]) -> np.ndarray:
+    doubling = np.array([[2.0, 0, 0], [0, 2, 0]])
+    return np.asarray(cv2.warpAffine(values, doubling, size[::-1], borderMode=cv2.BORDER_REPLICATE))
+
+
+def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:
+    """Pad the scene of the picture between black bars, which are fixed to the camera, to the whole image."""
+    margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
+    shift = np.array([[1.0, 0, box[1].start], [0, 1, box[0].start], [0, 0, 1]])
+    return replace(
+        scene,
+        flow=np.pad(scene.flow, [*margins, (0, 0)]),
+        confidence=np.pad(scene.confidence, margins, constant_values=1),
+        moving=np.pad(scene.moving, margins),
+        camera=scene.camera and scene.camera.warped(shift),
+        inverse_depth=None if scene.inverse_depth is None else np.pad(scene.inverse_depth, margins),
+        static_flow=np.pad(scene.static_flow, [*margins, (0, 0)]),
+    )

@@ -1,0 +1,100 @@
+"""The candidate flows among which the selection chooses."""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.sample import Flow, Image
+from semraft.scene.affinities import correct_model
+from semraft.scene.dense import opencv_flow
+from semraft.scene.matches import ObjectIds, find_matches
+from semraft.scene.matching import HALF, ImagePair, Positions, Region, local_mean, prepare_pair
+from semraft.scene.objects import move_objects
+from semraft.scene.static_scene import solve_static_scene
+from semraft.scene.two_view import TwoView, estimate_two_view
+from semraft.scene.unlabeled import find_unlabeled_objects
+from semraft.scene_types import Hints, SceneOptions
+
+
+class Candidates(NamedTuple):
+    """The targets of each proposal. Where a proposal does not apply, it repeats a more general one."""
+
+    given: Positions
+    dis: Positions
+    static: Positions
+    road: Positions
+    """The road's plane, and infinite depth above the horizon."""
+    affine: Positions
+    """The affine motions of labeled and of discovered objects."""
+    near: Positions
+    """The same, but with large objects as rigid bodies."""
+
+
+class Proposals(NamedTuple):
+    """The candidate flows of a pair on the half grid, and what was found on the way to them."""
+
+    pair: ImagePair
+    geometry: TwoView
+    candidates: Candidates
+    objects: ObjectIds
+    """The labeled objects that are large enough."""
+    matched: Region
+    """The points whose static flow was matched and not interpolated."""
+    has_object_motion: Region
+    hulls: Region
+    """The convex hulls of the matches of discovered objects."""
+    is_road_known: bool
+    """Whether the road comes from the hints."""
+
+
+def propose(
+    image1: Image,
+    image2: Image,
+    flow: Flow | None,
+    objects: ObjectIds | None,
+    hints: Hints,
+    options: SceneOptions,
+) -> tuple[Proposals, Flow]:
+    """Compute all proposals, and return them with the given flow, which is DIS if `flow` is None."""
+    pair = prepare_pair(image1, image2)
+    if flow is None:
+        flow = opencv_flow(image1, image2)
+        given = dis = pair.targets_of(flow)
+    else:
+        given = pair.targets_of(flow)
+        dis = pair.targets_of(opencv_flow(image1, image2, start=flow)) if options.dis else given
+    nowhere = np.zeros(pair.texture.shape, bool)
+    fixed = nowhere if hints.fixed is None else hints.fixed[HALF]
+    ids = np.zeros(fixed.shape, np.int32) if objects is None else np.where(fixed, np.int32(0), objects[HALF])
+    ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
+
+    matches = find_matches(pair, given, dis, ids, fixed, options.min_texture)
+    geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
+    static, matched = matches.targets, nowhere
+    if options.static_scene and geometry.status == "driving":
+        static, matched = solve_static_scene(pair, geometry, matches)
+    elif options.static_scene and geometry.status == "standing":
+        still = geometry.camera.targets(np.zeros_like(pair.texture))
+        static = correct_model(still, pair.pixels, matches.targets, matches.voters, matches.affinities)
+    road = static
+    if geometry.road is not None or (options.static_scene and geometry.status == "standing"):
+        road = geometry.camera.targets(
+            np.zeros_like(pair.texture) if geometry.road is None else geometry.road.clip(0)
+        )
+
+    affine, near, has_motion, hulls = static, static, nowhere, nowhere
+    if options.object_motion and ids.any():
+        affine, near, has_motion = move_objects(pair, matches, geometry.camera, static, options.near_objects)
+    if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
+        explained = static
+        if has_motion.any():
+            explained = np.where(local_mean(pair.cost(near) - pair.cost(static), 9) < 0, near, static)
+        found, around, hulls = find_unlabeled_objects(pair, explained, ~has_motion & ~fixed)
+        affine, near, has_motion = (
+            np.where(around, found, affine),
+            np.where(around, found, near),
+            has_motion | around,
+        )
+    candidates = Candidates(given, dis, static, road, affine, near)
+    is_road_known = hints.road is not None and geometry.road is not None
+    return Proposals(pair, geometry, candidates, ids, matched, has_motion, hulls, is_road_known), flow

@@ -1,0 +1,55 @@
+"""The choice among the proposals."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+import torch
+from jaxtyping import Float32
+
+from semraft.kernels.cpu import scene_numba
+from semraft.sample import Flow
+from semraft.scene.evidence import COUNT, collect_evidence
+from semraft.scene.matching import Map
+from semraft.scene.proposals import Proposals
+from semraft.scene.selector import CONFIDENCE, MOVING, load_selector
+from semraft.scene_types import scaling
+
+
+class Selection(NamedTuple):
+    """The selected flow at the size of the given flow, and the selector's ratings on the half grid."""
+
+    flow: Flow
+    given_share: Map
+    """The weight of the given flow in each pixel of `flow`."""
+    confidence: Map
+    moving: Map
+    """The probability that a point moves independently."""
+
+
+def select(proposals: Proposals, given: Flow) -> Selection:
+    """Choose a proposal for each pixel of the given flow, which may be larger than the pair."""
+    pair = proposals.pair
+    evidence = torch.from_numpy(collect_evidence(proposals))[None]
+    with torch.inference_mode(), torch.autocast("cpu", enabled=False):
+        logits = load_selector()(evidence.contiguous(memory_format=torch.channels_last))[0]
+        weights = _to_half_grid(logits[:COUNT].softmax(dim=0), pair.texture.shape)
+        ratings = _to_half_grid(logits[[CONFIDENCE, MOVING]].sigmoid(), pair.texture.shape)
+
+    to_pair = scaling(given.shape, pair.size).astype(np.float32)
+    columns, rows = (
+        (
+            (np.arange(given.shape[1 - axis], dtype=np.float32) * to_pair[axis, axis] + to_pair[axis, 2]) / 2
+        ).clip(0, weights.shape[1 - axis] - 1)
+        for axis in (0, 1)
+    )
+    others = (np.stack(proposals.candidates[1:]) - pair.pixels) / to_pair.diagonal()[:2, None, None]
+    flow, given_share = np.empty_like(given), np.empty(given.shape[:2], np.float32)
+    interleaved = np.ascontiguousarray(others.transpose(2, 3, 0, 1))
+    scene_numba.blend_proposals(given, interleaved, weights, columns, rows, flow, given_share)
+    return Selection(flow, given_share, *cv2.split(ratings))
+
+
+def _to_half_grid(cells: torch.Tensor, size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ _"]:
+    values = np.asarray(cv2.resize(cells.permute(1, 2, 0).contiguous().numpy(), None, fx=2, fy=2))
+    return np.pad(values, ((0, size[0] % 2), (0, size[1] % 2), (0, 0)), "edge")

@@ -1,0 +1,57 @@
+"""The small network that chooses among the proposals."""
+
+from functools import cache
+from pathlib import Path
+
+import torch
+from jaxtyping import Float
+from safetensors.torch import load_file
+from torch import Tensor, nn
+from torch.nn import functional as F
+
+from semraft.scene.evidence import CHANNELS, COUNT
+
+WEIGHTS = Path(__file__).with_name("selector.safetensors")
+"""The included weights, which `python -m benchmarks.tools.train_selector` writes."""
+CONFIDENCE, MOVING = COUNT, COUNT + 1
+"""The output channels that follow the logits of the proposals."""
+
+
+def _convolution(inputs: int, outputs: int, size: int = 3, stride: int = 1) -> nn.Module:
+    return nn.Sequential(nn.Conv2d(inputs, outputs, size, stride, size // 2), nn.ReLU(inplace=True))
+
+
+class Selector(nn.Module):
+    """A U-Net over the evidence, with a global branch that judges how good the given flow is overall."""
+
+    def __init__(self, width: int = 32) -> None:
+        super().__init__()
+        self.stem = nn.Sequential(_convolution(CHANNELS, width, 1), _convolution(width, width, 1))
+        self.down = nn.ModuleList(
+            nn.Sequential(_convolution(width, width, stride=2), _convolution(width, width)) for _ in range(3)
+        )
+        self.overall = nn.Sequential(nn.Linear(2 * width, width), nn.ReLU(), nn.Linear(width, width))
+        self.up = nn.ModuleList(_convolution(width, width, size) for size in (3, 3, 1))
+        self.head = nn.Conv2d(width, COUNT + 2, 1)
+
+    def forward(self, evidence: Float[Tensor, "B C h w"]) -> Float[Tensor, "B outputs h w"]:
+        """Return the logits of the proposals, of the selected flow being no outlier, and of moving."""
+        levels = [self.stem(evidence)]
+        for block in self.down:
+            levels.append(block(levels[-1]))
+        means = torch.cat([levels[1].mean(dim=(2, 3)), levels[-1].mean(dim=(2, 3))], dim=1)
+        features = levels.pop() + self.overall(means)[..., None, None]
+        for block, skip in zip(self.up, levels[::-1], strict=True):
+            features = block(F.interpolate(features, skip.shape[2:], mode="bilinear") + skip)
+        logits: Tensor = self.head(features)
+        return logits
+
+
+@cache
+def load_selector() -> Selector:
+    """Load the included selector on the CPU, without drawing from the caller's random generator."""
+    with torch.device("meta"):
+        selector = Selector()
+    weights = {name: values.float() for name, values in load_file(WEIGHTS).items()}
+    selector.load_state_dict(weights, assign=True)
+    return selector.to(memory_format=torch.channels_last).requires_grad_(False)  # type: ignore[call-overload, no-any-return]

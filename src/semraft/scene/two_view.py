@@ -1,0 +1,120 @@
+"""The geometry of two views: whether the scene is rigid, how the camera moves, and where the road is."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.scene.camera import HYPOTHESES, Camera, fit_motion, nearest_rotation, to_camera
+from semraft.scene.matching import ImagePair, Map, Positions, Region, length, transform
+from semraft.scene.road import find_road
+from semraft.scene_types import CameraMotion, Hints, Matrix, RoadMotion, SceneOptions, Status
+
+MIN_POINTS, MAX_POINTS = 60, 2000
+PLANE_PX = 1.0
+"""Maximum reprojection error of an inlier of a homography."""
+STANDING_FRAC = 0.85
+"""The camera counts as standing if a homography has this fraction of the fundamental matrix's inliers."""
+MIN_DRIVE_FRAC = 0.35
+"""Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
+STILL_PX, MIN_FLOWING_FRAC = 0.5, 0.15
+"""The flow below which a match may be fixed to the camera, and the fraction of others that a drive needs."""
+
+
+class TwoView(NamedTuple):
+    """The result of `estimate_two_view`. A rejected pair has no motion, and a camera that stands still."""
+
+    status: Status
+    reason: str
+    camera: Camera
+    motion: CameraMotion | None = None
+    road: Map | None = None
+    """The parallax of the road's plane, which is negative above the horizon."""
+
+
+def estimate_two_view(
+    pair: ImagePair, matches: Positions, voters: Region, hints: Hints, options: SceneOptions
+) -> TwoView:
+    """Estimate the camera's motion and the road from the matches of the points in `voters`."""
+    intrinsics = _intrinsics(pair.size, hints, options)
+    known = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
+    # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
+    flowing = voters & (length(matches - pair.pixels) > STILL_PX)
+    if known or flowing.sum() > MIN_FLOWING_FRAC * voters.sum():
+        drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, known)
+        if known:
+            return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, known)
+        if drive and options.road and inlier_frac > MIN_DRIVE_FRAC:
+            road = find_road(pair, drive.camera, matches, flowing)
+            if road is not None:
+                return drive._replace(road=road)
+
+    still = to_camera(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
+    drive, inlier_frac = _fit_drive(pair, matches, voters, intrinsics, None)
+    if drive is None:
+        return TwoView("no texture", "too few textured pixels match between the images", still)
+    if inlier_frac < options.min_rigid_frac:
+        return TwoView("not rigid", f"only {inlier_frac:.0%} of the matches fit one camera motion", still)
+    homography, on_plane = cv2.findHomography(
+        *_sample_matches(pair, matches, voters), cv2.RANSAC, PLANE_PX, maxIters=HYPOTHESES
+    )
+    if homography is None or on_plane.mean() < STANDING_FRAC * inlier_frac:
+        return drive
+    return TwoView(
+        "standing",
+        f"{on_plane.mean():.0%} of the matches fit one homography",
+        still._replace(at_infinity=transform(homography, pair.pixels)),
+        CameraMotion(
+            intrinsics, nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics)), np.zeros(3)
+        ),
+    )
+
+
+def _intrinsics(size: tuple[int, int], hints: Hints, options: SceneOptions) -> Matrix:
+    if hints.intrinsics is not None:
+        return hints.intrinsics
+    if hints.road is not None:
+        return hints.road.camera.intrinsics
+    height, width = size
+    focal_px = width / 2 / np.tan(np.radians(options.field_of_view_deg) / 2)
+    return np.array([[focal_px, 0, (width - 1) / 2], [0, focal_px, (height - 1) / 2], [0, 0, 1]])
+
+
+def _sample_matches(pair: ImagePair, matches: Positions, use: Region) -> tuple[np.ndarray, np.ndarray]:
+    """Return at most about `MAX_POINTS` of the points in `use` and their matches, as arrays (N, 2)."""
+    step = max(1, round((use.sum() / MAX_POINTS) ** 0.5))
+    grid = np.s_[step // 2 :: step, step // 2 :: step]
+    first, second = (points[:, *grid][:, use[grid]].T.copy() for points in (pair.pixels, matches))
+    return first, second
+
+
+def _fit_drive(
+    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix, known: RoadMotion | None
+) -> tuple[TwoView | None, float]:
+    """Fit a translating camera, and return it with the fraction of the matches that fit it."""
+    points = _sample_matches(pair, matches, use)
+    if len(points[0]) < MIN_POINTS:
+        return None, 0.0
+    first, second = (np.linalg.solve(intrinsics, np.c_[xy, np.ones(len(xy))].T) for xy in points)
+    homography, translation, inlier_frac = fit_motion(first, second, intrinsics, known and known.camera)
+    found = TwoView(
+        "driving",
+        f"{inlier_frac:.0%} of the matches fit the camera's motion",
+        to_camera(intrinsics, homography, translation, pair.pixels),
+        CameraMotion(intrinsics, nearest_rotation(homography), translation),
+    )
+    return found, inlier_frac
+
+
+def _with_known_road(pair: ImagePair, drive: TwoView | None, known: RoadMotion) -> TwoView:
+    """Add a road from the hints to the pair's own camera if the two agree, or else take the hint's camera."""
+    motion = known.camera
+    camera = to_camera(motion.intrinsics, motion.rotation, motion.translation, pair.pixels)
+    plane = transform(np.linalg.solve(motion.intrinsics.T, known.plane)[None], pair.pixels)[0]
+    if drive is not None and (plane > 0).any():
+        targets = camera.targets(plane)
+        parallax, _ = drive.camera.parallax(targets)
+        apart = length(drive.camera.targets(parallax) - targets) / (1 + 0.05 * length(targets - pair.pixels))
+        if np.percentile(apart[plane > 0][::16], 80) < 1 and np.median(parallax[plane > 0][::16]) > 0:
+            return drive._replace(road=np.where(plane > 0, parallax, plane))
+    return TwoView("driving", "the camera's motion is known from the sequence", camera, motion, plane)

@@ -1,0 +1,202 @@
+"""The options, the hints and the result of the scene estimation."""
+
+from dataclasses import dataclass, replace
+from typing import Literal
+
+import cv2
+import numpy as np
+from jaxtyping import Bool, Float, Float32
+
+Matrix = Float[np.ndarray, "3 3"]
+Status = Literal["driving", "standing", "not rigid", "no texture"]
+"""How two views are related.
+
+`driving`: the camera translates through a rigid scene. `standing`: one homography explains the background, as
+for a camera that stands or only rotates. `not rigid`: no camera motion explains most of the matches.
+`no texture`: there are too few matches to tell. The last two are rejected pairs, which get no geometry.
+"""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SceneOptions:
+    """The options of `estimate_scene`. Each switch turns one stage on or off.
+
+    Raises:
+        ValueError: A number is out of its range.
+    """
+
+    dis: bool = True
+    """Propose the flow of OpenCV's DIS, started from the given flow."""
+    static_scene: bool = True
+    """Propose the flow of the static scene, from a search along the epipolar lines."""
+    road: bool = True
+    """Search for the road's plane, propose its flow, and keep the static scene above it."""
+    object_motion: bool = True
+    """Propose an affine motion for each object."""
+    near_objects: bool = True
+    """Also propose the motion of a rigid body with a curved surface for each large object."""
+    unlabeled_objects: bool = True
+    """Search for moving objects that have no label."""
+    subpixel: bool = True
+    """Refine the selected flow variationally."""
+    max_pixels: int = 600_000
+    """Larger images are matched at this number of pixels. The given flow keeps its full resolution."""
+    min_texture: float = 3.0
+    """The standard deviation of gray levels in 9 x 9 pixels below which a region is flat and has no vote."""
+    min_rigid_frac: float = 0.6
+    """The fraction of the matches that must fit one camera motion if no road is found."""
+    min_object_pixels: int = 150
+    """Smaller objects are treated as background. The size is measured after the reduction to `max_pixels`."""
+    field_of_view_deg: float = 80.0
+    """The horizontal field of view that is assumed if no intrinsics are given."""
+
+    def __post_init__(self) -> None:
+        ranges = {
+            "max_pixels": (64 * 64, np.inf),
+            "min_texture": (0, 128),
+            "min_rigid_frac": (0, 1),
+            "min_object_pixels": (36, np.inf),
+            "field_of_view_deg": (1, 170),
+        }
+        for name, (low, high) in ranges.items():
+            if not low <= getattr(self, name) <= high:
+                raise ValueError(f"{name}: expected a number from {low} to {high}, got {getattr(self, name)}")
+
+
+@dataclass(frozen=True, slots=True)
+class CameraMotion:
+    """The motion of a pinhole camera whose axes point right, down and ahead.
+
+    A static point X in the first camera's coordinates is at `rotation @ X + translation` in the second's.
+    """
+
+    intrinsics: Matrix
+    """The matrix K in pixels, as given or as assumed."""
+    rotation: Matrix
+    translation: Float[np.ndarray, " 3"]
+    """A unit vector, which is near (0, 0, -1) if the camera moves ahead. It is zero if the camera stands."""
+
+    @property
+    def focus_of_expansion(self) -> tuple[float, float] | None:
+        """The point (x, y) of image 1 that the camera moves toward or away from, or None if it stands."""
+        x, y, z = self.intrinsics @ self.rotation.T @ self.translation
+        return (float(x / z), float(y / z)) if abs(z) > 1e-6 else None
+
+    def warped(self, pixel_map: Matrix) -> "CameraMotion":
+        """Return the same motion for images that are cropped or resized by an affine map of their pixels."""
+        return replace(self, intrinsics=pixel_map @ self.intrinsics)
+
+
+@dataclass(frozen=True, slots=True)
+class RoadMotion:
+    """The camera's motion over a flat road."""
+
+    camera: CameraMotion
+    plane: Float[np.ndarray, " 3"]
+    """The vector n for which the road has the inverse depth `n @ inv(K) @ (x, y, 1)`, as in `Scene`."""
+
+    def reversed(self) -> "RoadMotion":
+        """Return the motion from image 2 to image 1."""
+        rotation, translation = self.camera.rotation, self.camera.translation
+        normal = rotation @ self.plane
+        back = CameraMotion(self.camera.intrinsics, rotation.T, -rotation.T @ translation)
+        return RoadMotion(back, normal / (1 + normal @ translation))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Hints:
+    """What is known about a pair from outside it, in the pixels of its images."""
+
+    intrinsics: Matrix | None = None
+    fixed: Bool[np.ndarray, "_ _"] | None = None
+    """The pixels that are fixed to the camera. They get zero flow and have no vote."""
+    road: RoadMotion | None = None
+    """The road as fitted to a sequence. It replaces the search for the road in the pair."""
+
+    def cropped(self, rows: slice, columns: slice) -> "Hints":
+        """Return the hints for a part of the images."""
+        shift = np.array([[1.0, 0, -columns.start], [0, 1, -rows.start], [0, 0, 1]])
+        return self._warped(shift, None if self.fixed is None else self.fixed[rows, columns])
+
+    def resized(self, old: tuple[int, ...], new: tuple[int, ...]) -> "Hints":
+        """Return the hints for images that are resized from one height and width to another."""
+        return self._warped(scaling(old, new), None if self.fixed is None else resize_mask(self.fixed, new))
+
+    def _warped(self, pixel_map: Matrix, fixed: Bool[np.ndarray, "_ _"] | None) -> "Hints":
+        return Hints(
+            intrinsics=None if self.intrinsics is None else pixel_map @ self.intrinsics,
+            fixed=fixed,
+            road=self.road and replace(self.road, camera=self.road.camera.warped(pixel_map)),
+        )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Scene:
+    """The refined flow of an image pair, and what it shows. All arrays are on the grid of image 1."""
+
+    flow: Float32[np.ndarray, "_ _ 2"]
+    """The flow in pixels. It is finite for every status."""
+    confidence: Float32[np.ndarray, "_ _"]
+    """A score from 0 to 1. Pixels with a low score are likeliest to be wrong by more than 3 px and 5 %."""
+    moving: Bool[np.ndarray, "_ _"]
+    """The pixels that move independently of the static scene. It is empty for a rejected pair."""
+    status: Status
+    reason: str
+    """A sentence fragment that explains the status."""
+    has_road: bool
+    camera: CameraMotion | None
+    """The camera's motion, or None for a rejected pair."""
+    inverse_depth: Float32[np.ndarray, "_ _"] | None
+    """The distance that the camera moved, divided by the depth. It is None unless the status is `driving`.
+
+    It is 0 at infinity and on pixels that are fixed to the camera. A moving object has the depth of the road
+    below it.
+    """
+    static_flow: Float32[np.ndarray, "_ _ 2"]
+    """The flow that each pixel would have if it were static. It equals `flow` for a rejected pair."""
+
+    @property
+    def is_rejected(self) -> bool:
+        """Whether the pair shows no rigid scene, so that its flow has no geometry."""
+        return self.camera is None
+
+    def resized(self, size: tuple[int, ...]) -> "Scene":
+        """Return the scene for images of another height and width."""
+        return replace(
+            self,
+            flow=resize_flow(self.flow, size),
+            confidence=resize(self.confidence, size),
+            moving=resize_mask(self.moving, size),
+            camera=self.camera and self.camera.warped(scaling(self.moving.shape, size)),
+            inverse_depth=None if self.inverse_depth is None else resize(self.inverse_depth, size),
+            static_flow=resize_flow(self.static_flow, size),
+        )
+
+
+def scaling(old: tuple[int, ...], new: tuple[int, ...]) -> Matrix:
+    """Return the map of pixel centers when an image is resized from one height and width to another."""
+    x, y = new[1] / old[1], new[0] / old[0]
+    return np.array([[x, 0, (x - 1) / 2], [0, y, (y - 1) / 2], [0, 0, 1]])
+
+
+def resize(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Resize an image to a height and width, by averaging or by bilinear interpolation."""
+    if array.shape[:2] == size[:2]:
+        return array
+    method = cv2.INTER_AREA if size[1] < array.shape[1] else cv2.INTER_LINEAR
+    return np.asarray(cv2.resize(array, (size[1], size[0]), interpolation=method))
+
+
+def resize_flow(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ 2"]:
+    """Resize a flow to a height and width, and scale its vectors to the new pixels."""
+    if flow.shape[:2] == size[:2]:
+        return flow
+    return np.asarray(cv2.transform(resize(flow, size), scaling(flow.shape, size)[:2, :2]))
+
+
+def resize_mask(mask: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Resize a bool mask or an int32 map of ids to a height and width, without mixing values."""
+    if mask.shape == size[:2]:
+        return mask
+    values = mask.view(np.uint8) if mask.dtype == bool else mask
+    return cv2.resize(values, (size[1], size[0]), interpolation=cv2.INTER_NEAREST_EXACT).view(mask.dtype)
