@@ -32,7 +32,7 @@ from semraft.inference.classical import opencv_flow
 from semraft.inference.finishing import apply_finish
 from semraft.inference.network import EARLY_UPDATES
 from semraft.objects.labeling.labeler import Labeler
-from semraft.objects.object_sources import objects_of_sample
+from semraft.objects.sources import objects_of_sample
 from semraft.sample import Estimate, FlowSample
 
 WORLD_SEED, WORLD_SIZE = 43, (192, 512)

@@ -6,7 +6,7 @@ from typing import Literal
 
 from tyro.conf import Positional
 
-from semraft.cli.frame_options import Objects, model_or_none, require_detection
+from semraft.cli.frame_options import ObjectFlags, Objects, object_options
 from semraft.cli.options import (
     Arch,
     Device,
@@ -18,7 +18,7 @@ from semraft.cli.options import (
     require_writable,
     selects_kernels,
 )
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.notices import inform
 
 
@@ -110,6 +110,7 @@ def submit(
     label_table: LabelTable = None,
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
+    reading: ObjectFlags = ObjectReading(),
     kernels: Kernels = "auto",
 ) -> None:
     """Predict the flow of a benchmark's test frames and write it in the format of its server.
@@ -129,23 +130,14 @@ def submit(
     from semraft.export.benchmark_files import identify_benchmark
     from semraft.export.submission import packing_command, write_submission
     from semraft.inference.loading import choose_network, describe_network
-    from semraft.models.network import reference_tensor
-    from semraft.objects.object_sources import open_object_source
 
-    require_detection(objects, model, mask_model)
+    options = object_options(objects, reading, label_table, model, mask_model)
     if out.suffix == ".zip":
         require_writable(out)
-    network, source = choose_network(weights, arch, device), None
-    where = reference_tensor(network).device
+    network = choose_network(weights, arch, device)
     inform(f"network: {describe_network(network)}")
-    if objects:
-        source = open_object_source(
-            objects, where, label_table=label_table, model=model, mask_model=model_or_none(mask_model)
-        )
-        print(f"objects: {source.description}")
-    count = write_submission(
-        benchmark, network, root, out, num_updates, start, partial, finish=finish, objects=source
-    )
+    call = benchmark, network, root, out, num_updates, start, partial
+    count = write_submission(*call, finish=finish, objects=objects, object_options=options)
     print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
     if packer := packing_command(benchmark, out):
         print(f"pack it with the benchmark's program: {packer}")

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 from tyro.conf import arg
 
-from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
+from semraft.config.data import IdTable
+from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions, ObjectReading
 
 if TYPE_CHECKING:
     from semraft.data.frames import Cut
@@ -21,8 +22,8 @@ Every = Annotated[int, arg(help="For a video: use only every Nth frame.", metava
 Objects = Annotated[
     str,
     arg(
-        help="The objects that may move, as a class or instance image of the first frame, "
-        "a folder of them named after the frames, or `detect` to label the frames with a pretrained model. "
+        help="The objects that may move, as a file or a folder: masks, class or instance images, YOLO, COCO, "
+        "MOT, KITTI or labelme files. `detect` finds them with a pretrained model. "
         "Implies --finish rigid. Default: none.",
         metavar="PATH|detect",
     ),
@@ -34,7 +35,7 @@ Fast = Annotated[
         "are not rigid. On driving scenes this is several times as fast and nearly as accurate."
     ),
 ]
-ObjectFlags = Annotated[ObjectOptions, arg(name="")]
+ObjectFlags = Annotated[ObjectReading, arg(name="")]
 
 
 def model_or_none(name: str | None) -> str | None:
@@ -49,6 +50,17 @@ def require_detection(objects: str, model: str, mask_model: str | None) -> None:
             "--model and --mask-model name the models of --objects detect, not the weights of the flow "
             "network: add --objects detect, or omit them"
         )
+
+
+def object_options(
+    objects: str, reading: ObjectReading, label_table: IdTable | None, model: str, mask_model: str | None
+) -> ObjectOptions:
+    """Combine the options that belong to `--objects`, and raise a ValueError if one would not be used."""
+    require_detection(objects, model, mask_model)
+    for name, default in vars(ObjectReading()).items():
+        if not objects and getattr(reading, name) != default:
+            raise ValueError(f"--{name.replace('_', '-')} has no effect without --objects")
+    return ObjectOptions(**vars(reading), label_table=label_table, model=model, mask_model=mask_model)
 
 
 def video_cut(frames: tuple[int, int] | None, every: int) -> "Cut":

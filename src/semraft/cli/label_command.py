@@ -5,9 +5,9 @@ from pathlib import Path
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
-from semraft.cli.frame_options import Every, FrameRange, model_or_none, print_left_out, video_cut
+from semraft.cli.frame_options import Every, FrameRange, print_left_out, video_cut
 from semraft.cli.options import Device, require_output_folder
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, MinScore
 
 
 def label(
@@ -19,6 +19,8 @@ def label(
     frames: FrameRange = None,
     every: Every = 1,
     device: Device = "auto",
+    *,
+    min_score: MinScore = None,
 ) -> int:
     """Label the people and vehicles in images or a video with a pretrained model.
 
@@ -38,7 +40,7 @@ def label(
 
     found = single_frames(inputs, video_cut(frames, every))
     require_output_folder(out)
-    labeler = Labeler(model, model_or_none(mask_model), runtime.choose_device(device))
+    labeler = Labeler(model, mask_model, runtime.choose_device(device), min_score)
     written = write_labels(labeler, found, out)
     print_left_out(found.left_out, [*found.notices, labeler.notice])
     print(f"labels: {out} ({written} of {found.count} frames, model-labelled by {labeler.description})")

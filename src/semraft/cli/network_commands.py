@@ -7,7 +7,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
-from semraft.cli.frame_options import Fast, model_or_none, require_detection
+from semraft.cli.frame_options import Fast, ObjectFlags, object_options
 from semraft.cli.options import (
     DatasetName,
     Device,
@@ -22,7 +22,7 @@ from semraft.cli.options import (
     selects_kernels,
 )
 from semraft.config import ShapesConfig, WorldConfig
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 
 
 @selects_kernels
@@ -52,6 +52,7 @@ def evaluate(
     fast: Fast = False,
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
+    reading: ObjectFlags = ObjectReading(),
     kernels: Kernels = "auto",
 ) -> None:
     """Score checkpoints, classical methods or existing flow files on a dataset.
@@ -73,9 +74,9 @@ def evaluate(
             PNG). They are refined only with --finish or --objects.
         size: Height and width of the scenes of `world` or `shapes`.
         photographs: Render the scenes of `world` with the blur, noise and exposure of a camera.
-        objects: The objects that may move: `dataset` for the dataset's labels, a folder of class or instance
-            images, or `detect` to label the frames with a pretrained model. Implies --finish rigid. By
-            default no labels are used.
+        objects: The objects that may move: `dataset` for the dataset's labels, masks or detections as for
+            `semraft predict`, or `detect` to label the frames with a pretrained model. Implies --finish
+            rigid. By default no labels are used.
     """
     with fast_imports():
         from semraft.evaluation import evaluate_command
@@ -83,7 +84,7 @@ def evaluate(
 
     if not checkpoints and not flow:
         raise ValueError("pass a checkpoint, a baseline (zero, constant, farneback, dis), or --flow FOLDER")
-    require_detection(objects, model, mask_model)
+    options = object_options(objects, reading, label_table, model, mask_model)
     for path in (json, per_sample):
         if path not in ("", "-"):
             require_writable(Path(path), *checkpoints)
@@ -107,8 +108,7 @@ def evaluate(
         finish=finish,
         objects=objects,
         fast=fast,
-        label_model=model,
-        mask_model=model_or_none(mask_model),
+        object_options=options,
         world=WorldConfig(size=size or WorldConfig().size, photographs=photographs),
         shapes=ShapesConfig(size=size or ShapesConfig().size),
     )

@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 from tyro.conf import arg
 
 from semraft.config.data import IdTable
+from semraft.notices import option
 
 DETECTOR = "facebook/detr-resnet-50"
 """The detector that finds the bounding boxes of people and vehicles."""
@@ -37,23 +38,34 @@ MinScore = Annotated[
 
 
 @dataclass(frozen=True)
-class ObjectOptions:
-    """How the objects are read or detected."""
+class ObjectReading:
+    """How the files of --objects are read, and which detections are kept."""
 
     objects_format: Literal["auto", MaskFormat, TextFormat] = "auto"
-    """What the images or text files of --objects hold. Default: recognized from their content."""
+    """What the images or text files of --objects hold. auto: recognize it from their content."""
     objects_start: int | None = None
     """The number that the files of --objects give to the first frame. Default: found from the files."""
     object_classes: Annotated[tuple[str, ...], arg(metavar="CLASS ...")] = ()
-    """Use only the objects of these classes, by name or number. Default: all that may move."""
-    label_table: IdTable | None = None
-    """The table of the ids in the label files. Default: the dataset's usual table, or recognized."""
+    """Use only the objects of these classes, by name or number."""
     min_score: MinScore = None
-    model: LabelModel = DETECTOR
-    mask_model: MaskModel = MASK_MODEL
     detect_every: Annotated[int, arg(metavar="N")] = 4
-    """In a sequence, run the models on every Nth frame, and carry the objects along the flow in between."""
+    """With --objects detect on a video or folder, run the models on every Nth frame, and carry the objects
+    along the flow in between."""
 
     def __post_init__(self) -> None:
         if self.detect_every < 1:
-            raise ValueError(f"--detect-every is {self.detect_every}: expected 1 or more")
+            raise ValueError(f"{option('detect_every')} is {self.detect_every}: expected 1 or more")
+
+
+@dataclass(frozen=True)
+class ObjectOptions(ObjectReading):
+    """How objects are read or detected. Each field is the option of `semraft predict` with the same name.
+
+    Examples:
+        >>> semraft.ObjectOptions(objects_start=1, object_classes=("car", "truck")).detect_every
+        4
+    """
+
+    label_table: IdTable | None = None
+    model: str = DETECTOR
+    mask_model: str | None = MASK_MODEL

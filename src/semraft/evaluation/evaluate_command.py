@@ -9,7 +9,7 @@ from typing import Literal
 from semraft import runtime
 from semraft.config import DataConfig, ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
-from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data import open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
 from semraft.data.held_out import part_of_split
@@ -63,6 +63,7 @@ def score(
     fast: bool = False,
     label_model: str = DETECTOR,
     mask_model: str | None = MASK_MODEL,
+    object_options: ObjectOptions | None = None,
 ) -> dict[str, Evaluation]:
     """Score checkpoints, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 
@@ -86,7 +87,10 @@ def score(
     indices = range(len(dataset)) if pairs is None else validation_draw(dataset, pairs, draw_seeds[0])
     where = runtime.choose_device(device)
     runtime.keep_freed_memory()
-    source = open_sample_objects(objects, dataset, where, label_table, label_model, mask_model)
+    reading = object_options or ObjectOptions(
+        label_table=label_table, model=label_model, mask_model=mask_model
+    )
+    source = open_sample_objects(objects, dataset, where, reading)
 
     def scored(predict: Predict) -> Evaluation:
         found = evaluate(predict, dataset, indices, damaged=damaged, progress=True)

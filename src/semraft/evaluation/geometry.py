@@ -3,17 +3,17 @@
 import zlib
 from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
 import torch
 
-from semraft.config.data import IdTable
-from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.finishing import apply_finish
 from semraft.inference.settings import Finish, resolve_finish
-from semraft.objects.object_sources import objects_of_sample, open_object_source
+from semraft.objects import InputFrames, ObjectOptions, ObjectSource, open_objects
+from semraft.objects.sources import objects_of_sample
 from semraft.sample import Estimate, FlowDataset, FlowSample
 from semraft.scene.matches import ObjectIds
 
@@ -23,17 +23,13 @@ class SampleObjects(NamedTuple):
 
     objects_of: Callable[[FlowSample], ObjectIds]
     description: str
+    source: ObjectSource | None = None
 
 
 def open_sample_objects(
-    objects: str,
-    dataset: FlowDataset,
-    device: torch.device,
-    label_table: IdTable | None = None,
-    model: str = DETECTOR,
-    mask_model: str | None = MASK_MODEL,
+    objects: str, dataset: FlowDataset, device: torch.device, options: ObjectOptions = ObjectOptions()
 ) -> SampleObjects | None:
-    """Open the objects that `--objects` names: "dataset", a value for `open_object_source`, or "" for none.
+    """Open the objects that `--objects` names: "dataset", a value for `open_objects`, or "" for none.
 
     Raises:
         ValueError: The dataset has no labels, or the source cannot be opened.
@@ -46,31 +42,25 @@ def open_sample_objects(
                 f"--objects dataset: {dataset.name} has no labels; pass a folder of them or `detect`"
             )
         return SampleObjects(objects_of_sample, f"the labels of {dataset.name}")
-    source = open_object_source(
-        objects,
-        device,
-        label_table=label_table,
-        model=model,
-        mask_model=mask_model,
-        many_frames=len(dataset) > 1,
+    paths = {pair.id: pair.files.get("image1", Path(f"{pair.id}.png")) for pair in dataset.pairs}
+    every = {*paths.values(), *(pair.files["image2"] for pair in dataset.pairs if "image2" in pair.files)}
+    size = None if all(path.is_file() for path in paths.values()) else dataset[0].valid.shape
+    source = open_objects(
+        objects, InputFrames.of_images(sorted(every), size, paths.values()), options, device
     )
-    names = {
-        pair.id: pair.files["image1"].with_suffix("").as_posix() if "image1" in pair.files else pair.id
-        for pair in dataset.pairs
-    }
     # A model takes seconds for each frame, and several checkpoints are scored on the same frames.
     compressed: dict[str, bytes] = {}
 
     def objects_of(sample: FlowSample) -> ObjectIds:
         if sample.id not in compressed:
             compressed[sample.id] = zlib.compress(
-                source.objects_of(names[sample.id], sample.image1).tobytes(), 1
+                source.instances(paths[sample.id], sample.image1).ids.tobytes(), 1
             )
         return np.frombuffer(bytearray(zlib.decompress(compressed[sample.id])), np.int32).reshape(
             sample.valid.shape
         )
 
-    return SampleObjects(objects_of, source.description)
+    return SampleObjects(objects_of, source.description, source)
 
 
 def score_with_finish(
@@ -87,6 +77,8 @@ def score_with_finish(
         return found
 
     result = score(counted)
+    if objects and objects.source:
+        objects.source.finish()
     return replace(result, finish=finish, objects=objects and objects.description, unrefined=tuple(unrefined))
 
 

@@ -26,9 +26,10 @@ from semraft.export.benchmark_files import (
 from semraft.inference.api import predict
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Finish, Start, resolve_finish
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.tensor_files import digest_of
-from semraft.objects.object_sources import ObjectSource
+from semraft.notices import inform
+from semraft.objects import InputFrames, ObjectOptions, open_objects
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write, write_text
 from semraft.storage.quoting import shell_command
@@ -57,7 +58,8 @@ def write_submission(
     partial: bool = False,
     *,
     finish: Finish = "as-validated",
-    objects: ObjectSource | None = None,
+    objects: str = "",
+    object_options: ObjectOptions = ObjectOptions(),
 ) -> int:
     """Predict the flow of a benchmark's test frames, write the files, and return their number.
 
@@ -74,7 +76,8 @@ def write_submission(
         start: The initial flow. `previous` warm-starts each pair from the preceding pair of its sequence.
         partial: Whether to accept an incomplete test set, and write the files of the pairs that exist.
         finish: The post-processing, as for `predict`.
-        objects: The source of the objects of each first frame. It implies the finish "rigid".
+        objects: "detect", or the files of the objects, as for `open_objects`. It implies the finish "rigid".
+        object_options: How the objects are read or detected.
 
     Raises:
         ValueError: If the test set is incomplete, `out` is of the wrong kind or holds another submission,
@@ -100,10 +103,16 @@ def write_submission(
         raise ValueError(f"--start previous: the test set of {benchmark} has no consecutive pairs")
     folder = out.with_suffix(".files") if is_kitti else out
     finish = resolve_finish(finish, model.validation_finish, "--objects" if objects else "")
+    source = None
+    if objects:
+        every = dict.fromkeys(path for pair in wanted for path in (pair.image1, pair.image2))
+        frames = InputFrames.of_images(every, None, dict.fromkeys(pair.image1 for pair in wanted))
+        source = open_objects(objects, frames, object_options, reference_tensor(model).device)
+        inform(f"objects: {source.description}")
     call = [benchmark, str(root.resolve()), digest_of(model.state_dict()), num_updates, start]
     # A record of release 0.1.0 has no finish, and implies the finish that the weights had in that release.
     if finish != ("none" if model.validation_finish == "none" else "fused"):
-        call += [finish, objects.description if objects else None]
+        call += [finish, source.fingerprint if source else None]
     _begin(folder, call)
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
     for file, image1, image2 in tqdm(wanted, unit="pair"):
@@ -123,7 +132,7 @@ def write_submission(
             top_padding="none" if is_kitti else "half",
             start=first,
             finish=finish,
-            objects=objects.objects_of(image1.with_suffix("").as_posix(), frame1) if objects else None,
+            objects=source.instances(image1, frame1) if source else None,
         )
         if not np.isfinite(flow).all():
             raise ValueError(f"the flow of {image1} is NaN or infinite: these weights have diverged")
@@ -132,6 +141,8 @@ def write_submission(
             write_flow(path, flow.clip(*KITTI_RANGE_PX), encoding="kitti")
         else:
             write_flow(path, flow)
+    if source:
+        source.finish()
     if is_kitti:
         write_archive(out, folder, [file for file, _, _ in wanted])
         shutil.rmtree(folder)

@@ -124,9 +124,10 @@ def refine_flow(
         image2: The second image, of the same size.
         flow: The flow from image1 to image2 in pixels: an array (H, W, 2), or a tensor (2, H, W) or
             (B, 2, H, W).
-        objects: An integer array (H, W) with 0 for the background and any other number for one object that
-            may move, or a bool mask, which is split into its connected parts. A batch takes a tensor
-            (B, H, W). Rough outlines are enough.
+        objects: The objects of image1 that may move. Rough outlines are enough. It takes an image (H, W) of
+            object numbers or a mask, masks (N, H, W), boxes (N, 4) as left, top, right and bottom, the path
+            of a label file, `Instances`, or a result of supervision, Ultralytics or torchvision. A batch
+            takes a list with an entry for each pair, or a tensor (B, H, W).
 
     Returns:
         The refined flow in float32, of the same kind and shape as `flow`.

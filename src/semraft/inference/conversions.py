@@ -107,13 +107,6 @@ def to_flow_arrays(name: str, flow: np.ndarray | Tensor, count: int) -> list[np.
     return list(flows) * (count // len(flows))
 
 
-def to_object_arrays(objects: np.ndarray | Tensor | None, count: int) -> Sequence[np.ndarray | None]:
-    """Split objects (H, W) or (B, H, W) into one array for each of `count` image pairs."""
-    array = objects.cpu().numpy() if isinstance(objects, Tensor) else objects
-    is_batch = isinstance(objects, Tensor) and objects.ndim == 3 and len(objects) == count
-    return list(array) if is_batch and array is not None else [array] * count
-
-
 def to_tensor_like(flows: Sequence[Flow], image: Tensor) -> Tensor:
     """Stack flows as a tensor on the device of `image`, with a batch axis only if the image has one."""
     batch = torch.from_numpy(np.stack(flows)).permute(0, 3, 1, 2).contiguous().to(image.device)

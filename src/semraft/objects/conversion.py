@@ -1,28 +1,233 @@
-"""Conversion of what Python programs pass as `objects`."""
+"""Conversion of what Python programs pass as `objects`.
 
-from collections.abc import Sequence
+The results of supervision, Ultralytics, torchvision and transformers are recognized by their attributes and
+keys, so that none of these libraries is imported.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
 from typing import Any
 
+import numpy as np
 from torch import Tensor
 
+from semraft.config.label_models import ObjectOptions
+from semraft.objects.detections import (
+    MIN_SCORE,
+    Detection,
+    box_around,
+    box_of_mask,
+    has_same_aspect,
+    is_wanted,
+    make_box,
+    paint,
+    resize_labels,
+)
+from semraft.objects.encodings import recognize_values
+from semraft.objects.file_source import FileSource
 from semraft.objects.instances import Instances, Size
-from semraft.objects.object_sources import number_objects
+from semraft.objects.masks import to_values
+from semraft.objects.matching import InputFrames
 
 AnyObjects = Any
 """What `to_instances` takes. Detection objects are recognized by their attributes, so no type covers them."""
 
 
 def to_instances(objects: AnyObjects, size: Size, name: str = "objects") -> Instances:
-    """Convert the objects of one frame."""
-    if isinstance(objects, Instances):
-        return objects
-    return Instances(
-        number_objects(objects.cpu().numpy() if isinstance(objects, Tensor) else objects, size, name)
-    )
+    """Convert the objects of one frame.
+
+    Args:
+        objects: `Instances`; an image (H, W) or (H, W, C) of object numbers, or a mask; masks (N, H, W);
+            boxes (N, 4) as left, top, right and bottom in pixels, with optional columns for the score and the
+            class; the path of a label file; or a result of supervision, Ultralytics or torchvision. Arrays
+            may be tensors or lists, and images may have another resolution of the same aspect ratio.
+        size: The height and width of the frame.
+        name: The name of the argument, for messages.
+
+    Raises:
+        ValueError: The objects are of no such kind, or do not fit the frame.
+    """
+    if isinstance(objects, str | os.PathLike):
+        if not Path(objects).is_file():
+            hint = "pass semraft.label(image1) to detect them" if objects == "detect" else "pass a label file"
+            raise ValueError(f"{name}: {objects} is not a file; {hint}")
+        source = FileSource(Path(objects), InputFrames([0], [0], size), ObjectOptions())
+        return source.instances(0, np.empty(size[:2], np.uint8))
+    try:
+        found = _convert(objects, size, name)
+        return (
+            found
+            if found.ids.shape == size[:2]
+            else replace(found, ids=resize_labels(found.ids, size)).select()
+        )
+    except ValueError as error:
+        raise ValueError(f"{name}: {error}") from error
 
 
 def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[Instances | None]:
-    """Convert the objects of a batch of image pairs."""
-    is_batch = isinstance(objects, Tensor) and objects.ndim == 3 and len(objects) == len(sizes)
+    """Convert the objects of a batch of image pairs.
+
+    A batch takes a list with an entry for each pair, or a tensor (B, H, W) or (B, N, H, W). Anything else
+    applies to all pairs.
+    """
+    is_list = isinstance(objects, list | tuple) and not any(
+        isinstance(one, list | tuple) and np.ndim(one) == 1 and len(one) for one in objects
+    )
+    is_stack = isinstance(objects, np.ndarray | Tensor) and objects.ndim >= 3
+    is_batch = (
+        (is_list or is_stack)
+        and len(objects) == len(sizes)
+        and (len(sizes) > 1 or not is_list or objects[0] is None)
+    )
     each = list(objects) if is_batch else [objects] * len(sizes)
     return [None if one is None else to_instances(one, size) for one, size in zip(each, sizes, strict=True)]
+
+
+def _array(value: Any) -> np.ndarray:
+    if isinstance(value, Tensor):
+        value = value.detach().cpu()
+        return np.asarray((value.float() if value.is_floating_point() else value).numpy())
+    if isinstance(value, list | tuple) and value and isinstance(value[0], Tensor):
+        return np.stack([_array(one) for one in value])
+    return np.asarray(value)
+
+
+def _convert(objects: Any, size: Size, name: str) -> Instances:
+    if isinstance(objects, Instances):
+        if (
+            objects.ids.ndim != 2
+            or objects.ids.dtype.kind not in "biu"
+            or not 0 <= objects.ids.min() <= objects.ids.max() <= objects.ids.size
+        ):
+            raise ValueError("`ids` must be an integer array (H, W) that numbers the objects from 1")
+        fields = objects.classes, objects.scores, objects.track_ids
+        if any(field is not None and len(field) < objects.count for field in fields):
+            raise ValueError(
+                f"`classes`, `scores` and `track_ids` need an entry for each of {objects.count} objects"
+            )
+        return replace(objects, ids=objects.ids.astype(np.int32, copy=False)).select()
+    if isinstance(objects, list | tuple) and len(objects) == 1 and _fields(objects[0], size) is not None:
+        objects = objects[0]  # Detectors return a list with a result for each image.
+    if (fields := _fields(objects, size)) is not None:
+        return _from_fields(size, **fields)
+    array = _array(objects)
+    if array.dtype.kind not in "biuf" or (array.size and not 2 <= array.ndim <= 4 and array.shape != (4,)):
+        found = f"{array.dtype} of shape {array.shape}" if array.dtype != object else type(objects).__name__
+        raise ValueError(
+            f"expected object numbers (H, W), masks (N, H, W), boxes (N, 4) or detections, got {found}"
+        )
+    if not array.size:
+        return Instances.empty(size)
+    if array.ndim <= 2 and array.shape[-1] in (4, 5, 6):
+        rows = np.atleast_2d(array)
+        scores, classes = (rows[:, at] if at < rows.shape[1] else None for at in (4, 5))
+        return _from_fields(size, _corners(objects, rows[:, :4]), scores=scores, classes=classes)
+    if array.ndim == 3 and len(array) == 1:
+        array = array[0]
+    if array.ndim > 2 and array.shape[-1] > 4:
+        return _from_fields(size, masks=array)
+    values, is_soft = to_values(array)
+    encoding = recognize_values([values], is_soft, name)
+    # One image does not show whether its numbers are the same in the next frame.
+    return encoding._replace(are_tracks=False).decode(values)
+
+
+def _fields(found: Any, size: Size) -> dict[str, Any] | None:
+    """Return the arguments of `_from_fields` for the result of a library, or None for anything else."""
+    if isinstance(found, Mapping):  # torchvision's and transformers' detectors.
+        if not {"boxes", "masks"} & found.keys():
+            raise ValueError(f"expected a dictionary with `boxes` or `masks`, got the keys {list(found)}")
+        boxes = _corners(found["boxes"], _array(found["boxes"])) if "boxes" in found else None
+        given = {"masks": found.get("masks"), "scores": found.get("scores"), "classes": found.get("labels")}
+        return given | {"boxes": boxes, "min_score": MIN_SCORE}
+    if hasattr(found, "class_id") and hasattr(found, "xyxy"):  # supervision's Detections.
+        names = (getattr(found, "data", None) or {}).get("class_name", found.class_id)
+        given = {"masks": getattr(found, "mask", None), "scores": getattr(found, "confidence", None)}
+        return given | {"boxes": found.xyxy, "classes": names, "tracks": getattr(found, "tracker_id", None)}
+    boxes = found if hasattr(found, "xyxy") else getattr(found, "boxes", None)
+    masks = found if hasattr(found, "xy") else getattr(found, "masks", None)
+    if not hasattr(boxes, "xyxy") and not hasattr(masks, "xy"):
+        return None
+    # Ultralytics' Results, Boxes or Masks. Its masks are padded like the network's input, its polygons not.
+    classes, names = getattr(boxes, "cls", None), getattr(found, "names", None)
+    is_padded = masks is not None and tuple(masks.data.shape[1:]) != size[:2] and hasattr(masks, "xy")
+    return {
+        "boxes": getattr(boxes, "xyxy", None),
+        "masks": None if masks is None or is_padded else masks.data,
+        "polygons": masks.xy if masks is not None and is_padded else None,
+        "scores": getattr(boxes, "conf", None),
+        "classes": [names[int(key)] for key in classes] if names and classes is not None else classes,
+        "tracks": getattr(boxes, "id", None),
+        "canvas": getattr(found, "orig_shape", None),
+    }
+
+
+def _corners(source: Any, boxes: np.ndarray) -> np.ndarray:
+    """Convert torchvision's `BoundingBoxes`, which know their format, to corners."""
+    kind = getattr(getattr(source, "format", None), "name", "XYXY")
+    if kind not in ("XYXY", "XYWH", "CXCYWH"):
+        raise ValueError(f"boxes of the format {kind} are not supported: convert them to XYXY")
+    if kind == "XYXY":
+        return boxes
+    starts = boxes[:, :2] - (kind == "CXCYWH") * boxes[:, 2:] / 2
+    return np.hstack([starts, starts + boxes[:, 2:]])
+
+
+def _from_fields(
+    size: Size,
+    boxes: Any = None,
+    masks: Any = None,
+    polygons: Any = None,
+    scores: Any = None,
+    classes: Any = None,
+    tracks: Any = None,
+    canvas: tuple[int, int] | None = None,
+    min_score: float = -np.inf,
+) -> Instances:
+    """Draw objects that are given as one array for each property."""
+    if masks is not None:
+        stack = _array(masks)
+        stack = stack[:, 0] if stack.ndim == 4 and stack.shape[1] == 1 else stack
+        if len(stack) and (stack.ndim != 3 or not has_same_aspect(stack.shape[1:], size)):
+            raise ValueError(f"expected masks (N, {size[0]}, {size[1]}), got shape {stack.shape}")
+        # Logits are cut at 0, and probabilities and gray levels in the middle.
+        cut = 0 if stack.min(initial=0) < 0 else 127 if stack.max(initial=0) == 255 else 0.5
+        found = [
+            Detection(box_of_mask(mask), outline=partial(np.asarray, mask), canvas=mask.shape)
+            for mask in stack > cut
+        ]
+    elif polygons is not None:
+        shapes = [
+            _array(points).reshape(-1, 2) * 1.0 if len(points) else np.zeros((1, 2)) for points in polygons
+        ]
+        found = [Detection(box_around(points), outline=[points], canvas=canvas) for points in shapes]
+    else:
+        rows = _array(boxes).reshape(-1, 4).astype(float)
+        if len(rows) and rows.max() <= 1.5:
+            raise ValueError(
+                f"the boxes are fractions of the frame: multiply them by its size, {size[1]}x{size[0]}"
+            )
+        try:
+            found = [Detection(make_box(*row), canvas=canvas) for row in rows.tolist()]
+        except ValueError as error:
+            raise ValueError(f"{error} (left, top, right, bottom)") from error
+    for field, values, convert in (
+        ("score", scores, float),
+        ("name", classes, _class_name),
+        ("track", tracks, int),
+    ):
+        if values is not None:
+            if len(values) != len(found):
+                raise ValueError(f"has {len(found)} objects, but {len(values)} values of their {field}")
+            changes: list[Any] = [{field: convert(value)} for value in _array(values).tolist()]
+            found = [one._replace(**change) for one, change in zip(found, changes, strict=True)]
+    return paint(
+        [one for one in found if is_wanted(one.name) and (one.score is None or one.score >= min_score)], size
+    )
+
+
+def _class_name(value: object) -> str:
+    return value if isinstance(value, str) else f"{value:.0f}"

@@ -78,6 +78,17 @@ def number_parts(mask: Mask) -> Int32[np.ndarray, "H W"]:
     return np.asarray(cv2.connectedComponents(mask.astype(np.uint8, order="C"))[1], np.int32)
 
 
+def split_into_parts(values: np.ndarray) -> tuple[Int32[np.ndarray, "H W"], np.ndarray]:
+    """Number the connected parts of each value other than 0. Return the numbers and the value of each."""
+    whole, found = number_values(values)
+    ids, counts = np.zeros_like(whole), [0]
+    for number, (left, top, right, bottom) in enumerate(Instances(whole).boxes, 1):
+        parts = number_parts(whole[top:bottom, left:right] == number)
+        ids[top:bottom, left:right][parts > 0] = parts[parts > 0] + counts[-1]
+        counts.append(counts[-1] + int(parts.max()))
+    return ids, np.repeat(found, np.diff(counts))
+
+
 def box_overlaps(one: Float[np.ndarray, "N 4"], other: Float[np.ndarray, "M 4"]) -> Float[np.ndarray, "N M"]:
     """Return the intersection over union of each pair of boxes."""
     sides = np.minimum(one[:, None, 2:], other[:, 2:]) - np.maximum(one[:, None, :2], other[:, :2])

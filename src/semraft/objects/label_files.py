@@ -1,4 +1,4 @@
-"""The label image of each frame, in a folder of label images."""
+"""Matching of label files to frames by name, for datasets of many sequences."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -13,46 +13,41 @@ class LabelFiles:
     Wrong objects make the flow worse without any sign, so a doubtful match is an error.
 
     Args:
-        folder: The folder of the label images.
-        files: Their paths, relative to the folder.
+        files: The paths of the label images, relative to their folder.
         same_names: Whether the label images are known to have exactly the names of their frames.
     """
 
-    def __init__(self, folder: Path, files: Sequence[Path], same_names: bool) -> None:
-        self.folder = folder
+    def __init__(self, files: Sequence[Path], same_names: bool) -> None:
         self.by_name = {file.with_suffix("").parts: file for file in files}
         numbered = [] if same_names else [file for file in files if numbers(file.as_posix())]
         self.by_numbers = FrameNames(numbered)
         self.frame_of: dict[Path, str] = {}
 
-    def of(self, frame: str) -> Path:
-        """Return the label image of a frame, which is given by its path without the extension.
+    def of(self, frame: str) -> Path | None:
+        """Return the label image of a frame, which is given by its path without the extension, or None.
 
         Raises:
-            ValueError: No label image or several fit the frame, or the one that fits serves another frame.
+            ValueError: Several label images fit the frame, or the one that fits serves another frame.
         """
         parts = Path(frame).parts
         tails = [parts[-count:] for count in range(1, len(parts) + 1)]
         exact = [self.by_name[tail] for tail in tails if tail in self.by_name]
         found = exact[-1:] or self._with_same_numbers([Path(*tail[:-1], f"{tail[-1]}.png") for tail in tails])
         if not found:
-            raise ValueError(
-                f"--objects {self.folder}: no label image for the frame {frame}; add {parts[-1]}.png, in a "
-                "subfolder with the name of the frame's folder if there are several sequences"
-            )
+            return None
         if len(found) > 1:
             raise ValueError(
-                f"--objects {self.folder}: both {found[0]} and {found[1]} fit the frame {frame}; pass a "
+                f"both {found[0]} and {found[1]} fit the frame {frame}; pass a "
                 "folder with one label image for each frame"
             )
         # A file that also has the name of the frame's folder may be shared, as by Sintel's two passes.
         names_sequence = bool(exact) and len(found[0].parts) > 1
         if not names_sequence and (other := self.frame_of.setdefault(found[0], frame)) != frame:
             raise ValueError(
-                f"--objects {self.folder}: {found[0]} fits both frames {other} and {frame}; give the label "
+                f"{found[0]} fits both frames {other} and {frame}; give the label "
                 "images the names and subfolders of their frames"
             )
-        return self.folder / found[0]
+        return found[0]
 
     def _with_same_numbers(self, tails: Sequence[Path]) -> list[Path]:
         """Return the files that have the frame's numbers and name no other sequence or camera.

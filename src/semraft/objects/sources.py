@@ -1,40 +1,73 @@
-"""The source that `--objects` names."""
+"""The sources of objects: the user's files, a pretrained model, or the labels of a dataset."""
 
 import os
+from dataclasses import replace
+from pathlib import Path
+from typing import Protocol, runtime_checkable
 
+import numpy as np
 import torch
+from jaxtyping import Int32
 
 from semraft.config.label_models import ObjectOptions
-from semraft.objects.instances import Instances
+from semraft.notices import inform, option, warn
+from semraft.objects.file_source import FileSource
+from semraft.objects.instances import Instances, number_values
+from semraft.objects.labeling.labeler import instances_of_classes, shared_labeler
 from semraft.objects.matching import FrameKey, InputFrames
-from semraft.objects.object_sources import open_object_source
-from semraft.sample import Image
+from semraft.sample import FlowSample, Image
 
 
-class ObjectSource:
+@runtime_checkable
+class ObjectSource(Protocol):
     """Provides the objects of each frame of one input."""
 
-    def __init__(
-        self, objects: str, frames: InputFrames | None, options: ObjectOptions, device: torch.device
-    ) -> None:
-        self.frames = frames
-        self.source = open_object_source(
-            objects,
-            device,
-            label_table=options.label_table,
-            model=options.model,
-            mask_model=None if options.mask_model == "none" else options.mask_model,
-            many_frames=frames is None or len(frames.used) > 1,
-        )
-        self.description = self.fingerprint = self.source.description
-        self.every = options.detect_every if objects == "detect" else 1
+    description: str
+    """How the objects are read or found, for the user."""
+    fingerprint: str
+    """A text that changes whenever the objects may change."""
+    every: int
+    """A `Tracker` asks for the objects of only every so many frames."""
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of a frame."""
-        return Instances(self.source.objects_of(self.frames.name_of(frame) if self.frames else "", image))
 
     def finish(self) -> None:
         """Report what is known only after the last frame."""
+
+
+class ModelSource:
+    """The objects that a pretrained model finds."""
+
+    def __init__(self, options: ObjectOptions, device: torch.device) -> None:
+        inform(f"loading {options.model} to find the objects")
+        self.labeler = shared_labeler(
+            options.model, options.mask_model, device, options.min_score, options.object_classes
+        )
+        self.description = f"model-labelled by {self.labeler.description}"
+        self.fingerprint, self.every = repr(replace(options, objects_start=None)), options.detect_every
+        self.frames, self.objects, self.share = 0, 0, 0.0
+
+    def instances(self, frame: FrameKey, image: Image) -> Instances:
+        """Return the objects of a frame."""
+        found = self.labeler.run(image)[0]
+        self.frames, self.objects = self.frames + 1, self.objects + found.count
+        self.share += float(np.mean(found.ids > 0))
+        return found
+
+    def finish(self) -> None:
+        """Report the number of objects."""
+        if self.objects:
+            inform(
+                f"in the {self.frames} frames that the model labeled, {self.objects / self.frames:.3g} "
+                f"objects cover {self.share / self.frames:.1%} of a frame"
+            )
+        elif self.frames:
+            warn(
+                f"{self.labeler.description} found no object in {self.frames} frames, so the flow is as "
+                f"without objects. If there are some, lower {option('min_score')} ({self.labeler.min_score})"
+            )
+        self.frames, self.objects, self.share = 0, 0, 0.0
 
 
 def open_objects(
@@ -43,5 +76,33 @@ def open_objects(
     options: ObjectOptions = ObjectOptions(),
     device: torch.device | str = "cpu",
 ) -> ObjectSource:
-    """Open the source that the option `--objects` names."""
-    return ObjectSource(os.fspath(objects), frames, options, torch.device(device))
+    """Open the source that the option `--objects` names, for one input.
+
+    Args:
+        objects: "detect", a file, or a folder of files.
+        frames: The frames of the input. "detect" does not need them.
+        options: How the objects are read or detected.
+        device: The device for the models of "detect".
+
+    Raises:
+        ValueError: A model cannot be loaded, or the files are not recognized or do not fit the frames.
+        DamagedFile: A file is malformed or too large.
+    """
+    if objects == "detect":
+        return ModelSource(options, torch.device(device))
+    if frames is None or not Path(objects).exists():
+        hint = (
+            "`dataset` is only for `semraft evaluate`" if objects == "dataset" else "no such file or folder"
+        )
+        raise ValueError(f"{option('objects')} {objects}: {hint}; pass masks, detections, or `detect`")
+    return FileSource(Path(objects), frames, options)
+
+
+def objects_of_sample(sample: FlowSample) -> Int32[np.ndarray, "H W"]:
+    """Return the people and vehicles in the labels of a sample's first frame."""
+    instances = np.zeros(sample.valid.shape, np.int64) if sample.instances1 is None else sample.instances1
+    if sample.labels1 is not None:
+        # Some datasets also number poles and signs, and some leave distant cars without a number.
+        regions = instances_of_classes(sample.labels1)
+        instances = np.where((regions > 0) & (instances != 0), instances, -regions)
+    return number_values(instances)[0]

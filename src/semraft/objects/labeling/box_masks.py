@@ -1,4 +1,4 @@
-"""Object masks from boxes, with Segment Anything (Kirillov et al., ICCV 2023)."""
+"""Object masks from boxes, with SAM (Kirillov et al., ICCV 2023) or SAM 2 (Ravi et al., ICLR 2025)."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -13,18 +13,58 @@ from torch.nn import functional as F
 from semraft.objects.labeling.pretrained import Pretrained
 from semraft.sample import Image, Mask
 
+CONTEXT_FRAC = 0.04
+"""The model sees this fraction of the image's width above and below the boxes."""
+_MEAN, _STD = np.float32([123.675, 116.28, 103.53]), np.float32([58.395, 57.12, 57.375])
+"""The statistics of ImageNet, by which SAM 2 normalizes its input."""
+
 
 def masks_of_boxes(sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"]) -> Iterator[Mask]:
     """Yield the mask of the object in each box. Boxes are (left, top, right, bottom) in pixels."""
-    inputs = sam.processor(images=image, return_tensors="pt", input_data_format="channels_last")
-    pixels = inputs["pixel_values"].to(sam.model.device)
-    height, width = inputs["reshaped_input_sizes"][0].tolist()
-    embedding = _embed_without_padding(sam.model.vision_encoder, pixels, height, width)
-    for box in boxes * (width / image.shape[1]):
-        prompt = pixels.new_tensor(box).view(1, 1, 4)
+    side, size = sam.model.config.prompt_encoder_config.image_size, image.shape[:2]
+    # The encoder's time grows with the number of rows, and the objects of a road lie in a narrow band.
+    margin, rows = CONTEXT_FRAC * max(size), slice(0, size[0])
+    if size[0] <= size[1]:  # Otherwise the band would be enlarged.
+        top, bottom = np.clip([boxes[:, 1].min(), boxes[:, 3].max()], 0, size[0]).tolist()
+        rows = slice(int(max(top - margin, 0)), int(bottom + margin))
+    image, boxes = image[rows], boxes - (0, rows.start) * 2
+    embedding: Tensor | list[Tensor]
+    if sam.processor is None:
+        embedding, height, width = _embed_with_sam2(sam.model, image, side)
+    else:
+        inputs = sam.processor(images=image, return_tensors="pt", input_data_format="channels_last")
+        pixels = inputs["pixel_values"].to(sam.model.device)
+        height, width = inputs["reshaped_input_sizes"][0].tolist()
+        embedding = _embed_without_padding(sam.model.vision_encoder, pixels, height, width)
+    for box in boxes * ((width / image.shape[1], height / image.shape[0]) * 2):
+        prompt = torch.tensor(box, dtype=torch.float32, device=sam.model.device).view(1, 1, 4)
         logits = sam.model(image_embeddings=embedding, input_boxes=prompt, multimask_output=False).pred_masks
-        padded = F.interpolate(logits[0], pixels.shape[2:], mode="bilinear")
-        yield cv2.resize(padded[0, 0, :height, :width].cpu().numpy(), image.shape[1::-1]) > 0
+        padded = F.interpolate(logits[0], (side, side), mode="bilinear")
+        mask = np.zeros(size, bool)
+        mask[rows] = cv2.resize(padded[0, 0, :height, :width].cpu().numpy(), image.shape[1::-1]) > 0
+        yield mask
+
+
+def _embed_with_sam2(model: Any, image: Image, side: int) -> tuple[list[Tensor], int, int]:
+    """Return SAM 2's features of an image, and the height and width that it has in the model's square.
+
+    The image keeps its aspect ratio and only the features are padded, which saves most of the encoder's time.
+    """
+    height, width = (-(-length * side // (32 * max(image.shape[:2]))) * 32 for length in image.shape[:2])
+    resized = cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA)
+    pixels = torch.from_numpy((resized - _MEAN) / _STD).permute(2, 0, 1)[None].to(model.device)
+    fine, middle, coarse = model.vision_encoder(pixels).fpn_hidden_states
+    decoder = model.mask_decoder
+    levels = [
+        decoder.conv_s0(fine),
+        decoder.conv_s1(middle),
+        coarse + model.no_memory_embedding.view(-1, 1, 1),
+    ]
+    padded = [
+        F.pad(level, (0, columns - level.shape[3], 0, rows - level.shape[2]), mode="replicate")
+        for level, (rows, columns) in zip(levels, model.backbone_feature_sizes, strict=True)
+    ]
+    return padded, height, width
 
 
 def _embed_without_padding(

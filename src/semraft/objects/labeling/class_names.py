@@ -1,12 +1,13 @@
-"""Mapping of public class names (COCO, ADE20K, Cityscapes, Mapillary Vistas) to the common classes."""
+"""Mapping of public class names (COCO, Objects365, ADE20K, Cityscapes, Mapillary) to the common classes."""
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 
 import numpy as np
 from jaxtyping import UInt8
 
-from semraft.ops.classes import CLASSES
+from semraft.ops.classes import CLASSES, RIGID
 from semraft.sample import IGNORE_LABEL
 
 SYNONYMS = {
@@ -21,32 +22,41 @@ SYNONYMS = {
     "vegetation": "tree, plant, palm, bush",
     "sky": "clouds",
     "person": "pedestrian, rider, bicyclist, motorcyclist, other rider, animal, ground animal, dog, cat, "
-    "horse, cow, sheep",
-    "two_wheeler": "bicycle, bike, motorcycle, motorbike, minibike",
-    "car": "van, automobile",
-    "large_vehicle": "truck, bus, train, tram, on rails, trailer, caravan, other vehicle",
+    "horse, cow, sheep, deer, people, person sitting, cyclist, other person, stroller, wheelchair",
+    "two_wheeler": "bicycle, bike, motorcycle, motorbike, minibike, moped, motor, scooter, tricycle, "
+    "awning tricycle, rickshaw",
+    "car": "van, automobile, suv, sports car, formula 1, pickup, pickup truck, minivan, taxi, vehicle",
+    "large_vehicle": "truck, bus, train, tram, on rails, trailer, caravan, other vehicle, heavy truck, "
+    "fire truck, ambulance, machinery vehicle, construction vehicle, carriage, lorry, tractor",
 }
 """The synonyms of each common class. Animals count as `person`, as in VIPER's label table."""
+_KNOWN = {
+    name: entry.id
+    for entry in CLASSES
+    for name in (entry.name.replace("_", " "), *SYNONYMS[entry.name].split(", "))
+}
+_NO_OBJECTS = ("dontcare", "ignore", "ignored", "background", "void", "unlabeled")
+
+
+@lru_cache(maxsize=4096)
+def common_class(name: str) -> int:
+    """Return the id of the common class that a name belongs to, or 255 if it is unknown.
+
+    A name may list synonyms (`"car, automobile"`, `"Bus/Coach"`), of which the first counts, or end in a
+    qualifier (`"wall-brick"`, `"Traffic Sign (Front)"`).
+    """
+    first = re.split("[,;(/]", name.lower().replace("_", " "))[0]
+    candidates = (first.replace("-", " ").strip(), first.split("-")[0].strip())
+    return next((_KNOWN[text] for text in candidates if text in _KNOWN), IGNORE_LABEL)
+
+
+def is_scenery(name: str) -> bool:
+    """Return whether a class is known to be an area, such as the road or a region to ignore."""
+    return name.lower().strip("_") in _NO_OBJECTS or common_class(name) not in (*RIGID, IGNORE_LABEL)
 
 
 def class_lookup(names: Mapping[int, str]) -> UInt8[np.ndarray, " N"]:
-    """Build a table from the class ids of a model to the common class ids.
-
-    Args:
-        names: The model's class id -> its name. A name may list synonyms (`"car, automobile"`), of which
-            the first counts, or end in a qualifier (`"wall-brick"`, `"Traffic Sign (Front)"`).
-
-    Returns:
-        The common class id for each id of the model, or 255 where the name is unknown.
-    """
-    known = {
-        name: entry.id
-        for entry in CLASSES
-        for name in (entry.name.replace("_", " "), *SYNONYMS[entry.name].split(", "))
-    }
+    """Return a table from the class ids of a model to the common class ids, with 255 for unknown names."""
     lookup = np.full(max(names) + 1, IGNORE_LABEL, np.uint8)
-    for class_id, name in names.items():
-        first = re.split("[,;(]", name.lower().replace("_", " "))[0]
-        candidates = (first.replace("-", " ").strip(), first.split("-")[0].strip())
-        lookup[class_id] = next((known[text] for text in candidates if text in known), IGNORE_LABEL)
+    lookup[list(names)] = [common_class(name) for name in names.values()]
     return lookup

@@ -7,8 +7,8 @@ from tqdm import tqdm
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import Frames
 from semraft.data.labels.taxonomy import PALETTE
+from semraft.objects.file_source import INSTANCES_FOLDER
 from semraft.objects.labeling.labeler import Labeler
-from semraft.objects.object_sources import INSTANCES_FOLDER
 from semraft.storage.output_folder import OutputFolder
 
 

@@ -4,7 +4,7 @@ import logging
 import pickle
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -13,16 +13,29 @@ from typing import Any, Literal, NamedTuple
 import torch
 from safetensors import SafetensorError
 
+from semraft.extras import install_command
+from semraft.notices import inform
+
 Task = Literal["detection", "semantic", "panoptic", "masks"]
 TASKS: dict[str, Task] = {
     "ForObjectDetection": "detection",
     "ForSemanticSegmentation": "semantic",
-    "ForUniversalSegmentation": "panoptic",
-    "ForInstanceSegmentation": "panoptic",
-    "ForSegmentation": "panoptic",
-    "SamModel": "masks",
 }
-"""Maps the suffix of a model's class name to the kind of output that the model predicts."""
+"""The kinds of models that the library's `AutoModelFor...` classes load, whatever their family."""
+FAMILIES: dict[str, tuple[Task, str]] = {
+    "detr": ("panoptic", "DetrForSegmentation"),
+    "maskformer": ("panoptic", "MaskFormerForInstanceSegmentation"),
+    "mask2former": ("panoptic", "Mask2FormerForUniversalSegmentation"),
+    "sam": ("masks", "SamModel"),
+    "sam2": ("masks", "Sam2Model"),
+    "sam2_video": ("masks", "Sam2Model"),
+}
+"""The kind and class of the other supported models, by `model_type`. Each family has its own interface."""
+_POST_PROCESSING = {
+    "detection": "post_process_object_detection",
+    "semantic": "post_process_semantic_segmentation",
+    "panoptic": "post_process_panoptic_segmentation",
+}
 
 _TIMM_RESNET_KEYS = {
     r"\.model\.conv1\.": ".model.embedder.embedder.convolution.",
@@ -52,24 +65,27 @@ class Pretrained(NamedTuple):
 def load_pretrained(name: str, device: torch.device) -> Pretrained:
     """Load a model by its name on the Hugging Face Hub or from a folder.
 
-    Code that comes with a model is never run.
+    A model that is in the cache is loaded without the network. Code that comes with a model is never run.
 
     Raises:
         ValueError: The extra `labels` is not installed, the model cannot be found or downloaded, or it
             neither detects nor segments.
     """
     if find_spec("transformers") is None or find_spec("PIL") is None:
-        raise ValueError(
-            "labeling images needs the extra `labels`: install it with `pip install '.[labels]'` in "
-            "semraft's source folder, or with `pip install transformers pillow`"
-        )
+        raise ValueError(f"labeling images needs the extra `labels`: {install_command('labels')}")
     if Path(name).is_file():
         raise ValueError(
             f"the model {name} is a file: pass the folder that holds its config.json and weights"
         )
     with _without_broken_torchvision(), _quiet_transformers() as transformers:
         try:
-            return _load(transformers, name, device)
+            if Path(name).is_dir():
+                return _load(transformers, name, name, device)
+            if cached := _cached_folder(name):
+                with suppress(OSError):  # The download may have been interrupted.
+                    return _load(transformers, name, cached, device)
+            _announce_download(name)
+            return _load(transformers, name, name, device)
         except ImportError as error:
             raise ValueError(f"the model {name} needs another package: {_first_sentence(error)}") from error
         except (SafetensorError, pickle.UnpicklingError) as error:
@@ -81,43 +97,79 @@ def load_pretrained(name: str, device: torch.device) -> Pretrained:
                 "the folder must hold config.json, preprocessor_config.json and the weights"
                 if Path(name).is_dir()
                 else f"check the name and the network, or download https://huggingface.co/{name} on "
-                "another machine and pass that folder"
+                "another machine and pass that folder; HF_HUB_OFFLINE=1 forbids downloads"
             )
             raise ValueError(f"cannot load the model {name}: {advice} ({_first_sentence(error)})") from error
 
 
-def _load(transformers: Any, name: str, device: torch.device) -> Pretrained:
-    settings, _ = transformers.PreTrainedConfig.get_config_dict(name)
+def _cached_folder(name: str) -> str | None:
+    """Return the folder of a model in the Hub's cache. Given the name, the library would ask the server."""
+    with suppress(ValueError):  # It is no valid name.
+        file = import_module("huggingface_hub").try_to_load_from_cache(name, "config.json")
+        return str(Path(file).parent) if isinstance(file, str) else None
+    return None
+
+
+def _announce_download(name: str) -> None:
+    """Ask the Hub for the model once, because the library retries each file for minutes without a word."""
+    hub = import_module("huggingface_hub")
+    try:
+        address = hub.hf_hub_url(name, "config.json")
+        inform(f"downloading the model {name} from Hugging Face; later runs take it from the cache")
+        hub.get_hf_file_metadata(address, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT)
+    except Exception as error:  # The client's errors share no base class.
+        raise OSError(str(error) or type(error).__name__) from error
+
+
+def _choose_class(transformers: Any, name: str, settings: dict[str, Any]) -> tuple[Task, Any]:
+    """Return the kind of a model and its class. Published files misspell the class, so the family decides."""
+    family, stated = settings.get("model_type", ""), (settings.get("architectures") or [""])[0]
+    task, class_name = FAMILIES.get(family, (None, ""))
+    for ending, kind in TASKS.items():
+        if stated.endswith(ending) and family in transformers.CONFIG_MAPPING:
+            loader = getattr(transformers, f"AutoModel{ending}")
+            if transformers.CONFIG_MAPPING[family] in loader._model_mapping:
+                return kind, loader
+    if task is None:
+        raise ValueError(
+            f"the model {name} is a {stated or family or 'model of no known family'}, which is not "
+            "supported: use a detector (DETR, RT-DETR, D-FINE, YOLOS), a segmenter (Mask2Former, MaskFormer, "
+            "SegFormer), or as the mask model SAM or SAM 2"
+        )
+    return task, getattr(transformers, class_name)
+
+
+def _load(transformers: Any, name: str, place: str, device: torch.device) -> Pretrained:
+    settings, _ = transformers.PreTrainedConfig.get_config_dict(place)
     if not settings:
         raise OSError("there is no config.json")
-    class_name = (settings.get("architectures") or ["model without a class name"])[0]
-    task = next((task for ending, task in TASKS.items() if class_name.endswith(ending)), None)
-    if task is None or not hasattr(transformers, class_name):
-        raise ValueError(
-            f"{name} is a {class_name}: expected a model of the transformers library for object detection, "
-            "semantic segmentation or panoptic segmentation"
-        )
-    config = transformers.AutoConfig.from_pretrained(name, trust_remote_code=False)
+    task, model_class = _choose_class(transformers, name, settings)
+    config = transformers.AutoConfig.from_pretrained(place, trust_remote_code=False)
     keys = None
-    is_detr = config.model_type == "detr" and not config.dilation
+    is_detr = config.model_type == "detr" and not getattr(config, "dilation", False)
     if is_detr and getattr(config.backbone_config, "backbone", "") == "resnet50":
         # DETR is published with timm's ResNet. The ResNet in transformers is equivalent, and avoids the
         # dependencies on timm and torchvision.
         config.backbone_config = transformers.ResNetConfig(out_indices=[1, 2, 3, 4])
         keys = _TIMM_RESNET_KEYS
-    model, report = getattr(transformers, class_name).from_pretrained(
-        name,
+    model, report = model_class.from_pretrained(
+        place,
         config=config,
         key_mapping=keys,
         dtype=torch.float32,
         output_loading_info=True,
         ignore_mismatched_sizes=True,
     )
-    if missing := sorted(report["missing_keys"]):  # Missing weights would stay random.
+    # Missing weights would stay random. Published Swin backbones lack a last norm, whose result is not used.
+    if missing := sorted(key for key in report["missing_keys"] if ".swin.layernorm." not in key):
         raise ValueError(f"the model {name} lacks {len(missing)} weights, such as {missing[0]}")
     if mismatched := sorted(key for key, *_ in report["mismatched_keys"]):
         raise ValueError(f"the config.json of the model {name} does not fit its weight {mismatched[0]}")
-    processor = transformers.AutoImageProcessor.from_pretrained(name, trust_remote_code=False)
+    processor = None
+    if not config.model_type.startswith("sam2"):  # The processor of SAM 2 would need torchvision.
+        processor = transformers.AutoImageProcessor.from_pretrained(place, trust_remote_code=False)
+    if task in _POST_PROCESSING and not hasattr(processor, _POST_PROCESSING[task]):
+        raise ValueError(f"the model {name} is not supported: its processor has no {_POST_PROCESSING[task]}")
     return Pretrained(model.to(device).eval(), processor, task)
 
 

@@ -14,14 +14,14 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, write_image
+from semraft.objects import InputFrames, ObjectOptions, open_objects
 from semraft.objects.labeling import pretrained
-from semraft.objects.labeling.box_masks import _embed_without_padding
+from semraft.objects.labeling.box_masks import _embed_with_sam2, _embed_without_padding
 from semraft.objects.labeling.class_names import class_lookup
 from semraft.objects.labeling.labeler import Labeler
-from semraft.objects.object_sources import open_object_source
 from tests.helpers import PATIENCE_S, REAL_DATA
+from tests.unit.objects.labeling.tiny_models import save_published_families, save_tiny_models
 from tests.unit.scene.street import street
-from tests.unit.objects.labeling.tiny_models import save_tiny_models
 
 
 @pytest.fixture(scope="module")
@@ -37,8 +37,10 @@ def test_class_names_of_public_models_are_mapped():
         "person, individual",
         "On Rails",
         "hot dog",
+        "SUV",
+        "Fire Truck",
     ]
-    assert class_lookup(dict(enumerate(names))).tolist() == [7, 5, 5, 8, 11, 255]
+    assert class_lookup(dict(enumerate(names))).tolist() == [7, 5, 5, 8, 11, 255, 10, 11]
 
 
 @pytest.mark.parametrize("kind", ["semantic", "panoptic"])
@@ -128,8 +130,69 @@ def test_a_labeled_folder_of_frames_is_a_dataset_and_serves_no_other_frames(mode
     assert run(["label", str(tmp_path), "--out", str(tmp_path), *model]) == 0
     assert run(["data", "describe", str(tmp_path)]) == 0
     assert semraft.open_dataset("files", tmp_path)[0].instances1.sum() == 80 * 96
-    with pytest.raises(ValueError, match="no label image"):
-        open_object_source(str(tmp_path), torch.device("cpu")).objects_of("right_0", street().image1)
+    with pytest.raises(ValueError, match="no label fits"):
+        open_objects(tmp_path, InputFrames.of_images([Path("right_0.png")], None))
+
+
+@pytest.fixture(scope="module")
+def families(tmp_path_factory):
+    return save_published_families(tmp_path_factory.mktemp("families"))
+
+
+@pytest.mark.parametrize("family", ["rt_detr", "d_fine"])
+def test_detectors_with_low_scores_and_other_class_names(family, families):
+    image, model = street().image1, str(families / family)
+    found = semraft.label(image, model, None)
+    assert set(found.classes) == {"Pickup Truck"}
+    np.testing.assert_allclose(found.scores, 0.55, atol=0.01)
+    assert set(semraft.label(image, model, None, min_score=0.005, object_classes=["lamp"]).classes or ()) <= {
+        "Lamp"
+    }
+    source = open_objects("detect", None, ObjectOptions(model=model, mask_model=None, min_score=0.7))
+    assert source.instances(0, image).count == 0
+    with pytest.warns(semraft.SemraftWarning, match="no object.*min_score"):
+        source.finish()
+
+
+def test_mask2former_loads_without_the_last_norm_and_separates_the_objects_of_a_class(families):
+    labeler, logits = Labeler(str(families / "mask2former")), torch.full((1, 1, 16, 24), -20.0)
+    logits[..., 8:12, 2:8] = logits[..., 8:12, 14:20] = 20
+
+    def two_cars_in_one_mask(module, inputs, outputs):
+        outputs.masks_queries_logits = logits
+
+    labeler.pretrained.model.register_forward_hook(two_cars_in_one_mask)
+    found = labeler.run(street().image1)[0]
+    assert found.classes == ("Pickup Truck",) * 2
+    np.testing.assert_allclose(found.boxes, [[32, 80, 128, 120], [224, 80, 320, 120]], atol=1)
+
+
+def test_sam2_gives_masks_from_the_features_of_the_library(models, families, rng):
+    labeler = Labeler(str(models / "detector"), str(families / "sam2"))
+    model, square = labeler.sam.model, rng.integers(0, 256, (128, 128, 3), np.uint8)
+    model.no_memory_embedding.data.normal_()
+    pixels = (torch.tensor(square) / 255 - torch.tensor([0.485, 0.456, 0.406])) / torch.tensor(
+        [0.229, 0.224, 0.225]
+    )
+    expected = model.get_image_embeddings(pixels.permute(2, 0, 1)[None])
+    torch.testing.assert_close(_embed_with_sam2(model, square, 128)[0], expected, atol=1e-4, rtol=1e-3)
+    assert (labeler(street().image1).instances > 0).sum() != 80 * 96
+
+
+@pytest.mark.parametrize("family", ["eomt", "oneformer"])
+def test_other_families_are_refused(family, families):
+    with pytest.raises(ValueError, match=f"{family} is a .*not supported"):
+        Labeler(str(families / family))
+
+
+def test_a_cached_model_is_loaded_without_the_network(models, tmp_path, monkeypatch):
+    repository, commit = tmp_path / "models--someone--detector", "0" * 40
+    shutil.copytree(models / "detector", repository / "snapshots" / commit)
+    (repository / "refs").mkdir()
+    (repository / "refs" / "main").write_text(commit)
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_CACHE", str(tmp_path))
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: pytest.fail("the network was used"))
+    assert Labeler("someone/detector", None)(street().image1).instances.sum() == 80 * 96
 
 
 @pytest.mark.slow
@@ -147,7 +210,9 @@ def test_without_a_network_one_line_says_what_to_do(tmp_path):
             cwd=tmp_path, env=os.environ | hub, capture_output=True, text=True, timeout=PATIENCE_S,
         )  # fmt: skip
     assert done.returncode == 2
-    (line,) = done.stderr.splitlines()
+    announced, line = done.stderr.splitlines()
+    assert "downloading" in announced
+    assert "HF_HUB_OFFLINE" in line
     assert "https://huggingface.co/facebook/detr-resnet-50" in line
 
 

@@ -1,0 +1,143 @@
+"""Objects that are given one by one, as boxes, polygons or masks, and how they become one image of ids."""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.objects.instances import Instances, Size, box_overlaps
+from semraft.objects.labeling.class_names import is_scenery
+from semraft.sample import Mask
+
+MIN_SCORE = 0.25
+"""The default minimum score of a user's detections. Files for benchmarks list candidates down to 0.001."""
+MAX_OBJECTS = 5000
+"""Maximum number of objects in a frame."""
+MAX_COORDINATE = 1e6
+DUPLICATE_OVERLAP = 0.9
+"""Boxes with a larger intersection over union show one object, which a detector gave two classes."""
+MIN_VISIBLE_FRAC = 0.4
+"""An object of which nearer objects leave less is drawn over them: it was detected, so it is visible."""
+RELATIVE = (1, 1)
+"""The canvas of coordinates that are fractions of the frame."""
+Box = tuple[float, float, float, float]
+
+
+class Detection(NamedTuple):
+    """One object of a frame."""
+
+    box: Box
+    """The left, top, right and bottom edge."""
+    name: str = ""
+    score: float | None = None
+    track: int = -1
+    outline: list[np.ndarray] | Callable[[], Mask] | None = None
+    """Polygons (K, 2), a function that gives a mask of the whole frame, or None if the box is all."""
+    canvas: tuple[int, int] | None = None
+    """The height and width of the image that the coordinates refer to. Default: the frame."""
+
+
+def make_box(left: float, top: float, right: float, bottom: float) -> Box:
+    """Return a box, or raise a ValueError that says what is wrong with it."""
+    if not abs(left) + abs(top) + abs(right) + abs(bottom) < MAX_COORDINATE:
+        raise ValueError("a coordinate is far beyond any frame, or is not a number")
+    if right < left or bottom < top:
+        raise ValueError("the box has a negative width or height: check the order of its four numbers")
+    return left, top, right, bottom
+
+
+def box_around(points: np.ndarray) -> Box:
+    """Return the bounding box of points (K, 2)."""
+    return make_box(*points.min(axis=0).tolist(), *points.max(axis=0).tolist())
+
+
+def box_of_mask(mask: Mask) -> Box:
+    """Return the bounding box of a mask."""
+    left, top, width, height = map(float, cv2.boundingRect(mask.astype(np.uint8, order="C")))
+    return left, top, left + width, top + height
+
+
+def has_same_aspect(own: Size, size: Size) -> bool:
+    """Return whether one size is the other one scaled, up to rounding."""
+    return abs(own[1] * size[0] / size[1] - own[0]) <= max(0.02 * own[0], 1)
+
+
+def require_same_aspect(own: Size, size: Size) -> None:
+    """Raise a ValueError if labels of the size `own` cannot be scaled to a frame."""
+    if not has_same_aspect(own, size):
+        raise ValueError(
+            f"is {own[1]}x{own[0]} (width x height), but the frame is {size[1]}x{size[0]}, which is another "
+            "aspect ratio: undo the cropping, padding or stretching of the labels"
+        )
+
+
+def resize_labels(labels: np.ndarray, size: Size) -> np.ndarray:
+    """Scale an image of ids or a mask to a frame of the same aspect ratio, without mixing its values."""
+    if labels.shape == size[:2]:
+        return labels
+    require_same_aspect(labels.shape, size)
+    rows, columns = ((2 * np.arange(size[at]) + 1) * labels.shape[at] // (2 * size[at]) for at in (0, 1))
+    return np.asarray(labels[rows[:, None], columns])
+
+
+def is_wanted(name: str, classes: Sequence[str] = ()) -> bool:
+    """Return whether a class is one of those that the user chose, or by default whether it is an object."""
+    return name.casefold() in map(str.casefold, classes) if classes else not is_scenery(name)
+
+
+def boxes_in_frame(detections: Sequence[Detection], size: Size) -> np.ndarray:
+    """Return the boxes (N, 4) in the pixels of a frame."""
+    boxes = np.array([found.box for found in detections], float).reshape(-1, 4)
+    return np.asarray(boxes * np.array([_scale(found, size) * 2 for found in detections]).reshape(-1, 4))
+
+
+def paint(detections: Sequence[Detection], size: Size) -> Instances:
+    """Draw detections into one image. Objects that keep no pixel are left out.
+
+    Raises:
+        ValueError: There are too many objects, or their canvas has another aspect ratio than the frame.
+    """
+    if len(detections) > MAX_OBJECTS:
+        raise ValueError(f"has {len(detections)} objects in one frame, but the limit is {MAX_OBJECTS}")
+    boxes, ids = boxes_in_frame(detections, size), np.zeros(size[:2], np.int32)
+    scores = np.array([np.nan if found.score is None else found.score for found in detections])
+    repeated = (box_overlaps(boxes, boxes) > DUPLICATE_OVERLAP) & (scores[:, None] < scores)
+    # On a road, the object whose box ends lower is nearer and covers the others.
+    order = [at for at in np.argsort(boxes[:, 3], kind="stable").tolist() if not repeated[at].any()]
+    regions = {at: _draw(detections[at], boxes[at], size) for at in order}
+    for at, (window, mask) in regions.items():
+        ids[window][mask] = at + 1
+    for at, (window, mask) in sorted(regions.items(), key=lambda item: -item[1][1].sum()):
+        if np.count_nonzero(ids[window] == at + 1) < MIN_VISIBLE_FRAC * mask.sum():
+            ids[window][mask] = at + 1
+    names, tracks = tuple(found.name for found in detections), [found.track for found in detections]
+    known = [track for track in tracks if track >= 0]
+    return Instances(
+        ids,
+        names if any(names) else None,
+        None if np.isnan(scores).all() else scores,
+        np.array(tracks, np.int64) if known and len(set(known)) == len(known) else None,
+    ).select()
+
+
+def _scale(found: Detection, size: Size) -> tuple[float, float]:
+    canvas = found.canvas or size
+    if canvas != RELATIVE:
+        require_same_aspect(canvas, size)
+    return size[1] / canvas[1], size[0] / canvas[0]
+
+
+def _draw(found: Detection, box: np.ndarray, size: Size) -> tuple[tuple[slice, slice], Mask]:
+    """Return the window of the frame that holds an object, and its mask there."""
+    mask = None
+    if callable(found.outline):
+        mask = resize_labels(found.outline(), size)
+        box = np.array(box_of_mask(mask))
+    left, top, right, bottom = np.rint(box).astype(int).clip(0, (size[1], size[0]) * 2).tolist()
+    window = slice(top, bottom), slice(left, right)
+    drawn = np.full((bottom - top, right - left), not isinstance(found.outline, list), np.uint8)
+    for polygon in found.outline if isinstance(found.outline, list) and drawn.size else ():
+        corners = polygon * _scale(found, size) - (left + 0.5, top + 0.5)
+        cv2.fillPoly(drawn, [np.rint(corners).astype(np.int32)], [1])
+    return window, drawn > 0 if mask is None else mask[window].copy()

@@ -1,0 +1,243 @@
+"""What the values of label images mean: a mask, object numbers, classes, or the code of a dataset."""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.config.data import ID_TABLES
+from semraft.config.label_models import ObjectOptions
+from semraft.data.files.pictures import read_ids
+from semraft.data.labels.label_images import count_colors, identify_classes, is_panoptic
+from semraft.data.labels.public_classes import BDD100K_PANOPTIC_CLASSES
+from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, VIPER_CLASSES, read_source_ids, viper_instances
+from semraft.notices import option, warn
+from semraft.objects.detections import MAX_OBJECTS
+from semraft.objects.instances import Instances, number_parts, number_values, split_into_parts
+from semraft.objects.masks import COLOR, read_pixels, to_values
+from semraft.ops.classes import THINGS
+from semraft.sample import SourceClass
+
+MIN_BACKGROUND_FRAC = 0.5
+MIN_BORDER_FRAC = 0.75
+"""Another value than 0 is the background only if it fills this fraction of the border."""
+MIN_PART_PIXELS = 100
+MOTS_IGNORE = 10000
+"""The value of regions to ignore in MOTS, which stores 1000 * class + track id."""
+_WHITE = (255, 65535, -1)
+_VOC_VOID = COLOR | 0xE0E0C0
+_CITYSCAPES_ROAD = 7
+_BDD_INSTANCES = ("pedestrian", "rider", "car", "truck", "bus", "train", "motorcycle", "bicycle")
+
+
+class Encoding(NamedTuple):
+    """How the values of an image of unknown origin become objects."""
+
+    description: str
+    background: int | None = 0
+    """With None, every value except 0 is background."""
+    void: tuple[int, ...] = ()
+    is_mask: bool = False
+    are_classes: bool = False
+    are_tracks: bool = False
+
+    def decode(self, values: np.ndarray) -> Instances:
+        """Return the objects of an image."""
+        shown = values == 0 if self.background is None else ~np.isin(values, (self.background, *self.void))
+        if self.is_mask:
+            return Instances(number_parts(shown))
+        ids, found = (split_into_parts if self.are_classes else number_values)(
+            np.where(shown, values + (values >= 0), 0)  # The value 0 can be an object.
+        )
+        found = found - (found > 0)
+        names = tuple(map(str, found.tolist())) if self.are_classes and (found < COLOR).all() else None
+        return Instances(ids, names, None, found if self.are_tracks else None)
+
+
+def recognize_values(
+    images: Sequence[np.ndarray], is_soft: bool, name: str, stated: str = "auto"
+) -> Encoding:
+    """Decide from some integer images how they show objects.
+
+    Args:
+        images: The images, from `to_values`.
+        is_soft: Whether their edges were soft. Their values are then not exact enough to be ids.
+        name: What they are called in a notice.
+        stated: The format that the user has stated.
+    """
+    if stated in ("mask", "inverted-mask"):
+        return Encoding(f"a mask ({stated})", 0 if stated == "mask" else None, is_mask=True)
+    counts: Counter[int] = Counter()
+    each = [np.unique(image, return_counts=True) for image in images]
+    for found, pixels in each:
+        counts.update(dict(zip(found.tolist(), pixels.tolist(), strict=True)))
+    background, notes = 0, ["soft edges made sharp"] * is_soft
+    ((commonest, pixels),) = counts.most_common(1)
+    if commonest and (commonest in _WHITE or commonest >= COLOR or len(counts) == 2) and stated == "auto":
+        border = np.concatenate([edge for image in images for edge in (*image[[0, -1]], *image.T[[0, -1]])])
+        if pixels > MIN_BACKGROUND_FRAC * counts.total() and np.mean(border == commonest) > MIN_BORDER_FRAC:
+            background = commonest
+            notes.append(f"background {_spell(background)}")
+            if len(counts) == 2 and 0 in counts and commonest > 0:
+                warn(
+                    f"{name}: {pixels / counts.total():.0%} of the mask is set, so it is read as inverted. "
+                    f"If the objects do fill the frame, pass {_way_to_state('mask')}"
+                )
+    values = counts.keys() - {background}
+    void = _void_values(values)
+    values -= set(void)
+    notes += [f"{_spell(value)} is void" for value in void]
+    noun = "color" if max(values, default=0) >= COLOR else "number"
+    encoding = Encoding(f"one {noun} for each object", background, void)
+    if values and min(values) >= 1000 and max(values) < 3000 and stated != "classes":
+        encoding = encoding._replace(description="MOTS instances", void=(MOTS_IGNORE,), are_tracks=True)
+    elif len(values) == 1 and stated == "auto" and max(values) in (0, 1, *_WHITE):
+        encoding = encoding._replace(description="a mask", is_mask=True)
+    elif stated == "classes" or (stated == "auto" and (is_soft or _look_like_classes(images, encoding))):
+        encoding = encoding._replace(
+            description=f"one {noun} for each class, split into its parts", are_classes=True
+        )
+    elif noun == "number" and not is_soft:
+        # Tools that number the objects of each frame anew leave no gaps.
+        used = [set(found.tolist()) & values for found, _ in each]
+        encoding = encoding._replace(are_tracks=any(len(own) < max(own, default=0) for own in used))
+    return encoding._replace(description=encoding.description + (f" ({', '.join(notes)})" if notes else ""))
+
+
+def _way_to_state(kind: str) -> str:
+    flag = option("objects_format")
+    return f"{flag} {kind}" if flag.startswith("--") else "it as semraft.Instances(ids)"
+
+
+def _spell(value: int) -> str:
+    return str(tuple((value - COLOR).to_bytes(3))) if COLOR <= value < 2 * COLOR else str(value)
+
+
+def _void_values(values: set[int]) -> tuple[int, ...]:
+    """Return the values that datasets use for pixels to ignore, unless they continue the objects' numbers."""
+    others = values - {*_WHITE, _VOC_VOID, MOTS_IGNORE}
+    top = max(others, default=0)
+    void = {-1, 65535, _VOC_VOID} if others else set()
+    if others and top < 200 and (top < 50 or len(others) > top / 4):  # Not gray levels such as 85, 170, 255.
+        void.add(255)
+    if top < MOTS_IGNORE / 2:
+        void.add(MOTS_IGNORE)
+    return tuple(sorted(void & values))
+
+
+def _look_like_classes(images: Sequence[np.ndarray], encoding: Encoding) -> bool:
+    """Return whether values often have parts that lie further apart than those of a partly hidden object."""
+    found = [objects for objects in map(encoding.decode, images) if 0 < objects.count <= MAX_OBJECTS]
+    return bool(found) and sum(map(_has_distant_parts, found)) >= len(found) / 4
+
+
+def _has_distant_parts(objects: Instances) -> bool:
+    for number, (left, top, right, bottom) in enumerate(objects.boxes, 1):
+        window = objects.ids[top:bottom, left:right]
+        _, parts, stats, _ = cv2.connectedComponentsWithStats((window == number).view(np.uint8))
+        large = np.flatnonzero(stats[1:, cv2.CC_STAT_AREA] >= MIN_PART_PIXELS) + 1
+        if len(large) > 1:
+            gap_px = int(stats[large, 2:4].max()) // 4 + 2
+            groups = number_parts(cv2.dilate((window > 0).view(np.uint8), np.ones((gap_px, gap_px))) > 0)
+            if np.ptp(groups[np.isin(parts, large)]):
+                return True
+    return False
+
+
+def choose_reader(files: Sequence[Path], options: ObjectOptions) -> tuple[Callable[[Path], Instances], str]:
+    """Decide from some label images how they encode objects. Return a reader and a description of it.
+
+    Raises:
+        ValueError: The images are photographs, or hold classes of an unknown table.
+    """
+    pixels, stated = [read_pixels(file) for file in files], options.objects_format
+    if stated == "auto" and all(image.shape[2:] == (4,) for image in pixels) and _is_bdd_bitmask(pixels):
+        is_panoptic_file = max(image[..., 0].max() for image in pixels) > len(_BDD_INSTANCES)
+        names = (
+            _thing_names(BDD100K_PANOPTIC_CLASSES) if is_panoptic_file else dict(enumerate(_BDD_INSTANCES, 1))
+        )
+        return lambda file: _coded(_bdd_codes(file), 1 << 16, names), "BDD100K's bitmasks"
+    images, soft = zip(*map(to_values, pixels), strict=True)
+    suffixes, top = {file.suffix.lower() for file in files}, max(image.max() for image in images)
+    if suffixes & {".jpg", ".jpeg"} and 1 < top < 50:
+        raise ValueError("is a JPEG file of small numbers, which compression has changed: save them as PNG")
+    may_be_known = (stated == "auto" or options.label_table) and suffixes == {".png"} and not any(soft)
+    if may_be_known and (known := _dataset_reader(files, images, options)):
+        return known
+    stated = "classes" if stated == "auto" and options.object_classes else stated
+    encoding = recognize_values(images, any(soft), str(files[0]), stated)
+    background = np.mean([np.mean(encoding.decode(image).ids == 0) for image in images])
+    has_16_bits = all(image.dtype.itemsize > 1 for image in pixels)
+    if stated == "auto" and background < MIN_BACKGROUND_FRAC and not (encoding.is_mask or has_16_bits):
+        raise ValueError(
+            f"only {background:.0%} is background, so these seem to be classes, but of no known table. Name "
+            f"it with {option('label_table')} ({', '.join(ID_TABLES)}), list the numbers of the classes that "
+            f"may move with {option('object_classes')}, or pass {option('objects_format')} instances"
+        )
+    return lambda file: encoding.decode(to_values(read_pixels(file))[0]), encoding.description
+
+
+def _dataset_reader(
+    files: Sequence[Path], images: Sequence[np.ndarray], options: ObjectOptions
+) -> tuple[Callable[[Path], Instances], str] | None:
+    """Return the reader of a public dataset's instances or classes, if the images are of one."""
+    values, table = np.unique(np.concatenate([np.unique(image) for image in images])), options.label_table
+    zeros, top = np.mean([np.mean(image == 0) for image in images]), values.max()
+    cityscapes = partial(_coded, names=_thing_names(CITYSCAPES_CLASSES))
+    if (
+        top >= COLOR
+        and (table == "viper-ids" or "inst" in files[0].parts)
+        and is_panoptic(count_colors(files[:2]))
+    ):
+        return lambda file: _coded(
+            viper_instances(file), 1 << 16, _thing_names(VIPER_CLASSES)
+        ), "VIPER's instances"
+    if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and top < 34 * 256:
+        return lambda file: cityscapes(read_ids(file), 256), "KITTI's instances (256 x class + number)"
+    is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
+    if _CITYSCAPES_ROAD in values and is_instance.any() and (is_instance | (values < 34)).all():
+        return lambda file: cityscapes(read_ids(file), 1000), "Cityscapes' instanceIds"
+    if 255 < top < COLOR:
+        return None
+    guess = identify_classes(files, files[0].name, table)
+    if guess.sure == "guess":
+        return None
+    names = _thing_names(guess.classes)
+
+    def read_classes(file: Path) -> Instances:
+        ids = read_source_ids(file, guess.table).astype(np.int32)
+        parts, found = split_into_parts(np.where(np.isin(ids, list(names)), ids + 1, 0))
+        return Instances(parts, tuple(names[value - 1] for value in found.tolist()))
+
+    return read_classes, f"classes ({guess.found})"
+
+
+def _thing_names(classes: Sequence[SourceClass]) -> dict[int, str]:
+    return {entry.id: entry.name or str(entry.id) for entry in classes if entry.common in THINGS}
+
+
+def _coded(values: np.ndarray, per_class: int, names: dict[int, str]) -> Instances:
+    """Extract the named classes from an image of class ids, or of `per_class` * class + instance."""
+    classes = np.where(values < per_class, values, values // per_class)
+    ids, found = number_values(np.where(np.isin(classes, list(names)), values, 0))
+    return replace(
+        Instances(ids), classes=tuple(names[value // per_class or value] for value in found.tolist())
+    )
+
+
+def _is_bdd_bitmask(images: Sequence[np.ndarray]) -> bool:
+    """Return whether red holds a class, green four flags, and blue and alpha the number of an instance."""
+    red, green, _, alpha = np.max([image.max(axis=(0, 1)) for image in images], axis=0)
+    return bool(
+        0 < red <= 40 and green < 16 and alpha and any((image[..., 3] % 255).any() for image in images)
+    )
+
+
+def _bdd_codes(file: Path) -> np.ndarray:
+    red, _, blue, alpha = np.moveaxis(read_pixels(file).astype(np.int32), 2, 0)
+    return np.asarray(np.where(red > 0, red << 16 | blue << 8 | alpha, 0))
