@@ -77,7 +77,7 @@ def choose_device(name: str) -> torch.device:
     """
     device, problem = _find_device(name, trial=name == "auto")
     if problem and (name != "auto" or int(os.environ.get("WORLD_SIZE", "1")) > 1):
-        raise ValueError(f"{problem}; to run on the CPU, set {option('device')} to cpu in all processes")
+        raise ValueError(f"{problem}; to run on the CPU, pass {option('device', 'cpu')} to all processes")
     if problem:
         warn(f"device: cpu, because {problem}")
     elif name == "auto" and device.type != "cpu" and _local_rank() == 0:
@@ -96,11 +96,11 @@ def choose_training_device(name: str) -> torch.device:
             "cpu".
     """
     if name == "auto" and torch.backends.mps.is_available():
-        warn(f"device: cpu, because training on mps is untested; set {option('device')} to mps to try it")
+        warn(f"device: cpu, because training on mps is untested; pass {option('device', 'mps')} to try it")
         name = "cpu"
     device, problem = _find_device(name, trial=True)
     if problem:
-        raise ValueError(f"{problem}; to train on the CPU instead, set {option('device')} to cpu")
+        raise ValueError(f"{problem}; to train on the CPU instead, pass {option('device', 'cpu')}")
     return device
 
 
@@ -131,7 +131,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     if not kind and (problem := unusable_gpu(torch_warning)):
         return cpu, problem
     if device.type != kind or (device.index or 0) >= count:
-        raise ValueError(f"no GPU {device}: torch sees {count} here; set {option('device')} to cpu")
+        raise ValueError(f"no GPU {device}: torch sees {count} here; pass {option('device', 'cpu')}")
     if ":" not in name:
         device = torch.device(kind, _local_rank() % count)  # A launcher may show a process only its device.
     try:

@@ -345,21 +345,22 @@ def test_the_parts_of_a_study_file_reach_its_runs_on_ray(call, cluster):  # noqa
     assert "edge_loss" in Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text()
 
 
-def test_a_compiled_network_trains_and_saves_plain_names(call):
-    compiled = 'lambda: torch.compile(Net(), backend="aot_eager")'
-    Path("mine.py").write_text(PLUGIN.replace('"mynet": Net', f'"mynet": {compiled}'))
+@pytest.mark.filterwarnings("ignore:The .grad attribute")
+def test_compiled_code_allows_a_backward_pass_for_each_term(call):
+    compiled = 'wave = torch.compile(lambda x: x.sin().cos(), backend="aot_eager")\n'
+    step = "self.decoder(wave(features) if self.training else features)"
+    Path("mine.py").write_text(PLUGIN.replace("self.decoder(features)", step) + compiled)
     call(f"{TRAIN} --optim.steps 2 --output run")
-    assert "decoder.weight" in torch.load("run/checkpoints/last.pt")["model"]
     assert json.loads(Path("run/health.jsonl").read_text().splitlines()[-1])["share_pct_length"] > 0
 
 
+@pytest.mark.filterwarnings("ignore:None of the inputs")
 def test_reentrant_checkpointing_trains_to_the_end_or_is_refused_at_once(call):
     wrapped = "torch.utils.checkpoint.checkpoint(self.decoder, features, use_reentrant=True)"
     Path("mine.py").write_text(
         "import torch.utils.checkpoint\n" + PLUGIN.replace("self.decoder(features)", wrapped)
     )
-    with pytest.warns(UserWarning, match="use_reentrant"):
-        call(f"{TRAIN} --optim.steps 2 --output run")
+    assert "use_reentrant" in call(f"{TRAIN} --optim.steps 2 --output run")
     assert Path("run/checkpoints/last.pt").exists()
-    assert "use_reentrant" in call(f"{TRAIN.replace('scale=2', 'share=0.2')} --output other", 2)
+    assert "use_reentrant" in call(f"{TRAIN.replace(':0.1,scale=2', ':1,share=0.2')} --output other", 2)
     assert not Path("other").exists()

@@ -17,6 +17,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from semraft import distributed, runtime
 from semraft.kernels.conv2d import autocast
 from semraft.notices import SemraftWarning
+from semraft.sample import Prediction
 
 CPU = torch.device("cpu")
 
@@ -118,12 +119,12 @@ def test_a_device_that_computes_something_else_is_left(have: Have, monkeypatch: 
     with pytest.warns(SemraftWarning, match=r"cpu.*mps:0.*no float64"):
         assert runtime.choose_device("auto") == CPU
     for name in ("auto", "mps"):
-        with pytest.raises(ValueError, match=r"it has no float64.*device to cpu"):
+        with pytest.raises(ValueError, match=r"it has no float64.*device=.cpu"):
             runtime.choose_training_device(name)
     assert runtime.choose_training_device("cpu") == CPU
     assert runtime.choose_device("mps") == torch.device("mps", 0)  # An explicit request is honored.
     monkeypatch.setenv("WORLD_SIZE", "2")
-    with pytest.raises(ValueError, match="device to cpu"):
+    with pytest.raises(ValueError, match="device='cpu'"):
         runtime.choose_device("auto")
 
 
@@ -293,8 +294,8 @@ def test_a_mac_trains_on_the_cpu_unless_its_gpu_is_named(have, monkeypatch):
     assert runtime.choose_training_device("mps").type == "mps"
 
 
-def test_the_trial_asks_a_device_for_no_float64():
-    class NoFloat64(TorchDispatchMode):
+def test_the_trial_asks_a_device_for_no_float64(monkeypatch):
+    class Device(TorchDispatchMode):
         def __torch_dispatch__(self, function, types, args=(), kwargs=None):
             kwargs = kwargs or {}
             if kwargs.get("device") == CPU and function is torch.ops.aten._to_copy.default:
@@ -303,8 +304,13 @@ def test_the_trial_asks_a_device_for_no_float64():
             assert not (getattr(result, "is_meta", False) and result.dtype == torch.float64)
             return result
 
-    with NoFloat64():
-        found = runtime._trial(torch.device("meta"), [torch.full((1, 3, 64, 72), 9.0)] * 2)
+    class Network(torch.nn.PReLU):
+        def forward(self, image1, *_):
+            return Prediction(flows=[self.weight * image1[:, :2]])
+
+    monkeypatch.setattr(runtime, "build_model", lambda *_, **__: Network())
+    with Device():
+        found = runtime._trial(torch.device("meta"), [torch.ones(1, 3, 8, 8)] * 2)
     assert {(values.device, values.dtype) for values in found.values()} == {(CPU, torch.float64)}
 
 

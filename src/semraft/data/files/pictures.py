@@ -109,7 +109,7 @@ def narrow_range(images: Sequence[np.ndarray]) -> tuple[int, int] | None:
     """
     if any(image.dtype != np.uint16 for image in images):
         return None
-    values = np.concatenate([image[::3, ::3].ravel() for image in images])
+    values = np.concatenate([image[::2, ::2].ravel() for image in images])
     bits = used_bits(max(int(image.max()) for image in images))
     low, high = np.percentile(values[values > 0], (0.1, 99.9)) if values.any() else (0, 0)
     return (int(low), int(high)) if bits > 8 and 0 < high - low < 2**bits / 4 else None

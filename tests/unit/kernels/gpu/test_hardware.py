@@ -84,5 +84,5 @@ def test_an_old_driver_stops_training_but_not_prediction(
     assert "too old" in line
     assert "--device cpu" in line
     assert not (machine / "run").exists()
-    assert runtime.choose_training_device("cpu").type == runtime.choose_device("auto").type == "cpu"
-    assert "too old" in capsys.readouterr().err
+    with pytest.warns(UserWarning, match="too old"):
+        assert runtime.choose_training_device("cpu").type == runtime.choose_device("auto").type == "cpu"
