@@ -7,6 +7,7 @@ import pytest
 import torch
 from hypothesis import settings
 
+from semraft.cli.messages import command_messages
 from tests import first_calls
 from tests.progress import Progress
 
@@ -52,6 +53,13 @@ def no_unusable_gpu() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         if not torch.cuda.is_available():
             patch.setenv("CUDA_VISIBLE_DEVICES", "")
+        yield
+
+
+@pytest.fixture
+def as_command() -> Iterator[None]:
+    """Make the library name options and print its notices, as it does while a command runs."""
+    with command_messages():
         yield
 
 

@@ -20,6 +20,7 @@ import torch.distributed
 from jaxtyping import Float
 from torch import Tensor
 
+from semraft.notices import option
 from semraft.storage.quoting import shell_command
 
 Item = TypeVar("Item")
@@ -74,7 +75,8 @@ def join_processes(device: torch.device) -> Processes:
     backend = torch.distributed.Backend.default_device_backend_map.get(device.type, "gloo")
     if device.type != "cpu" and backend == "gloo":
         raise ValueError(
-            f"several processes can't train on {device.type}: start only one, or use --device cpu"
+            f"several processes can't train on {device.type}: start only one, or use "
+            f"{option('device', 'cpu')}"
         )
     torch.distributed.init_process_group(
         backend, timeout=STEP_WAIT, device_id=None if device.type == "cpu" else device

@@ -107,7 +107,7 @@ def made_up_labels() -> tuple[np.ndarray, np.ndarray]:
     """Return the classes and the instance ids of an image of 64 x 72 pixels that shows two cars."""
     instances = np.zeros((64, 72), np.int32)
     instances[10:30, 5:35], instances[35:60, 40:70] = 1, 300
-    return np.where(instances > 0, 7, 255).astype(np.uint8), instances
+    return np.where(instances > 0, 10, 255).astype(np.uint8), instances
 
 
 def write_frames() -> None:

@@ -208,7 +208,7 @@ def test_train_takes_strings_and_resumes_only_the_same_run(tmp_path):
         ({"optim": {"step": 2}}, "optim has no option 'step'"),
         ({"optim": {"steps": "many"}}, r"optim\.steps"),
         ({"precision": "fp16"}, "precision"),
-        ({"model": {"arch": "mynet"}}, "unknown architecture 'mynet'.*--plugin"),
+        ({"model": {"arch": "mynet"}}, "unknown architecture 'mynet'.*plugins"),
     ],
 )
 def test_train_names_a_wrong_option_and_writes_nothing(options, named, tmp_path):

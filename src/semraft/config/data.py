@@ -7,6 +7,8 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Literal, get_args
 
+from semraft import notices
+
 IdTable = Literal[
     "label-ids",
     "train-ids",
@@ -29,9 +31,9 @@ CORES = "SEMRAFT_CORES"
 
 
 def require(ok: bool, option: str, value: object, expected: str) -> None:
-    """Raise a ValueError that names the command-line option and its expected values, unless `ok` is true."""
+    """Raise a ValueError that names the option and its expected values, unless `ok` is true."""
     if not ok:
-        raise ValueError(f"--{option} is {value}: expected {expected}")
+        raise ValueError(f"{notices.option(option)} is {value}: expected {expected}")
 
 
 def require_range(owner: object, prefix: str, low: int, high: int | float, *names: str) -> None:
@@ -41,7 +43,7 @@ def require_range(owner: object, prefix: str, low: int, high: int | float, *name
         value = getattr(owner, name)
         for number in value if isinstance(value, tuple) else (value,):
             fits = low <= number <= high and math.isfinite(number)  # False for NaN.
-            require(fits, f"{prefix}{name.replace('_', '-')}", value, expected)
+            require(fits, prefix + name, value, expected)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

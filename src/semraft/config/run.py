@@ -15,6 +15,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from semraft.config.data import DataConfig, require, require_range
 from semraft.config.earlier_versions import read_upgraded
 from semraft.config.term import TermConfig, parse_term
+from semraft.notices import option
 from semraft.storage.records import validate_schema
 
 Precision = Literal["float32", "bfloat16", "float16"]
@@ -76,7 +77,7 @@ class ModelConfig:
         both = {"decoder", "decoder-down"} <= set(self.heads) or len(set(self.heads)) < len(self.heads)
         require(not both, "model.heads", " ".join(self.heads), "distinct heads, with at most one decoder")
         decodes = self.conditioning != "decoder" or bool({"decoder", "decoder-down"} & set(self.heads))
-        require(decodes, "model.conditioning", self.conditioning, "a decoder among --model.heads")
+        require(decodes, "model.conditioning", self.conditioning, f"a decoder among {option('model.heads')}")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -264,7 +265,7 @@ class RunConfig:
         require_range(self, "", 1, math.inf, "num_updates", "validation_updates", *every)
         require_range(self, "", 0, math.inf, "health_every", "saved_pairs")
         adds_atomically = self.model.correlation == "on-demand" and self.device != "cpu"
-        expected = "all-pairs or auto with --deterministic, except with --device cpu"
+        expected = f"all-pairs or auto with {option('deterministic')}, except with {option('device', 'cpu')}"
         require(not (self.deterministic and adds_atomically), "model.correlation", "on-demand", expected)
         require(bool(self.clearml_project.strip()), "clearml-project", self.clearml_project, "a name")
         require(0 <= self.seed < 2**63, "seed", self.seed, "0 or more, below 2^63")

@@ -18,6 +18,7 @@ from semraft.data.files.table_rows import (
     rows_below,
 )
 from semraft.data.frames import IMAGES
+from semraft.notices import option
 from semraft.sample import FlowDataset
 from semraft.storage.spreadsheet import unescape_formula
 
@@ -46,7 +47,7 @@ def part_of_split(
         left = "held out" if part == "val" else "left to train on"
         scenes = {pair.scene for pair in dataset.pairs}
         why = f": all {len(dataset)} pairs belong to one scene, {scenes.pop()}" if len(scenes) == 1 else ""
-        raise ValueError(f"{dataset.name}: --data.split {rule}: no pair is {left}{why}")
+        raise ValueError(f"{dataset.name}: {option('data.split', rule)}: no pair is {left}{why}")
     return dataclasses.replace(dataset, pairs=kept, split=part)
 
 
@@ -57,7 +58,7 @@ def _held_out(dataset: FlowDataset, rule: str, draw_seed: int) -> set[str]:
         return _read_list(dataset, Path(rule).expanduser())
     if not 0 < fraction < 1:
         raise ValueError(
-            f"{dataset.name}: --data.split {rule}: expected a fraction between 0 and 1, or a file"
+            f"{dataset.name}: {option('data.split', rule)}: expected a fraction between 0 and 1, or a file"
         )
     scenes: dict[str, list[str]] = defaultdict(list)
     for pair in dataset.pairs:
@@ -104,7 +105,9 @@ class _Names:
 
 def _read_list(dataset: FlowDataset, path: Path) -> set[str]:
     if not path.is_file():
-        raise ValueError(f"{dataset.name}: --data.split {path}: expected a fraction such as 0.2, or a file")
+        raise ValueError(
+            f"{dataset.name}: {option('data.split', path)}: expected a fraction such as 0.2, or a file"
+        )
     names, held_out = _Names(dataset), set[str]()
     column, entries = _list_entries(path, read_lines(path), names)
     for place, name in entries:

@@ -8,6 +8,7 @@ from typing import Literal
 import numpy as np
 
 from semraft.data.loader import limit_pairs
+from semraft.notices import option
 from semraft.runs.schema import condition_of
 from semraft.sample import IGNORE_LABEL, FlowDataset, FlowSample, required
 
@@ -38,8 +39,8 @@ def hide_truth(
         return dataset
     if truth == "static" and "moving1" not in dataset.provides:
         raise ValueError(
-            f"--data.truth static: dataset {dataset.name!r} does not mark moving objects: train on world or "
-            "virtual-kitti"
+            f"{option('data.truth', 'static')}: dataset {dataset.name!r} does not mark moving objects: train "
+            "on world or virtual-kitti"
         )
     pairs = round(truth_frac * len(dataset))
     drawn = limit_pairs(dataset, pairs, draw_seed).pairs if pairs else ()

@@ -24,6 +24,7 @@ from semraft.data import shared_memory
 from semraft.data.augment import Resize, augment, draw_window, resize
 from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
+from semraft.notices import option
 from semraft.sample import (
     OPTIONAL_FIELDS,
     DamagedFile,
@@ -114,7 +115,8 @@ def _augmented(
             raise WrongSize(
                 pair.files.get("image1", Path(pair.id)),
                 f"is {frame[1]}x{frame[0]} (width x height), smaller than the crop of {config.crop[1]}x"
-                f"{config.crop[0]}: use a smaller --data.crop, or --data.small-frames enlarge",
+                f"{config.crop[0]}: use a smaller {option('data.crop')}, or "
+                f"{option('data.small_frames', 'enlarge')}",
             )
         drawn.append(draw_window(frame, config.crop, config.augment, generator))
         return drawn[-1]
@@ -158,7 +160,9 @@ def training_batches(
         )
     for dataset in datasets:
         if not len(dataset):
-            raise ValueError(f"{dataset.name}: no usable pair in split {dataset.split!r}; check --data.root")
+            raise ValueError(
+                f"{dataset.name}: no usable pair in split {dataset.split!r}; check {option('data.root')}"
+            )
     block_shares(tuple(weights))
     sample = partial(
         training_sample, seed=seed, datasets=datasets, weights=weights, config=config, resized=resized
@@ -226,7 +230,7 @@ class _Steps(Dataset[_Result]):
                 reason = str(error).partition("\n")[0]
                 return OSError(
                     f"a loader worker cannot put its batch into {shared_memory.SHARED_MEMORY} ({reason}): "
-                    f"free some of it, {shared_memory.REMEDY}, or use --data.workers 0"
+                    f"free some of it, {shared_memory.REMEDY}, or use {option('data.workers', 0)}"
                 )
         return _Loaded(block, skipped)
 

@@ -10,6 +10,8 @@ import shutil
 import sys
 from pathlib import Path
 
+from semraft.notices import warn
+
 SHARED_MEMORY = Path("/dev/shm")
 BATCHES_PER_WORKER = 2
 """Batches that DataLoader prefetches per worker."""
@@ -43,10 +45,9 @@ def workers_that_fit(workers: int, batch_bytes: int) -> int:
     if workers == 0 or needed <= free:
         return workers
     fitting = max(0, (int(free) // on_this_machine - BATCHES_IN_USE) // BATCHES_PER_WORKER)
-    print(
-        f"! {SHARED_MEMORY} has {free / 1e6:.0f} MB free, but {workers} loader workers need "
+    warn(
+        f"{SHARED_MEMORY} has {free / 1e6:.0f} MB free, but {workers} loader workers need "
         f"{math.ceil(needed / 1e6)} MB: using {fitting}, which may be slower; in Docker pass "
-        f"--shm-size={math.ceil(needed / 2**30)}g",
-        file=sys.stderr,
+        f"--shm-size={math.ceil(needed / 2**30)}g"
     )
     return fitting

@@ -11,7 +11,6 @@ array, where Numba's check for negative indices makes a loop eight times slower.
 
 import os
 import stat
-import sys
 import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -24,6 +23,8 @@ import numba
 import torch
 from numba import njit as njit
 from torch import Tensor
+
+from semraft.notices import warn
 
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
@@ -38,10 +39,9 @@ def require_cache() -> None:
         folder = _own_temporary_folder()
         os.environ["NUMBA_CACHE_DIR"] = str(folder)
         numba.config.reload_config()  # type: ignore[no-untyped-call]
-        print(
-            f"! neither semraft's folder nor the home directory is writable, so compiled kernels are "
-            f"cached in {folder}. Set NUMBA_CACHE_DIR to a permanent folder to avoid recompiling them.",
-            file=sys.stderr,
+        warn(
+            f"neither semraft's folder nor the home directory is writable, so compiled kernels are "
+            f"cached in {folder}. Set NUMBA_CACHE_DIR to a permanent folder to avoid recompiling them."
         )
 
 
@@ -55,10 +55,9 @@ def require_triton_cache() -> None:
         tempfile.TemporaryFile(dir=default).close()
     except OSError:
         os.environ["TRITON_CACHE_DIR"] = folder = str(_own_temporary_folder() / "triton")
-        print(
-            f"! {default} cannot be written: GPU kernels are cached in {folder}; set TRITON_CACHE_DIR to "
-            "keep them in a permanent folder",
-            file=sys.stderr,
+        warn(
+            f"{default} cannot be written: GPU kernels are cached in {folder}; set TRITON_CACHE_DIR to "
+            "keep them in a permanent folder"
         )
 
 

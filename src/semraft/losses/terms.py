@@ -11,6 +11,7 @@ from semraft.losses.photometric import CENSUS
 from semraft.losses.segmentation import SEGMENTATION, TEMPORAL_CONSISTENCY
 from semraft.losses.self_supervised import TRANSFORM_CONSISTENCY, ZERO_FORCING
 from semraft.losses.smoothness import GRADIENT_MATCHING, SEMANTIC_V1, SMOOTHNESS
+from semraft.notices import option
 
 TERMS: dict[str, Term] = {
     "semantic-v1": SEMANTIC_V1,
@@ -53,8 +54,8 @@ def check_terms(
     for dataset, given in provides.items():
         if config.occluded == "leave-out" and "occluded1" not in given:
             raise ValueError(
-                f"--loss.occluded leave-out needs occluded1, which dataset {dataset!r} does not have: use "
-                f"--loss.occluded keep, or train on other data"
+                f"{option('loss.occluded', 'leave-out')} needs occluded1, which dataset {dataset!r} does not "
+                f"have: use {option('loss.occluded', 'keep')}, or train on other data"
             )
     names = [chosen.name for chosen in config.terms]
     for chosen in config.terms:
@@ -76,5 +77,5 @@ def check_terms(
         if lacking:
             raise ValueError(
                 f"loss term {chosen.name!r} needs {' and '.join(lacking)}, which the network does not "
-                "return: remove the term, or add the head with --model.heads"
+                f"return: remove the term, or add the head with {option('model.heads')}"
             )

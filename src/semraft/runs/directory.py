@@ -11,6 +11,7 @@ from time import sleep
 from typing import Any, Protocol, runtime_checkable
 
 from semraft.config import load_config, to_json
+from semraft.notices import option
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import write_text as write_text
@@ -65,11 +66,13 @@ def require_new_run(run: Path, config: str) -> None:
     """
     resume = shell_command("semraft", "train", "--resume", run)
     if (run / CHECKPOINTS / "last.pt").exists():
-        raise ValueError(f"{run} already holds a run: resume it with `{resume}`, or choose another --output")
+        raise ValueError(
+            f"{run} already holds a run: resume it with `{resume}`, or choose another {option('output')}"
+        )
     if (run / CONFIG).exists() and not _holds_config(run / CONFIG, config):
         raise ValueError(
             f"{run} holds a run of another configuration, without a checkpoint: restart that run with "
-            f"`{resume}`, delete it, or choose another --output"
+            f"`{resume}`, delete it, or choose another {option('output')}"
         )
 
 

@@ -3,10 +3,10 @@
 import errno
 import os
 import socket
-import sys
 from pathlib import Path
 from typing import IO
 
+from semraft.notices import warn
 from semraft.storage.locks import NO_LOCKS, lock_file
 
 LOCK = "training.lock"
@@ -29,9 +29,7 @@ def lock_run(run: Path) -> IO[str]:
         lock_file(file, wait=False, per_process=True)
     except OSError as error:
         if error.errno in NO_LOCKS:
-            print(
-                f"! {file.name}: this file system has no locks; do not train this run twice", file=sys.stderr
-            )
+            warn(f"{file.name}: this file system has no locks; do not train this run twice")
             return file
         if error.errno not in (errno.EACCES, errno.EAGAIN):
             raise

@@ -9,6 +9,8 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.error import HTTPError
 
+from semraft.notices import inform
+
 TORCHVISION_URL = "https://download.pytorch.org/models"
 MIRROR_VARIABLE = "SEMRAFT_WEIGHTS_URL"
 """Environment variable with the address of a mirror that replaces `TORCHVISION_URL`."""
@@ -161,5 +163,5 @@ def download(weights: PublicWeights) -> Path:
         ) from error
     finally:
         socket.setdefaulttimeout(previous_timeout)
-    print(f"downloaded {url} to {path}", file=sys.stderr)
+    inform(f"downloaded {url} to {path}")
     return path

@@ -7,6 +7,8 @@ from contextlib import contextmanager
 from traceback import extract_tb
 from typing import NamedTuple, TypedDict
 
+from semraft import notices
+from semraft.notices import option
 from semraft.storage.quoting import shell_command
 
 
@@ -35,12 +37,13 @@ def describe_missing(kind: str, name: str, recorded: Sequence[PluginRecord], kno
     for plugin in reversed(recorded):
         if f"{kind} {name}" in plugin["parts"]:
             # The record is untrusted input: keep it on one line and free of terminal codes.
-            option = shell_command("--plugin", _printable(plugin["name"]))
+            file = _printable(plugin["name"])
+            argument = option("plugins", shell_command(file) if notices.is_command_line else [file])
             return (
-                f"{kind} {name!r} comes from a plugin, which is imported only on request: pass {option} "
+                f"{kind} {name!r} comes from a plugin, which is imported only on request: pass {argument} "
                 f"(sha256 {_printable(plugin['sha256'][:12])}) if you trust that code"
             )
-    return f"unknown {kind} {name!r}: choose from {', '.join(known)}, or pass the --plugin that defines it"
+    return f"unknown {kind} {name!r}: choose from {', '.join(known)}, or define it with {option('plugins')}"
 
 
 def describe_change(plugin: PluginRecord, recorded: Sequence[PluginRecord]) -> str:

@@ -83,7 +83,7 @@ def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["tra
     if split == "train" and config.train_split == "all":
         others = open_dataset(name, root, "val", config.world, config.shapes, table)
         dataset = merge_splits(dataset, others)
-    refuse_problems(dataset, config.damaged, config.missing, "--data.")
+    refuse_problems(dataset, config.damaged, config.missing, "data.")
     if table is None:
         refuse_doubtful_table(dataset)
     return part_of_split(dataset, rule, config.draw_seed, part) if rule else dataset

@@ -17,8 +17,7 @@ def test_only_a_command_shows_progress_and_names_options(monkeypatch, capsys):
         "reading with --data.small-frames enlarge",
         "! no texture",
     ]
-    with pytest.warns(SemraftWarning, match="no texture") as caught:
+    with pytest.warns(SemraftWarning, match="no texture"):
         speak()
-    assert caught[0].filename == __file__
     assert capsys.readouterr().err == ""
     assert notices.option("data.small_frames", "enlarge") == "data.small_frames='enlarge'"

@@ -88,8 +88,8 @@ def test_numbers_out_of_range_are_refused(part: str, name: str, value: Any) -> N
     owner: Any = RunConfig()
     for piece in part.split(".") if part else ():
         owner = getattr(owner, piece)
-    option = ".".join(filter(None, (part, name.replace("_", "-"))))
-    with pytest.raises(ValueError, match=rf"^--({option}|{part}) is .*: expected "):
+    option = ".".join(filter(None, (part, name)))
+    with pytest.raises(ValueError, match=rf"^({option}|{part}) is .*: expected "):
         replace(owner, **{name: value})
 
 

@@ -69,6 +69,7 @@ def test_a_list_names_pairs_or_scenes(tmp_path: Path) -> None:
         ("nan", "between"),
     ],
 )
+@pytest.mark.usefixtures("as_command")
 def test_wrong_rules_are_named(rule: str, says: str) -> None:
     with pytest.raises(ValueError, match=f"made: --data.split {rule}: .*{says}"):
         part_of_split(made(), rule, 0, "val")
@@ -120,6 +121,7 @@ def test_validation_on_training_pairs_is_recorded_and_reported(tmp_path: Path) -
     assert any(re.search("kitti: 4 of 4 .*training pairs", line) for line in record["warnings"])
 
 
+@pytest.mark.usefixtures("as_command")
 def test_missing_files_are_skipped_or_refused(tmp_path: Path) -> None:
     write_tree("kitti", tmp_path)
     (tmp_path / "training/semantic/000002_10.png").unlink()

@@ -48,6 +48,7 @@ def test_public_ids_are_recognized_in_every_storage(storage, tmp_path):
         (255, 255, 255, 255, 0, 13, 255),  # Only two classes of labelTrainIds.
     ],
 )
+@pytest.mark.usefixtures("as_command")
 def test_custom_ids_are_listed_and_not_guessed(ids, tmp_path):
     path = save(tmp_path / "a.png", labels(0, ids))
     guess = identify_classes([path])

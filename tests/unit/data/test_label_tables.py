@@ -70,6 +70,7 @@ def write_streets(root: Path, table: str) -> None:
         write_ids(path, street(table)[::10, ::10])
 
 
+@pytest.mark.usefixtures("as_command")
 def test_a_run_refuses_files_of_another_table_until_one_is_chosen(tmp_path: Path) -> None:
     """Reading labelTrainIds as labelIds would turn sky into rail track."""
     write_streets(tmp_path, "train-ids")

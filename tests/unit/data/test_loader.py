@@ -152,6 +152,7 @@ def test_wrong_roots_are_named(text: str, says: str) -> None:
         parse_roots(text, ["viper", "kitti"])
 
 
+@pytest.mark.usefixtures("as_command")
 def test_a_table_is_chosen_for_all_or_by_name() -> None:
     assert DataConfig(label_table="train-ids").table_of("kitti") == "train-ids"
     by_name = DataConfig(label_table="kitti=train-ids,viper=viper-ids")

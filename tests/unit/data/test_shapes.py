@@ -285,6 +285,7 @@ def test_a_frame_is_the_middle_of_a_larger_one() -> None:
             np.testing.assert_array_equal(small, large[8:-8, 8:-8])
 
 
+@pytest.mark.usefixtures("as_command")
 def test_pictures_of_a_folder_are_textures_in_their_own_colours(tmp_path: Path) -> None:
     shapes = dataclasses.replace(CLEAN, textures=str(tmp_path))
     with pytest.raises(ValueError, match=r"--data\.shapes\.textures"):

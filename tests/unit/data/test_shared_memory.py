@@ -28,6 +28,7 @@ def test_the_size_of_a_block_is_known_in_advance(rng: np.random.Generator) -> No
 @pytest.mark.parametrize(
     ("free_mb", "processes", "expected"), [(64, 1, 0), (512, 1, 4), (512, 2, 1), (2048, 1, 16)]
 )
+@pytest.mark.usefixtures("as_command")
 def test_workers_are_reduced_until_their_batches_fit(
     free_mb: int,
     processes: int,

@@ -25,6 +25,7 @@ def _nothing_is_writable(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> No
     numba.config.reload_config()
 
 
+@pytest.mark.usefixtures("as_command")
 def test_loops_are_kept_in_a_temporary_folder(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -191,5 +191,5 @@ def test_when_one_backward_pass_will_do() -> None:
 
 
 def test_a_cap_below_0_is_refused() -> None:
-    with pytest.raises(ValueError, match=r"--loss.share-cap is -1.0: expected 0 or more"):
+    with pytest.raises(ValueError, match=r"^loss.share_cap is -1.0: expected 0 or more"):
         LossConfig(share_cap=-1.0)

@@ -135,5 +135,5 @@ def test_weights_with_and_without_heads(tmp_path: Path) -> None:
 
 
 def test_one_decoder_at_most() -> None:
-    with pytest.raises(ValueError, match=r"--model\.heads is decoder decoder-down: expected distinct heads"):
+    with pytest.raises(ValueError, match=r"^model\.heads is decoder decoder-down: expected distinct heads"):
         ModelConfig(heads=("decoder", "decoder-down"))

@@ -71,6 +71,7 @@ def test_the_record_names_every_pair_of_the_draw(folders: Path) -> None:
     assert again == record
 
 
+@pytest.mark.usefixtures("as_command")
 def test_damaged_files_are_refused_or_skipped_and_missing_ones_reported(
     folders: Path, tmp_path: Path
 ) -> None:

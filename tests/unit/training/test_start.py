@@ -114,6 +114,7 @@ def test_an_unreadable_first_batch_writes_nothing(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.usefixtures("as_command")
 def test_a_small_shared_memory_trains_without_workers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -159,6 +160,7 @@ def test_a_resumed_run_may_change_its_device_and_kernels(
     assert started.value.args == (changed(CONFIG, kernels="plain"),)
 
 
+@pytest.mark.usefixtures("as_command")
 def test_an_earlier_run_without_a_checkpoint_starts_again(tmp_path: Path) -> None:
     """The old config.json lacks newer fields, which must not count as a different configuration."""
     config = json.loads(to_json(CONFIG))

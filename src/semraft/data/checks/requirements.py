@@ -4,10 +4,11 @@ from collections.abc import Iterable
 
 from semraft.config import Conditioning
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
+from semraft.notices import option
 from semraft.sample import DamagedFile, FlowDataset
 
 
-def refuse_problems(dataset: FlowDataset, damaged: str, missing: str, prefix: str = "--") -> None:
+def refuse_problems(dataset: FlowDataset, damaged: str, missing: str, prefix: str = "") -> None:
     """Raise an error if a dataset has corrupt or missing files that may not be skipped.
 
     `damaged` and `missing` are "refuse" or "skip". `prefix` is the start of their options in the message.
@@ -16,13 +17,14 @@ def refuse_problems(dataset: FlowDataset, damaged: str, missing: str, prefix: st
     Raises:
         DamagedFile: The message names the first such file, their number, and the option that skips them.
     """
-    for is_missing, choice, option in ((False, damaged, "damaged"), (True, missing, "missing")):
+    for is_missing, choice, name in ((False, damaged, "damaged"), (True, missing, "missing")):
         bad = [problem for problem in dataset.problems if (problem.kind == "missing") is is_missing]
         if bad and choice == "refuse":
+            remedy = option(prefix.removeprefix("--") + name, "skip")
             raise DamagedFile(
                 bad[0].path,
                 f"{bad[0].kind} {bad[0].detail} ({len(bad)} such files in {dataset.name} {dataset.split}): "
-                f"`semraft data check` lists them, and {prefix}{option} skip skips their pairs",
+                f"`semraft data check` lists them, and {remedy} skips their pairs",
             )
 
 
@@ -54,5 +56,5 @@ def require_labels(conditioning: Conditioning, datasets: Iterable[FlowDataset]) 
             raise ValueError(
                 f"a network conditioned on ground-truth labels needs {' and '.join(missing)}, which dataset "
                 f"{dataset.name!r} ({dataset.split}) does not have: leave it out, or train with "
-                f"--model.conditioning decoder"
+                f"{option('model.conditioning', 'decoder')}"
             )

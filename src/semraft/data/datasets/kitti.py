@@ -6,7 +6,6 @@ folder.
 """
 
 import functools
-import warnings
 from pathlib import Path
 
 import numpy as np
@@ -15,6 +14,7 @@ from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import holds_ids, read_mask
 from semraft.data.labels.taxonomy import kitti_instances, read_labels
+from semraft.notices import warn
 from semraft.sample import Choose, DamagedFile, FlowDataset, LabelTable, Pair
 
 IMAGES = {"kitti": "image_2", "kitti-2012": "colored_0"}
@@ -55,9 +55,7 @@ def index(root: Path, split: str, label_table: LabelTable = "label-ids", name: s
     images = folder / IMAGES[name]
     optional = {role: folder / kind for role, kind in OPTIONAL_FOLDERS.items() if (folder / kind).is_dir()}
     if name == "kitti-2012" and _holds_colors(folder / "semantic"):
-        warnings.warn(
-            f"{name}: {optional.pop('labels1')} holds colors, not ids, and is ignored", stacklevel=2
-        )
+        warn(f"{name}: {optional.pop('labels1')} holds colors, not ids, and is ignored")
     listing, candidates = pairs.new_listing(), []
     numbers = (pairs.frame_numbers(listing, place, PATTERN) for place in (folder / "flow_occ", images))
     for number in sorted(set().union(*numbers)):

@@ -30,6 +30,7 @@ from semraft.data.labels.class_table import read_classes, stuff_of
 from semraft.data.labels.label_images import all_hold_ids, identify_classes
 from semraft.data.labels.label_tables import LOOKED_AT
 from semraft.data.labels.taxonomy import classes_of, common_ids, read_source_ids
+from semraft.notices import option
 from semraft.sample import (
     IGNORE_LABEL,
     AnyTable,
@@ -68,8 +69,8 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
     chosen = {name: row for name, row in rows.items() if row.split == split}
     if not chosen:
         raise ValueError(
-            f"files: no row of {path} has the split {split}; --data.split 0.2 in training and --held-out 0.2 "
-            "in evaluate hold out a part of the training pairs"
+            f"files: no row of {path} has the split {split}; {option('data.split', 0.2)} in training and "
+            f"{option('held_out', 0.2)} in evaluate hold out a part of the training pairs"
         )
     # Missing labels and instances have a neutral value. A missing occlusion mask has none.
     counts = Counter(role for row in rows.values() for role in row.paths)
@@ -103,8 +104,8 @@ def _label_table(root: Path, name: LabelTable | None, label_files: Sequence[Path
         if not (root / CLASSES_FILE).is_file():
             raise ValueError(
                 f"files: the table in {root} lists labels, but there is no {CLASSES_FILE} with their "
-                "classes: `semraft data describe` writes one, or name a public table with --label-table "
-                "(--data.label-table in training)"
+                "classes: `semraft data describe` writes one, or name a public table with "
+                f"{option('label_table')} ({option('data.label_table')} in training)"
             )
         return read_classes(root / CLASSES_FILE, label_files)
     if name == "virtual-kitti-colours":

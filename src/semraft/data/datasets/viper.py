@@ -5,12 +5,12 @@ every frame. The second frame of a pair is always the next frame. VIPER has no b
 masks.
 """
 
-import warnings
 from functools import partial
 from pathlib import Path
 
 from semraft.data.datasets import pairs
 from semraft.data.labels.taxonomy import read_labels, viper_instances
+from semraft.notices import warn
 from semraft.sample import FlowDataset, LabelTable, Pair
 
 WITHOUT_SECOND_FRAME = {
@@ -66,7 +66,7 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
             has_first = 2 * sum(exists(kind, flows, frame) for flows, frame in frames) > len(frames)
             if kind == "cls" and has_first:
                 optional["labels1"] = (kind, 0)
-            warnings.warn(_describe_missing_archive(folder / kind, split, has_first), stacklevel=2)
+            warn(_describe_missing_archive(folder / kind, split, has_first))
     last_frames = dict(frames)
     for flows, frame in frames:
         sequence, images = flows.name, folder / "img" / flows.name

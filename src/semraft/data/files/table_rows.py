@@ -5,12 +5,12 @@ import difflib
 import functools
 import io
 import re
-import sys
 import unicodedata
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
+from semraft.notices import warn
 from semraft.storage.records import parse_json
 from semraft.storage.spreadsheet import decode_text
 
@@ -91,8 +91,8 @@ def keyword(text: str) -> str:
 
 @functools.cache
 def notify_once(message: str) -> None:
-    """Print a notice about a table only once, even though the table is read again for each split."""
-    print(f"note: {message}", file=sys.stderr)
+    """Issue a notice about a table only once, even though the table is read again for each split."""
+    warn(message)
 
 
 def read_lines(path: Path) -> list[str]:

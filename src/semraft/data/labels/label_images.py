@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple
 import numpy as np
 from jaxtyping import Int64, UInt8
 
+from semraft import notices
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.data.files import png
 from semraft.data.files.channels import CHANNELS, read_samples
@@ -75,14 +76,14 @@ class ClassGuess(NamedTuple):
 
 
 def read_label_image(
-    path: Path | str, table: IdTable | None = None, option: str = "--label-table"
+    path: Path | str, table: IdTable | None = None, option: str = "label_table"
 ) -> UInt8[np.ndarray, "H W"]:
     """Read a PNG label image that stores ids, palette indices or colors, and map it to the common classes.
 
     Args:
         path: The label image.
         table: Name of the label table. By default the table is recognized from the image.
-        option: The command-line option that names the table, for the error message.
+        option: The argument that names the table, for the error message.
 
     Returns:
         The common class id of each pixel, or 255 where the pixel is ignored.
@@ -96,8 +97,8 @@ def read_label_image(
     guess = identify_classes([path], table=table)
     if guess.sure == "guess":
         raise ValueError(
-            f"{path}: cannot recognize the label table ({guess.found}). Name it with {option}: "
-            f"{', '.join(ID_TABLES)}"
+            f"{path}: cannot recognize the label table ({guess.found}). Name it with "
+            f"{notices.option(option.removeprefix('--'))}: {', '.join(ID_TABLES)}"
         )
     return read_labels(path, guess.table)
 

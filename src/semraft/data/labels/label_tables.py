@@ -16,6 +16,7 @@ from jaxtyping import Int64, Integer
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.data.files.pictures import holds_ids, read_ids
 from semraft.data.labels.taxonomy import CLASSES, LABEL_TABLES, TABLE_NAMES, common_ids
+from semraft.notices import option
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, SourceClass, spread
 
 LOOKED_AT = 12
@@ -150,7 +151,7 @@ def contradiction(counts: IdCounts, table: AnyTable | None) -> str:
     return (
         f"label files hold {TABLE_NAMES[found]}, but are read as {TABLE_NAMES[read_with]}: id {example} "
         f"({counts.whole[example] / counts.whole.sum():.0%} of the pixels) is {right}, not {wrong}; "
-        f"pass --label-table {found} (--data.label-table in training)"
+        f"pass {option('label_table', found)} ({option('data.label_table')} in training)"
     )
 
 

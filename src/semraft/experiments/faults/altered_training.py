@@ -1,6 +1,5 @@
 """The training loop with injected faults or with the bugs of the original study's code."""
 
-import sys
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -16,6 +15,7 @@ from semraft.experiments.faults.as_it_was import objective_as_it_was, resize_as_
 from semraft.experiments.faults.fault_config import FaultConfig, fault_of
 from semraft.experiments.faults.faulty_batches import faulty_batches
 from semraft.models.raft import ARCHITECTURES, RAFT
+from semraft.notices import option, warn
 from semraft.sample import FlowBatch
 from semraft.training import loop
 from semraft.training.state import TrainingState
@@ -36,15 +36,17 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
     learnt = config.model.conditioning == "truth" or "segmentation" in {t.name for t in config.loss.terms}
     if "grey-labels" in altered and learnt:
         raise ValueError(
-            "--altered grey-labels creates invalid classes: use a run that does not learn classes"
+            f"{option('altered', 'grey-labels')} creates invalid classes: use a run that does not learn "
+            "classes"
         )
     if fault.kind == "half-overflow" and config.model.arch not in ("auto", *ARCHITECTURES):
-        raise ValueError(f"--altered half-overflow needs a RAFT, but the network is {config.model.arch}")
+        raise ValueError(
+            f"{option('altered', 'half-overflow')} needs a RAFT, but the network is {config.model.arch}"
+        )
     if fault.step > config.optim.steps:
-        print(
-            f"! the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
-            f"{config.optim.steps}. Pass --altered {fault.kind}@STEP with an earlier step to inject it.",
-            file=sys.stderr,
+        warn(
+            f"the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
+            f"{config.optim.steps}. Give an earlier step with {option('altered', f'{fault.kind}@STEP')}."
         )
     return loop.train(
         config,

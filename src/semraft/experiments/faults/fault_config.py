@@ -7,8 +7,11 @@ diagnosis never reads a run's alterations.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from semraft.notices import option
+
 Fault = str
 """A key of `FAULTS`, or `none`."""
+
 FAULTS: dict[Fault, str] = {
     "learning-rate": "the learning rate is 30 times too high",
     "v1-weight": "the weight of semantic smoothness V1 is 20",
@@ -71,8 +74,8 @@ def fault_of(altered: Sequence[str]) -> FaultConfig:
             continue
         if kind not in FAULTS or not (at and step.isdigit()) or found is not SOUND:
             raise ValueError(
-                f"--altered {text}: expected at most one FAULT@STEP, with FAULT one of {', '.join(FAULTS)}, "
-                f"and any of {', '.join(AS_IT_WAS)}"
+                f"{option('altered', text)}: expected at most one FAULT@STEP, with FAULT one of "
+                f"{', '.join(FAULTS)}, and any of {', '.join(AS_IT_WAS)}"
             )
         found = FaultConfig(kind=kind, step=int(step))
     return found

@@ -197,6 +197,7 @@ def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive:
     refuse_doubtful_table(opened(root))
 
 
+@pytest.mark.usefixtures("as_command")
 def test_errors_about_missing_data_suggest_a_fix(tmp_path: Path, drive: Sequence) -> None:
     with pytest.raises(ValueError, match="semraft data describe"):
         opened(tmp_path)

@@ -67,6 +67,7 @@ def test_what_is_not_a_table_is_rejected_with_the_cause(content, cause, tmp_path
         read(tmp_path, content)
 
 
+@pytest.mark.usefixtures("as_command")
 def test_unknown_columns_are_reported_once(tmp_path, capsys):
     (tmp_path / "a.csv").write_text(",name,lables1,remarks\n0,a,b,c\n1,d,e,f\n")
     for _ in range(2):

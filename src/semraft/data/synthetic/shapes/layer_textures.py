@@ -14,6 +14,7 @@ import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
 from semraft.data.files.pictures import read_image
+from semraft.notices import option
 
 COUNT = 200
 """Number of procedural textures in a bank."""
@@ -73,7 +74,8 @@ def _pictures(folder: str) -> tuple[Path, ...]:
     found = sorted(path for path in root.rglob("*") if path.suffix.lower() in _PICTURE_SUFFIXES)
     if not found:
         raise ValueError(
-            f"--data.shapes.textures {folder}: no images found; expected a folder of jpg, png or ppm files"
+            f"{option('data.shapes.textures', folder)}: no images found; expected a folder of jpg, png or "
+            "ppm files"
         )
     return tuple(found)
 
