@@ -13,6 +13,8 @@ from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
 import numpy as np
 from jaxtyping import Bool, Float, Float64, Int, UInt8
 
+from semraft.ops.bounds import in_frame
+
 Flow = Float[np.ndarray, "H W 2"]
 Mask = Bool[np.ndarray, "H W"]
 Labels = UInt8[np.ndarray, "H W"]
@@ -324,7 +326,7 @@ def leaves_frame(flow: Flow) -> Mask:
     height, width = flow.shape[:2]
     x = flow[..., 0] + np.arange(width)
     y = flow[..., 1] + np.arange(height)[:, None]
-    outside: Mask = (x < 0) | (x > width - 1) | (y < 0) | (y > height - 1)
+    outside: Mask = ~in_frame(x, y)
     return outside
 
 

@@ -14,7 +14,8 @@ import numpy as np
 from jaxtyping import Bool, Complex64, Float32, Int64, Shaped, UInt8
 
 from semraft.config import AugmentConfig
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import match_positions
 from semraft.sample import IGNORE_LABEL, FlowSample, Window, required
 
 BLEND_TOLERANCE_PX = 0.5

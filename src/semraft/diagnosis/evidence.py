@@ -43,7 +43,7 @@ class Fact(NamedTuple):
     supports: bool
 
 
-def around(series: Series, name: str, onset: int | None) -> tuple[float, float] | None:
+def medians_around(series: Series, name: str, onset: int | None) -> tuple[float, float] | None:
     """Return a statistic's median before step `onset` and its median afterward, or None if one is unknown.
 
     Step 1 is left out, because its learning rate is small and its weights are untrained.
@@ -89,12 +89,12 @@ def stable_iterations(record: Record) -> Iterator[Fact]:
         yield Fact(f"in validation, the last iteration is within {UNDONE_FRAC:.0%} of the best one", False)
 
 
-def of_steps(record: Record, onset: int | None) -> Iterator[Fact]:
+def step_statistics(record: Record, onset: int | None) -> Iterator[Fact]:
     """Report how the update size, gradient norm, iteration errors and learning rate behave from `onset`."""
     moved = {
         name.removeprefix("moved_"): pair
         for name in record.health.values
-        if name.startswith("moved_") and (pair := around(record.health, name, onset)) and pair[0] > 0
+        if name.startswith("moved_") and (pair := medians_around(record.health, name, onset)) and pair[0] > 0
     }
     if moved:
         module = max(moved, key=lambda name: moved[name][1] / moved[name][0])
@@ -103,7 +103,7 @@ def of_steps(record: Record, onset: int | None) -> Iterator[Fact]:
         text = f"updates of the {module} module are {times} ({before:.2g} -> {after:.2g} of the weight norm)"
         yield Fact(text, after > MOVED_TIMES * before)
 
-    before, after = around(record.pulse, "gradient_norm", onset) or (0.0, 0.0)
+    before, after = medians_around(record.pulse, "gradient_norm", onset) or (0.0, 0.0)
     longer = after / before if before > 0 else np.nan
     if longer > GRADIENT_TIMES or longer < GRADIENT_TIMES / 2:
         text = f"the gradient norm is {longer:.2g} times as large as before ({before:.3g} -> {after:.3g})"
@@ -125,7 +125,7 @@ def of_steps(record: Record, onset: int | None) -> Iterator[Fact]:
             yield Fact(text, part > EARLY_FRAC)
 
 
-def comes_back(record: Record, onset: int | None) -> Iterator[Fact]:
+def recovery(record: Record, onset: int | None) -> Iterator[Fact]:
     """Report whether the error recovered after a rise, and whether the batches at the rise were hard."""
     steps, error = relative_error(record)
     if onset is None:
@@ -156,7 +156,7 @@ def training_since(record: Record, step: int) -> Iterator[Fact]:
         yield Fact(f"the training error {how} since step {step}", change < 0)
 
 
-def numbers(record: Record) -> Iterator[Fact]:
+def numeric_precision(record: Record) -> Iterator[Fact]:
     """Report the precision of the network and, for float16, how close its values come to overflow."""
     precision = record.config.precision
     yield Fact(f"the network runs in {precision}", precision in ("float16", "bfloat16"))
@@ -206,7 +206,7 @@ def agreement(record: Record, term: str) -> Iterator[Fact]:
 
 def lengths(record: Record, onset: int | None) -> Iterator[Fact]:
     """Report whether the predicted flow became shorter relative to the ground truth."""
-    found, true = (around(record.pulse, name, onset) for name in ("length_px", "true_length_px"))
+    found, true = (medians_around(record.pulse, name, onset) for name in ("length_px", "true_length_px"))
     if found and true:
         before, after = (one / max(other, 1e-6) for one, other in zip(found, true, strict=True))
         text = f"the flow length changes from {before:.0%} to {after:.0%} of the ground-truth length"

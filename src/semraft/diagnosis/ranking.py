@@ -163,8 +163,8 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
         "rate-too-high": _rate_too_high(record, verdict, unstable, [*seen("worse-than-start"), *above_floor]),
         "too-little-training": _too_little_training(record, above_floor, unstable),
         "hasty-start": _facts_of(seen("inactive-context")) or list(evidence.active_context(record)),
-        "hard-batches": list(evidence.comes_back(record, onset)),
-        "half-precision": _if(bool(unstable), evidence.numbers(record)),
+        "hard-batches": list(evidence.recovery(record, onset)),
+        "half-precision": _if(bool(unstable), evidence.numeric_precision(record)),
         "overfitting": list(_overfitting(record, worse)) if worse else stable,
         "validation-differs": list(_differs(record, failed)) if failed else stable,
         "too-few-refinements": iterations,
@@ -182,7 +182,10 @@ def _rate_too_high(
     """
     if _has_oversized_updates(verdict):  # The symptom states the size, and applies from the first step on.
         return _facts_of([*unstable, *poor])
-    size, steps = list(evidence.update_size(record)), list(evidence.of_steps(record, verdict.first_step))
+    size, steps = (
+        list(evidence.update_size(record)),
+        list(evidence.step_statistics(record, verdict.first_step)),
+    )
     if unstable or (poor and any(fact.supports for fact in size)):
         return [*_facts_of([*unstable, *poor]), *size, *steps]
     learned = [] if poor else list(evidence.beats_zero_flow(record))

@@ -7,7 +7,8 @@ from torch import Tensor
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import Term, TermInputs
 from semraft.losses.reduction import at_least_float32, masked_mean
-from semraft.ops.warp import in_frame, target
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import target
 from semraft.sample import required
 
 

@@ -6,7 +6,7 @@ from torch import Tensor
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import PLACE, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, over_refinements
-from semraft.ops.census import census_difference, grey, whole_patches
+from semraft.ops.census import census_difference, complete_patch_mask, grey
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.warp import warp
 
@@ -58,7 +58,7 @@ def _unchecked_census(
 
     def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
         warped, seen = warp(grey2[:, None], flows.to(grey2.dtype))
-        return census_difference(grey1, warped.squeeze(2)), mask & whole_patches(seen)
+        return census_difference(grey1, warped.squeeze(2)), mask & complete_patch_mask(seen)
 
     return over_refinements(pixel_loss, flows, gamma)
 

@@ -107,21 +107,24 @@ class RAFT(FlowNetwork):
         self._check_range(image1)
         height, width = image1.shape[-2:]
         image1, image2 = _prepared(image1), _prepared(image2)
-        again = choose_recompute(self.recompute, self.arch, image1, num_updates)
-        at_ends = partial(maybe_checkpoint, self, again != "nothing")
+        recompute = choose_recompute(self.recompute, self.arch, image1, num_updates)
+        checkpoint_ends = partial(maybe_checkpoint, self, recompute != "nothing")
         # A CPU encodes one frame at a time, so that the activations fit its caches. Otherwise both frames are
         # batched, which keeps a GPU busy and makes an exported graph smaller.
         if image1.device.type == "cpu" and not torch.compiler.is_exporting():
-            features1, features2 = at_ends(self.features, image1), at_ends(self.features, image2)
+            features1, features2 = (
+                checkpoint_ends(self.features, image1),
+                checkpoint_ends(self.features, image2),
+            )
         else:
-            features1, features2 = at_ends(self.features, torch.cat([image1, image2])).chunk(2)
+            features1, features2 = checkpoint_ends(self.features, torch.cat([image1, image2])).chunk(2)
         prediction = Prediction(flows=[], features1=features1, features2=features2)
         if self.decoder is not None:
             logits = self.decoder(torch.cat([features1, features2]))[..., :height, :width]
             prediction.segmentation1, prediction.segmentation2 = logits.chunk(2)
         classes = self.classes(prediction, labels1, labels2)
         for pixels in self.refinements(
-            image1, features1, features2, classes, num_updates, flow_init, keep, again
+            image1, features1, features2, classes, num_updates, flow_init, keep, recompute
         ):
             prediction.flows.append(pixels[:, :2, :height, :width])
         if self.occlusion_head is not None:
@@ -152,16 +155,16 @@ class RAFT(FlowNetwork):
         num_updates: int,
         flow_init: Float[Tensor, "B 2 h w"] | None,
         keep: Literal["all", "last"] | int,
-        again: RecomputeMode,
+        recompute: RecomputeMode,
     ) -> Iterator[Float[Tensor, "B D P Q"]]:
         """Yield the flow of the padded frames after each kept iteration.
 
         With an occlusion head, the last result has the occlusion logits as a third channel.
         """
         lookup = make_lookup(features1, features2, self.levels, self.radius, num_updates, self.correlation)
-        at_ends = partial(maybe_checkpoint, self, again != "nothing")
-        between = partial(maybe_checkpoint, self, again == "everything")
-        context = at_ends(self.context_encoder, image1)
+        checkpoint_ends = partial(maybe_checkpoint, self, recompute != "nothing")
+        checkpoint_update = partial(maybe_checkpoint, self, recompute == "everything")
+        context = checkpoint_ends(self.context_encoder, image1)
         if self.label_conditioning is not None:
             context = context + self.label_conditioning(*classes)
         hidden, context = context.split(self.update_block.channels, dim=1)
@@ -176,12 +179,12 @@ class RAFT(FlowNetwork):
 
         for updates_left in reversed(range(num_updates)):
             # Detach the flow: no gradient through the lookup coordinates (as in RAFT).
-            hidden, flow = between(refine, hidden, flow.detach())
+            hidden, flow = checkpoint_update(refine, hidden, flow.detach())
             if keep in ("all", num_updates - updates_left) or updates_left == 0:
                 values = STRIDE * flow
                 if updates_left == 0 and self.occlusion_head is not None:
                     values = torch.cat([values, self.occlusion_head(hidden).to(flow.dtype)], dim=1)
-                yield at_ends(self.upsample, values, hidden, mask_kernels)
+                yield checkpoint_ends(self.upsample, values, hidden, mask_kernels)
 
     @torch.no_grad()
     def backward_flow(

@@ -32,12 +32,12 @@ def census_difference(
     gray levels of 0..255 (constants from Jonschkowski et al., ECCV 2020). The result is the mean of (t1 -
     t2)^2 / (0.1 + (t1 - t2)^2) over the neighbors (Meister et al., AAAI 2018). It is differentiable with
     respect to `grey2`, which may hold several images per image in `grey1`. The outermost three rows and
-    columns have incomplete patches and must be masked out with `whole_patches`.
+    columns have incomplete patches and must be masked out with `complete_patch_mask`.
     """
     return _soft_hamming(grey1, grey2.reshape(-1, *grey1.shape)).view_as(grey2)
 
 
-def whole_patches(known: Bool[Tensor, "*T B H W"]) -> Bool[Tensor, "*T B H W"]:
+def complete_patch_mask(known: Bool[Tensor, "*T B H W"]) -> Bool[Tensor, "*T B H W"]:
     """Return the mask of pixels whose entire patch lies inside the image and inside `known`."""
     missing = F.pad((~known).float(), (CENSUS_RADIUS_PX,) * 4, value=1.0)
     return F.max_pool2d(missing, PATCH_PX, stride=1) == 0

@@ -4,7 +4,8 @@ import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
-from semraft.ops.warp import in_frame, target, warp
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import target, warp
 from semraft.sample import IGNORE_LABEL
 
 RELATIVE_TOLERANCE = 0.01

@@ -3,8 +3,6 @@
 The results are exact for integer flow and for images that are one pixel wide.
 """
 
-from typing import TypeVar
-
 import numpy as np
 import torch
 from jaxtyping import Bool, Float, Int64
@@ -13,9 +11,7 @@ from torch.nn import functional as F
 
 from semraft.kernels.compiled import has_cpu_kernel
 from semraft.kernels.cpu import warp_numba
-
-Positions = TypeVar("Positions", Tensor, np.ndarray)
-"""Column or row coordinates in pixels, as a tensor or an array."""
+from semraft.ops.bounds import in_frame
 
 
 def warp(
@@ -81,17 +77,6 @@ def match_positions(
     x: np.ndarray = flow[..., 0] + np.arange(left, left + width, dtype=flow.dtype)
     y: np.ndarray = flow[..., 1] + np.arange(top, top + height, dtype=flow.dtype)[:, None]
     return x, y
-
-
-def in_frame(x: Positions, y: Positions, frame: tuple[int, int] | None = None) -> Positions:
-    """Return the mask of points (x, y) within the outer pixel centers, inclusive. NaN counts as outside.
-
-    Args:
-        frame: Height and width of the frame. Default: the shape of `x`.
-    """
-    height, width = frame or x.shape[-2:]
-    inside: Positions = (x >= 0) & (x <= width - 1) & (y >= 0) & (y <= height - 1)
-    return inside
 
 
 def _seen_target(

@@ -23,41 +23,43 @@ def says(told: Iterable[Fact], *expected: tuple[str, bool]) -> bool:
     )
 
 
-def of_steps(record: Record, onset: int | None, subject: str) -> list[Fact]:
+def step_statistics(record: Record, onset: int | None, subject: str) -> list[Fact]:
     """Return the facts about training steps that start with their subject."""
-    return [fact for fact in evidence.of_steps(record, onset) if fact.text.startswith(subject)]
+    return [fact for fact in evidence.step_statistics(record, onset) if fact.text.startswith(subject)]
 
 
 def test_how_far_steps_move() -> None:
     lines = [line | {"moved_encoder": 1e-3} for line in health(moved=5, onset=20)]
     lines[0]["moved_update"] = 1.0
-    assert says(of_steps(made(healths=lines), 20, "updates"), ("update module are 5 times", True))
-    assert says(of_steps(made(healths=health(moved=1.5)), ONSET, "updates"), ("1.5 times", False))
-    assert says(of_steps(made(), None, "updates"))
+    assert says(step_statistics(made(healths=lines), 20, "updates"), ("update module are 5 times", True))
+    assert says(step_statistics(made(healths=health(moved=1.5)), ONSET, "updates"), ("1.5 times", False))
+    assert says(step_statistics(made(), None, "updates"))
 
 
 @pytest.mark.parametrize(("times", "supports"), [(4.0, True), (2.0, None), (1.0, False)])
 def test_how_long_gradients_are(times: float, supports: bool | None) -> None:
-    told = of_steps(made(pulse({"gradient_norm": times})), ONSET, "the gradient")
+    told = step_statistics(made(pulse({"gradient_norm": times})), ONSET, "the gradient")
     assert says(told, *([] if supports is None else [(f"{times:.2g} times as large", supports)]))
 
 
 def test_little_evidence_is_given_soon_after_the_onset() -> None:
     late = made(pulse({"gradient_norm": 4.0}, onset=115))
-    assert says(of_steps(late, 115, "the gradient"), ("4 times as large", True))
+    assert says(step_statistics(late, 115, "the gradient"), ("4 times as large", True))
 
 
 def test_whether_later_iterations_help_after_the_onset() -> None:
     record = made(pulse({"first_epe_px": 0.5}, onset=111))
-    assert says(of_steps(record, 111, "the last"), ("no better", True))
-    assert says(of_steps(record, None, "the last"), ("is better", False))
+    assert says(step_statistics(record, 111, "the last"), ("no better", True))
+    assert says(step_statistics(record, None, "the last"), ("is better", False))
 
 
 @pytest.mark.parametrize(("part", "supports"), [(0.8, True), (0.3, None), (0.1, False)])
 def test_where_in_the_schedule(part: float, supports: bool | None) -> None:
     record = made(healths=set_from(health(), onset=60, learning_rate=2e-3 * part))
     percent = f"at step 60 the learning rate is {part:.0%}"
-    assert says(of_steps(record, ONSET, "at step"), *([] if supports is None else [(percent, supports)]))
+    assert says(
+        step_statistics(record, ONSET, "at step"), *([] if supports is None else [(percent, supports)])
+    )
 
 
 @pytest.mark.parametrize(("motion", "hard"), [(3.0, True), (1.0, False)])
@@ -67,11 +69,11 @@ def test_a_spell_of_hard_batches(motion: float, hard: bool) -> None:
     lines = [b if a["step"] >= ONSET + 8 else a for a, b in zip(spell, pulse(), strict=True)]
     without = {"trusted_frac": 0.0, "epe_px": 0.0, "true_length_px": 0.0}
     lines = [line | (without if line["step"] <= 30 else {}) for line in lines]
-    told = list(evidence.comes_back(made(lines), ONSET))
+    told = list(evidence.recovery(made(lines), ONSET))
     assert says(told, ("recovers at step 6", True), ("as usual", hard))
     assert float(told[1].text.split()[6]) == pytest.approx(motion, rel=0.4)
     stays = pulse({"epe_px": 2.0})
-    assert says(evidence.comes_back(made(stays), ONSET), ("after 59 steps", False), ("", False))
+    assert says(evidence.recovery(made(stays), ONSET), ("after 59 steps", False), ("", False))
 
 
 def test_training_since() -> None:
@@ -99,7 +101,7 @@ def test_evidence_about_the_numeric_range(
 ) -> None:
     healths = [{"step": step, "loss_scale": float(scale)} for step, scale in enumerate(scales, 1)]
     pulses = [line | {"correlation_abs_max": largest} for line in pulse()]
-    told = evidence.numbers(made(pulses, healths, replace(CONFIG, precision=precision)))
+    told = evidence.numeric_precision(made(pulses, healths, replace(CONFIG, precision=precision)))
     assert tuple(fact.supports for fact in told) == expected
 
 

@@ -11,7 +11,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float64, Shaped, UInt8
 
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import match_positions
 from semraft.sample import IGNORE_LABEL, Flow, FlowSample, Image, Labels, Mask, required
 
 Errors = Float64[np.ndarray, "2"]

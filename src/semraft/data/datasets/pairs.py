@@ -18,7 +18,8 @@ import numpy as np
 
 from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import decode_image, read_image, whole
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import match_positions
 from semraft.sample import (
     OPTIONAL_FIELDS,
     Choose,

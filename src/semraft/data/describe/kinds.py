@@ -19,7 +19,8 @@ from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.data.frames import IMAGES
 from semraft.data.frames.folders import MIN_FLAT_FRAC
 from semraft.data.labels.label_images import count_colors, has_common_palette, is_panoptic
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile
 
 FLOW_SUFFIXES = (".flo", ".flo5", ".pfm", ".npy", ".npz")

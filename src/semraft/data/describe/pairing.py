@@ -26,7 +26,8 @@ from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile, spread
 
 TRIED = 4

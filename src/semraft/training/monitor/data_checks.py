@@ -1,6 +1,6 @@
 """Per-batch data checks: whether the ground-truth flow aligns the images, and whether labels were blended.
 
-This is a fast version of the test in `data.alignment`. It runs on every training batch, on a grid of points.
+This is a fast version of the test in `data.checks.alignment`. It runs on every training batch, on a grid of points.
 """
 
 import functools
@@ -13,6 +13,7 @@ from torch import Tensor
 from torch.nn import functional as F
 
 from semraft.kernels.compiled import njit
+from semraft.ops.bounds import in_frame
 
 STRIDE_PX = 4
 """The horizontal and vertical spacing of the grid points."""
@@ -184,7 +185,7 @@ def _look_up(
     rows = torch.arange(STRIDE_PX // 2, height, STRIDE_PX, device=moved.device)
     columns = torch.arange(STRIDE_PX // 2, width, STRIDE_PX, device=moved.device)
     x, y = columns + moved[:, :, 0], rows[:, None] + moved[:, :, 1]
-    inside = (x >= 0) & (x <= width - 1) & (y >= 0) & (y <= height - 1)
+    inside = in_frame(x, y, (height, width))
     grid = torch.stack([2 * x / (width - 1) - 1, 2 * y / (height - 1) - 1], dim=-1)
     found = F.grid_sample(picture[:, None], grid.flatten(1, 2), align_corners=True)
     return found.view(x.shape), inside

@@ -17,7 +17,8 @@ from semraft.data.synthetic.world.driving_scene import CAMERA_PASSED_M, CONDITIO
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.route import Motion
 from semraft.data.synthetic.world.textures import Split, texture_bank
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import match_positions
 from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
 
 

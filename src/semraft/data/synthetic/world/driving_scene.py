@@ -20,7 +20,8 @@ from semraft.data.synthetic.world.geometry import Camera, View
 from semraft.data.synthetic.world.layout import Ego
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import match_positions
 from semraft.sample import FlowSample
 
 CONDITIONS = ("clear", "overcast", "dusk", "night", "fog")
