@@ -1,6 +1,6 @@
 """Per-batch data checks: whether the ground-truth flow aligns the images, and whether labels were blended.
 
-This is a fast version of the test in `data.checks.alignment`. It runs on every training batch, on a grid of points.
+This is a fast version of `data.checks.alignment`. It runs on every training batch, on a grid of points.
 """
 
 import functools
