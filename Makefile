@@ -8,7 +8,8 @@ DEVICE ?= cpu
 BENCHMARK ?= benchmark-results
 SOAK ?= soak
 # One single-threaded process per core, because tiny networks are slower on two threads.
-PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest -n logical --maxprocesses 8 --dist loadfile
+# By default, xdist would leave the files with few but long tests to the end, when the other cores are idle.
+PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest -n logical --maxprocesses 8 --dist loadfile --no-loadscope-reorder
 PEERS ?=
 WEIGHTS ?= pretrained
 CARRY ?= pretrained-gpu.pt
@@ -17,20 +18,25 @@ CARRY ?= pretrained-gpu.pt
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
 GPU_CHECK ?=
 
-.PHONY: setup install demo weights weights-gpu test test-all test-slurm test-processors soak benchmark gpu-check docs lint type fmt golden clean
+.PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-processors soak benchmark gpu-check docs lint type fmt golden clean
 
 # Install semraft with the development tools.
-setup: $(VENV)/.ready
+setup: $(VENV)/.ready $(VENV)/.compiled
 
 # Install only semraft and its runtime dependencies, which is all that the demo needs.
-install: $(VENV)/.installed
+install: $(VENV)/.compiled
 
-# The training step compiles the Numba kernels once, so that parallel runs do not each compile them.
 $(VENV)/.installed: pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; assert (3, 11) <= sys.version_info < (3, 14), "semraft needs Python 3.11 to 3.13, this is " + sys.version'
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable .
+	@touch $@
+
+# The training step compiles the Numba kernels once, so that parallel runs do not each compile them.
+# pip writes no bytecode for an editable package, which costs each process a second under PYTHONDONTWRITEBYTECODE.
+$(VENV)/.compiled: $(VENV)/.installed
 	@echo "Compiling the CPU kernels"
+	@$(BIN)/python -m compileall -q src
 	@rm -rf $(VENV)/warm-up
 	@$(BIN)/semraft train world-semantic-v1 --output $(VENV)/warm-up --device cpu --model.arch small \
 		--loss.terms matching:1 semantic-v1:1 signed-distance:1,where=things census:1,where=things \
@@ -59,7 +65,11 @@ weights-gpu:
 	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.tools.pretrain --chain gpu --out $(WEIGHTS) --minutes 8 --carry $(CARRY)
 
 test: setup
-	$(PYTEST)
+	$(PYTEST) -m 'not extended and not slow'
+
+# The tests that start several processes, a browser or an old release, or that take several seconds each.
+test-extended: setup
+	$(PYTEST) -m 'extended and not slow'
 
 test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev,ray]'
@@ -87,11 +97,11 @@ soak: setup
 	$(BIN)/python -m tests.mutations --count 20000
 	$(BIN)/python -m benchmarks.timing.memory_growth
 
-lint: setup
+lint: $(VENV)/.ready
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 
-type: setup
+type: $(VENV)/.ready
 	$(BIN)/mypy
 
 fmt: setup

@@ -1,6 +1,7 @@
 """Fixtures for all tests, and the hooks that report a test run's progress."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -24,6 +25,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("numprocesses", None):
         config.pluginmanager.register(Progress(config))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Leave all of tests/releases to `make test-extended`, because it unpacks and runs the old releases."""
+    releases = Path(__file__).with_name("releases")
+    for item in items:
+        if item.path.is_relative_to(releases):
+            item.add_marker("extended")
 
 
 def pytest_deselected(items: list[pytest.Item]) -> None:

@@ -65,7 +65,7 @@ class Progress:
             left_out[reason] += 1
             files[reason].add(report.nodeid.partition("::")[0].removeprefix("tests/"))
         if self.deselected:
-            left_out["not chosen by -m or -k; the slow ones are run by `make test-all`"] = self.deselected
+            left_out["not chosen by -m or -k (CONTRIBUTING.md lists the targets)"] = self.deselected
         if left_out:
             terminalreporter.section("left out, and why")
         for reason, count in left_out.most_common():

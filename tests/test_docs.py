@@ -23,6 +23,7 @@ from semraft.config.recipes import RECIPES
 from semraft.data import DATASETS
 from semraft.models.weights import build_model
 from semraft.studies import Study
+from tests.e2e.jobs import run_jobs_in_this_process
 from tests.unit.analysis.page import Page
 from tests.unit.objects.labeling.tiny_models import save_tiny_models
 
@@ -32,19 +33,20 @@ PAGES = sorted([*DOCS.rglob("*.md"), ROOT / "README.md", ROOT / "CONTRIBUTING.md
 QUICKER = {
     "--pairs 50": "--pairs 1 --size 64 96",
     "--optim.steps 200 --validate-every 100": "--optim.steps 2 --optim.batch 1 --num-updates 1"
+    " --validation-updates 1 --data.workers 0"
     " --validate-every 2 --data.validation-pairs 1 --data.world.size 64 96 --data.crop 64 64",
     'optim={"steps": 200}': 'optim={"steps": 2, "batch": 2}, data={"validation_pairs": 2, "crop": (64, 64),'
-    ' "world": {"size": (64, 96)}}',
+    ' "workers": 0, "world": {"size": (64, 96)}}',
     "seeds=(0, 1, 2)": "seeds=(0,)",
     "validate_every=200": "validate_every=2, saved_pairs=1, num_updates=1, validation_updates=1",
 }
-"""Text of the tutorial -> text of the test: the same commands, in less time."""
+"""Replacements that make the tutorial's commands faster."""
 TWO_STEPS = (
     "--data.root kitti=kitti --data.train world --data.validation kitti --data.world.size 64 96 "
     "--data.crop 64 64 --data.workers 0 --model.arch tiny --optim.steps 2 --optim.batch 1 --num-updates 1 "
     "--validation-updates 1 --validate-every 1 --log-every 1 --saved-pairs 0"
 )
-"""The same of the page on curves, for what its trainings say of data and weights."""
+"""The options that replace the data and weights in the page about curves."""
 STANDS_FOR = {
     "$@": "world-base",
     "BENCHMARK": "kitti",
@@ -61,7 +63,7 @@ STANDS_FOR = {
     **{file.name: str(file) for file in (ROOT / "examples").glob("*.py")},
     "world-boundary": "world-base",
 }
-"""Words of the pages -> words that a command understands."""
+"""Replacements for the placeholders in the pages' commands."""
 
 
 def files_of(page: Path) -> dict[str, str]:
@@ -105,6 +107,7 @@ def imported(name: str, text: str, folder: Path) -> ModuleType:
     return module
 
 
+@pytest.mark.extended
 def test_the_tutorial(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -115,6 +118,7 @@ def test_the_tutorial(
         text = text.replace(said, done)
     page.write_text(text)
     monkeypatch.chdir(tmp_path)
+    run_jobs_in_this_process(monkeypatch)
     for name, content in files_of(page).items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(content)
@@ -143,6 +147,7 @@ def test_how_to_add_a_study(tmp_path: Path) -> None:
     assert list(study.variants) == ["base", "v1"]
 
 
+@pytest.mark.extended
 def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = DOCS / "how-to" / "compare-curves.md"
     text = page.read_text()
@@ -223,7 +228,7 @@ difference (uint8[1, H, W, 3] image1, uint8[1, H, W, 3] image2) => (float[1, H, 
     axis = Constant<value_ints = [3]>()
     flow = Slice(change, first, last, axis)
 }"""
-"""A network with the inputs and the output of `semraft export`: how much redder and greener a pixel gets."""
+"""A network with the interface of `semraft export`, whose flow is the change in red and green."""
 
 
 def test_the_example_for_onnxruntime(tmp_path: Path) -> None:

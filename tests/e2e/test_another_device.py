@@ -22,7 +22,7 @@ from semraft.models.weights import build_model
 from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
 
-pytestmark = needs_stand_in
+pytestmark = [pytest.mark.extended, needs_stand_in]
 SMALL = (
     *("--data.world.size", "64", "96", "--data.world.scenes", "12", "--data.crop", "64", "64"),
     *("--data.validation-pairs", "1", "--validation-updates", "2"),

@@ -20,11 +20,13 @@ from tests.helpers import PATIENCE_S
 from tests.slurm.scripts import DOCUMENT, RECIPE, write_scripts
 from tests.test_docs import ROOT
 
+pytestmark = pytest.mark.extended
+
 JOB = str(os.getpid())
-"""Its number, of which torchrun-step.sh makes a port."""
+"""The job id, from which torchrun-step.sh derives a port."""
 STEPS = 60
 BEGIN = [{"120": str(STEPS)}.get(word, word) for word in WHOLE[1:]]
-"""A recipe and its options: steps of some milliseconds."""
+"""A recipe and options with steps of a few milliseconds."""
 SRUN = """#!/bin/bash
 while [ "${1#--}" != "$1" ]; do shift; done
 set -m  # The step is a process group, so that it can be signaled as a whole.
@@ -57,7 +59,7 @@ trap 'sleep 0.2; touch runs/a/checkpoints/last.pt; kill $!; exit 1' TERM
 touch runs/a/config.json ready
 sleep 60 & wait
 """
-"""A training that saves when it is asked to stop; resumed, it ends at once with a code that is given."""
+"""A fake run that saves when it is asked to stop. When resumed, it exits at once with a given code."""
 
 
 @pytest.fixture

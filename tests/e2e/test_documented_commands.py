@@ -22,10 +22,10 @@ LESS = shlex.split(
     "--data.crop 64 64 --data.workers 0 --optim.steps 2 --optim.batch 1 --num-updates 1 "
     "--validation-updates 1 --validate-every 1 --log-every 1 --data.validation-pairs 1 --saved-pairs 0"
 )
-"""Options that make any training short; those of the page stay."""
+"""Options that shorten any training run. They are added to the page's options."""
 MORE_OF = {"train": LESS, "predict": ["--num-updates", "1"], "submit": ["--num-updates", "1", "--partial"]}
 STANDS_FOR = {"/data": "data/viper", "ROOT": "data/kitti2015", "20000": "1"}
-"""Words of the pages -> words of the test; other paths below /data lose their first stroke."""
+"""Replacements for words of the pages. Other paths below /data become relative paths."""
 
 
 @pytest.fixture(scope="module")
@@ -64,11 +64,11 @@ def done_on_less(command: list[str]) -> list[str]:
     "page",
     [
         "README.md",
-        "check-data.md",
-        "train-on-public-data.md",
-        "extend-a-run.md",
-        "diagnose.md",
-        "submit.md",
+        pytest.param("check-data.md", marks=pytest.mark.extended),
+        pytest.param("train-on-public-data.md", marks=pytest.mark.extended),
+        pytest.param("extend-a-run.md", marks=pytest.mark.extended),
+        pytest.param("diagnose.md", marks=pytest.mark.extended),
+        pytest.param("submit.md", marks=pytest.mark.extended),
         pytest.param("../weights.md", marks=pytest.mark.slow),
     ],
 )

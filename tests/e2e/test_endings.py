@@ -18,6 +18,8 @@ import torch
 from tests.e2e.test_training import lines, on_two_processes, weights
 from tests.helpers import PATIENCE_S
 
+pytestmark = pytest.mark.extended
+
 SAVED = "semraft train --resume"
 
 

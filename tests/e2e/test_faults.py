@@ -9,6 +9,8 @@ import pytest
 from semraft.experiments.faults.fault_config import FAULTS, fault_of
 from tests.e2e.test_training import lines, on_two_processes, semraft
 
+pytestmark = pytest.mark.extended
+
 SHORT = [
     *("--data.world.scenes", "16", "--data.validation-pairs", "2", "--num-updates", "2"),
     *("--validate-every", "30", "--checkpoint-every", "10", "--health-every", "10", "--saved-pairs", "0"),

@@ -18,10 +18,12 @@ from benchmarks.tools.gpu_check.table import table
 from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD
 
+pytestmark = pytest.mark.extended
+
 ONLY_ON_A_GPU = ("tests", "compiled")
-"""Parts that a stand-in can't show; torch.compile on a CPU takes minutes."""
+"""The parts that the simulated device cannot run. torch.compile takes minutes on a CPU."""
 SLOW = ("lookups", "resume", "compiled", "speed", "feeding")
-"""Parts for `make test-all`: Triton's interpreter, four trainings, a compiler, more networks, 1080p files."""
+"""The parts that take too long to repeat on the CPU device."""
 
 
 @pytest.mark.parametrize("part", sorted(PARTS))

@@ -9,6 +9,8 @@ import pytest
 from semraft.data.files.pictures import write_image
 from tests.e2e.test_training import AS_ONE, DESCENT, SMALL, apart, lines, on_two_processes, semraft, weights
 
+pytestmark = pytest.mark.extended
+
 TERMS = (
     "segmentation:1",
     "temporal-consistency:0.5",

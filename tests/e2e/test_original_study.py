@@ -7,8 +7,6 @@ import shutil
 import subprocess
 import tarfile
 import zipfile
-from concurrent.futures import Future
-from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -18,9 +16,10 @@ from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.config.recipes import RECIPES
 from semraft.models.weights import build_model
-from semraft.studies import runner
-from semraft.studies.job import training_command
+from tests.e2e.jobs import run_jobs_in_this_process
 from tests.test_docs import DOCS, commands_of
+
+pytestmark = pytest.mark.extended
 
 PAGE = DOCS / "how-to" / "run-the-original-study.md"
 TINY = shlex.split(
@@ -62,13 +61,6 @@ def write_archives(downloads):
                     archive.add(root / file, Path(*file.parts[-6:]))
 
 
-def run_in_this_process(job):
-    """Run a job without the seconds that a new process needs to import torch."""
-    future = Future()
-    future.set_result(main.run(training_command(job)[3:]))
-    return future
-
-
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
     """Follow the page up to step 5, with a tiny network in place of raft-things."""
@@ -87,7 +79,7 @@ def folder(tmp_path_factory):
 def follow(folder, commands):
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
-        patch.setattr(runner, "engine", lambda *_, **__: lambda: nullcontext(run_in_this_process))
+        run_jobs_in_this_process(patch)
         for command in commands:
             words = ["tiny.pth" if word == "raft-things" else word for word in command]
             trains = words[0] == "train" or words[:2] == ["study", "run"]

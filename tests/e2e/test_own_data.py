@@ -13,6 +13,8 @@ from semraft.models.raft import raft_tiny
 from tests.e2e.test_training import lines, semraft
 from tests.test_docs import DOCS, commands_of
 
+pytestmark = pytest.mark.extended
+
 PAGE = DOCS / "how-to" / "use-your-own-data.md"
 TRAIN_IDS = np.array([0, 1, 9, 2, 4, 5, 8, 10, 11, 18, 13, 14], np.uint8)
 """Common id -> Cityscapes labelTrainId."""

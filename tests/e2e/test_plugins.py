@@ -27,6 +27,8 @@ from semraft.studies.study import load_study
 from tests.e2e.test_ray import cluster  # noqa: F401
 from tests.helpers import PATIENCE_S
 
+pytestmark = pytest.mark.extended
+
 EXAMPLES = Path(__file__).parents[2] / "examples"
 SHORT = (
     "--data.world.size 64 96 --data.crop 64 64 --optim.batch 2 --num-updates 2 --validation-updates 2 "

@@ -5,10 +5,13 @@ import sys
 from pathlib import Path
 
 import numpy as np
+import pytest
 
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import write_image
 from tests.e2e.test_training import ONE_THREAD
+
+pytestmark = pytest.mark.extended
 
 PROGRAM = """
 import os, signal, sys

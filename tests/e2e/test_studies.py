@@ -89,6 +89,18 @@ def kill_at_a_random_moment(file: Path, out: Path, between_lines: tuple[int, int
     assert process.wait() == -signal.SIGKILL
 
 
+def test_a_study_trains_its_variants_and_reports_their_difference(tmp_path: Path) -> None:
+    out = tmp_path / "study"
+    options = ["--out", str(out), "--jobs", "2", "--data.workers", "0"]
+    assert main.run(["study", "run", str(mine(tmp_path, steps=2, seeds=1)), *options]) == 0
+    base, v1 = (lines(out / "runs" / f"{name}-seed0")[-1]["epe"] for name in ("base", "v1"))
+    comparisons = json.loads((out / "summary.json").read_text())["comparisons"]
+    (epe,) = [entry for entry in comparisons if entry["metric"] == "epe"]
+    assert epe["difference"] == pytest.approx(v1 - base)
+    assert v1 != base
+    assert f"{v1:.3f}" in (out / "report.html").read_text()
+
+
 @pytest.mark.slow
 def test_three_variants_and_three_seeds_killed_twice(tmp_path: Path) -> None:
     file, kills = mine(tmp_path, steps=60, seeds=3), 2

@@ -33,11 +33,11 @@ SMALL = [
 ONE_THREAD = {**os.environ, "OMP_NUM_THREADS": "1"}
 """Tiny networks are slower on two threads, and much slower on a busy machine."""
 DESCENT = ("--optim.epsilon", "1", "--optim.learning-rate", "0.1")
-"""AdamW that is gradient descent with momentum: moves are as far apart as gradients are. With its own epsilon
-the first step has one length for every gradient, also for one that is rounding alone."""
+"""Turns AdamW into gradient descent with momentum, so that updates are proportional to gradients. With the
+default epsilon, even a gradient that is only rounding noise would cause a full step."""
 AS_ONE = 0.02
-"""How far apart gradients of the same batch may be: half a batch may be convolved another way, and a
-rectifier that opens or shuts by rounding turns the gradient by some 1e-3. A halved one is 0.5 apart."""
+"""The relative tolerance for gradients of the same batch. Half a batch may use another convolution algorithm,
+and a ReLU that flips by rounding changes the gradient by about 1e-3. A halved gradient differs by 0.5."""
 
 UNDISTURBED = [*SMALL, "--optim.steps", "12", "--seed", "3"]
 
@@ -121,6 +121,7 @@ def test_a_run_leaves_what_the_report_reads(undisturbed: Path) -> None:
     assert list(undisturbed.glob("events.out.tfevents.*"))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kills", [(3,), pytest.param((1, 3, 6), marks=pytest.mark.slow)], ids=len)
 def test_killed_at_any_step_it_ends_with_the_same_weights(
     kills: tuple[int, ...], undisturbed: Path, tmp_path: Path
@@ -162,6 +163,7 @@ def test_a_zero_time_limit_takes_one_step_in_every_process(processes: int, tmp_p
     assert torch.load(run / "checkpoints" / "last.pt", weights_only=True)["step"] == 1
 
 
+@pytest.mark.extended
 def test_a_run_can_be_repeated_from_its_folder(undisturbed: Path, tmp_path: Path) -> None:
     again, other = tmp_path / "again", tmp_path / "other"
     semraft("train", "--from", str(undisturbed), "--output", str(again))
@@ -171,6 +173,7 @@ def test_a_run_can_be_repeated_from_its_folder(undisturbed: Path, tmp_path: Path
     assert lines(other)[0]["epe"] != lines(undisturbed)[0]["epe"]
 
 
+@pytest.mark.extended
 def test_two_processes_train_as_one(tmp_path: Path) -> None:
     terms = ("semantic-v1:0.5", "matching:0.5", "zero-forcing:0.2", "transform-consistency:0.2,where=things")
     runs = on_one_and_two(tmp_path, "--optim.steps", "2", "--loss.terms", *terms)
@@ -324,13 +327,14 @@ def test_a_report_of_real_runs(undisturbed: Path, tmp_path: Path) -> None:
     assert f"{epe:.3f}" in page.read_text()
 
 
+@pytest.mark.extended
 def test_half_precision_trains(tmp_path: Path) -> None:
     """bfloat16 has 8 significant bits, and the first loss accumulates about ten roundings."""
     curves = []
     for precision in ("float32", "bfloat16"):
         run = tmp_path / precision
         options = [*SMALL[:-1], precision, "--optim.steps", "2", "--seed", "3", "--log-every", "1"]
-        semraft("train", "world-base", *options, "--output", str(run))
+        semraft("train", "world-base", *options, "--data.validation-pairs", "1", "--output", str(run))
         curves.append([line["flow_loss"] for line in lines(run) if line["split"] == "train"])
     assert curves[0][0] != curves[1][0]
     assert curves[1][0] == pytest.approx(curves[0][0], rel=0.05)

@@ -113,6 +113,7 @@ def frames(tmp_path_factory):
     return root
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("recipe", ["files-frames", "files-unsupervised"])
 def test_frames_without_ground_truth_train(frames, tmp_path, recipe):
     run = tmp_path / "run"
@@ -129,6 +130,7 @@ def test_frames_without_ground_truth_train(frames, tmp_path, recipe):
     assert list((tmp_path / "flow").glob("*.flo"))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("recipe", ["files-base", "files-semantic"])
 def test_supervised_recipes_name_the_unsupervised_ones(frames, tmp_path, recipe):
     options = ["--data.root", frames, *LABELS, "--model.arch", "tiny", "--optim.steps", 9]

@@ -19,6 +19,8 @@ from tests.helpers import combinations_of
 from tests.parity import torchvision_shim
 from tests.parity.test_torchvision_raft import TORCHVISION, make_pair, real_frames, run_theirs, textures
 
+pytestmark = pytest.mark.extended
+
 BOUND = 10.0
 """The allowed error as a multiple of torchvision's error."""
 SIZE = (256, 272)

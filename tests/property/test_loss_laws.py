@@ -53,7 +53,7 @@ examples = settings(
     deadline=None,
     phases=(Phase.explicit, Phase.generate),
 )
-"""One scene in `make test`, others in `make test-all`. A scene is not made clearer by shrinking its seed."""
+"""`make test` uses one scene, and `make test-all` others. Shrinking a seed would not simplify its scene."""
 
 
 def smooth(rng: np.random.Generator, channels: int, size: float) -> Tensor:

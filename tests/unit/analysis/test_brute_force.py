@@ -21,7 +21,7 @@ SEEDS = range(4)
 EFFECTS = {"base": (0.0,) * 4, "v1": (-0.3, -0.2, -0.35, -0.1), "v2": (0.1, -0.05, 0.2, 0.0)}
 PARTS = {name: (name,) for name in ("epe", "epe_moving", "iou_pct_car", "iou_pct_road")}
 PARTS["miou_pct"] = ("iou_pct_car", "iou_pct_road")
-"""Metric -> what it is the mean of."""
+"""The columns that each metric averages."""
 HIGHER = ("iou_pct_car", "miou_pct")
 
 Rows = dict[str, list[dict[str, float]]]

@@ -72,7 +72,7 @@ NOT_NUMBERS = {
     "data": {"truth_frac": (-1.0, NAN), "draw_seed": (-1,), "train_pairs": (0,), "workers": (-1,)},
     "": {"seed": (-1, 2**70), "saved_pairs": (-1,), "health_every": (-1,)},
 }
-"""Part of the configuration -> field -> values that nothing can be trained with."""
+"""The invalid values of each field, by section of the configuration."""
 
 
 @pytest.mark.parametrize(

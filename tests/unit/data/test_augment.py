@@ -20,7 +20,7 @@ GEOMETRY_ONLY = AugmentConfig(
 )
 NEAREST_FIELDS = ("valid", "valid_noc", "labels1", "labels2", "instances1", "instances2", "moving1")
 ENLARGED, SHRUNK = ((24, 31), Window(3, 5, 19, 25)), ((12, 31), Window(3, 5, 17, 43))
-"""Crop and window, each axis with a factor of its own, and no pixel halfway between two of the other grid."""
+"""A crop and a window with a different scale per axis, and no pixel halfway between two source pixels."""
 
 
 def arrays(sample: FlowSample) -> dict[str, np.ndarray]:

@@ -84,7 +84,7 @@ MISREAD: dict[str, Callable[[FlowSample], FlowSample]] = {
     "1.1 times as long": lambda sample: dataclasses.replace(sample, flow=sample.flow / np.float32(1.1)),
     "2 times as long": lambda sample: dataclasses.replace(sample, flow=sample.flow / np.float32(2)),
 }
-"""The expected line of the check -> the change made to a sound sample."""
+"""Each expected line of the check, and the change to a valid sample that causes it."""
 
 
 def test_right_flow_is_aligned() -> None:

@@ -19,7 +19,7 @@ STREETS = {
     "train-ids": {"sky": 10, "building": 2, "tree": 8, "road": 0, "car": 13, "void": 255},
     "viper-ids": {"sky": 2, "building": 9, "tree": 7, "road": 3, "car": 24, "void": 0},
 }
-"""Table -> its ids of what a street shows, from the public tables."""
+"""Each public table's ids for the classes of the test street."""
 
 
 def street(table: str, *, sky: bool = True, void_rows: int = 0) -> np.ndarray:

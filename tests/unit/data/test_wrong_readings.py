@@ -38,7 +38,7 @@ from tests.unit.data.moving_trees import (
 from tests.unit.data.weather import WEATHER, with_weather
 
 Files = Callable[[str], list[Path]]
-"""Pattern -> the files of a tree that fit, sorted."""
+"""Returns the sorted files of a dataset that match a pattern."""
 Plant = Callable[[Files], None]
 
 
@@ -417,7 +417,7 @@ PLANTED = {
         "sintel", each_raw("occlusions/*/*.png", lambda raw: 255 - raw), "occlusion not aligned: .*inverted"
     ),
 }
-"""Name of a wrong reading -> how it is planted, and its name in the report."""
+"""The injected mistakes by name."""
 
 
 def test_thirty_kinds_of_mistakes_are_covered() -> None:

@@ -16,7 +16,7 @@ from semraft.diagnosis.verdict import judge
 
 STEPS = 200
 CONFIG = with_terms(RunConfig(optim=OptimConfig(steps=2 * STEPS)), "matching:0.5", "semantic-v1:0.5")
-"""A short run; its records end half way."""
+"""A short run whose records end halfway."""
 
 
 def sound(seed: int = 0, config: RunConfig = CONFIG, count: int = STEPS) -> Record:

@@ -17,7 +17,7 @@ from semraft.diagnosis.validation_symptoms import refinements_undone, worse_than
 from tests.unit.diagnosis.made_runs import CONFIG, STEPS, pulse, record_of, validation, write_run
 
 START = (14.2, 9.8, 7.5, 6.0, 5.3, 5.1, 4.8, 4.01)
-"""Errors of given weights after each refinement, and of the same after training: sooner there, then away."""
+"""The error per iteration of the initial weights, and of trained weights that converge sooner but drift."""
 AFTER = (13.4, 7.8, 5.0, 3.8, 3.4, 3.35, 3.6, 5.39)
 FASTEST = {"below": (0.70, 0.64), "middle": (1.59, 2.06), "fast": (13.9, 19.3)}
 

@@ -18,9 +18,9 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.evaluation.baselines import BASELINES, baseline, best_constant
 from semraft.evaluation.evaluate import derive_occlusion, evaluate, sample_masks, write_per_sample
-from semraft.scene.dense import opencv_flow
 from semraft.metrics import STRATA, evaluate_flow, split_metric_name
 from semraft.sample import DamagedFile, FlowDataset, FlowSample, Pair
+from semraft.scene.dense import opencv_flow
 from tests.helpers import PATIENCE_S, REAL_DATA, make_sample, needs_real_data
 
 

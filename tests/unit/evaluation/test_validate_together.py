@@ -20,9 +20,11 @@ from semraft.sample import DamagedFile
 from tests.helpers import make_sample
 from tests.unit.evaluation.test_evaluate import make_dataset
 
+pytestmark = pytest.mark.extended
+
 SKIP = DataConfig(damaged="skip")
 BROKEN: dict[Literal["skip", "refuse"], int] = {"skip": 2, "refuse": 1}
-"""Way with damaged files -> the pair that can't be read."""
+"""The unreadable pair for each value of `--damaged`."""
 CONFIG = RunConfig(validation_updates=2, saved_pairs=2, precision="float32", data=SKIP)
 
 

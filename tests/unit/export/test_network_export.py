@@ -99,7 +99,7 @@ def test_nothing_stays_of_a_graph_that_the_disk_has_no_room_for(
     assert not list(tmp_path.iterdir())
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     weights, out = tmp_path / "small.pt", tmp_path / "small.onnx"
     torch.save(build_model(ModelConfig(arch="small"), 1).state_dict(), weights)

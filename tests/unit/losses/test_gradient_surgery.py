@@ -27,7 +27,7 @@ VECTORS = arrays(np.float64, 7, elements=st.floats(-1e3, 1e3).map(lambda value: 
 Combining = Literal["sum", "gate", "project"]
 GATE, PROJECT, CAP = LossConfig(combine="gate"), LossConfig(combine="project"), LossConfig(share_cap=0.5)
 CLOSE = 1e-9
-"""Of float64, relative to the product of norms."""
+"""The float64 tolerance, relative to the product of the norms."""
 
 
 def reference(flow: Sequence[float], term: Sequence[float], config: LossConfig) -> list[float]:

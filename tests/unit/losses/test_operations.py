@@ -18,9 +18,10 @@ from semraft.losses.terms import TERMS
 from tests.property.test_loss_laws import UPDATES, VARIANTS, make, value
 
 MOST = {"motion-model": 400, "census": 500}
-"""Term -> operations that it may add to a step, where the bound is not 250."""
+"""The terms that may add more than the usual 250 operations to a step, and their limits."""
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(importlib.util.find_spec("triton") is None, reason="triton exists for Linux alone")
 def test_terms_ask_a_device_for_little() -> None:
     command = [sys.executable, "-m", "benchmarks.timing.operations", "--terms-only"]

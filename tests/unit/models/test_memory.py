@@ -8,7 +8,7 @@ from semraft.models import correlation, memory
 from semraft.models.memory import KEPT_BYTES_PX, KEPT_FRAC, VOLUME_FRAC, choose_recompute
 
 THERE = torch.device("meta", 0)
-"""Stands for an accelerator: torch makes tensors there, and none has numbers."""
+"""A stand-in for an accelerator. Its tensors have no values."""
 UPDATES = 12
 
 

@@ -13,7 +13,7 @@ CORNERS = {
     36: (0, 0, 255),
     49: (255, 0, 255),
 }
-"""Steps of 55 around the circle, clockwise on screen from the right (Baker et al. 2007) -> pure colours."""
+"""The pure colors by their index in the wheel's 55 steps, clockwise from the right (Baker et al. 2007)."""
 
 
 def one_pixel(u: float, v: float, max_px: float | None = None) -> tuple[int, ...]:

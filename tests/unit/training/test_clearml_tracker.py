@@ -17,6 +17,8 @@ from tests.unit.training.clearml_runs import DIVERGES, STEPS, STOP_STEP
 pytest.importorskip("clearml", reason="needs the extra `clearml`")
 from tests.unit.training.clearml_server import Server
 
+pytestmark = pytest.mark.extended
+
 
 def run_scenario(name, folder, **variables):
     """Run a function of clearml_runs.py. The mock is the proxy for every host, so no request leaves it."""

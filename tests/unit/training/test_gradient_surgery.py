@@ -15,7 +15,7 @@ from semraft.training import loop, step
 from tests.unit.training.test_loop import CONFIG, last
 
 STEPS = 10
-"""Past the first batches that the flow loss's start is taken over."""
+"""Enough steps to pass the batches over which the initial flow loss is averaged."""
 
 
 def config_of(*terms: str, steps: int = STEPS, **loss: Any) -> RunConfig:

@@ -19,6 +19,8 @@ from semraft.models.weights import load_state
 from semraft.runs import directory
 from semraft.training.state import TrainingState, initial_state
 
+pytestmark = pytest.mark.extended
+
 STAGES = list(CHAINS["gpu"])
 HOURS = {"hours": 1.5, "core_hours": 3.25}
 

@@ -32,7 +32,7 @@ from tests.unit.training.test_loop import CONFIG as ONE_CHECKPOINT_A_STEP
 from tests.unit.training.test_loop import last
 
 CONFIG = replace(ONE_CHECKPOINT_A_STEP, checkpoint_every=100, validate_every=2, log_every=4)
-"""Four steps, validated after two and four; the window of metrics and the line of pulse are of all four."""
+"""Four steps with validations after two and four. The logging window spans all four steps."""
 GLOO = "[../third_party/gloo/gloo/transport/tcp/pair.cc:553] Connection closed by peer [127.0.0.1]:12011"
 RECORDS = ("config.json", "metrics.jsonl", "pulse.jsonl", "per_sample.csv", "verdict.json")
 
@@ -70,7 +70,7 @@ def leaves(tree: Any) -> Any:
 
 
 Disturb = Callable[[pytest.MonkeyPatch], dict[str, Any]]
-"""Patches what disturbs a training; returns arguments of `train` that do."""
+"""Installs a disturbance, and returns any extra arguments for `train`."""
 
 
 def in_step(number: int, act: Callable[[], None], place: str) -> Disturb:

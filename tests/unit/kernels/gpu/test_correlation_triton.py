@@ -25,7 +25,10 @@ from semraft.models import correlation
 
 # importorskip would import Triton in this process, and so fix the choice of interpreter or compiler.
 NO_TRITON = importlib.util.find_spec("triton") is None
-pytestmark = pytest.mark.skipif(NO_TRITON, reason="triton is not installed: it exists for Linux alone")
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.skipif(NO_TRITON, reason="triton is not installed: it exists for Linux alone"),
+]
 
 Run = Callable[..., tuple[Any, Any]]
 CASES = [  # Height, width, levels, radius.
@@ -34,7 +37,7 @@ CASES = [  # Height, width, levels, radius.
     (6, 3, 1, 1),
 ]
 TOLERANCE = {"rtol": 1e-5, "atol": 1e-5}
-"""Of float32 sums of up to 80 terms near 1, against float64."""
+"""The tolerance for float32 sums of up to 80 terms near 1, against float64."""
 DEVICES = ["cpu", *([pytest.param("cuda", marks=pytest.mark.gpu)] if torch.cuda.is_available() else [])]
 
 
@@ -175,7 +178,7 @@ def as_arguments(features1: Tensor, averaged: list[Tensor]) -> tuple[Tensor, lis
 
 
 ON_DEMAND = [(*CASES[0], 3), (*CASES[1], 20), (*CASES[2], 17)]
-"""With channels below one block, and not a multiple of it."""
+"""Channel counts that are smaller than one block, or not a multiple of it."""
 
 
 @pytest.mark.parametrize(("height", "width", "levels", "radius", "channels"), ON_DEMAND)

@@ -41,7 +41,7 @@ LOSSES = {
     for name, recipe in RECIPES.items()
     if name.startswith("world-")
 }
-"""A recipe of each loss and network that the recipes of the world have."""
+"""One world-* recipe for each loss and each network."""
 WEIGHTS = {"semantic-v1": 0.5, "signed-distance": 3.0}
 
 
