@@ -1,0 +1,160 @@
+"""What the preceding frames of a drive tell about the next pair: its fixed parts and its road."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.sample import Image
+from semraft.scene_types import Hints, Matrix, RoadMotion, SceneOptions, resize, resize_mask, scaling
+from semraft.sequence.mounting import Exposure, Region, add_agreement, expose, find_fixed
+from semraft.sequence.odometry import Gray, Odometry, Tracks, fit_odometry, speed_ratio, track_corners
+from semraft.sequence.road import NO_EVIDENCE, RoadEvidence, fit_road
+
+WARM_UP_PAIRS = 30
+"""The number of pairs from which `learn_mounting` learns enough."""
+WORKING_PIXELS = 130_000
+"""Larger frames are reduced to this size, which all thresholds in pixels assume."""
+MIN_SIDE_PX = 48
+FIXED_EVERY = 8
+"""The fixed parts are searched for in one of this many pairs, and in the first pairs."""
+
+
+class Step(NamedTuple):
+    """What a drive knows about one pair."""
+
+    hints: Hints
+    is_cut: bool = False
+    """Whether the two images show different scenes."""
+    is_repeated: bool = False
+    """Whether image 2 is a copy of image 1."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DriveState:
+    """All that a `Drive` remembers, at its working size. The arrays are never modified."""
+
+    fixed: Region
+    exposure: Exposure | None = None
+    odometry: Odometry | None = None
+    road: RoadEvidence = NO_EVIDENCE
+    pace: float = 1.0
+    """The speed of the last pair relative to that of the first."""
+
+
+class Drive:
+    """Learns the mounting of a camera and the motion of the road from consecutive pairs.
+
+    It uses past frames only, and its time and memory for a pair are constant.
+
+    Args:
+        fixed: Pixels that are known to be fixed to the camera. Those that are found are added to them.
+        intrinsics: The camera matrix, if it is known.
+        state: The `state` of another drive to continue from, or the result of `learn_mounting`.
+    """
+
+    def __init__(
+        self, fixed: Region | None = None, intrinsics: Matrix | None = None, state: DriveState | None = None
+    ) -> None:
+        self._given = Hints(fixed=fixed, intrinsics=intrinsics)
+        self.state = state
+
+    def observe(self, image1: Image, image2: Image, follows: bool = True) -> Step:
+        """Learn from the next pair, and return its hints. Without `follows`, frames were skipped before it."""
+        full = image1.shape[:2]
+        shrink = max((full[0] * full[1] / WORKING_PIXELS) ** 0.5, 1)
+        size = round(full[0] / shrink), round(full[1] / shrink)
+        if min(size) < MIN_SIDE_PX:
+            return Step(self._given, is_repeated=np.array_equal(image1, image2))
+        grays = [resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in (image1, image2)]
+        given = self._given.resized(full, size)
+        blank = DriveState(fixed=np.zeros(size, bool))
+        state = blank if self.state is None or self.state.fixed.shape != size else self.state
+        if not follows:
+            state = _after_gap(state, grays[0]) or blank
+        ignored = state.fixed if given.fixed is None else state.fixed | given.fixed
+        is_repeated = cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= 2
+        tracks = track_corners(grays[0], grays[1], ignored)
+        is_cut, road = _is_cut(grays[0], grays[1], tracks, ignored), None
+        if is_cut:
+            state = _after_gap(state, grays[1]) or blank
+        elif not is_repeated:
+            intrinsics = _assumed_intrinsics(size) if given.intrinsics is None else given.intrinsics
+            state, road = _learn(state, grays, tracks, intrinsics, ignored)
+        self.state = state
+        fixed = self._given.fixed
+        if state.fixed.any():
+            found = resize_mask(state.fixed, full)
+            fixed = found if fixed is None else found | fixed
+        road = road and replace(road, camera=road.camera.warped(scaling(size, full)))
+        return Step(replace(self._given, fixed=fixed, road=road), is_cut, is_repeated)
+
+
+def learn_mounting(
+    pairs: Iterable[tuple[Image, Image]], fixed: Region | None = None, intrinsics: Matrix | None = None
+) -> DriveState | None:
+    """Look ahead at the first pairs of a clip, up to a cut, and return the state to start the clip with."""
+    drive, state = Drive(fixed, intrinsics), None
+    for image1, image2 in pairs:
+        if drive.observe(image1, image2).is_cut:
+            break
+        state = drive.state
+    if state is None or state.odometry is None or state.exposure is None:
+        return state
+    return replace(
+        state,
+        fixed=find_fixed(state.exposure, state.odometry.camera) if state.exposure.frames > 2 else state.fixed,
+        odometry=replace(state.odometry, points=np.zeros((0, 2)), nearness=np.zeros(0)),
+        road=state.road.rescaled(1 / state.pace, keep=0.5),
+    )
+
+
+def _learn(
+    state: DriveState, grays: list[Gray], tracks: Tracks, intrinsics: Matrix, ignored: Region
+) -> tuple[DriveState, RoadMotion | None]:
+    """Update the state with a pair. A camera that does not drive teaches nothing about its mounting."""
+    odometry = fit_odometry(tracks, ignored.shape, intrinsics, state.odometry, state.road.weight > 3)
+    if odometry is None:
+        return replace(state, road=state.road.rescaled(1, keep=0.8)), None
+    ratio = speed_ratio(state.odometry, odometry, tracks) if state.odometry else 1.0
+    exposure = expose(state.exposure or expose(None, grays[0]), grays[1])
+    first, second = (cv2.GaussianBlur(gray - exposure.gray, (5, 5), 1) for gray in grays)
+    hidden = np.where(ignored, np.float32(np.nan), np.float32(0))
+    road, evidence = fit_road((first + hidden, second + hidden), odometry, state.road.rescaled(ratio))
+    if road is not None:
+        exposure = replace(exposure, agreement=add_agreement(exposure, (first, second), road))
+    fixed = state.fixed
+    if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
+        fixed = find_fixed(exposure, odometry.camera)
+    pace = float(np.clip(state.pace * ratio, 0.01, 100))
+    return DriveState(fixed=fixed, exposure=exposure, odometry=odometry, road=evidence, pace=pace), road
+
+
+def _assumed_intrinsics(size: tuple[int, int]) -> Matrix:
+    height, width = size
+    focal_px = max(size) / 2 / np.tan(np.radians(SceneOptions().field_of_view_deg) / 2)
+    return np.array([[focal_px, 0, (width - 1) / 2], [0, focal_px, (height - 1) / 2], [0, 0, 1]])
+
+
+def _is_cut(gray1: Gray, gray2: Gray, tracks: Tracks, ignored: Region) -> bool:
+    """Return whether hardly any corner is found again, and the images also differ at a coarse scale."""
+    if len(tracks.starts) > 0.2 * tracks.tried:
+        return False
+    first, second = (resize(gray * ~ignored, (18, 32)).astype(np.float32) for gray in (gray1, gray2))
+    slopes = (np.r_[np.diff(image, axis=0).ravel(), np.diff(image).ravel()] for image in (first, second))
+    return _similarity(*slopes) < 0.5 and tracks.tried > 0
+
+
+def _after_gap(state: DriveState, gray: Gray) -> DriveState | None:
+    """Forget the speed, or return None if the fixed parts are no longer in their place."""
+    if state.exposure is None or not state.fixed.any():
+        return None
+    old, new = (cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.fixed] for image in (state.exposure.gray, gray))
+    road = replace(state.road.rescaled(1, keep=0), pairs=0)
+    return replace(state, road=road, odometry=None) if _similarity(old, new) > 0.5 else None
+
+
+def _similarity(one: np.ndarray, other: np.ndarray) -> float:
+    return float((one * other).sum() / (np.linalg.norm(one) * np.linalg.norm(other) + 1))

@@ -1,0 +1,189 @@
+"""What is fixed to the camera: the hood, the body, text and bars.
+
+While the camera drives, the street blurs in the mean image and the edges of these parts stay sharp. Their
+interior tells little, because paint mirrors the moving street and asphalt is flat. They are therefore found
+by their outlines.
+"""
+
+from dataclasses import dataclass
+
+import cv2
+import numpy as np
+from jaxtyping import Bool
+
+from semraft.scene_types import CameraMotion, RoadMotion
+from semraft.sequence.odometry import Gray
+from semraft.sequence.road import Map, road_homography
+
+Region = Bool[np.ndarray, "_ _"]
+
+MEMORY_FRAMES = 75
+"""The means cover about this many frames of driving."""
+EDGE_NOISE = 0.7
+"""The gradient in gray levels per pixel below which an edge is too faint to count as persistent."""
+MIN_PERSISTENCE, CHANCE = 0.25, 1.4
+"""On the outline of a fixed part, the mean of n frames keeps this fraction of the squared gradient, plus
+`CHANCE` / n."""
+MIN_FRAMES = 10
+"""Text is searched for after this many frames, and so is a hood if no road shows where the hood ends."""
+HOOD_FRAC = 0.45
+"""The hood lies within this fraction of the image's height."""
+ROAD_AGREEMENT = 0.04
+"""The agreement of pixels in which the road shows clearly."""
+DARK_LEVEL, DARK_SPREAD = 45, 4.0
+"""The largest mean and standard deviation of the gray level of a bar or a matte part."""
+TEXT_GRADIENT = 8.0
+"""Text has at least this gradient in two directions."""
+
+
+@dataclass(frozen=True, slots=True)
+class Exposure:
+    """The running means over the frames in which the camera drove, like a photograph with a long exposure."""
+
+    gray: Map
+    squares: Map
+    gradients: Map
+    """The mean squared length of the gradient."""
+    agreement: Map
+    """The mean product of the images' detail under the road's motion. It is positive where the road shows."""
+    frames: int
+
+
+def expose(before: Exposure | None, gray: Gray) -> Exposure:
+    """Add a frame to the means."""
+    image = gray.astype(np.float32)
+    x, y = _gradient(image)
+    if before is None:
+        return Exposure(image, image * image, x * x + y * y, np.zeros_like(image), 1)
+    frames = before.frames + 1
+    pairs = ((before.gray, image), (before.squares, image * image), (before.gradients, x * x + y * y))
+    mean, squares, gradients = (_blend(old, new, frames) for old, new in pairs)
+    return Exposure(mean, squares, gradients, before.agreement, frames)
+
+
+def add_agreement(exposure: Exposure, changes: tuple[Map, Map], road: RoadMotion) -> Map:
+    """Return the mean agreement with the road's motion, including a pair of images minus the mean image."""
+    near, far = (np.clip((image - cv2.blur(image, (9, 9))) / np.float32(4), -1, 1) for image in changes)
+    homography = road_homography(road)
+    if (
+        road.camera.translation[2] < 0
+    ):  # Compare in the image in which the road is nearer, and all of it is seen.
+        near, far, homography = far, near, np.linalg.inv(homography)
+    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+    product = near * cv2.warpPerspective(far, homography, near.shape[::-1], flags=flags)
+    return _blend(exposure.agreement, product, exposure.frames - 1)
+
+
+def _blend(mean: Map, new: Map, count: int) -> Map:
+    share = 1 / min(count, MEMORY_FRAMES)
+    return np.asarray(cv2.addWeighted(mean, 1 - share, new, share, 0))
+
+
+def _gradient(image: Map) -> tuple[Map, Map]:
+    return cv2.Sobel(image, cv2.CV_32F, 1, 0, scale=1 / 8), cv2.Sobel(image, cv2.CV_32F, 0, 1, scale=1 / 8)
+
+
+def find_fixed(exposure: Exposure, camera: CameraMotion) -> Region:
+    """Find the opaque parts that are fixed to the camera."""
+    x, y = _gradient(exposure.gray)
+    kept = x * x + y * y
+    persistence = kept / (exposure.gradients + np.float32(EDGE_NOISE**2))
+    # The mean of few frames keeps much of any texture by chance.
+    needed = np.float32(MIN_PERSISTENCE + CHANCE / min(exposure.frames, MEMORY_FRAMES))
+    # Lane markings and curbs persist as well, but they run along the flow.
+    rows, columns = np.indices(kept.shape, np.float32)
+    focus = (camera.intrinsics @ camera.translation).astype(np.float32)
+    along_x, along_y = focus[0] - focus[2] * columns, focus[1] - focus[2] * rows
+    parallax = np.hypot(along_x, along_y)
+    across = np.abs(x * along_x + y * along_y) > 0.25 * np.sqrt(kept) * parallax
+    fixed = _find_dark_parts(exposure, (persistence > needed) & (across | (np.abs(x) < 0.02 * np.abs(y))))
+    if exposure.frames >= MIN_FRAMES or exposure.agreement.any():
+        level = cv2.blur(kept * (across & (np.abs(y) > 0.5 * np.abs(x))), (7, 1))
+        level /= needed * (cv2.blur(exposure.gradients, (7, 1)) + np.float32(EDGE_NOISE**2))
+        fixed |= _find_hood(level, exposure.agreement)
+    if exposure.frames >= MIN_FRAMES:
+        # Distant things near the focus of expansion hardly move either.
+        fixed |= _find_text(x, y, (persistence > 0.75) & (parallax > 0.2 * camera.intrinsics[0, 0]))
+    return _dilate(fixed, 3, 3)
+
+
+def _dilate(region: Region, height: int, width: int) -> Region:
+    return np.asarray(cv2.dilate(region.view(np.uint8), np.ones((height, width), np.uint8)) > 0)
+
+
+def _find_dark_parts(exposure: Exposure, edges: Region) -> Region:
+    """Find the dark and constant regions at the image's border whose outline is a persistent edge."""
+    level = min(DARK_LEVEL, 0.4 * float(exposure.gray.mean()))  # At night, most of the image is dark.
+    dark = (exposure.gray < level) & (exposure.squares - exposure.gray**2 < DARK_SPREAD**2)
+    dark = _dilate(~_dilate(~dark, 3, 3), 3, 3)
+    count, parts = cv2.connectedComponents(dark.view(np.uint8))
+    outline = dark & _dilate(~dark, 3, 3)
+    length = np.bincount(parts[outline], minlength=count)
+    sharp = np.bincount(parts[outline & _dilate(edges, 5, 5)], minlength=count)
+    at_border = np.bincount(np.r_[parts[0], parts[-1], parts[:, 0], parts[:, -1]], minlength=count)
+    return np.asarray(((sharp > 0.75 * length) & (at_border > 0.3 * length) & (length > 30))[parts])
+
+
+def _find_text(x: Map, y: Map, persistent: Region) -> Region:
+    """Find rows of persistent strokes of high contrast."""
+    xx, xy, yy = (cv2.blur(product * persistent, (9, 5)) for product in (x * x, x * y, y * y))
+    weaker = (xx + yy) / 2 - np.hypot((xx - yy) / 2, xy)
+    strokes = persistent & (x * x + y * y > TEXT_GRADIENT**2) & _dilate(weaker > TEXT_GRADIENT**2, 7, 11)
+    lines = ~_dilate(~_dilate(strokes, 5, 21), 5, 21)  # This covers digits that change, too.
+    _, parts, boxes, _ = cv2.connectedComponentsWithStats(lines.view(np.uint8))
+    return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 12)[parts])
+
+
+def _find_hood(edges: Map, agreement: Map) -> Region:
+    """Find what lies below the long persistent edges at the bottom, unless the road shows through there.
+
+    `edges` is above 1 where an edge is persistent enough.
+    """
+    height, width = edges.shape
+    top = height - int(HOOD_FRAC * height)
+    edges = edges[top:, ::2].copy()
+    edges[-3:] = 0  # Encoders leave lines along the border.
+    road = np.clip(agreement[top:, ::2] / np.float32(ROAD_AGREEMENT), -1, 1)
+    # Reflections in paint agree with the road as often as they disagree, so they cancel in a mean.
+    band = cv2.blur(np.pad(road, ((0, 16), (0, 0))), (15, 13))
+    road_above, road_below = np.roll(band, 8, axis=0)[: len(road)], band[9:][: len(road)]
+    rows, columns = np.arange(len(road))[:, None], np.arange(road.shape[1])
+    floor = np.full(len(columns), len(road))
+    for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
+        gains = 0.5 * np.minimum(edges, 1.4) - 0.3 - np.maximum(road_below - 0.15, 0)
+        path = _trace(np.where(rows >= floor - 1, np.float32(0), gains))
+        on_edge = _dilate(edges > 0.7, 3, 3)[path, columns]
+        changes = np.flatnonzero(np.diff(np.r_[False, path < floor - 1, False]))
+        for start, stop in zip(changes[::2], changes[1::2], strict=True):
+            line = path[start:stop], columns[start:stop]
+            is_long = stop - start > (0.1 if start == 0 or stop == len(path) else 0.3) * len(path)
+            is_opaque = road_below[line].mean() < 0.03 + 0.3 * road_above[line].mean()
+            # A chain of reflections has gaps and corners.
+            seen = on_edge[start:stop].mean()
+            is_outline = is_long and (seen > 0.92 or (seen > 0.6 and _is_arc(path[start:stop], len(path))))
+            if is_outline and is_opaque:
+                floor[start:stop] = path[start:stop] - 1
+        edges[np.abs(rows - path) <= 2] = 0
+    return np.asarray(np.arange(height)[:, None] >= top + np.repeat(floor, 2)[:width])
+
+
+def _is_arc(rows: np.ndarray, width: int) -> bool:
+    """Return whether a path is one smooth curve over at least half of the image's width."""
+    powers = np.vander(np.linspace(-1, 1, len(rows)), 5)
+    misses = rows - powers @ np.linalg.lstsq(powers, rows.astype(float), rcond=None)[0]
+    return bool(2 * len(rows) > width and np.abs(misses).mean() < 1.2)
+
+
+def _trace(gains: Map) -> np.ndarray:
+    """Return the row in each column of the smooth path with the largest sum of gains."""
+    height, width = gains.shape
+    totals = np.full((width, height + 4), -np.inf, np.float32)
+    totals[0, 2:-2] = gains[:, 0]
+    costs = np.array([0.5, 0.15, 0, 0.15, 0.5], np.float32)
+    choices = np.lib.stride_tricks.sliding_window_view(totals, height, axis=1)
+    for column in range(1, width):
+        totals[column, 2:-2] = gains[:, column] + (choices[column - 1] - costs[:, None]).max(axis=0)
+    path = [int(totals[-1, 2:-2].argmax())]
+    for column in range(width - 2, -1, -1):
+        path.append(path[-1] + int((choices[column, :, path[-1]] - costs).argmax()) - 2)
+    return np.array(path[::-1])
