@@ -62,7 +62,7 @@ class Drive:
         self.state = state
 
     def observe(self, image1: Image, image2: Image, follows: bool = True) -> Step:
-        """Learn from the next pair, and return its hints. Without `follows`, frames were skipped before it."""
+        """Learn from the next pair, and return its hints. Without `follows`, it comes after a gap."""
         full = image1.shape[:2]
         shrink = max((full[0] * full[1] / WORKING_PIXELS) ** 0.5, 1)
         size = round(full[0] / shrink), round(full[1] / shrink)

@@ -144,7 +144,7 @@ def _drives(
         return True
     if translation[2] > -0.8:
         return False
-    # Reflections in a windshield can outvote the street. But traffic seldom approaches on both sides and above.
+    # Reflections in a windshield can outvote the street. But traffic seldom comes on both sides and above.
     x, y = (rays[:, :2] - translation[:2] / translation[2]).T
     above = (y < -0.03).sum()
     if was_driving:
@@ -183,7 +183,7 @@ def _along(rays: np.ndarray, translation: np.ndarray) -> np.ndarray:
 def _off_line(
     turned: np.ndarray, second: np.ndarray, translation: np.ndarray, focal_px: float
 ) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
-    """Compute the distances from the epipolar lines in pixels, their slopes in the rotation, and the scale."""
+    """Compute the distances from the epipolar lines, their slopes in the rotation, and their scale."""
     scale = focal_px / (np.linalg.norm(_along(second, translation), axis=-1) + 0.02)
     lines = np.cross(second, translation[..., None, :]) * scale[..., None]
     return (lines * turned).sum(axis=-1), np.cross(turned, lines), scale

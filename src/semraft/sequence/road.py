@@ -20,7 +20,7 @@ Map = Float32[np.ndarray, "_ _"]
 SPEEDS = np.geomspace(0.3, 4.3, 128) - 0.3
 TILTS = np.radians(np.arange(-6, 6.1, 2))
 STEP, LATERAL_SAMPLES = 0.03, 96
-"""The view from above has samples at this distance along the road, in camera heights, and this many across."""
+"""The spacing of the samples along the road in camera heights, and their number across it."""
 CONTRAST = 3.0
 """Differences of gray levels saturate at about this value, so that one bright object does not decide."""
 MEMORY = 0.8
