@@ -162,6 +162,7 @@ def test_threads_wait_asleep_but_in_trainings(monkeypatch: pytest.MonkeyPatch) -
         assert os.environ.get("OMP_WAIT_POLICY") == policy
 
 
+@pytest.mark.extended
 def test_garbage_is_collected_again_after_the_imports() -> None:
     program = (
         "import gc; from semraft.cli.main import run; run(['predict', 'a.png', 'b.png']); "

@@ -259,6 +259,7 @@ def test_the_record_says_what_it_ran_on() -> None:
     assert {"semraft", "numpy", "opencv", "python", "commit", "command", "started"} <= record.keys()
 
 
+@pytest.mark.extended
 def test_freed_memory_is_kept() -> None:
     code = (
         "import resource, torch; from semraft import runtime\n"

@@ -27,6 +27,8 @@ from semraft.data.synthetic.shapes.outlines import (
 from semraft.data.synthetic.shapes.shapes_dataset import VALIDATION_SCENES, scene
 from semraft.sample import OPTIONAL_FIELDS, FlowSample
 
+pytestmark = pytest.mark.extended
+
 SMALL = ShapesConfig(size=(96, 136), motion_px=8.0)
 CLEAN = dataclasses.replace(SMALL, effects=False)
 

@@ -37,6 +37,8 @@ from tests.unit.data.moving_trees import (
 )
 from tests.unit.data.weather import WEATHER, with_weather
 
+pytestmark = pytest.mark.extended
+
 Files = Callable[[str], list[Path]]
 """Returns the sorted files of a dataset that match a pattern."""
 Plant = Callable[[Files], None]

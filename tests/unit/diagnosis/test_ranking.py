@@ -262,6 +262,7 @@ CONFIGS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("config", CONFIGS.values(), ids=CONFIGS)
 def test_every_experiment_is_a_command_that_works(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, config: RunConfig

@@ -197,12 +197,14 @@ def test_a_conflict_is_large_and_lasts(cosine: float, share_pct: int, lines: int
     assert [found.first_step for found in symptoms.conflict(record)] == since
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("case", long_runs.SOUND)
 def test_sound_runs_of_days_are_healthy(case: str) -> None:
     rng = np.random.default_rng(2)
     assert sum(long_runs.is_accused(long_runs.SOUND[case](rng)) for _ in range(40)) <= 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("case", long_runs.HARMFUL)
 def test_harm_in_runs_of_days_is_found(case: str) -> None:
     rng = np.random.default_rng(2)

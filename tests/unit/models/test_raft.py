@@ -263,6 +263,7 @@ def test_recomputation_gives_the_same_gradients(arch: str, kind: CorrelationKind
         assert all(torch.equal(first, second) for first, second in zip(results[0], result, strict=True))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("arch", "dtype"),
     combinations_of(
@@ -327,6 +328,7 @@ class _Layouts(TorchDispatchMode):
         return made
 
 
+@pytest.mark.extended
 @ALL_ARCHS
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
 def test_features_stay_in_one_memory_format(arch: str, dtype: torch.dtype) -> None:

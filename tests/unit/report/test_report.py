@@ -248,6 +248,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     assert re.search(r"No validation.*\n\n! cut: stopped", text)
 
 
+@pytest.mark.extended
 def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
     """The size is extrapolated from reports of one and two pairs."""
     rng = np.random.default_rng(0)

@@ -251,6 +251,7 @@ def test_names_that_look_like_formulas_stay_text(tmp_path):
     assert {(pair.id, pair.scene) for pair in pairs} == {(f"{name}_0", f"files/{name}_0") for name in names}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("count", "recipe"), [(2, "files-frames"), (4, "files-unsupervised")])
 def test_the_proposed_commands_run_without_ground_truth(count, recipe, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
