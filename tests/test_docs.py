@@ -49,6 +49,7 @@ TWO_STEPS = (
 """The options that replace the data and weights in the page about curves."""
 STANDS_FOR = {
     "$@": "world-base",
+    "$TOY": "--optim.steps=12",
     "BENCHMARK": "kitti",
     "COMMAND": "predict",
     "N": "1",

@@ -6,14 +6,17 @@
 The script prints a table per regime, with each variant's difference from the base and its 95 % interval.
 --against selects another reference. --mix-with averages each run's weights with its initial weights, scores
 the result, and prints the means over seeds; --only names the variants, with the reference first.
+--initial WEIGHTS scores initial weights instead, with the datasets of --root, and needs no folder.
 
 --json adds the records to a file and replaces earlier records of the same run. `runs` has one record per run,
-with `start`, `regime`, `variant`, `seed` and `metrics`, and `comparisons` has the paired differences. REGIMES
-defines the regime names. The suffix `-mixed` marks averaged weights. The suffix `-first` marks runs with a
-faulty occlusion mask, which treated pixels that leave the crop as visible; no table uses these runs.
+with `start`, `regime`, `variant`, `seed` and `metrics`, `initial` has the same for the weights before
+training, and `comparisons` has the paired differences. REGIMES defines the regime names. The suffix `-mixed`
+marks averaged weights. The suffix `-first` marks runs with a faulty occlusion mask, which treated pixels that
+leave the crop as visible; no table uses these runs.
 """
 
 import json
+import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,14 +26,17 @@ import numpy as np
 import tyro
 from tyro.conf import Positional
 
+from semraft.analysis.runs import load_run
 from semraft.analysis.statistics import paired_t
 from semraft.analysis.study_file import read_study
 from semraft.analysis.summary import compare, summarize_study
-from semraft.config import load_config
+from semraft.config import changed, load_config
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.validate import network_predictor
+from semraft.experiments.answer import ANSWER
 from semraft.export.conversion import mix_weights
 from semraft.inference.loading import load
+from semraft.training.loop import train
 from semraft.training.run_data import validation_data
 
 WORLD, KITTI = "world-val", "kitti"
@@ -78,6 +84,23 @@ def mixed_runs(folder: Path, start: Path, start_frac: float, variants: Sequence[
             name = run.name.rsplit("-seed", 1)[0]
             entries.append({"variant": name, "seed": config.seed, "split": split, "metrics": metrics})
     return [run | {"regime": f"{run['regime']}-mixed"} for run in runs_of({"runs": entries})]
+
+
+def initial_records(weights: str, root: str) -> list[dict[str, Any]]:
+    """Score initial weights as the study `answer` does, and return one record for each of its regimes.
+
+    All regimes validate on the same pairs, so the weights are scored once.
+    """
+    config = changed(ANSWER.variants[ANSWER.base], model={"weights": weights}, data={"root": root})
+    with tempfile.TemporaryDirectory() as folder:
+        run = load_run(train(config, Path(folder, "run"), validate_only=True))
+    regimes = dict.fromkeys(variant.partition("-")[0] for variant in ANSWER.variants)
+    entries = [
+        {"variant": f"{regime}-initial", "seed": 0, "split": split, "metrics": run.final(split)[1]}
+        for regime in regimes
+        for split in run.splits
+    ]
+    return runs_of({"runs": entries})
 
 
 def over_seeds(runs: list[dict[str, Any]], metric: str) -> str:
@@ -150,7 +173,9 @@ def add_results(path: Path, start: str, results: Mapping[str, list[dict[str, Any
 class Options:
     """The study folder and the options that the module docstring describes."""
 
-    folder: Positional[Path]
+    folder: Positional[Path] = Path("studies/answer")
+    initial: str = ""
+    root: str = ""
     json: Path | None = None
     against: str = ""
     mix_with: Path | None = None
@@ -159,6 +184,12 @@ class Options:
 
 
 def main(options: Options) -> None:
+    if options.initial:
+        records = initial_records(options.initial, options.root)
+        print(records[0]["metrics"])
+        if options.json:
+            add_results(options.json, Path(options.initial).name, {"initial": records})
+        return
     study = read_study(options.folder)
     start = Path(study.get("start", study)["protocol"]["model.weights"]).name
     if options.mix_with:

@@ -76,6 +76,9 @@ METRICS: dict[str, Metric] = {
 OF_HEADS = ("miou_pct", "temporal_consistency_pct", "occlusion_f1_pct")
 """The metrics that score a network's heads."""
 
+BY_LABELS = "occlusion_f1_pct_by_labels"
+"""The score of an occlusion head on a dataset that has labels but no occlusion, such as VIPER."""
+
 ALL = "all"
 """The stratum of all valid pixels. The names of its metrics have no suffix."""
 
@@ -89,7 +92,8 @@ STRATA: dict[str, str] = {
     "visible": "visible in frame 2",
     "out_of_frame": "the ground truth leads out of the image",
     "covered": "inside frame 2, but covered by a nearer surface",
-    "noc": "KITTI's non-occluded ground truth",
+    "noc": "non-occluded, as KITTI's ground truth marks it",
+    "by_labels": "occlusion F1 only: a pixel is occluded if it leaves the frame or lands on another class",
     "foreground": "KITTI's object map (Fl-fg)",
     "background": "outside KITTI's object map (Fl-bg)",
     "invalid_as_zero": "VIPER only: all pixels, with zero flow as the ground truth of invalid pixels",
@@ -305,6 +309,15 @@ def label_consistency(predicted1: Labels, predicted2: Labels, flow_gt: Flow, vis
     target_x, target_y = np.rint(flow_gt[y, x] + np.stack([x, y], axis=-1)).astype(np.intp).T
     same = predicted1[y, x] == predicted2[target_y, target_x]
     return float(len(same)), 100 * float(same.sum())
+
+
+def occlusion_by_labels(labels1: Labels, labels2: Labels, flow_gt: Flow) -> Mask:
+    """Mark the pixels that leave the frame or land on another class. Occlusion within a class is missed."""
+    occluded = leaves_frame(flow_gt)
+    y, x = np.nonzero(~occluded)
+    target_x, target_y = np.rint(flow_gt[y, x] + np.stack([x, y], axis=-1)).astype(np.intp).T
+    occluded[y, x] = labels1[y, x] != labels2[target_y, target_x]
+    return occluded
 
 
 def occlusion_overlap(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mask) -> dict[str, Ratio]:

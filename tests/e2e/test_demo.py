@@ -33,18 +33,17 @@ def test_the_demo_installs_no_development_tools_and_the_tests_add_them(tmp_path)
 
 def test_the_study_has_enough_seeds_and_scenes_for_a_verdict():
     study = STUDIES["demo"]
-    assert (study.metric, list(study.variants)) == ("epe_moving", ["base", "semantic-v1", "signed-distance"])
+    assert list(study.variants) == ["base", "semantic-v1", "census", "census-labels"]
     assert len(study.seeds) >= MIN_SEEDS
     assert study.variants["base"].data.validation_pairs >= MIN_SCENES
-    recommended, ours = STUDIES["answer"].variants["static-things-twice"], study.variants["signed-distance"]
-    assert (ours.loss, ours.data.truth) == (recommended.loss, "static")
 
 
 @pytest.mark.slow
-def test_the_recommended_loss_lowers_the_error_on_moving_objects(tmp_path):
+def test_census_ends_better_than_the_initial_weights(tmp_path):
     """Only the sign of the difference is checked, because other processors round differently."""
     assert run(["study", "run", "demo", "--out", str(tmp_path), "--device", "cpu"]) == 0
-    comparisons = json.loads((tmp_path / "summary.json").read_text())["comparisons"]
-    (found,) = [e for e in comparisons if (e["variant"], e["metric"]) == ("signed-distance", "epe_moving")]
-    assert found["interval"] is not None
-    assert found["difference"] < 0
+    results = {
+        r["variant"]: r for r in json.loads((tmp_path / "summary.json").read_text())["verdict"]["results"]
+    }
+    assert results["census"]["from_initial"] == "better"
+    assert results["census-labels"]["control"] == "census"

@@ -7,14 +7,17 @@ import shutil
 import subprocess
 import tarfile
 import zipfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import torch
 
+from semraft.analysis.runs import load_run
 from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.config.recipes import RECIPES
+from semraft.experiments.catalog import STUDIES
 from semraft.models.weights import build_model
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.test_docs import DOCS, commands_of
@@ -22,10 +25,13 @@ from tests.test_docs import DOCS, commands_of
 pytestmark = pytest.mark.extended
 
 PAGE = DOCS / "how-to" / "run-the-original-study.md"
-TINY = shlex.split(
-    "--data.crop 64 64 --data.workers 0 --optim.steps 2 --optim.batch 1 --num-updates 1 "
-    "--validation-updates 1 --data.validation-pairs 2 --saved-pairs 0 --device cpu --precision float32"
+TOY = re.search(r'^TOY="(.*)"$', PAGE.read_text(), re.MULTILINE)[1].split()
+QUICKER = shlex.split(
+    "--data.crop 64 64 --data.workers 0 --optim.steps 2 --log-every 1 --validation-updates 1 "
+    "--data.validation-pairs 1 --saved-pairs 0 --device cpu --precision float32"
 )
+COMMANDS = commands_of(PAGE)
+FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if words[:2] == ["data", "synthesize"])
 
 
 def archive_name(dataset, file):
@@ -47,7 +53,7 @@ def write_archives(downloads):
     downloads.mkdir()
     for dataset in ("viper", "kitti", "virtual-kitti"):
         root = downloads.parent / f"synthetic-{dataset}"
-        size = ["--train", "2", "--val", "1", "--size", "96", "160"]
+        size = ["--train", "2", "--val", "1", "--size", "64", "80"]
         assert main.run(["data", "synthesize", str(root), "--layout", dataset, *size]) == 0
         for file in sorted(path.relative_to(root) for path in root.rglob("*") if path.is_file()):
             name = archive_name(dataset, file)
@@ -61,73 +67,107 @@ def write_archives(downloads):
                     archive.add(root / file, Path(*file.parts[-6:]))
 
 
+def shrink(study):
+    variants = {
+        name: replace(config, num_updates=config.num_updates // 6, validate_start=study.name == "overfit")
+        for name, config in study.variants.items()
+    }
+    return replace(study, variants=variants, seeds=study.seeds[:1], start=study.start and shrink(study.start))
+
+
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory):
-    """Follow the page up to step 5, with a tiny network in place of raft-things."""
-    if not shutil.which("unzip"):
-        pytest.skip("needs unzip")
+def toy(tmp_path_factory):
+    """Run the toy-size commands with a tiny network, two steps, one seed and fewer pairs."""
     folder = tmp_path_factory.mktemp("original-study")
-    write_archives(folder / "downloads")
-    unpack = re.search(r"^```sh\n(mkdir .*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)[1]
-    subprocess.run(["sh", "-ec", unpack], cwd=folder, check=True)
     weights = build_model(ModelConfig(arch="tiny"), 1).state_dict()
     torch.save({"semraft": 1, "arch": "tiny", "model": weights}, folder / "tiny.pth")
-    follow(folder, commands_of(PAGE)[:-1])
-    return folder
-
-
-def follow(folder, commands):
+    smaller = {"small": "tiny.pth", "12": "2", "4": "1", "96": "64", "160": "80"}
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         run_jobs_in_this_process(patch)
-        for command in commands:
-            words = ["tiny.pth" if word == "raft-things" else word for word in command]
-            trains = words[0] == "train" or words[:2] == ["study", "run"]
-            assert main.run(words + (TINY if trains else [])) == 0, command
+        for name, study in STUDIES.items():
+            if name.startswith(("origin", "overfit")):
+                patch.setitem(STUDIES, name, shrink(study))
+        for command in COMMANDS[FIRST_TOY:]:
+            words = [part for word in command for part in ([*TOY, *QUICKER] if word == "$TOY" else [word])]
+            assert main.run([smaller.get(word, word) for word in words]) == 0, command
+    return folder / "toy"
 
 
 def read(path):
     return json.loads(path.read_text())
 
 
-def test_the_report_has_three_seeds_and_the_curves_of_kitti(folder):
-    study = folder / "studies" / "origin"
-    assert read(study / "summary.json")["variants"] == {
-        "viper-base": [0, 42, 1234],
-        "viper-semantic-v1": [0, 42, 1234],
-    }
-    page = (study / "report.html").read_text()
+def test_the_archives_unpack_to_valid_datasets(tmp_path, monkeypatch):
+    if not shutil.which("unzip"):
+        pytest.skip("needs unzip")
+    monkeypatch.chdir(tmp_path)
+    write_archives(tmp_path / "downloads")
+    unpack = re.search(r"^```sh\n(mkdir .*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)[1]
+    subprocess.run(["sh", "-ec", unpack], check=True)
+    for command in [*COMMANDS[:2], ["data", "check", "data/vkitti2", "--dataset", "virtual-kitti"]]:
+        assert main.run(command) == 0, command
+
+
+def test_every_command_has_a_toy_variant():
+    def kind(words):
+        return words[: {"study": 3 if words[1] == "run" else 2, "train": 2, "data": 2}.get(words[0], 1)]
+
+    toys = [kind(words) for words in COMMANDS[FIRST_TOY:]]
+    assert [words for words in COMMANDS[:FIRST_TOY] if kind(words) not in toys] == []
+
+
+def test_a_part_of_the_study_is_complete_and_has_the_curves_of_kitti(toy):
+    summary = read(toy / "origin" / "summary.json")
+    assert (list(summary["variants"]), summary["missing"]) == (["viper-base", "viper-semantic-v1"], [])
+    assert len(list((toy / "origin" / "initial" / "runs").iterdir())) == 1
+    page = (toy / "origin" / "report.html").read_text()
     assert "kitti-epe over step" in page
     assert "kitti-f1 over step" in page
 
 
-def test_overfit_reports_the_error_on_its_training_pairs(folder):
-    study = folder / "studies" / "overfit"
-    means = {(row["variant"], row["split"]): row["metrics"] for row in read(study / "summary.json")["means"]}
-    for variant in ("base", "semantic-v1"):
-        assert 0 < means[variant, "viper-train"]["epe"] != means[variant, "viper-val"]["epe"]
-    record = read(study / "runs" / "base-seed0" / "environment.json")
-    assert record["data"]["validation"]["viper-train"]["trained_on"] == 2
+def test_the_initial_score_equals_the_first_validation_of_a_run(toy):
+    scored, run = (load_run(toy / "overfit" / runs / "base-seed0") for runs in ("initial/runs", "runs"))
+    assert scored.final("viper-val") == (0, pytest.approx(run.logged["viper-val"][0], nan_ok=True))
+
+
+def test_overfit_answers_with_the_error_on_its_training_pairs(toy):
+    summary = read(toy / "overfit" / "summary.json")
+    (start,) = [mean for mean in summary["initial"]["means"] if mean["split"] == "viper-train"]
+    assert summary["verdict"]["answer"].startswith(f"From {start['metrics']['epe']:.3f} px")
+    assert "too few seeds" not in summary["verdict"]["answer"]
+    assert "only 2 training pairs" in summary["setup"]
+    record = read(toy / "overfit" / "runs" / "base-seed0" / "environment.json")
     assert not [warning for warning in record["warnings"] if "viper-train" in warning]
 
 
-def test_the_second_stage_trains_on_every_scene(folder):
-    run = folder / "runs" / "viper-then-virtual-kitti-baseline-seed0"
-    (training,) = read(run / "environment.json")["data"]["train"]
-    assert (folder / "data" / "vkitti2" / "Scene02").is_dir()
-    assert training["pairs"] == len(list((folder / "data" / "vkitti2").rglob("Camera_0/flow_*.png")))
+def test_the_second_stage_trains_on_every_scene(toy):
+    (training,) = read(toy / "second-stage" / "environment.json")["data"]["train"]
+    assert (toy / "virtual-kitti" / "Scene02").is_dir()
+    assert training["pairs"] == len(list((toy / "virtual-kitti").rglob("Camera_0/flow_*.png")))
 
 
-@pytest.mark.slow
-def test_the_sequential_study_continues_each_seed_from_its_viper_run(folder):
-    follow(folder, commands_of(PAGE)[-1:])
-    study = folder / "studies" / "origin-sequential"
-    for seed in (0, 42, 1234):
-        start = study / "start" / "runs" / f"viper-base-seed{seed}"
-        assert read(start / "config.json")["model"]["weights"] == "tiny.pth"
-        for variant in ("base", "semantic-v1"):
-            config = read(study / "runs" / f"{variant}-seed{seed}" / "config.json")
-            assert config["model"]["weights"] == str(start / "checkpoints" / "last.pt")
+def test_the_sequential_study_continues_from_its_viper_run(toy):
+    study = toy / "origin-sequential"
+    start = study / "start" / "runs" / "viper-base-seed0"
+    assert read(start / "config.json")["model"]["weights"] == "tiny.pth"
+    for variant in ("base", "semantic-v1"):
+        config = read(study / "runs" / f"{variant}-seed0" / "config.json")
+        assert config["model"]["weights"] == str(start / "checkpoints" / "last.pt")
+    assert read(study / "summary.json")["initial"]["missing"] == []
+
+
+def test_the_next_steps_have_their_own_scores_and_plots(toy):
+    summary = read(toy / "origin-next" / "summary.json")
+    means = {mean["variant"]: mean["metrics"] for mean in summary["means"] if mean["split"] == "viper-val"}
+    assert {"miou_pct", "temporal_consistency_pct"} <= means["decoder-temporal"].keys()
+    assert 0 <= means["occlusion-label-warp"]["occlusion_f1_pct_by_labels"] <= 100
+    controls = {result["variant"]: result["control"] for result in summary["verdict"]["variants"]}
+    assert (controls["occlusion-label-warp"], controls["label-warp"]) == ("occlusion", "base")
+    for page in ("report.html", "runs/semantic-v1-seed0/diagnosis.html"):
+        text = (toy / "origin-next" / page).read_text()
+        assert "flow_loss at each iteration" in text
+        assert "semantic_loss at each iteration" in text
 
 
 def test_the_table_of_recipes_is_true():

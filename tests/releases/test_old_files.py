@@ -11,6 +11,7 @@ import torch
 import semraft
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
+from semraft.studies.study import load_stored_study
 from tests.releases.history import RELEASES, SECOND, THIRD, has_commit, run_at_commit
 from tests.releases.write_files import (
     PLAIN_FLOW,
@@ -104,6 +105,11 @@ def test_the_built_in_studies_have_the_same_protocols():
     """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
     assert {"smoke", "answer", "movers-start"} <= started
+    for name in started - {"demo"}:  # A study without any run accepts all changes.
+        Path("built-in", name, "runs", "any-seed0").mkdir(parents=True)
+        Path("built-in", name, "runs", "any-seed0", "config.json").touch()
+    if "demo" in started:  # Its variants were replaced, so `study run` continues the stored ones.
+        assert "signed-distance" in load_stored_study(Path("built-in/demo")).variants
     prepare_built_in_studies()
 
 

@@ -4,12 +4,15 @@ A verdict is always shown with the interval that it rests on (see `deciding_inte
 excludes zero if and only if the verdict is `better` or `worse`.
 """
 
+import math
 from collections.abc import Iterator, Sequence
 from typing import Any, Literal
 
+import numpy as np
+
 from semraft.analysis.metric_names import metric_label
 from semraft.analysis.paired_effects import number
-from semraft.analysis.statistics import CONFIDENCE, MIN_SCENES, POWER, half_width
+from semraft.analysis.statistics import CONFIDENCE, MIN_SCENES, POWER, half_width, holm
 from semraft.analysis.study_file import DEFAULT_METRIC
 from semraft.analysis.variants import definition, format_value, lower_is_better
 from semraft.metrics import COMPLEMENTS, metric_name, split_metric_name
@@ -41,8 +44,8 @@ OUTCOMES = {
 }
 """The short label of each outcome of a comparison: its state if it is decided, otherwise its reason."""
 
-SIDE_EFFECTS = ("fl", *(metric_name(METRIC, region) for pair in COMPLEMENTS.items() for region in pair))
-"""The metrics that are checked for adverse side effects of a variant."""
+SIDE_EFFECTS = ("fl", METRIC)
+"""The metrics that are checked for adverse side effects of a variant: Fl, and the EPE in every region."""
 
 
 def reason_of(comparison: dict[str, Any]) -> Reason | None:
@@ -101,6 +104,23 @@ def deciding_interval(comparison: dict[str, Any], tests: int) -> dict[str, Any] 
     return {"low": low, "high": high, "confidence": number(confidence), "basis": basis}
 
 
+def judged(comparisons: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Add the corrected p-value, the state and the deciding interval to the comparisons of a validation set.
+
+    Holm's correction is applied over the variants, separately for each metric.
+    """
+    by_metric: dict[str, list[dict[str, Any]]] = {}
+    for entry in comparisons:
+        by_metric.setdefault(entry["metric"], []).append(entry)
+    for entries in by_metric.values():
+        p = np.array([(entry["crossed"] or {}).get("p") for entry in entries], dtype=np.float64)
+        for entry, adjusted in zip(entries, holm(p).tolist(), strict=True):
+            entry["p_holm"] = None if math.isnan(adjusted) else adjusted
+            entry["state"], entry["reason"] = state_of(entry), reason_of(entry)
+            entry["interval"] = deciding_interval(entry, tests=int(np.isfinite(p).sum()))
+    return comparisons
+
+
 def verdict(
     comparisons: Sequence[dict[str, Any]], base: str, are_paired: bool, metric: str = DEFAULT_METRIC
 ) -> dict[str, Any]:
@@ -156,18 +176,28 @@ def _describe_side_effects(by_metric: dict[str, dict[str, Any]], metric: str) ->
     opposite = (COMPLEMENTS | {other: one for one, other in COMPLEMENTS.items()}).get(region)
     beside = [METRIC, *([metric_name(name, opposite)] if opposite else [])]
     shown = [by_metric[other] for other in beside if other != metric and other in by_metric]
-    searched = [by_metric[other] for other in SIDE_EFFECTS if other != metric and other in by_metric]
+    searched = [entry for other, entry in by_metric.items() if other != metric and _is_side_effect(other)]
     # All SIDE_EFFECTS are errors, so a positive difference is a cost.
-    costs = [entry for entry in searched if (entry["relative_pct"][0] or 0) > 0]
-    largest = max(
-        costs, key=lambda entry: (entry["state"] == "worse", entry["relative_pct"][0]), default=None
-    )
+    costs = [entry for entry in searched if entry["state"] == "worse"]
+    largest = max(costs, key=lambda entry: entry["relative_pct"][0] or 0, default=None)
     parts = [f"Other metrics: {', '.join(map(_describe_briefly, shown))}."] if shown else []
-    if largest is not None and largest not in shown:
+    if largest is not None:
         parts.append(f"Largest cost: {_describe_briefly(largest)}.")
-    elif largest is None and searched:
-        parts.append("No other region got worse on average.")
+    elif any(entry["interval"] for entry in searched):
+        parts.append("No other region is significantly worse.")
     return " ".join(parts)
+
+
+def _is_side_effect(metric: str) -> bool:
+    name, region = split_metric_name(metric)
+    return metric in SIDE_EFFECTS or (name == METRIC and not region.startswith(("iter_", "invalid_as_zero")))
+
+
+def describe_change(comparison: dict[str, Any]) -> str:
+    """Format a comparison's relative change, followed by the ends of its interval if it has one."""
+    change, interval = _format_change(comparison, comparison["difference"]), comparison["interval"]
+    ends = [_format_change(comparison, interval[end]) for end in ("low", "high")] if interval else []
+    return f"{change}, interval {' to '.join(ends)}" if ends else change
 
 
 def _describe_briefly(comparison: dict[str, Any]) -> str:
@@ -255,6 +285,11 @@ def _format_change(comparison: dict[str, Any], difference: float) -> str:
     if not reference:
         return format_value(metric, difference, signed=True) + _unit(metric)
     return f"{100 * difference / reference:+.1f} %".replace("-", "\N{MINUS SIGN}")
+
+
+def with_unit(metric: str, value: float) -> str:
+    """Format a value of a metric with its unit."""
+    return format_value(metric, value) + _unit(metric)
 
 
 def _unit(metric: str) -> str:

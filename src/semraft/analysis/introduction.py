@@ -1,4 +1,4 @@
-"""The introduction of a report, which states the question and the setup in one sentence each.
+"""The introduction of a report, which states the question and the setup.
 
 The setup is derived from the configurations of the runs. Unlike a text written by hand, it stays true when
 options on the command line change a study.
@@ -13,6 +13,7 @@ from semraft.analysis.metric_names import metric_label
 from semraft.analysis.runs import Run
 from semraft.analysis.variants import differences
 from semraft.config.data import parse_mixture
+from semraft.runs.schema import TRAIN_SUFFIX
 
 _DATASETS = {"world": "synthetic driving scenes", "shapes": "synthetic shapes", "files": "custom files"}
 _SETTINGS = {"loss": "the loss", "model": "the network", "data": "the data", "optim": "the optimization"}
@@ -36,7 +37,7 @@ def default_question(about: str, references: Mapping[str, str]) -> str:
 
 
 def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str) -> str:
-    """Describe in one sentence what the runs share, how the variants differ, and which metric decides."""
+    """Describe what the runs share, how the variants differ, which metric decides, and what is scored."""
     runs = [run for group in groups.values() for run in group]
     varying = differences(runs)
     shared = {field: value for field, value in runs[0].config.items() if field not in varying}
@@ -46,14 +47,26 @@ def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str) -> str:
     if mixture := shared.get("data.train"):
         words.append(f"on {list_words([_DATASETS.get(name, name) for name, _ in parse_mixture(mixture)])}")
     text = " ".join(words)
-    if limits := list(_describe_supervision(shared)):
+    if limits := list(_describe_supervision(runs[0], shared)):
         text += f", with {list_words(limits)}"
+    sets = {split: run for run in runs for split in run.splits}
+    named = [f"{split} ({_describe_split(run, split)})" for split, run in sets.items()]
+    scores = f" The endpoint error (EPE) and the other scores are from {list_words(named)}." if named else ""
     if len(groups) == 1:
-        return f"{text}."
+        return f"{text}.{scores}"
     fields = differences([group[0] for group in groups.values()]).keys() - {"recipe"}
     settings = sorted({_SETTINGS.get(field.partition(".")[0], field) for field in fields})
     differ = f"differ in {list_words(settings)}" if settings else "have the same settings"
-    return f"{text}; the {len(groups)} variants {differ}, and the deciding metric is {metric_label(metric)}."
+    decides = f"the deciding metric is {metric_label(metric)}"
+    return f"{text}; the {len(groups)} variants {differ}, and {decides}.{scores}"
+
+
+def _describe_split(run: Run, split: str) -> str:
+    """Explain the name of a validation set, as in "48 held-out pairs of synthetic driving scenes"."""
+    name = split.removesuffix("-val").removesuffix(TRAIN_SUFFIX)
+    kind = "training pair" if split.endswith(TRAIN_SUFFIX) else "validation pair"
+    pairs = len(run.validation(split).get("ids", ()))
+    return f"{counted(pairs, kind) if pairs else kind + 's'} of {_DATASETS.get(name, name)}"
 
 
 def _describe_start(runs: Sequence[Run], shared: Mapping[str, Any]) -> str:
@@ -66,10 +79,11 @@ def _describe_start(runs: Sequence[Run], shared: Mapping[str, Any]) -> str:
     return f"fine-tunes {network} from {Path(weights.pop()).name if len(weights) == 1 else 'a checkpoint'}"
 
 
-def _describe_supervision(shared: Mapping[str, Any]) -> Iterator[str]:
+def _describe_supervision(run: Run, shared: Mapping[str, Any]) -> Iterator[str]:
     """Yield the ways in which the training data or its ground truth is restricted in all runs."""
     if pairs := shared.get("data.train_pairs"):
-        yield f"only {counted(pairs, 'training pair')} per dataset"
+        found = [entry.get("pairs", pairs) for entry in run.environment.get("data", {}).get("train", ())]
+        yield f"only {counted(min(pairs, max(found, default=pairs)), 'training pair')} per dataset"
     if shared.get("data.truth") == "static":
         yield "the ground truth of moving objects hidden"
     if (fraction := shared.get("data.truth_frac", 1)) < 1:

@@ -1,5 +1,7 @@
 """Names of metrics in plain English, and the check of a study's deciding metric."""
 
+from collections.abc import Sequence
+
 from semraft.analysis.variants import is_compared
 from semraft.metrics import ALL, METRICS, split_metric_name
 
@@ -21,7 +23,21 @@ _METRIC_LABELS = {
     "occlusion_f1_pct": "occlusion F1",
 }
 
+MEANINGS = {
+    "epe": "endpoint error, the mean distance between flow and ground truth in pixels",
+    "epe_image_mean": "the mean of each pair's EPE",
+    "1px": "fraction of the pixels with an error below 1 px (likewise 3px and 5px)",
+    "fl": "percentage of outliers, whose error exceeds 3 px and 5 %",
+    "wauc": "accuracy from 0 to 100, a weighted mean over thresholds of up to 5 px",
+    "miou_pct": "mean intersection over union of the predicted classes",
+    "temporal_consistency_pct": "percentage of pixels that keep their predicted class in frame 2",
+    "occlusion_f1_pct": "F1 score of the predicted occlusion",
+    "occlusion_f1_pct_by_labels": "F1 score against the occlusion that the labels reveal",
+}
+"""A short explanation of each column of the result table."""
+
 _REGION_LABELS = {
+    "by_labels": "against the occlusion that labels reveal",
     "moving": "on moving objects",
     "boundary": "near class boundaries",
     "interior": "away from class boundaries",
@@ -51,6 +67,12 @@ def metric_label(metric: str) -> str:
     if region.startswith("condition_"):
         return f"{label} in {region.removeprefix('condition_')} scenes"
     return f"{label} {_REGION_LABELS.get(region) or 'on ' + region.replace('_', ' ') + ' pixels'}"
+
+
+def explain_metrics(metrics: Sequence[str]) -> str:
+    """Explain the names of a table's columns in one line."""
+    explained = [name for name in metrics if name not in ("3px", "5px")]
+    return "; ".join(f"{name}: {MEANINGS.get(name) or metric_label(name)}" for name in explained) + "."
 
 
 def require_deciding_metric(metric: str, where: str) -> None:

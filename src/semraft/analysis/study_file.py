@@ -1,6 +1,7 @@
 """Read study.json. This module must not import NumPy, because `semraft --help` imports it."""
 
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
@@ -9,6 +10,12 @@ from semraft.storage.versions import check_json_format
 
 STUDY, RUNS = "study.json", "runs"
 """The names of a study's description file and of the folder that holds its run directories."""
+
+INITIAL = "initial"
+"""The subfolder of a study in which its initial weights are scored."""
+
+WITHIN_STUDY = 5
+"""The number of parts of start/runs/VARIANT-seedK/checkpoints/last.pt, which stay when a study is moved."""
 
 DEFAULT_METRIC = "epe"
 """The metric that decides a comparison unless the study names another."""
@@ -33,6 +40,7 @@ class StudyFile(TypedDict):
     protocol: Settings
     variants: list[str]
     seeds: list[int]
+    skipped: NotRequired[list[str]]
     differences: NotRequired[dict[str, Settings]]
 
 
@@ -51,3 +59,14 @@ def read_study(folder: Path) -> dict[str, Any]:
         if not re.fullmatch(VARIANT, name):
             raise DamagedFile(folder / STUDY, f"{name!r} is not a valid variant name")
     return {"about": "", "question": "", "metric": DEFAULT_METRIC, "against": {}, "differences": {}, **study}
+
+
+def selected_variants(study: Mapping[str, Any]) -> list[str]:
+    """Return the variants of a study.json, except for those that `--only` has always left out."""
+    return [name for name in study["variants"] if name not in study.get("skipped", ())]
+
+
+def start_of(config: Mapping[str, Any]) -> tuple[Any, ...]:
+    """Return the settings that determine the flow of a run's initial weights, from its dotted fields."""
+    weights = Path(config.get("model.weights") or "").parts[-WITHIN_STUDY:]
+    return weights, config.get("model.conditioning"), config.get("validation_updates")

@@ -11,29 +11,26 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-
 from semraft.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
     require_one_protocol,
     without_fingerprints,
 )
-from semraft.analysis.conclusion import METRIC, deciding_interval, reason_of, state_of, verdict
+from semraft.analysis.conclusion import MAX_LISTED, METRIC, judged, verdict
+from semraft.analysis.controls import explain_results
+from semraft.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
 from semraft.analysis.introduction import default_question, describe_setup
 from semraft.analysis.metric_names import require_deciding_metric
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run, health_of, load_run
-from semraft.analysis.statistics import holm
-from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, read_study
-from semraft.analysis.variants import comparable, variants
+from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, read_study, selected_variants
+from semraft.analysis.variants import Counted, comparable, mean_metrics, variants
 from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.storage.atomic import json_ready, write_text
 
 SUMMARY = "summary.json"
-
-Counted = Mapping[str, Mapping[int, Run]]
-"""The runs that are included in the statistics, by variant and seed."""
 
 
 def finished_runs(study: Path) -> list[Run]:
@@ -65,7 +62,7 @@ def summarize_study(study: Path) -> tuple[list[Run], dict[str, Any]]:
     done, against = variants(runs), described["against"]
     # If only a part of the study was run, the reference of that part serves as the base.
     base = next((name for name in (described["base"], *against.values()) if name in done), described["base"])
-    numbers = compare(runs, described["protocol"], base, against, described["metric"])
+    numbers = compare(runs, described["protocol"], base, against, described["metric"], scored_starts(study))
     numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
     for entry in numbers["runs"]:
         entry["path"] = str(Path(entry["path"]).relative_to(study))
@@ -77,7 +74,9 @@ def summarize_study(study: Path) -> tuple[list[Run], dict[str, Any]]:
 
 def _run_folders(study: Path) -> list[Path]:
     described = read_study(study)
-    names = [f"{variant}-seed{seed}" for variant in described["variants"] for seed in described["seeds"]]
+    names = [
+        f"{variant}-seed{seed}" for variant in selected_variants(described) for seed in described["seeds"]
+    ]
     return [study / RUNS / name for name in names]
 
 
@@ -87,6 +86,7 @@ def compare(
     base: str,
     against: Mapping[str, str] | None = None,
     metric: str = DEFAULT_METRIC,
+    scored: Sequence[Run] = (),
 ) -> dict[str, Any]:
     """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
 
@@ -96,6 +96,7 @@ def compare(
         base: The variant that the others are compared with.
         against: The reference of each variant that is not compared with `base`.
         metric: The deciding metric.
+        scored: Runs that have only scored their initial weights.
 
     Raises:
         ValueError: No run belongs to `base`, or `metric` cannot decide a comparison.
@@ -155,8 +156,9 @@ def compare(
             for name, run in named
             if split in run.splits
         ],
-        "means": [mean for split in splits for mean in _means(split, counted)],
+        "means": [mean for split in splits for mean in mean_metrics(split, counted)],
         "comparisons": comparisons,
+        "initial": compare_with_initial(counted, splits, [base, *references.values()], metric, scored),
         "pairs": [entry for split in splits for entry in _pair_entries(split, counted, references)],
         "duplicate_seeds": [duplicate._asdict() for duplicate in duplicate_seeds],
         "unpaired_runs": [unpaired._asdict() for unpaired in unpaired_runs],
@@ -173,36 +175,30 @@ def compare(
         ],
         "without_fingerprints": without_fingerprints(runs),
     }
+    numbers["controls"] = explain_results(numbers["verdict"]["results"], counted, base)
+    _complete_answer(numbers)
     return dict(json_ready(numbers))
 
 
-def judged(comparisons: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Add the corrected p-value, the state and the deciding interval to the comparisons of a validation set.
-
-    Holm's correction is applied over the variants, separately for each metric.
-    """
-    by_metric: dict[str, list[dict[str, Any]]] = {}
-    for entry in comparisons:
-        by_metric.setdefault(entry["metric"], []).append(entry)
-    for entries in by_metric.values():
-        p = np.array([(entry["crossed"] or {}).get("p") for entry in entries], dtype=np.float64)
-        for entry, adjusted in zip(entries, holm(p).tolist(), strict=True):
-            entry["p_holm"] = None if math.isnan(adjusted) else adjusted
-            entry["state"], entry["reason"] = state_of(entry), reason_of(entry)
-            entry["interval"] = deciding_interval(entry, tests=int(np.isfinite(p).sum()))
-    return comparisons
-
-
-def _means(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
-    """Yield each variant's means and standard deviations over seeds (NaN if a seed lacks the metric)."""
-    for name, group in counted.items():
-        rows = [run.final(split)[1] for run in group.values() if split in run.splits]
-        metrics = dict.fromkeys(metric for row in rows for metric in row)
-        values = {metric: [row.get(metric, math.nan) for row in rows] for metric in metrics}
-        if rows:
-            mean = {metric: sum(found) / len(found) for metric, found in values.items()}
-            spread = {m: float(np.std(found, ddof=1)) for m, found in values.items() if len(found) > 1}
-            yield {"variant": name, "split": split, "seeds": len(rows), "metrics": mean, "spread": spread}
+def _complete_answer(numbers: dict[str, Any]) -> None:
+    """Extend the verdict with what it shows about labels and about the initial weights."""
+    found, splits = numbers["verdict"], numbers["splits"]
+    changes = {(entry["variant"], entry["split"]): entry for entry in numbers["initial"]["changes"]}
+    for result in found["results"]:
+        change = changes.get((result["variant"], result["split"]))
+        result["from_initial"] = change and direction(change)
+        result["text"] = " ".join(filter(None, [result["text"], result["differs"], result["labels"]]))
+    found["initial"] = describe_changes(numbers["initial"], splits)
+    # A control matters for the answer if it was tested, or if its absence leaves a decided result open.
+    claims = [r for r in found["results"] if r["labels"] and (r["control"] or r["state"] != "undecided")]
+    found["labels"] = [r["labels"] for r in claims if r["split"] == claims[0]["split"]][:MAX_LISTED]
+    # With one seed and scores on the training pairs, the question is whether the variants fit those pairs.
+    has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())
+    found["checks_fit"] = has_one_seed and any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
+    comparing = [] if found["checks_fit"] else [found["answer"], *found["labels"]]
+    found["sentences"] = [*(comparing if len(numbers["variants"]) > 1 else []), *found["initial"]]
+    found["answer"] = " ".join([*comparing, *found["initial"]])
+    found["text"] = " ".join([*([r["text"] for r in found["results"]] or [found["text"]]), *found["initial"]])
 
 
 def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -> Iterator[dict[str, Any]]:

@@ -4,12 +4,17 @@ import dataclasses
 import json
 import math
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
+
+import numpy as np
 
 from semraft.analysis.runs import Run
 from semraft.config import TermConfig, term_text
 from semraft.metrics import METRICS, Metric, split_metric_name
+
+Counted = Mapping[str, Mapping[int, Run]]
+"""The runs that are included in the statistics, by variant and seed."""
 
 DECIMALS = {"px": 3, "fraction": 4, "per cent": 2, "0..100": 2, "pixels": 0}
 """The number of decimal places for each unit."""
@@ -28,7 +33,10 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     groups: dict[str, list[Run]] = {}
     starts = {run.config.get("model.weights") for run in runs}
     for run in runs:
-        key = {field: value for field, value in run.config.items() if field not in SAME_VARIANT_FIELDS}
+        # A field that is not set equals a field that the run's version did not have.
+        key = {
+            f: value for f, value in run.config.items() if f not in SAME_VARIANT_FIELDS and value is not None
+        }
         if len(starts) > 1:  # Each run may start from an earlier run with the same seed.
             key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
         groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
@@ -42,6 +50,18 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
         settings = [f"{field}={short_setting(group[0].config.get(field))}" for field in differences(alike)]
         named[" ".join([group[0].recipe, *settings])] = group
     return named
+
+
+def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
+    """Yield each variant's means and standard deviations over seeds (NaN if a seed lacks the metric)."""
+    for name, group in counted.items():
+        rows = [run.final(split)[1] for run in group.values() if split in run.splits]
+        metrics = dict.fromkeys(metric for row in rows for metric in row)
+        values = {metric: [row.get(metric, math.nan) for row in rows] for metric in metrics}
+        if rows:
+            mean = {metric: sum(found) / len(found) for metric, found in values.items()}
+            spread = {m: float(np.std(found, ddof=1)) for m, found in values.items() if len(found) > 1}
+            yield {"variant": name, "split": split, "seeds": len(rows), "metrics": mean, "spread": spread}
 
 
 def differences(runs: Sequence[Run]) -> dict[str, list[Any]]:

@@ -13,14 +13,16 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
+from semraft.analysis.study_file import STUDY, read_study
 from semraft.cli.listings import print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.config import RunConfig
 from semraft.config.data import DataConfig, parse_mixture, parse_roots
 from semraft.config.purpose import purpose_of
+from semraft.notices import warn
 from semraft.plugins.registry import use_plugins
-from semraft.studies.study import START, Study, load_study, override
+from semraft.studies.study import START, Study, load_stored_study, load_study, override, started_variants
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -60,9 +62,14 @@ def run(arguments: Sequence[str]) -> int:
     from semraft.studies.study_plugins import resolve_plugins
 
     found = STUDIES.get(options.study) or load_study(Path(options.study))
+    folder = Path(options.out or f"studies/{found.name}")
+    stored = read_study(folder) if options.study in STUDIES and started_variants(folder) else {}
+    # A built-in study may have had other variants in the version that began it.
+    if stored.get("name") == found.name and stored["variants"] - found.variants.keys():
+        warn(f"{folder} holds an earlier version of the study {found.name}, which is continued")
+        found = load_stored_study(folder)
     with use_plugins(found.plugins):  # An option may name an architecture that a plugin defines.
         study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
-    folder = Path(options.out or f"studies/{study.name}")
     failed = _run(resolve_plugins(study, folder), folder, options)
     return 1 if failed else 0
 
@@ -80,7 +87,8 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
             _require_roots(variant, study.variants[variant].data)
         if failed := _run(study.start, folder / START, replace(options, only="*")):
             return failed
-    jobs = [job for job in runner.prepare(study, folder) if job.variant in chain(*wanted.values())]
+    jobs = runner.prepare(study, folder, set(chain(*wanted.values())))
+    jobs = [*runner.prepare_initial(study, jobs), *jobs]
     launcher = shlex.split(options.launcher)
     engine = runner.engine(study, jobs=options.jobs, ray=options.ray, launcher=launcher)
     print(f"Study {study.name}: {study.question or study.about}", file=sys.stderr)
@@ -90,7 +98,7 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
         failed = runner.run_jobs(part, study.base, engine)
         print(runner.report(folder, study))
     for name, why in failed.items():
-        print(f"! {name} failed: {why} ({folder / 'jobs' / name}.log)")
+        print(f"! {name} failed: {why} ({(folder / name).parent / 'jobs' / Path(name).name}.log)")
     return failed
 
 
@@ -118,7 +126,6 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
     Args:
         folders: Study folders. Default: all studies in studies/.
     """
-    from semraft.analysis.study_file import STUDY
     from semraft.studies.runner import states
 
     found = {

@@ -24,7 +24,13 @@ def train(arguments: Sequence[str]) -> None:
     if not arguments or arguments[0] in ("-h", "--help"):
         print(TRAIN_HELP.format(recipes="\n".join(f"  {name}" for name in RECIPES)))
         return
-    first, rest = arguments[0], list(arguments[1:])
+    if arguments[0] == "--help-all":
+        print(train_help("RECIPE", RunConfig(), True))
+        return
+    first, rest = arguments[0], [word for word in arguments[1:] if word != "--validate-only"]
+    validate_only = "--validate-only" in arguments
+    if validate_only and first == "--resume":
+        raise ValueError("--validate-only scores initial weights: use --from RUN instead of --resume RUN")
     minutes = _take_number(rest, "--max-minutes", "minutes, 0 or more", lambda number: number >= 0)
     profiled, as_json = "--profile" in rest, "--json" in rest
     if profiled:
@@ -80,6 +86,9 @@ def train(arguments: Sequence[str]) -> None:
     max_minutes = math.inf if minutes is None else minutes
     with fast_imports():
         from semraft.training import loop
+    if validate_only:
+        loop.train(config, run, validate_only=True)
+        return
     if config.altered:
         from semraft.experiments.faults import altered_training
 
@@ -136,6 +145,7 @@ TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--model.weights 
        semraft train --resume RUN [--device D] [--kernels K]     resume a run where it stopped
        semraft train --resume RUN --extend STEPS [--peak RATE]   train for more steps than planned
        semraft train RECIPE --profile [--json] [OPTION ...]      time the parts of a step, without training
+       semraft train RECIPE --validate-only [OPTION ...]         score the initial weights, without training
        ... --max-minutes M                       save a checkpoint after M minutes and exit with code 75
 
 `semraft train RECIPE --help` lists the common options with the recipe's values, and --help-all lists

@@ -103,13 +103,17 @@ class WorldConfig:
     """Number of training scenes."""
     interval_s: float = 0.1
     """Time between the two frames in seconds. The motion is roughly proportional to it."""
+    clear_interval_s: float | None = None
+    """Time between the frames in scenes with clear weather, if it differs. With a shorter time, the other
+    scenes (overcast, dusk, night and fog) form a darker and faster domain."""
     photographs: bool = False
     """Add photographic effects: low-contrast surfaces, shadows, reflections on wet roads and glass, noise,
     blur, and lighting and exposure that change between the frames."""
 
     def __post_init__(self) -> None:
         require_range(self, "data.world.", 64, 16384, "size")
-        require_range(self, "data.world.", 0, 1, "interval_s")
+        clear = () if self.clear_interval_s is None else ("clear_interval_s",)
+        require_range(self, "data.world.", 0, 1, "interval_s", *clear)
         require_range(self, "data.world.", 0, math.inf, "seed")
         require_range(self, "data.world.", 1, math.inf, "scenes")
 

@@ -270,6 +270,48 @@ def _study_recipes() -> dict[str, Recipe]:
     }
 
 
+def _next_step_recipes() -> dict[str, Recipe]:
+    """Build the recipes for what the original study wanted to try next, each a change of `viper-baseline`.
+
+    VIPER has no occlusion, so all masks come from the network. No weight has been tuned on VIPER. A term on
+    an untrained decoder has a fixed weight, because its gradient norm at the start means nothing.
+    """
+
+    def on_viper(*terms: str, heads: tuple[Head, ...] = ()) -> RunConfig:
+        return changed(with_terms(STUDY, *terms), data={"train": "viper"}, model={"heads": heads})
+
+    decoder, temporal = "segmentation:0.5", "temporal-consistency:0.1,mask=forward-backward,ramp=1000"
+    warp, occlusion = "label-warp:share=0.4,where=things,ramp=1000", "occlusion:0.5,mask=forward-backward"
+    return {
+        "viper-6-iterations": Recipe(
+            "viper-baseline with 6 instead of 12 iterations in training", changed(on_viper(), num_updates=6)
+        ),
+        "viper-decoder": Recipe(
+            "viper-baseline with a segmentation decoder for both frames",
+            on_viper(decoder, heads=("decoder",)),
+        ),
+        "viper-decoder-down": Recipe(
+            "viper-decoder with two more downsampling and upsampling stages",
+            on_viper(decoder, heads=("decoder-down",)),
+        ),
+        "viper-decoder-temporal": Recipe(
+            "viper-decoder with a temporal consistency loss", on_viper(decoder, temporal, heads=("decoder",))
+        ),
+        "viper-label-warp": Recipe(
+            "viper-baseline with a label-warp loss, masked by the backward flow",
+            on_viper(f"{warp},mask=forward-backward"),
+        ),
+        "viper-occlusion": Recipe(
+            "viper-baseline with an occlusion head that learns from the backward flow",
+            on_viper(occlusion, heads=("occlusion",)),
+        ),
+        "viper-occlusion-label-warp": Recipe(
+            "viper-occlusion with a label-warp loss, masked by the predicted occlusion",
+            on_viper(occlusion, f"{warp},mask=predicted", heads=("occlusion",)),
+        ),
+    }
+
+
 def _files_recipes() -> dict[str, Recipe]:
     """Build the recipes for short fine-tuning runs on the user's files, with the most effective loss terms.
 
@@ -385,6 +427,7 @@ RECIPES = assign_recipe_names(
             for name, recipe in recipes.items()
         },
         **_fine_tuning(_study_recipes()),
+        **_fine_tuning(_next_step_recipes()),
         **_fine_tuning(_files_recipes()),
         **{
             name: Recipe(pretraining.about(config), config)

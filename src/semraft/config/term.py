@@ -8,6 +8,12 @@ from typing import Any, Literal
 
 from semraft.config.data import require, require_range
 
+LABEL_TERMS = (
+    *("semantic-v1", "smoothness", "gradient-matching", "motion-model", "boundary-weight"),
+    *("label-warp", "label-distance", "signed-distance", "segmentation", "temporal-consistency"),
+)
+"""The built-in terms that are computed from labels. Reports need this list without importing torch."""
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TermConfig:

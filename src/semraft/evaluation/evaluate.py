@@ -21,6 +21,7 @@ from semraft.data.labels.taxonomy import CLASSES
 from semraft.evaluation.photometric import photometric_error
 from semraft.metrics import (
     ALL,
+    BY_LABELS,
     Ratio,
     Record,
     endpoint_error,
@@ -29,6 +30,7 @@ from semraft.metrics import (
     mean_over_classes,
     measure,
     metric_name,
+    occlusion_by_labels,
     occlusion_overlap,
     pair_metrics,
     pixels_name,
@@ -286,16 +288,26 @@ class _Score(NamedTuple):
 def head_scores(
     sample: FlowSample, found: Estimate, masks: Mapping[str, Bool[np.ndarray, "H W"]]
 ) -> dict[str, Ratio]:
-    """Score the heads for which the sample has ground truth. Derived occlusion does not count."""
+    """Score the heads for which the sample has ground truth.
+
+    Without ground-truth occlusion or backward flow, the labels reveal part of the occlusion. An occlusion
+    head's score against this part has a name of its own.
+    """
     scores: dict[str, Ratio] = {}
     frames = ((found.labels1, sample.labels1), (found.labels2, sample.labels2))
     if known := [(own, true) for own, true in frames if own is not None and true is not None]:
         own, true = map(np.concatenate, zip(*known, strict=True))
         scores |= label_overlap(own, true, _CLASS_NAMES)
-    if found.labels1 is not None and found.labels2 is not None and "occluded" in masks:
-        visible = sample.valid & ~masks["occluded"]
+    occluded = masks.get("occluded")
+    has_heads = found.labels1 is not None or found.occluded1 is not None
+    if occluded is None and has_heads and sample.labels1 is not None and sample.labels2 is not None:
+        occluded = occlusion_by_labels(sample.labels1, sample.labels2, sample.flow)
+        if found.occluded1 is not None:
+            both = found.occluded1 & sample.valid, occluded & sample.valid
+            scores[BY_LABELS] = occlusion_overlap(*both, sample.flow, sample.valid)["occlusion_f1_pct"]
+    if found.labels1 is not None and found.labels2 is not None and occluded is not None:
         scores["temporal_consistency_pct"] = label_consistency(
-            found.labels1, found.labels2, sample.flow, visible
+            found.labels1, found.labels2, sample.flow, sample.valid & ~occluded
         )
     if found.occluded1 is not None and sample.occluded1 is not None:
         scores |= occlusion_overlap(found.occluded1, sample.occluded1, sample.flow, sample.valid)

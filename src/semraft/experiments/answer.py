@@ -21,7 +21,7 @@ _BASE = changed(
     num_updates=12,
     validation_updates=24,
     validate_every=250,
-    validate_start=False,  # All runs start from the same weights.
+    validate_start=False,  # The study scores the initial weights once for all runs.
     saved_pairs=4,
 )
 _STATIC = changed(_BASE, data={"truth": "static"})

@@ -42,35 +42,45 @@ def _world(*terms: str) -> RunConfig:
         validation_updates=12,
         log_every=10,
         validate_every=80,
-        validate_start=False,  # All six runs start from the same weights.
+        validate_start=False,  # The study scores the initial weights once for all runs.
     )
     return with_terms(base, *terms)
 
 
 def _demo(*terms: str) -> RunConfig:
-    """Shrink the run of `_world` to less than a minute on one core, so that the demo can train five seeds.
+    """Configure half a minute of adaptation to scenes that the included weights handle badly.
 
-    Training uses small crops of downscaled frames. Validation keeps the full size, at which moving objects
-    are large enough to be resolved. The settings were chosen on world seed 47 with seeds 100 to 104.
+    The frames are small. Only the slow scenes in clear weather have ground truth, and the darker scenes move
+    five times as far between their frames. The settings were chosen on world seed 70 with seed 100.
     """
+    # Erased boxes would be wrong targets for the census loss, and real drives are never upside down.
+    augment = {"eraser_probability": 0.0, "asymmetric_probability": 0.0, "vertical_flip_probability": 0.0}
     return changed(
         _world(*terms),
         data={
             "crop": (64, 160),
-            "augment": {"min_log2_scale": -0.8, "max_log2_scale": -0.3},
+            "augment": {"min_log2_scale": -0.1, "max_log2_scale": 0.2, **augment},
+            "truth": "all",
+            "no_truth_in": ("overcast", "dusk", "night", "fog"),
             "validation_pairs": 48,
-            "world": {"seed": 48, "scenes": 48},
+            "world": {
+                "seed": 48,
+                "scenes": 48,
+                "size": (80, 160),
+                "interval_s": 0.2,
+                "clear_interval_s": 0.04,
+            },
         },
-        # At twice this learning rate, single runs get much worse on static pixels, which hides the effect.
-        optim={"steps": 55, "learning_rate": 3e-4, "ema": 0.93},
+        optim={"steps": 55, "learning_rate": 3e-4, "ema": 0.9},
         num_updates=4,
-        validation_updates=5,
+        validation_updates=4,
         validate_every=55,
         saved_pairs=16,
     )
 
 
-_MOVING_OBJECTS = "Does a semantic loss improve the flow of moving objects that have no ground truth?"
+_WITHOUT_TRUTH = "where=unsupervised,mask=none"
+"""The demo's terms have no occlusion mask: the exact one is ground truth, and an estimate did not help."""
 _FIVE = (0, 1, 2, 3, 4)
 _ORIGINAL_SEEDS = (0, 42, 1234)
 _IDEAS = (
@@ -88,6 +98,11 @@ _IDEAS = (
     "consistency",
 )
 """The recipes `world-NAME` that the study `ideas` compares, each with one auxiliary loss or head."""
+_NEXT_STEPS = (
+    *("semantic-v1", "6-iterations", "decoder", "decoder-down", "decoder-temporal"),
+    *("label-warp", "occlusion", "occlusion-label-warp"),
+)
+"""The recipes `viper-NAME` that the study `origin-next` compares with `viper-baseline`."""
 
 STUDIES = {
     study.name: study
@@ -102,22 +117,23 @@ STUDIES = {
         ),
         Study(
             name="demo",
-            about="the study of `make demo`: fine-tune the included weights without ground truth on moving "
-            "objects, with the base loss, V1 and the recommended loss",
-            question=_MOVING_OBJECTS,
-            metric="epe_moving",
+            about="the study of `make demo`: adapt the included weights to darker and faster scenes without "
+            "their ground truth, with V1, census, and census with labels",
+            question="Can RAFT adapt to darker, faster scenes without ground truth, and do labels help?",
             variants={
                 "base": _demo(),
                 "semantic-v1": _demo("semantic-v1:0.5"),
-                "signed-distance": _demo(*RECOMMENDED),
+                "census": _demo(f"census:8,{_WITHOUT_TRUTH}"),
+                "census-labels": _demo(f"census:8,{_WITHOUT_TRUTH}", f"signed-distance:5,{_WITHOUT_TRUTH}"),
             },
             base="base",
-            seeds=_FIVE,
+            seeds=(0, 1, 2, 3),
         ),
         Study(
             name="world",
-            about="the demo's variants with larger crops and more scenes, but too few seeds for a verdict",
-            question=_MOVING_OBJECTS,
+            about="fine-tune the included weights without ground truth on moving objects, with V1 and with "
+            "signed-distance and census losses; too few seeds for a verdict",
+            question="Does an auxiliary loss improve the flow of moving objects that have no ground truth?",
             metric="epe_moving",
             variants={
                 "base": _world(),
@@ -131,7 +147,7 @@ STUDIES = {
             name="movers",
             about="signed-distance and census losses, with ground-truth and with predicted labels, in "
             "place of flow ground truth on moving objects; an hour on two cores",
-            question="Can semantic labels replace the flow ground truth of moving objects?",
+            question="Can signed-distance and census losses replace the ground truth of moving objects?",
             metric="epe_moving",
             experiment=True,
             variants={
@@ -161,7 +177,7 @@ STUDIES = {
         Study(
             name="few-truths",
             about="semantic losses with ground truth for a quarter of the pairs; an hour on two cores",
-            question="Do labels improve flow when only a quarter of the training pairs have ground truth?",
+            question="Do signed-distance and census losses help when few training pairs have ground truth?",
             experiment=True,
             variants={
                 "base": RECIPES["world-few-truths-base"].config,
@@ -200,9 +216,9 @@ STUDIES = {
         ),
         Study(
             name="overfit",
-            about="the original study's first check: base and V1 on 100 VIPER pairs, with the error on those "
-            "pairs; needs --data.root and --model.weights",
-            question="Can both losses fit 100 pairs of VIPER?",
+            about="the original study's first check: base and V1 on up to 100 VIPER pairs, with the error on "
+            "those pairs; needs --data.root and --model.weights",
+            question="Does the error on the training pairs fall with both losses?",
             variants={
                 variant: changed(
                     RECIPES[f"viper-overfit-100{suffix}"].config, data={"validate_on_train": True}
@@ -228,6 +244,31 @@ STUDIES = {
             against={
                 f"{data}-semantic-v1": f"{data}-base" for data in ("virtual-kitti", "viper+virtual-kitti")
             },
+        ),
+        Study(
+            name="origin-next",
+            about="the original study's next steps on VIPER: iterations, decoders, label warping and "
+            "occlusion; needs --data.root and --model.weights",
+            question="Which of the original study's next steps improve RAFT on VIPER?",
+            variants={
+                "base": RECIPES["viper-baseline"].config,
+                **{name: RECIPES[f"viper-{name}"].config for name in _NEXT_STEPS},
+            },
+            base="base",
+            seeds=_ORIGINAL_SEEDS,
+            may_differ=("loss", "model.heads", "num_updates"),
+        ),
+        Study(
+            name="origin-iterations",
+            about="V1 on VIPER, trained with 6, 12 and 18 iterations; needs --data.root and --model.weights",
+            question="Does the number of iterations in training change the accuracy with V1?",
+            variants={
+                f"iterations-{n}": changed(RECIPES["viper-semantic-v1"].config, num_updates=n)
+                for n in (12, 6, 18)
+            },
+            base="iterations-12",
+            seeds=_ORIGINAL_SEEDS,
+            may_differ=("num_updates",),
         ),
         Study(
             name="origin-sequential",

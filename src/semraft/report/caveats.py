@@ -24,7 +24,8 @@ class Caveat(NamedTuple):
 
 def caveats(runs: Sequence[Run], numbers: dict[str, Any] | None = None) -> list[Caveat]:
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
-    found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs), *_seed_caveats(runs)]
+    found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
+    found += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
         if len(versions) > 1:
@@ -57,6 +58,11 @@ def replicate_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
         yield Caveat(
             "warning", f"Unfinished runs, which are left out: {', '.join(missing[:MAX_NAMED])}{more}."
         )
+    if unscored := numbers["initial"]["missing"]:
+        who = "" if len(unscored) == len(numbers["variants"]) else f" of {', '.join(unscored[:MAX_NAMED])}"
+        remedy = "Repeat `semraft study run`" if "missing" in numbers else "Train with --validate-start"
+        text = f"The score of the initial weights{who} is missing, so training may have made them worse."
+        yield Caveat("warning", f"{text} {remedy} to get it.")
     if unproven := numbers["without_fingerprints"]:
         every = len(unproven) == sum(map(len, numbers["variants"].values()))
         who = "No run" if every else f"Not every run ({', '.join(unproven)})"

@@ -75,12 +75,12 @@ class Chart {
       for (let edge = 0; edge < 2; edge++) this.series.push({ variant: line.color, points: { show: false } });
     }
     const seed = line.kind === "seed";
-    const color = () => css(`--c${line.color % 7}`) + (seed ? "73" : "");
+    const color = () => css(`--c${line.color % 7}`) + Math.round(255 * (seed ? 0.45 : (line.opacity ?? 1))).toString(16);
     line.column = this.series.length;
     this.series.push({
       variant: line.color,
       stroke: color,
-      width: seed ? 1 : 2,
+      width: seed ? 1 : line.opacity < 1 ? 1.25 : 2,
       dash: DASHES[Math.floor(line.color / 7) % 3],
       points: { show: line.x.length <= 12, size: seed ? 3 : 5, fill: color, width: 0 },
     });

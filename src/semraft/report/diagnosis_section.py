@@ -8,12 +8,14 @@ import numpy as np
 
 from semraft.diagnosis.causes import CAUSES
 from semraft.diagnosis.diagnose import Diagnosis
-from semraft.diagnosis.record import Series
+from semraft.diagnosis.record import Series, read_whole_lines
 from semraft.diagnosis.run_diff import Comparison
 from semraft.diagnosis.validation_symptoms import main_metric
 from semraft.diagnosis.zero_flow import zero_flow_curves
-from semraft.report.figures import Chart, Curve, Mark, make_chart
+from semraft.report.figures import Chart, Curve, Mark, iteration_charts, losses_by_iteration, make_chart
 from semraft.report.page import write_html
+from semraft.runs.directory import METRICS
+from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.quoting import shell_command
 
@@ -45,6 +47,16 @@ def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
     if diagnosis.against:
         title, *lines = beside(diagnosis.against)
         blocks.append(_block(title, lines))
+    if losses := _losses(diagnosis):
+        lines = [
+            f"{loss}: "
+            + "; ".join(
+                f"{own[0].y[at]:.3g} to {own[-1].y[at]:.3g} at step {own[0].x[at]}"
+                for at in sorted({0, len(own[0].x) - 1})
+            )
+            for loss, own in losses.items()
+        ]
+        blocks.append(_block("Losses from the first to the last iteration (the page plots all)", lines))
     if not checks:
         counts = f"{len(diagnosis.ruled_out)} causes were ruled out and {len(diagnosis.not_judged)}"
         return "\n\n".join([*blocks, f"{counts} could not be checked. Add --checks to list them."])
@@ -193,6 +205,13 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     for title, metric, unit, curves in wanted:
         if chart := make_chart(title, "step", metric, [curve for curve in curves if curve.x.size], marks):
             yield chart._replace(unit=unit or chart.unit)
+    yield from iteration_charts(_losses(diagnosis), marks)
+
+
+def _losses(diagnosis: Diagnosis) -> dict[str, list[Curve]]:
+    """Return the curves of each training loss, one per iteration."""
+    lines = read_whole_lines(diagnosis.run / METRICS, MetricsLine)
+    return losses_by_iteration([{line["step"]: line for line in lines if line["split"] == "train"}], OWN)
 
 
 def _by_run(names: Sequence[str], series: Sequence[Series], over: str, under: str = "") -> list[Curve]:

@@ -2,8 +2,9 @@
 
 import json
 import math
-from collections.abc import Mapping, Sequence
-from typing import Literal, NamedTuple
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from jaxtyping import Float64, Shaped
@@ -18,11 +19,18 @@ TABLE_STEPS = 4
 """The number of steps in the table that replaces a chart when scripts are disabled."""
 
 
+INITIAL_COLOR = 13
+"""The color index of the initial weights: gray and dashed."""
+
+MAX_ITERATION_POINTS = 60
+"""The maximum number of points per curve in a chart that has one curve per iteration."""
+
+
 class Curve(NamedTuple):
     """The values of one metric in one run (kind `seed`), or their mean over seeds (kind `variant`).
 
     `color` is the index of the variant. `spread` is the standard deviation over seeds, and is empty for a
-    single run.
+    single run. `opacity` tells apart the curves of one variant's iterations.
     """
 
     label: str
@@ -31,6 +39,7 @@ class Curve(NamedTuple):
     y: Float64[np.ndarray, " points"]
     kind: Literal["seed", "variant"] = "variant"
     spread: Float64[np.ndarray, " points"] = np.empty(0)
+    opacity: float = 1.0
 
 
 class Mark(NamedTuple):
@@ -59,6 +68,7 @@ class Chart(NamedTuple):
                 "label": curve.label,
                 "color": curve.color,
                 "kind": curve.kind,
+                **({"opacity": curve.opacity} if curve.opacity < 1 else {}),
                 "x": [float(f"{step:.6g}") for step in curve.x],
                 "y": [_rounded(value) for value in curve.y],
                 "spread": [_rounded(value) for value in curve.spread] if curve.spread.any() else [],
@@ -116,15 +126,53 @@ def refinement_curves(rows: Sequence[tuple[str, int, Mapping[str, float]]], metr
     return curves
 
 
+def losses_by_iteration(
+    logs: Sequence[Mapping[int, Mapping[str, Any]]], color: int
+) -> dict[str, list[Curve]]:
+    """Return each loss's curves over training, one per iteration, averaged over the training logs of runs."""
+    steps = sorted(set.intersection(*({*log} for log in logs)))
+    names = {
+        name: None for row in logs[0].values() for name in row if re.fullmatch(r".*_loss_iter_\d+", name)
+    }
+    found: dict[str, list[Curve]] = {}
+    for name in names:
+        loss, _, number = name.rpartition("_iter_")
+        values = np.array([[log[step].get(name) for step in steps] for log in logs], dtype=np.float64)
+        curve = Curve(f"iteration {int(number) + 1}", color, np.array(steps), values.mean(axis=0))
+        found.setdefault(loss, []).append(curve)
+    return {
+        loss: [
+            curve._replace(opacity=round(0.15 + 0.85 * (n / len(curves)) ** 2, 2))
+            for n, curve in enumerate(curves, 1)
+        ]
+        for loss, curves in found.items()
+        if len(curves) > 1
+    }
+
+
+def iteration_charts(losses: Mapping[str, Sequence[Curve]], marks: Sequence[Mark] = ()) -> Iterator[Chart]:
+    """Yield one chart for each loss in a result of `losses_by_iteration`."""
+    for loss, curves in losses.items():
+        if chart := make_chart(
+            f"{loss} at each iteration", "step", loss, curves, marks, MAX_ITERATION_POINTS
+        ):
+            yield chart._replace(unit=f"faint: iteration 1, solid: iteration {len(curves)}")
+
+
 def make_chart(
-    title: str, x_label: str, metric: str, curves: Sequence[Curve], marks: Sequence[Mark] = ()
+    title: str,
+    x_label: str,
+    metric: str,
+    curves: Sequence[Curve],
+    marks: Sequence[Mark] = (),
+    max_points: int = MAX_POINTS,
 ) -> Chart | None:
     """Create a chart, or return None if no curve has at least two finite values.
 
     The value axis is logarithmic for losses and pixel errors that span at least a factor of ten. Marks
     outside the range of the curves are dropped.
     """
-    stretch = max((math.ceil(curve.x.size / MAX_POINTS) for curve in curves), default=1)
+    stretch = max((math.ceil(curve.x.size / max_points) for curve in curves), default=1)
 
     def means(values: Shaped[np.ndarray, " points"]) -> Float64[np.ndarray, " means"]:
         starts = np.arange(0, values.size, stretch)

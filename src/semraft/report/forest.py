@@ -6,6 +6,7 @@ This module computes only positions and colors. All numbers that are shown come 
 import math
 from typing import Any, NamedTuple
 
+from semraft.analysis.initial import NAME
 from semraft.analysis.variants import lower_is_better
 from semraft.metrics import ALL, OF_HEADS, split_metric_name
 
@@ -22,11 +23,18 @@ FULL_SHADE_PCT = 20.0
 """The relative difference at which a cell of the map has its full color."""
 
 _PLACES = {
-    "All": (ALL,),
+    "All": (ALL, "invalid_as_zero"),
     "Boundary": ("boundary", "interior"),
     "Motion": ("moving", "static", "foreground", "background"),
-    "Visibility": ("visible", "occluded", "out_of_frame", "covered", "noc"),
+    "Visibility": ("visible", "occluded", "out_of_frame", "covered", "noc", "by_labels"),
     "Speed": ("speed_0_10", "speed_10_40", "speed_40"),
+}
+
+_REGION_LABELS = {
+    ALL: "all pixels",
+    "invalid_as_zero": "with invalid pixels as zero flow",
+    "noc": "non-occluded (noc)",
+    "ground": "sidewalk or terrain",
 }
 
 MapRows = list[tuple[str, list[dict[str, Any] | None]]]
@@ -54,7 +62,7 @@ def forests(numbers: dict[str, Any], split: str) -> list[Forest]:
     """Return the forest plots of a validation set, one per metric."""
     found = []
     for metric in dict.fromkeys((numbers["verdict"]["metric"], *FOREST_METRICS)):
-        entries = [e for e in numbers["comparisons"] if e["split"] == split and e["metric"] == metric]
+        entries = [entry for entry in _comparisons(numbers, split) if entry["metric"] == metric]
         ends = [entry["interval"][end] for entry in entries if entry["interval"] for end in ("low", "high")]
         seeds = [value for entry in entries for value in entry["by_seed"].values()]
         shown = [0.0, *seeds, *ends]
@@ -64,12 +72,23 @@ def forests(numbers: dict[str, Any], split: str) -> list[Forest]:
     return found
 
 
+def _comparisons(numbers: dict[str, Any], split: str) -> list[dict[str, Any]]:
+    """Return the comparisons on a validation set, with those of the initial weights first."""
+    both = [*numbers["initial"]["comparisons"], *numbers["comparisons"]] if numbers["comparisons"] else []
+    return [entry for entry in both if entry["split"] == split]
+
+
+def map_columns(numbers: dict[str, Any]) -> list[str]:
+    """Return the names of the variants that a map compares with their references."""
+    return [*([NAME] if numbers["initial"]["comparisons"] else []), *numbers["against"]]
+
+
 def map_groups(numbers: dict[str, Any], split: str, metric: str) -> dict[str, MapRows]:
     """Return a metric's comparisons by region, grouped by kind of region. Empty if it has no regions."""
     found: dict[str, dict[str, Any]] = {}
-    for entry in numbers["comparisons"]:
+    for entry in _comparisons(numbers, split):
         name, stratum = split_metric_name(entry["metric"])
-        if entry["split"] == split and name == metric and entry["relative_pct"][0] is not None:
+        if name == metric and entry["relative_pct"][0] is not None:
             found.setdefault(stratum, {})[entry["variant"]] = entry
     if not found.keys() - {ALL}:
         return {}
@@ -79,9 +98,11 @@ def map_groups(numbers: dict[str, Any], split: str, metric: str) -> dict[str, Ma
     )
     classes = [stratum for stratum in others if stratum not in (*conditions, *refinements)]
     groups = {**_PLACES, "Condition": conditions, "Class": classes, "Iteration": refinements}
-    variants = [name for name in numbers["variants"] if name != numbers["base"]]
+    variants = map_columns(numbers)
     rows = {
-        title: [(_label(s), [found[s].get(variant) for variant in variants]) for s in strata if s in found]
+        title: [
+            (region_label(s), [found[s].get(variant) for variant in variants]) for s in strata if s in found
+        ]
         for title, strata in groups.items()
     }
     return {title: strata for title, strata in rows.items() if strata}
@@ -110,11 +131,12 @@ def short_number(value: float) -> str:
     return f"{value / 1000:g}k" if abs(value) >= 10_000 else f"{value:.5g}"
 
 
-def _label(stratum: str) -> str:
+def region_label(stratum: str) -> str:
+    """Return the name of a region for the heading of a row."""
     kind, _, rest = stratum.partition("_")
     if kind == "iter":
         return f"after {int(rest) + 1}"
     if kind == "speed":
         low, _, high = rest.partition("_")
         return f"{low} to {high} px" if high else f"{low} px or more"
-    return "all pixels" if stratum == ALL else stratum.removeprefix("condition_").replace("_", " ")
+    return _REGION_LABELS.get(stratum) or stratum.removeprefix("condition_").replace("_", " ")

@@ -7,12 +7,14 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from semraft.analysis.initial import NAME, initial_of
 from semraft.analysis.metric_names import metric_label
 from semraft.analysis.runs import Run, load_pair
 from semraft.analysis.variants import format_value, lower_is_better
 from semraft.metrics import ALL, metric_name, split_metric_name
 from semraft.report.pair_pictures import (
     Picture,
+    change_scale_px,
     encode_photo,
     error_picture,
     error_scale_px,
@@ -34,7 +36,9 @@ class Highlight(NamedTuple):
     error_scale_px: float
 
 
-def choose_highlight(runs: Sequence[Run], numbers: dict[str, Any]) -> Highlight | None:
+def choose_highlight(
+    runs: Sequence[Run], numbers: dict[str, Any], scored: Sequence[Run] = ()
+) -> Highlight | None:
     """Return the saved pair that best illustrates the main result, or None if no run saved a pair.
 
     The main result is the largest decided change of the deciding metric, or the largest change if none is
@@ -42,7 +46,7 @@ def choose_highlight(runs: Sequence[Run], numbers: dict[str, Any]) -> Highlight 
     """
     shown = {variant: run for run, _, variant in reversed(shown_runs(runs))}
     for comparison in main_comparisons(numbers):
-        if found := _illustrate(comparison, shown):
+        if found := _illustrate(comparison, shown, scored):
             return found
     for variant, run in reversed(shown.items()):
         for split, files in run.pair_files.items():
@@ -50,7 +54,7 @@ def choose_highlight(runs: Sequence[Run], numbers: dict[str, Any]) -> Highlight 
     return None
 
 
-def _illustrate(comparison: dict[str, Any], shown: dict[str, Run]) -> Highlight | None:
+def _illustrate(comparison: dict[str, Any], shown: dict[str, Run], scored: Sequence[Run]) -> Highlight | None:
     """Draw the saved pair in which a difference is most visible, or return None if the runs share no pair."""
     split, names = comparison["split"], (comparison["against"], comparison["variant"])
     reference, run = (shown[name] for name in names)
@@ -78,24 +82,37 @@ def _illustrate(comparison: dict[str, Any], shown: dict[str, Run]) -> Highlight 
     most = f"the one where {names[1]} {'gains' if is_gain else 'loses'} most for the size of its errors"
     why = f"Of {len(files)} saved pairs of {split}, {most}"
     saved = [(names[0], reference, of_reference[best.name]), (names[1], run, best)]
+    if start := initial_of(run, split, scored):
+        saved[:0] = [
+            (NAME, start, path) for path in start.pair_files.get(split, ()) if path.name == best.name
+        ]
     return _draw(saved, split, region, why if len(files) > 1 else f"The only saved pair of {split}")
 
 
 def _draw(saved: Sequence[tuple[str, Run, Path]], split: str, region: str, why: str) -> Highlight:
-    """Draw the first frame and the ground truth, and each run's flow and error on common scales."""
+    """Draw the first frame, the ground truth, the errors of the runs and the change between the last two.
+
+    The flows of two runs look alike, so only the last run's flow is drawn, and only if there is room.
+    """
     pairs = [load_pair(path) for *_, path in saved]
     first, metric = pairs[0], metric_name("epe", region)
     flow_px, error_px = flow_scale_px(first), error_scale_px(pairs)
-    flows, errors = [], []
+    errors = []
     for (variant, run, _), pair in zip(saved, pairs, strict=True):
         epe = format_value(metric, run.per_sample.get((split, pair.id), {}).get(metric, math.nan))
-        flows.append(
-            encode_photo(f"Flow of {variant}", flow_picture(pair.flow, np.ones_like(pair.valid), flow_px))
-        )
         errors.append(encode_photo(f"Error of {variant}", error_picture(pair, error_px), f"{epe} px"))
     given = [
         encode_photo("Frame 1", shrink(first.image1)),
         encode_photo("Ground truth", flow_picture(first.flow_gt, first.valid, flow_px)),
     ]
+    last, name = pairs[-1], saved[-1][0]
+    flow = encode_photo(f"Flow of {name}", flow_picture(last.flow, np.ones_like(last.valid), flow_px))
+    pictures = [*given, *([flow] if len(pairs) < 3 else []), *errors]
+    if len(pairs) > 1:
+        change_px = change_scale_px([(last, pairs[-2])])
+        change = error_picture(last, change_px, pairs[-2])
+        pictures.append(
+            encode_photo(f"Change from {saved[-2][0]}", change, f"blue is better, ±{change_px:g} px")
+        )
     caption = f"{why}: {first.id}, seed {saved[-1][1].seed}. Numbers are the pair's {metric_label(metric)}."
-    return Highlight(first.id, [*given, *flows, *errors], caption, flow_px, error_px)
+    return Highlight(first.id, pictures, caption, flow_px, error_px)

@@ -14,9 +14,11 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float, Float32, Shaped, UInt8
 
+from semraft.analysis.initial import NAME, initial_of
 from semraft.analysis.runs import Run, SavedPair, load_pair
-from semraft.analysis.variants import format_value, variants
+from semraft.analysis.variants import format_value, lower_is_better, variants
 from semraft.ops.color import flow_to_color, labels_to_color
+from semraft.report.figures import INITIAL_COLOR
 from semraft.report.hover_data import HoverData, make_hover_data
 
 MAX_PAIRS = 12
@@ -63,7 +65,8 @@ class PairPictures(NamedTuple):
     Attributes:
         is_compared: Whether any run has an image of its change in error.
         scores: The pair's entry in the summary, or None if the runs did not score the pair.
-        difference: The difference in EPE by which the pairs are sorted.
+        difference: The difference in the deciding metric by which the pairs are sorted.
+        opening: The labels of the two runs that the slider shows first.
     """
 
     id: str
@@ -77,6 +80,8 @@ class PairPictures(NamedTuple):
     hover: HoverData
     scores: dict[str, Any] | None
     difference: float = 0.0
+    change_scale_px: float = 1.0
+    opening: tuple[str, ...] = ()
 
     @property
     def columns(self) -> int:
@@ -84,7 +89,9 @@ class PairPictures(NamedTuple):
         return {5: 3, 6: 3}.get(len(self.runs), min(len(self.runs), 4))
 
 
-def pair_pictures(runs: Sequence[Run], numbers: dict[str, Any]) -> Iterator[PairPictures]:
+def pair_pictures(
+    runs: Sequence[Run], numbers: dict[str, Any], scored: Sequence[Run] = ()
+) -> Iterator[PairPictures]:
     """Yield the images of saved pairs, largest gain first, loading one pair at a time.
 
     If a validation set has more than MAX_PAIRS saved pairs, only the largest gains and losses are yielded.
@@ -94,14 +101,22 @@ def pair_pictures(runs: Sequence[Run], numbers: dict[str, Any]) -> Iterator[Pair
     few = MAX_PAIRS // 2
     main = main_comparisons(numbers)
     leading = main[0]["variant"] if main else next(iter(numbers["against"]), "")
+    compared = [
+        run for name in (numbers["against"].get(leading), leading) for run, _, own in shown if own == name
+    ]
+    metric = main[0]["metric"] if main else "epe"
 
     def gain(pair: tuple[str, str]) -> float:
-        """Return the difference in EPE of the leading variant, which is negative where it is better."""
+        """Return the difference of the leading variant on a pair, which is negative where it is better."""
+        if metric != "epe" and any(metric in row for row in compared[0].per_sample.values()):
+            before, after = (run.per_sample.get(pair, {}).get(metric, math.nan) for run in compared)
+            return float(np.nan_to_num(after - before if lower_is_better(metric) else before - after))
         return float(scores[pair]["difference"].get(leading, 0.0)) if pair in scores else 0.0
 
     for split in dict.fromkeys(split for run, _, _ in shown for split in run.pair_files):
         saved: dict[str, list[tuple[Run, int, str, Path]]] = {}
-        for run, color, variant in shown:
+        starts = [start for run, _, _ in shown if (start := initial_of(run, split, scored))]
+        for run, color, variant in [*shown, *((start, INITIAL_COLOR, NAME) for start in starts[:1])]:
             for path in run.pair_files.get(split, ()):
                 saved.setdefault(path.name, []).append((run, color, variant, path))
         ids = {name: load_pair(found[0][-1]).id for name, found in saved.items()}
@@ -110,7 +125,8 @@ def pair_pictures(runs: Sequence[Run], numbers: dict[str, Any]) -> Iterator[Pair
             loaded = [(run, color, variant, load_pair(path)) for run, color, variant, path in saved[name]]
             alike = [entry for entry in loaded if entry[-1].id == ids[name]]
             drawn = _pair_pictures(split, alike, numbers["against"], scores.get((split, ids[name])))
-            yield drawn._replace(difference=gain((split, ids[name])))
+            labels = [f"{own} seed {run.seed}" for one in compared for run, _, own, _ in alike if run is one]
+            yield drawn._replace(difference=gain((split, ids[name])), opening=tuple(labels))
 
 
 def main_comparisons(numbers: dict[str, Any]) -> list[dict[str, Any]]:
@@ -168,6 +184,13 @@ def error_scale_px(pairs: Sequence[SavedPair]) -> float:
     return _round_scale(errors[np.isfinite(errors)], 0.98)
 
 
+def change_scale_px(pairs: Sequence[tuple[SavedPair, SavedPair]]) -> float:
+    """Return the change in error for the full color: the 95th percentile over (variant, reference) pairs."""
+    changes = [np.abs(_error_px(pair) - _error_px(base))[pair.valid] for pair, base in pairs]
+    joined = np.concatenate(changes) if changes else np.empty(0, np.float32)
+    return _round_scale(joined[np.isfinite(joined)], 0.95)
+
+
 def flow_picture(
     flow: Float[np.ndarray, "H W 2"], valid: Bool[np.ndarray, "H W"], max_px: float
 ) -> UInt8[np.ndarray, "h w 3"]:
@@ -214,6 +237,9 @@ def _pair_pictures(
     first, _, _, shown = saved[0]
     flow_px, error_px = flow_scale_px(shown), error_scale_px([pair for *_, pair in saved])
     flows = {variant: pair for _, _, variant, pair in saved}
+    change_px = change_scale_px(
+        [(pair, flows[against[name]]) for name, pair in flows.items() if against.get(name) in flows]
+    )
     truth = flow_picture(shown.flow_gt, shown.valid, flow_px)
     given = [
         encode_photo("Frame 1", shrink(shown.image1)),
@@ -229,9 +255,9 @@ def _pair_pictures(
             encode_photo("Error", error_picture(pair, error_px), f"EPE {epe} px"),
         ]
         if base := flows.get(against.get(variant, "")):
-            pictures.append(encode_photo(AGAINST, error_picture(pair, error_px, base), "blue is better"))
+            pictures.append(encode_photo(AGAINST, error_picture(pair, change_px, base), "blue is better"))
         pictures += _masks(run, {"Classes": pair.found_labels1, "Occlusion": pair.found_occluded1})
-        runs.append(RunPictures(color, f"{variant} seed {run.seed}", pictures))
+        runs.append(RunPictures(color, NAME if variant == NAME else f"{variant} seed {run.seed}", pictures))
     painted = [shown.labels1, *(pair.found_labels1 for *_, pair in saved)]
     present = {label for labels in painted if labels is not None for label in np.unique(labels)}
     classes = [_classes(first)[label] for label in sorted(present)]
@@ -247,6 +273,7 @@ def _pair_pictures(
         classes=[(name, f"#{bytes(color).hex()}") for name, color in classes],
         hover=make_hover_data(shown.flow_gt, shown.valid, found),
         scores=scores,
+        change_scale_px=change_px,
     )
 
 

@@ -34,7 +34,7 @@ class Pair {
     for (const [side, start] of [["left", 0], ["right", 1]]) {
       const choice = this.viewer.querySelector(`.${side}`);
       choice.append(...names.map((name) => make("option", { value: name, textContent: name })));
-      choice.value = names[start];
+      choice.value = this.details.dataset[side] ?? names[start];
       choice.addEventListener("change", () => this.show());
     }
     const slide = this.viewer.querySelector(".slide");

@@ -12,22 +12,33 @@ import numpy as np
 
 from semraft.analysis.comparability import FINGERPRINTS
 from semraft.analysis.conclusion import OUTCOMES
-from semraft.analysis.metric_names import metric_label
+from semraft.analysis.initial import NAME, initial_of, scored_starts
+from semraft.analysis.metric_names import explain_metrics, metric_label
 from semraft.analysis.runs import Run, health_of, load_run
 from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY
 from semraft.analysis.summary import compare, summarize_study
 from semraft.analysis.variants import differences, short_setting, variants
-from semraft.metrics import METRICS, STRATA
+from semraft.metrics import BY_LABELS, METRICS, OF_HEADS, STRATA
 from semraft.ops.color import color_wheel_legend
 from semraft.report import forest
 from semraft.report.caveats import caveats
-from semraft.report.figures import Chart, Mark, make_chart, refinement_curves, step_curves
+from semraft.report.figures import (
+    INITIAL_COLOR,
+    Chart,
+    Curve,
+    Mark,
+    iteration_charts,
+    losses_by_iteration,
+    make_chart,
+    refinement_curves,
+    step_curves,
+)
 from semraft.report.highlight import choose_highlight
 from semraft.report.hover_data import STEPS_PER_PX, UNKNOWN
 from semraft.report.page import write_html
 from semraft.report.pair_pictures import MAX_PAIRS, change_colors, data_uri, error_colors, pair_pictures
 from semraft.report.tables import Table, tables
-from semraft.report.terminal import final_table, unbroken
+from semraft.report.terminal import final_table, shown_results, unbroken
 from semraft.runs.directory import scalar_name
 from semraft.runs.find import find_runs
 
@@ -71,12 +82,15 @@ def write_report(
                 f"--metric: the study {paths[0]} sets its own deciding metric. To compare its runs by "
                 f"another metric, pass the folder {paths[0] / RUNS}"
             )
-        runs, numbers = summarize_study(paths[0])
+        (runs, numbers), scored = summarize_study(paths[0]), scored_starts(paths[0])
     else:
         folders = [run for path in paths for run in _runs_in(path)]
         runs = [load_run(path) for path in {path.resolve(): path for path in folders}.values()]
-        numbers = compare(runs, {}, next(iter(variants(runs))), metric=metric or DEFAULT_METRIC)
-    write_page(_without_pictures(runs, without_pictures), numbers, out)
+        studies = {run.path.resolve().parents[1] for run in runs if run.path.resolve().parent.name == RUNS}
+        scored = [start for study in sorted(studies) for start in scored_starts(study)]
+        numbers = compare(runs, {}, next(iter(variants(runs))), None, metric or DEFAULT_METRIC, scored)
+    shown = _without_pictures([*runs, *scored], without_pictures)
+    write_page(shown[: len(runs)], numbers, out, shown[len(runs) :])
     return final_table(runs, numbers)
 
 
@@ -96,8 +110,11 @@ def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
     ]
 
 
-def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
-    """Write the HTML page for runs and their summary. Every number in its tables comes from the summary."""
+def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: Sequence[Run] = ()) -> None:
+    """Write the HTML page for runs and their summary. Every number in its tables comes from the summary.
+
+    `scored` holds the runs that have only scored the initial weights.
+    """
     ramp = np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(8, 0)
     groups, found = variants(runs), tables(numbers)
     marks = [
@@ -110,6 +127,10 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
         "setting": short_setting,
         "metric_label": metric_label,
         "unbroken": unbroken,
+        "explain_metrics": explain_metrics,
+        "initial": NAME,
+        "colors": {NAME: INITIAL_COLOR} | {name: color for color, name in enumerate(groups)},
+        "results": shown_results(numbers),
         "outcomes": OUTCOMES,
         "max_columns": MAX_COLUMNS,
         "forest": forest,
@@ -133,10 +154,23 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path) -> None:
         "extremes": list(_extreme_pairs(numbers)),
         "caveats": caveats(runs, numbers),
         "training": list(_training_charts(groups, marks)),
-        "validation": [(table.split, list(_validation_charts(groups, table, marks))) for table in found],
+        "validation": [
+            (table.split, list(_validation_charts(groups, table, marks, scored))) for table in found
+        ],
+        "iterations": [
+            (
+                name,
+                list(
+                    iteration_charts(
+                        losses_by_iteration([run.logged.get("train", {}) for run in group], color)
+                    )
+                ),
+            )
+            for color, (name, group) in enumerate(groups.items())
+        ],
         "health": [health_of(run) for run in runs],
-        "highlight": choose_highlight(runs, numbers),
-        "pairs": list(pair_pictures(runs, numbers)),
+        "highlight": choose_highlight(runs, numbers, scored),
+        "pairs": list(pair_pictures(runs, numbers, scored)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
         "change_scale": data_uri(change_colors(2 * ramp - 1), "flat"),
         "wheel": data_uri(color_wheel_legend(96), "flat"),
@@ -164,11 +198,25 @@ def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Ite
             yield chart
 
 
-def _validation_charts(groups: dict[str, list[Run]], table: Table, marks: Sequence[Mark]) -> Iterator[Chart]:
+def _validation_charts(
+    groups: dict[str, list[Run]], table: Table, marks: Sequence[Mark], scored: Sequence[Run]
+) -> Iterator[Chart]:
+    def from_start(run: Run) -> Run:
+        start = initial_of(run, table.split, scored)
+        logged = {table.split: start.logged[table.split] | run.logged[table.split]} if start else {}
+        return replace(run, logged=run.logged | logged)
+
+    groups = {
+        name: [from_start(run) if table.split in run.splits else run for run in group]
+        for name, group in groups.items()
+    }
+    ends = np.array([0, max(row.step for row in table.rows)])
     # `kitti-epe` is a mean over pairs, as in RAFT's evaluation.
     further = ("epe_image_mean",) if table.split.startswith("kitti") else ()
-    for metric in dict.fromkeys((table.deciding, *further, *VALIDATION_CURVES)):
+    for metric in dict.fromkeys((table.deciding, *further, *VALIDATION_CURVES, *OF_HEADS, BY_LABELS)):
         curves = step_curves(groups, table.split, metric)
+        starts = [row for row in table.rows if row.is_initial and metric in row.metrics]
+        curves += [Curve(row.variant, row.color, ends, np.full(2, row.metrics[metric])) for row in starts]
         if chart := make_chart(scalar_name(table.split, metric), "step", metric, curves, marks):
             yield chart
     final = refinement_curves([(row.variant, row.color, row.metrics) for row in table.variant_rows], "epe")

@@ -6,9 +6,10 @@ from typing import Any, NamedTuple
 
 from semraft.analysis.study_file import DEFAULT_METRIC
 from semraft.analysis.variants import format_value, is_compared, lower_is_better
-from semraft.metrics import ALL, METRICS, OF_HEADS, STRATA, split_metric_name
+from semraft.metrics import ALL, BY_LABELS, METRICS, OF_HEADS, STRATA, split_metric_name
+from semraft.report.figures import INITIAL_COLOR
 
-KEY_METRICS = ("epe", "epe_image_mean", "epe_moving", "1px", "3px", "5px", "fl", "wauc", *OF_HEADS)
+KEY_METRICS = ("epe", "epe_image_mean", "epe_moving", "1px", "3px", "5px", "fl", "wauc", *OF_HEADS, BY_LABELS)
 """The columns of the result table, after the deciding metric. Other metrics are shown by region."""
 
 
@@ -20,6 +21,7 @@ class Row(NamedTuple):
         spread: The standard deviation of each metric over seeds.
         best: The metrics in which no other variant is better after rounding.
         differences: The differences from the reference variant, over the seeds that both share.
+        is_initial: Whether the row has the scores of the initial weights, which count as a variant.
     """
 
     variant: str
@@ -32,6 +34,7 @@ class Row(NamedTuple):
     spread: Mapping[str, float] = {}
     best: Collection[str] = ()
     differences: Mapping[str, float] = {}
+    is_initial: bool = False
 
     def text(self, metric: str) -> str:
         """Format the value of a metric, or return "-" if it is missing."""
@@ -84,8 +87,22 @@ def _table(numbers: dict[str, Any], split: str) -> Table:
     found = dict.fromkeys(metric for mean in means for metric in mean["metrics"])
     deciding = numbers["verdict"]["metric"]
     metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *found)) if metric in found]
-    best = {metric: _best(metric, means) for metric in metrics if is_comparable}
-    rows: list[Row] = []
+    starts = [entry for entry in numbers["initial"]["means"] if entry["split"] == split]
+    best = {metric: _best(metric, [*starts, *means]) for metric in metrics if is_comparable}
+    rows = [
+        Row(
+            start["variant"],
+            INITIAL_COLOR,
+            seeds=[],
+            step=0,
+            metrics=_known(start["metrics"]),
+            is_variant=True,
+            spread=_known(start["spread"]),
+            best=[metric for metric, names in best.items() if start["variant"] in names],
+            is_initial=True,
+        )
+        for start in starts
+    ]
     for mean in means:
         variant, color = mean["variant"], [*numbers["variants"]].index(mean["variant"])
         runs, compared = (

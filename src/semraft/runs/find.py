@@ -15,7 +15,9 @@ def find_runs(folder: Path) -> list[Path]:
     if (folder / CONFIG).is_file():
         return [folder]
     runs = []
-    for parent, subfolders, _ in os.walk(folder):
+    for parent, subfolders, files in os.walk(folder):
+        if "study.json" in files and "initial" in subfolders:  # It holds scores, but no training.
+            subfolders.remove("initial")
         found = [name for name in subfolders if is_run(Path(parent, name))]
         runs += [Path(parent, name) for name in found]
         subfolders[:] = [name for name in subfolders if name not in found and not name.startswith(".")]

@@ -124,6 +124,7 @@ class Environment(TypedDict, total=False):
     warnings: list[str]
     extensions: list[ExtensionEntry]
     plugins: list[PluginRecord]
+    label_terms: list[str]
 
 
 class VerdictCause(TypedDict):

@@ -46,6 +46,7 @@ class Job:
     variant: str
     seed: int
     steps: int
+    """The number of training steps. A job with 0 steps only scores the initial weights."""
     start: Path | None = None
     """The checkpoint with the initial weights, if the study has a `start`."""
     plugins: tuple[str, ...] = ()
@@ -133,7 +134,8 @@ def training_command(job: Job) -> list[str]:
     if job.last_checkpoint.exists():
         return [*semraft, "--resume", str(job.run), *plugins]
     weights = ["--model.weights", str(job.start)] if job.start else []
-    return [*semraft, "--from", str(job.config), "--output", str(job.run), *weights, *plugins]
+    mode = [] if job.steps else ["--validate-only"]
+    return [*semraft, "--from", str(job.config), "--output", str(job.run), *weights, *plugins, *mode]
 
 
 def run_job(
@@ -166,7 +168,7 @@ def run_job(
             return 0
         if stopped():
             return STOPPED
-        if not job.last_checkpoint.exists() and (job.run / CONFIG).exists():
+        if not (job.steps and job.last_checkpoint.exists()) and (job.run / CONFIG).exists():
             shutil.rmtree(job.run)  # The run was killed before its first checkpoint, so it starts again.
         command = [*launcher, *training_command(job)]
         inherited = {name: value for name, value in os.environ.items() if launcher or name not in LAUNCHED}

@@ -15,12 +15,12 @@ from semraft.analysis.comparability import (
     without_fingerprints,
 )
 from semraft.analysis.runs import Run, load_run
+from semraft.analysis.study_file import WITHIN_STUDY
 from semraft.config import load_config
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.studies.job import Job
 from semraft.studies.study import differing_fields, settings_of
 
-_WITHIN_STUDY = 5  # start/runs/VARIANT-seedK/checkpoints/last.pt
 SETTLED = ("precision", "model.batch_norm")
 """The fields whose value `auto` is resolved by each run, depending on its machine and weights."""
 CHOOSE_PAIRS = ("data.split", "data.draw_seed", "data.validation_pairs", "data.world.", "data.shapes.")
@@ -81,7 +81,7 @@ def _same_protocol(job: Job, wanted: Mapping[str, Any]) -> None:
     found = settings_of(load_config(job.run / CONFIG))
     # Compare only the end of the path to the start's checkpoint, because the study may have been moved.
     started = (
-        job.start and job.start.parts[-_WITHIN_STUDY:] == Path(found["model.weights"]).parts[-_WITHIN_STUDY:]
+        job.start and job.start.parts[-WITHIN_STUDY:] == Path(found["model.weights"]).parts[-WITHIN_STUDY:]
     )
     for field in differing_fields(wanted, found):
         settled = field in SETTLED and wanted[field] == "auto"

@@ -8,9 +8,10 @@ import shutil
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
@@ -18,17 +19,19 @@ from typing import Any
 
 from tqdm import tqdm
 
-from semraft.analysis.study_file import STUDY, read_study
+from semraft.analysis.initial import NAME
+from semraft.analysis.study_file import INITIAL, RUNS, STUDY, read_study, selected_variants, start_of
 from semraft.analysis.summary import SUMMARY
-from semraft.config import RunConfig, to_json
+from semraft.config import LossConfig, RunConfig, to_json
 from semraft.config.data import CORES
 from semraft.report.report import write_report
 from semraft.runs.directory import write_text
+from semraft.runs.scores import error_text, read_scores
 from semraft.storage.records import DamagedFile
 from semraft.studies.job import Engine, Job, Submit, complaint, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import check_comparable, started_jobs
 from semraft.studies.ray_cluster import WORKERS_ON_RAY, ray_engine
-from semraft.studies.study import JOBS, START, Study, settle
+from semraft.studies.study import JOBS, START, Study, settings_of, settle, started_variants
 
 WATCH_S = 1.0
 
@@ -54,20 +57,46 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
     ]
 
 
-def prepare(study: Study, folder: Path) -> list[Job]:
-    """Write study.json and the configuration of every job, and return the jobs.
+def prepare(study: Study, folder: Path, only: Collection[str] | None = None) -> list[Job]:
+    """Write study.json and the configuration of every job, and return the jobs of the variants in `only`.
 
     Raises:
         ValueError: If a run in the folder has a different protocol.
         StudyStopped: If the runs in the folder are not comparable.
     """
-    settle(folder, study)
+    settle(folder, study, only)
     jobs = jobs_of(study, folder)
     (folder / JOBS).mkdir(exist_ok=True)
     for job in jobs:
         write_text(job.config, to_json(study.job_config(job.variant, job.seed)))
     check_comparable(jobs, study.base)
-    return jobs
+    return [job for job in jobs if only is None or job.variant in only]
+
+
+def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
+    """Return one job for each distinct start of these jobs, which only scores the initial weights.
+
+    Random initial weights are not scored. Until a run has started, the settings may still change, so earlier
+    scores are deleted.
+    """
+
+    def key(job: Job) -> tuple[Any, ...]:
+        config = study.variants[job.variant]
+        data = config.data
+        trained = data.validate_on_train and (data.train, data.train_pairs)
+        return job.start, start_of(settings_of(config)), data.validation, trained
+
+    needed = {key(job) for job in jobs if study.variants[job.variant].model.weights}
+    first = {key(job): job for job in reversed(jobs_of(study, jobs[0].study))}
+    found = [replace(job, study=job.study / INITIAL, steps=0) for k, job in first.items() if k in needed]
+    if not started_variants(jobs[0].study) and not any(map(is_running, found)):
+        shutil.rmtree(jobs[0].study / INITIAL / RUNS, ignore_errors=True)
+    for job in found:
+        config = study.job_config(job.variant, job.seed)
+        plain = replace(config, loss=LossConfig(), altered=(), tracker="tensorboard", when_worse="go-on")
+        job.config.parent.mkdir(parents=True, exist_ok=True)
+        write_text(job.config, to_json(plain))
+    return found
 
 
 def run_jobs(jobs: Sequence[Job], base: str, engine: Engine) -> dict[str, str]:
@@ -84,8 +113,19 @@ def run_jobs(jobs: Sequence[Job], base: str, engine: Engine) -> dict[str, str]:
     with engine() as submit:
         futures = {submit(job): job for job in missing}
         _watch(jobs, futures, base)
-    failed = {job.name: _failure(future, job) for future, job in futures.items()}
+    failed = {_title(job): _failure(future, job) for future, job in futures.items()}
     return {name: why for name, why in failed.items() if why}
+
+
+def _title(job: Job) -> str:
+    return job.name if job.steps else f"{INITIAL}/{job.name}"
+
+
+def _finished_line(job: Job, has_failed: bool) -> str:
+    """Describe a job that has ended, with the main scores of its last validation."""
+    scores = [] if has_failed else read_scores(job.run).get(job.steps, [])
+    texts = [f"{score.split} {error_text(score.metric, score.error)}" for score in scores]
+    return ", ".join([f"{job.name if job.steps else NAME}: {'failed' if has_failed else 'done'}", *texts])
 
 
 def _failure(future: Future[int], job: Job) -> str:
@@ -95,17 +135,21 @@ def _failure(future: Future[int], job: Job) -> str:
 
 
 def _watch(jobs: Sequence[Job], futures: dict[Future[int], Job], base: str) -> None:
-    """Show one progress bar for all jobs until they end, and check each run as soon as it has started."""
-    checked, going = 0, set(futures)
+    """Show a progress bar and a line for each job that ends, and check each run as soon as it has started."""
+    checked, going, jobs = 0, set(futures), [job for job in jobs if job.steps]
     steps = sum(job.steps for job in jobs)
     with tqdm(total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study") as bar:
         while going:
-            _, going = wait(going, WATCH_S, FIRST_COMPLETED)
+            ended, going = wait(going, WATCH_S, FIRST_COMPLETED)
             if (count := len(started_jobs(jobs))) > checked or not going:
                 checked = count
                 check_comparable(jobs, base)
-            failed = sum(future.done() and bool(_failure(future, job)) for future, job in futures.items())
-            text = f"{len(jobs) - len(going) - failed} of {len(jobs)} runs done"
+            failed = sum(f.done() and bool(job.steps and _failure(f, job)) for f, job in futures.items())
+            text = f"{sum(map(is_done, jobs))} of {len(jobs)} runs done"
+            for future in filter(ended.__contains__, futures):
+                job = futures[future]
+                tqdm.write(f"{_finished_line(job, bool(_failure(future, job)))} ({text})")
+                sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
             bar.set_postfix_str(f"{text}, {failed} failed" if failed else text, refresh=False)
             bar.update(sum(map(last_step, jobs)) - bar.n)
             if sys.stderr.isatty() or not going:  # In a log file, do not redraw only to update the clock.
@@ -220,7 +264,7 @@ def states(folder: Path) -> dict[str, dict[str, Any]]:
     """
     found, rows = read_study(folder), {}
     for seed in found["seeds"]:
-        for variant in found["variants"]:
+        for variant in selected_variants(found):
             steps = (found["protocol"] | found["differences"].get(variant, {})).get("optim.steps")
             if steps is None:
                 raise DamagedFile(folder / STUDY, f"has no optim.steps of {variant}")

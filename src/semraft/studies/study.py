@@ -3,17 +3,17 @@
 import dataclasses
 import json
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations, product
 from pathlib import Path
 from typing import Any
 
-from semraft.analysis.study_file import DEFAULT_METRIC, STUDY, VARIANT, read_study
+from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY, VARIANT, read_study
 from semraft.config import RunConfig, changed, flat, load_config, to_json
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
-from semraft.runs.directory import write_text
+from semraft.runs.directory import CONFIG, write_text
 from semraft.storage.versions import FORMAT_VERSIONS
 
 JOBS = "jobs"
@@ -182,18 +182,45 @@ def _with_plugins_of_file(study: Study, folder: Path, own: list[str]) -> Study:
     return replace(study, plugins=(*own, *others), start=start)
 
 
-def settle(folder: Path, study: Study) -> None:
+def load_stored_study(folder: Path) -> Study:
+    """Rebuild the study that a folder holds from its study.json and the configurations of its jobs."""
+    stored = read_study(folder)
+    seeds = tuple(stored["seeds"])
+    variants = {
+        name: load_config(folder / JOBS / f"{name}-seed{seeds[0]}.json") for name in stored["variants"]
+    }
+    return Study(
+        **{name: stored[name] for name in ("name", "about", "base", "against", "question", "metric")},
+        variants=variants,
+        seeds=seeds,
+        may_differ=tuple(settings_of(variants[stored["base"]])),
+        start=load_stored_study(folder / START) if "start" in stored else None,
+    )
+
+
+def started_variants(folder: Path) -> set[str]:
+    """Return the variants of which a folder holds a run, finished or not."""
+    return {path.parent.name.rpartition("-seed")[0] for path in folder.glob(f"{RUNS}/*/{CONFIG}")}
+
+
+def settle(folder: Path, study: Study, only: Collection[str] | None = None) -> None:
     """Write study.json, after checking that the folder does not hold a different study.
 
     Seeds and variants can be added to a study. They cannot be changed or removed, so that every run that was
-    started is reported.
+    started is reported. Until a run has started, everything can be changed. Variants that were never among
+    `only` are recorded as skipped, so that they do not count as unfinished.
 
     Raises:
         ValueError: If the folder holds a study with a different protocol, name or base, or with variants or
             seeds that this study lacks.
     """
-    if (folder / STUDY).exists():
-        old = read_study(folder)
+    started = started_variants(folder)
+    skipped = [name for name in study.variants if only is not None and name not in (*only, *started)]
+    old = read_study(folder) if (folder / STUDY).exists() else None
+    if old and started:
+        skipped = [
+            name for name in skipped if name in old.get("skipped", skipped) or name not in old["variants"]
+        ]
         for variant, seed in product(study.variants, old["seeds"]):
             job = folder / JOBS / f"{variant}-seed{seed}.json"
             if variant not in old["variants"] or not job.exists():
@@ -217,4 +244,4 @@ def settle(folder: Path, study: Study) -> None:
                 f"be reported, so restore them or choose another --out"
             )
     folder.mkdir(parents=True, exist_ok=True)
-    write_text(folder / STUDY, json.dumps(study.to_json(), indent=2) + "\n")
+    write_text(folder / STUDY, json.dumps(study.to_json() | {"skipped": skipped}, indent=2) + "\n")

@@ -4,6 +4,7 @@ import math
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 from semraft import runtime
@@ -28,6 +29,7 @@ def train(
     draw_seed: int | None = None,
     open_batches: OpenBatches = training_batches,
     step: Callable[..., StepResult] = training_step,
+    validate_only: bool = False,
 ) -> Path:
     """Train one run to its last step and return its folder.
 
@@ -43,6 +45,7 @@ def train(
         draw_seed: Seed of the sample order and the augmentation. Default: the run's seed.
         open_batches: The function that opens the loader. A wrapper may change its batches.
         step: The function that runs one step. A wrapper may change its configuration.
+        validate_only: Score the initial weights and return without training.
 
     Raises:
         ValueError: The configuration, data, device or folder is unsuitable. Nothing was trained.
@@ -52,6 +55,8 @@ def train(
             run went wrong and `config.when_worse` ends it.
     """
     run = Path(run)
+    if validate_only:  # The validation below replaces the usual one, which saves no pairs.
+        config = replace(config, validate_start=False)
     until_s = clock() + 60 * max_minutes
 
     def is_late() -> bool:
@@ -67,6 +72,9 @@ def train(
             with open_session(
                 config, run, resume, device, processes, is_late, open_batches, draw_seed
             ) as session:
+                if validate_only:
+                    session.validate(keep_pairs=True)
+                    return run
                 for batch in session.batches():
                     state = session.state
                     separates = separates_terms(session.config, state.step + 1)

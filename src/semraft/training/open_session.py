@@ -22,6 +22,7 @@ from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import Validation
 from semraft.extras import install_command
 from semraft.losses.shares import never_acting
+from semraft.losses.terms import TERMS
 from semraft.models.heads import is_of_head
 from semraft.models.raft import RAFT
 from semraft.plugins.records import recorded_plugins, require_parts
@@ -151,6 +152,8 @@ def _prepare(
         record["warnings"] += _weights_warnings(config, validation) + skipped_checks(state)
         if state.plugins:
             record["plugins"] = state.plugins
+            names = [chosen.name for chosen in config.loss.terms]
+            record["label_terms"] = [name for name in names if {"labels1", "labels2"} & {*TERMS[name].needs}]
     # From here on a signal must stop the session cleanly, because there are loader workers to shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
     place = processes.rank, processes.count, device

@@ -96,7 +96,7 @@ class Session:
             return
         for name in (directory.METRICS, directory.SKIPPED) if self.processes.is_main else ():
             directory.forget_validation(self.run / name, step)
-        self._validate()
+        self.validate()
 
     def _is_validated(self, step: int) -> bool:
         return self.config.optim.ends_cycle(step) or step % self.config.validate_every == 0
@@ -156,7 +156,7 @@ class Session:
         state, config, step = self.state, self.config, self.state.step
         state.end_step()
         if self._is_validated(step):
-            self._validate()
+            self.validate()
         elif step % config.checkpoint_every == 0:
             with by_all(self.processes):
                 if self.tracker is not None:
@@ -164,10 +164,13 @@ class Session:
                     keep_sound(self.run, step, config)
         self.progress.update()
 
-    def _validate(self) -> None:
-        """Score the network and save a checkpoint, which becomes last.pt and possibly best.pt."""
+    def validate(self, keep_pairs: bool = False) -> None:
+        """Score the network and save a checkpoint, which becomes last.pt and possibly best.pt.
+
+        The first pairs are saved for the report after the last step, or if `keep_pairs` is set.
+        """
         state, config = self.state, self.config
-        keep_pairs = state.step == config.optim.steps or config.tracker == "clearml"
+        keep_pairs |= state.step == config.optim.steps or config.tracker == "clearml"
         scored = validate(
             state.scored, self.validation, config, self.run, self.processes, keep_pairs, self._end_if_asked
         )

@@ -177,6 +177,7 @@ def make_study(
     effects: Mapping[str, Sequence[float]],
     scenes: int = 24,
     kind: Sequence[float] | np.ndarray | None = None,
+    configs: Mapping[str, RunConfig] | None = None,
     **changes: Any,
 ) -> Path:
     """Write a study of finished runs. The EPE of seed k is 2 + k/100 plus the variant's effect.
@@ -195,7 +196,9 @@ def make_study(
                 seed=seed,
                 epe=2 + seed / 100 + effect,
                 environment=make_environment(ids, seed=seed),
-                config=make_config(variant, seed),
+                config=dataclasses.replace(configs[variant], seed=seed)
+                if configs
+                else make_config(variant, seed),
                 by_scene=hard if variant == "base" else hard + kind,
                 **changes,
             )

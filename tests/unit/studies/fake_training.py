@@ -21,7 +21,7 @@ def main() -> None:
     if "--model.weights" in arguments:
         config["model"]["weights"] = arguments[arguments.index("--model.weights") + 1]
         assert Path(config["model"]["weights"]).is_file()
-    seed, steps = config["seed"], config["optim"]["steps"]
+    seed, steps = config["seed"], 0 if "--validate-only" in arguments else config["optim"]["steps"]
     if wrong.get("stubborn"):
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
     last = run / "checkpoints" / "last.pt"

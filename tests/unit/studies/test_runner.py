@@ -21,7 +21,7 @@ from semraft.experiments.catalog import STUDIES
 from semraft.studies import runner
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import StudyStopped
-from semraft.studies.study import Study
+from semraft.studies.study import Study, load_stored_study
 from tests.helpers import PATIENCE_S
 
 FAKE = (sys.executable, str(Path(__file__).with_name("fake_training.py")))
@@ -267,7 +267,7 @@ def test_the_first_seed_is_reported_before_the_rest(tmp_path: Path, monkeypatch:
     assert reported == [first, ["base-seed0", "base-seed1", "semantic-v1-seed0"]]
 
 
-def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
     monkeypatch.setattr(runner, "report", lambda *arguments: "")
     arguments = ["--out", str(tmp_path), "--launcher", shlex.join(FAKE), "--jobs", "2", "--optim.steps", "3"]
     assert main.run(["study", "run", "smoke", "--only", "semantic-*", *arguments]) == 0
@@ -275,7 +275,23 @@ def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         "semantic-v1-seed0",
         "semantic-v1-seed1",
     ]
+    assert [row["state"] for row in runner.states(tmp_path).values()] == ["done", "done"]
+    assert "semantic-v1-seed1: done" in capsys.readouterr().out
     assert main.run(["study", "run", "smoke", "--only", "base,v2", *arguments]) == 2
+    runner.prepare(load_stored_study(tmp_path), tmp_path, ["base"])
+    assert [row["state"] for row in runner.states(tmp_path).values()] == ["missing", "done"] * 2
+
+
+def test_an_earlier_version_of_a_built_in_study_is_continued(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(runner, "report", lambda *arguments: "")
+    first, *_ = runner.prepare(replace(STUDY, name="smoke", seeds=(0,)), tmp_path, ["other"])
+    assert runner.run_jobs([first], "base", engine()) == {}
+    assert main.run(["study", "run", "smoke", "--out", str(tmp_path), "--launcher", shlex.join(FAKE)]) == 0
+    assert "earlier version" in capsys.readouterr().err
+    assert {name: row["step"] for name, row in runner.states(tmp_path).items()} == {
+        "base-seed0": 6,
+        "other-seed0": 6,
+    }
 
 
 @pytest.mark.parametrize(("only", "said"), [("*", "--data.root kitti=FOLDER"), ("v2", "--only v2")])
@@ -315,6 +331,8 @@ study = Study(
         begun = tmp_path / "out" / "start" / "runs" / f"only-seed{seed}" / "checkpoints" / "last.pt"
         assert weights == {str(begun)}
         assert begun.read_text() == "6"
+    scored = sorted(path.name for path in (tmp_path / "out" / "initial" / "runs").iterdir())
+    assert scored == ["base-seed0", "base-seed1"]
     (tmp_path / "out").rename(tmp_path / "moved")
     assert main.run([*arguments, str(tmp_path / "moved")]) == 0
     assert not (tmp_path / "out").exists()

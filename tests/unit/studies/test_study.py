@@ -73,7 +73,10 @@ def test_per_seed_initial_weights_are_not_part_of_the_protocol() -> None:
 
 
 def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: Path) -> None:
-    prepare(STUDY, tmp_path)
+    prepare(override(STUDY, lambda config: with_steps(config, 60)), tmp_path)
+    job, *_ = prepare(STUDY, tmp_path)  # No run has started, so the steps may change.
+    job.run.mkdir(parents=True)
+    (job.run / "config.json").write_text(job.config.read_text())
     settle(tmp_path, override(STUDY, lambda config: replace(config, data=replace(config.data, root="/b"))))
     v2 = replace(BASE, loss=LossConfig(gamma=0.9))
     more = replace(STUDY, seeds=(0, 42, 7), variants={"base": BASE, "v1": V1, "v2": v2})
@@ -88,7 +91,7 @@ def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: P
         settle(tmp_path, replace(more, seeds=(0, 42)))
     with pytest.raises(ValueError, match="study tried with base base"):
         settle(tmp_path, replace(more, base="v1"))
-    assert read_study(tmp_path) == more.to_json()
+    assert read_study(tmp_path) == more.to_json() | {"skipped": []}
 
 
 def test_an_override_reaches_every_variant_and_no_name() -> None:

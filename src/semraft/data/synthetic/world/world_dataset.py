@@ -33,6 +33,7 @@ def index(world: WorldConfig, split: Split) -> FlowDataset:
 
 def _read(world: WorldConfig, split: Split, pair: Pair) -> FlowSample:
     number = int(pair.id.rsplit("-", 1)[1])
-    return scene(
-        world.seed, number, world.size, split, interval_s=world.interval_s, photographs=world.photographs
-    )
+    interval_s = world.interval_s
+    if world.clear_interval_s is not None and pair.id.startswith(f"{split}/clear-"):
+        interval_s = world.clear_interval_s
+    return scene(world.seed, number, world.size, split, interval_s=interval_s, photographs=world.photographs)

@@ -1,0 +1,131 @@
+"""A verdict accounts for the initial weights and for the control that differs only in the labels."""
+
+import html
+import json
+import math
+import re
+import shutil
+
+import pytest
+
+from semraft.analysis.controls import describe_difference, find_control
+from semraft.analysis.runs import load_run
+from semraft.config import changed, with_terms
+from semraft.config.term import LABEL_TERMS
+from semraft.losses.terms import TERMS
+from semraft.report.report import write_report
+from semraft.runs.find import find_runs
+from tests.unit.analysis.fake_runs import make_config, make_environment, make_run, make_study
+
+CENSUS, LABELS = "census:1,where=unsupervised", "signed-distance:1"
+TERMS_OF = {"base": (), "census": (CENSUS,), "both": (CENSUS, LABELS)}
+NOISE = (0.0, 0.02, -0.02)
+
+
+def plant(folder, start_epe, **effects):
+    """Write a fine-tuning study whose base ends at an EPE of 2.01 px."""
+    configs = {
+        name: with_terms(changed(make_config(), model={"weights": "small"}), *TERMS_OF[name])
+        for name in effects
+    }
+    noisy = {
+        name: [effect + NOISE[(k + n) % 3] for k in range(3)]
+        for n, (name, effect) in enumerate(effects.items())
+    }
+    study = make_study(folder, noisy, scenes=12, configs=configs, validated=(400,))
+    if start_epe:
+        environment = make_environment([f"s/{number:03d}" for number in range(12)], seed=0)
+        path = study / "initial" / "runs" / "base-seed0"
+        hard = [0.4 * math.sin(number) for number in range(12)]
+        make_run(
+            path,
+            epe=start_epe,
+            steps=(),
+            validated=(0,),
+            environment=environment,
+            config=configs["base"],
+            by_scene=hard,
+        )
+    return study
+
+
+def report(study):
+    """Return the terminal text, the text of the page's header, the page and the summary."""
+    text = write_report([study], study / "report.html")
+    page = (study / "report.html").read_text()
+    header = html.unescape(re.sub(r"<[^>]+>", "", page.partition("<header>")[2].partition("</header>")[0]))
+    summary = json.loads((study / "summary.json").read_text())
+    return " ".join(text.split()), " ".join(header.split()), page, summary
+
+
+def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
+    text, header, page, summary = report(plant(tmp_path, 1.5, base=0.0, census=-0.3))
+    for shown in (text, header):
+        assert "census is better than base" in shown
+        assert re.search(r"1\.500 px .*every variant ends worse than it began", shown)
+    assert [entry["state"] for entry in summary["initial"]["changes"]] == ["worse", "worse"]
+    assert "initial weights - 0 1.500*" in text
+    for section in ("results", "differences", "pairs", "map", "curves"):
+        assert "initial weights" in page.partition(f'<section id="{section}"')[2].partition("</section>")[0]
+    assert len(find_runs(tmp_path)) == 6
+
+
+def test_each_variant_is_compared_with_the_start(tmp_path):
+    *_, summary = report(plant(tmp_path, 1.7, base=0.0, census=-0.3, both=-0.6))
+    (sentence,) = summary["verdict"]["initial"]
+    assert re.search("base and census end worse .*not significant for census.*both ends better", sentence)
+
+
+@pytest.mark.parametrize(
+    ("both", "claim"), [(-0.3, "control census explains the gain"), (-0.6, "labels help")]
+)
+def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
+    text, header, _, summary = report(plant(tmp_path, 2.5, base=0.0, census=-0.3, both=both))
+    assert [(entry["variant"], entry["against"]) for entry in summary["controls"]] == [("both", "census")]
+    for shown in (text, header):
+        assert claim in shown
+        assert re.search(r"both adds census \(no labels\) and signed-distance", shown)
+
+
+def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
+    text, header, _, summary = report(plant(tmp_path, None, base=0.0, both=-0.3))
+    assert summary["initial"]["missing"] == ["base", "both"]
+    for shown in (text, header):
+        assert "both cannot be credited to the labels" in shown
+        assert "initial weights is missing" in shown
+
+
+def test_a_run_outside_a_study_uses_its_own_first_validation(tmp_path):
+    run = make_run(tmp_path / "run", validated=(0, 400))
+    text = " ".join(write_report([run], tmp_path / "report.html").split())
+    assert re.search(r"From 3\.000 px .* ends better than it began \(2\.000 px", text)
+
+
+def test_a_start_that_was_scored_on_other_pairs_is_not_used(tmp_path):
+    study = plant(tmp_path, 1.5, base=0.0)
+    shutil.rmtree(study / "initial")
+    config = changed(make_config(), model={"weights": "small"})
+    make_run(study / "initial" / "runs" / "base-seed0", steps=(), validated=(0,), config=config)
+    assert report(study)[-1]["initial"]["missing"] == ["base"]
+
+
+def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
+    def run(name, *terms, **changes):
+        return load_run(
+            make_run(tmp_path / name, config=changed(with_terms(make_config(), *terms), **changes))
+        )
+
+    base, both = run("base"), run("both", "census:1,where=things", LABELS)
+    others = {
+        "stronger": run("stronger", "census:2,where=unsupervised"),
+        "longer": run("longer", CENSUS, optim={"steps": 800}),
+        "on-things": run("on-things", "census:1,where=things"),
+    }
+    assert find_control(both, base, others) is None
+    assert find_control(both, base, others | {"census": run("census", CENSUS)}) == "census"
+    assert "optim.steps 800 instead of 400" in describe_difference(others["longer"], base)
+
+
+def test_the_list_of_label_terms_matches_the_terms():
+    reading = {name for name, term in TERMS.items() if "labels1" in term.needs}
+    assert reading | {"temporal-consistency"} == set(LABEL_TERMS)
