@@ -45,9 +45,10 @@ def render(index: int, split: str) -> tuple[FlowSample, DrivePair | None]:
         footage = draw_footage(SEED, index)
         footage = replace(footage, dashcam=replace(footage.dashcam, bars=False))
         if kind == "town":
-            motion = replace(footage.motion, speed=min(footage.motion.speed, 18.0), yaw_deg=0.0)
+            motion = replace(footage.motion, speed=min(footage.motion.speed, 15.0), yaw_deg=0.0)
             clean = type(footage.dashcam)()
-            footage = replace(footage, motion=motion, dashcam=clean, frames_per_s=10.0, dark_regions=True)
+            footage = replace(footage, motion=motion, dashcam=clean, frames_per_s=10.0)
+            footage = replace(footage, flat_asphalt=index % 5 == 0, condition=("clear", "overcast")[index % 2])
         pair = next(drive(SEED, index, WIDE if kind == "town" else DASHCAM, split, footage=footage))
         sample = pair.sample
     if rng.random() < 0.5:  # A lens and a rolling shutter move real matches off their epipolar lines.
@@ -78,15 +79,15 @@ def smooth_noise(rng: np.random.Generator, size: tuple[int, ...], rows: int, cha
 def network_flow(network: nn.Module, sample: FlowSample, index: int) -> np.ndarray:
     """Run the network on degraded images, because it fails more often on real images than on these."""
     rng, size = np.random.default_rng([SEED, index, 1]), sample.valid.shape
-    scale = rng.uniform(0.3, 0.65)
+    scale = rng.uniform(0.42, 0.7)
     small = tuple(8 * round(side * scale / 8) for side in size)
-    contrast = np.clip(rng.uniform(0.4, 1.2) + 0.45 * smooth_noise(rng, small, 5), 0.05, 1)
-    noise = rng.uniform(0, 6)
+    contrast = np.clip(rng.uniform(0.5, 1.4) + 0.4 * smooth_noise(rng, small, 5), 0.1, 1)
+    noise = rng.uniform(0, 3)
     images = [
         (contrast * resize(image, small) + rng.normal(0, noise, (*small, 1))).clip(0, 255).astype(np.uint8)
         for image in (sample.image1, sample.image2)
     ]
-    flow = semraft.predict(network, *images, int(rng.choice([4, 6, 8])), finish="none")
+    flow = semraft.predict(network, *images, int(rng.choice([4, 6])), finish="none")
     return resize_flow(np.asarray(flow), size)
 
 

@@ -4,10 +4,10 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Integer, UInt8
+from jaxtyping import Float32, Integer, UInt8
 
 from semraft.kernels.cpu import scene_numba
-from semraft.scene.matching import Box, Map, Positions, Region, length
+from semraft.scene.matching import Map, Positions, Region, length
 
 REACH_PX = 40.0
 """The distance at which the influence of a pixel has fallen to 1/e in a region of one color."""
@@ -24,14 +24,6 @@ class Affinities(NamedTuple):
 
     rows: Map
     columns: Map
-
-    def within(self, box: Box) -> "Affinities":
-        """Return the affinities of a part of the grid."""
-        rows, columns = box
-        return Affinities(
-            np.ascontiguousarray(self.rows[rows, columns.start : columns.stop - 1]),
-            np.ascontiguousarray(self.columns[rows.start : rows.stop - 1, columns]),
-        )
 
 
 def find_affinities(colors: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndarray, "h w"]) -> Affinities:
@@ -70,8 +62,13 @@ def correct_model(
     """Add to a motion model the local mean offset of the trusted matches that lie within 2 px + 5 % of it."""
     offsets = matches - model
     kept = trusted & (length(offsets) < 2 + 0.05 * length(model - pixels))
-    sums = np.dstack([*(offsets * kept), kept]).astype(np.float64)
+    return np.where(kept, matches, model + spread(offsets, kept, affinities))
+
+
+def spread(
+    values: Float32[np.ndarray, "C h w"], known: Region, affinities: Affinities
+) -> Float32[np.ndarray, "C h w"]:
+    """Return the edge-aware local mean of the known values. It fades to 0 where they are far away."""
+    sums = np.dstack([*(values * known), known]).astype(np.float64)
     scene_numba.spread_along_links(sums, *affinities)
-    # The constant lets the offset fade where the kept matches are far away.
-    means = (sums[..., :2] / (sums[..., 2:] + 0.01)).astype(np.float32).transpose(2, 0, 1)
-    return np.ascontiguousarray(np.where(kept, matches, model + means))
+    return np.ascontiguousarray((sums[..., :-1] / (sums[..., -1:] + 0.02)).transpose(2, 0, 1), np.float32)

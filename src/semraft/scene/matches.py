@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Int32, UInt8
+from jaxtyping import Int32
 
 from semraft.scene.affinities import Affinities, find_affinities
 from semraft.scene.matching import (
@@ -32,10 +32,10 @@ class Matches(NamedTuple):
     """The points that are neither fixed to the camera nor next to an outline, where matches mix surfaces."""
     trusted: Region
     """The usable points whose match is plausible."""
+    textured: Region
     voters: Region
     """The trusted background points that match well and have texture, without which any flow matches."""
     objects: ObjectIds
-    colors: UInt8[np.ndarray, "_ _ 3"]
     affinities: Affinities
 
 
@@ -51,6 +51,7 @@ def find_matches(
     outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0
     usable = ~outlines & ~dilate(fixed, 5)
     trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)
-    voters = trusted & (objects == 0) & (cost < NEUTRAL_COST) & (pair.texture > min_texture)
+    textured = pair.texture > min_texture
+    voters = trusted & textured & (objects == 0) & (cost < NEUTRAL_COST)
     colors = to_half_grid(cv2.GaussianBlur(pair.image1, (0, 0), 1.0))
-    return Matches(targets, usable, trusted, voters, objects, colors, find_affinities(colors, objects))
+    return Matches(targets, usable, trusted, textured, voters, objects, find_affinities(colors, objects))

@@ -72,7 +72,9 @@ def propose(
     geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
     static, matched = matches.targets, nowhere
     if options.static_scene and geometry.status == "driving":
-        static, matched = solve_static_scene(pair, geometry, matches)
+        is_searched = options.road and hints.road is None
+        static, matched, plane = solve_static_scene(pair, geometry, matches, is_searched)
+        geometry = geometry._replace(road=plane)
     elif options.static_scene and geometry.status == "standing":
         still = geometry.camera.targets(np.zeros_like(pair.texture))
         static = correct_model(still, pair.pixels, matches.targets, matches.voters, matches.affinities)

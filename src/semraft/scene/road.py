@@ -8,8 +8,12 @@ from semraft.scene.matching import ImagePair, Map, Positions, Region, length, tr
 
 LOWER_FRAC = 0.4
 """The lower fraction of the image in which the road plane is estimated."""
-MIN_ROAD_FRAC = 0.35
+MIN_ROAD_FRAC = 0.3
 """Minimum fraction of the static matches in the search region that must lie on the road."""
+MAX_BELOW_FRAC = 0.4
+"""Maximum fraction of the static matches that lie below the road. More show a slope or a wall."""
+MAX_CLIMB = 0.1
+"""The largest angle between the camera's motion and the road, in radians."""
 MIN_ROAD_PX = 1.5
 """Minimum median parallax flow on the road. Less could be the noise of a standing camera."""
 CAMBER_FRAC = 0.02
@@ -43,7 +47,12 @@ def find_road(pair: ImagePair, camera: Camera, matches: Positions, voters: Regio
     points = np.c_[x, y, np.ones(len(x))]
     triples = np.random.default_rng(0).integers(len(values), size=(_HYPOTHESES, 3))
     planes = (np.linalg.pinv(points[triples]) @ values[triples][..., None])[..., 0]
-    planes = planes[_could_be_road(planes, pair.size[1])]
+    height, width = pair.size
+    normals = np.c_[planes[:, :2] * 0.6 * width, planes @ [width / 2, height / 2, 1]]  # For a typical lens.
+    planes = planes[
+        _could_be_road(planes, width)
+        & (np.abs(planes @ camera.epipole) < MAX_CLIMB * np.linalg.norm(normals, axis=1))
+    ]
     if len(planes) == 0:
         return None
     plane = planes[np.minimum(np.abs(planes @ points.T - values) * scale, 1).sum(axis=1).argmin()]
@@ -51,11 +60,20 @@ def find_road(pair: ImagePair, camera: Camera, matches: Positions, voters: Regio
         weights = scale / (1 + ((points @ plane - values) * scale) ** 2)
         plane = np.linalg.lstsq(points * weights[:, None], values * weights, rcond=None)[0]
     on_plane = np.abs(points @ plane - values) < 1 / scale + CAMBER_FRAC * values
-    if on_plane.mean() < MIN_ROAD_FRAC or not _could_be_road(plane[None], pair.size[1])[0]:
+    if on_plane.mean() < MIN_ROAD_FRAC or not _could_be_road(plane[None], width)[0]:
         return None
-    if np.median((values * scale)[on_plane]) < MIN_ROAD_PX:
-        return None
-    return np.asarray(transform(plane[None], pair.pixels)[0])
+    road: Map = transform(plane[None], pair.pixels)[0]
+    is_road = np.median((values * scale)[on_plane]) > MIN_ROAD_PX
+    return road if is_road and _below_frac(pair, camera, matches, voters, road) < MAX_BELOW_FRAC else None
+
+
+def _below_frac(pair: ImagePair, camera: Camera, matches: Positions, voters: Region, road: Map) -> float:
+    grid = np.s_[::3, ::3]
+    parallax, px_per_unit, on_line = static_matches(
+        pair.pixels[:, *grid], camera.at(*grid), matches[:, *grid]
+    )
+    use = voters[grid] & on_line & (road[grid] > 0)
+    return float((use & (parallax < 0.9 * road[grid] - 1 / px_per_unit)).sum() / max(use.sum(), 1))
 
 
 def _could_be_road(planes: Float[np.ndarray, "N 3"], width: int) -> Bool[np.ndarray, " N"]:

@@ -1,12 +1,14 @@
 """Estimation of the flow that each pixel would have if it were static."""
 
+import cv2
 import numpy as np
 
-from semraft.scene.affinities import fit_local_planes
+from semraft.scene.affinities import fit_local_planes, spread
+from semraft.scene.camera import Camera
 from semraft.scene.matches import Matches
-from semraft.scene.matching import ImagePair, Positions, Region
+from semraft.scene.matching import ImagePair, Map, Positions, Region, length, local_mean
 from semraft.scene.plane_sweep import sweep
-from semraft.scene.road import static_matches
+from semraft.scene.road import find_road, static_matches
 from semraft.scene.two_view import TwoView
 
 BELOW_ROAD_FRAC = 0.05
@@ -21,32 +23,60 @@ LEAVING_FRAC = 0.7
 No match can confirm such flow, and a plane that is extrapolated to the border can tilt away to any depth.
 """
 MIN_KNOWN_POINTS = 50
+FLAT_SLOPE, MEASURED_SLOPE = 0.4, 0.7
+"""Gradients along the epipolar lines, in gray levels per pixel. Below the first, a region is flat, and
+compression makes it match at zero flow. Above the second, a match is evidence for lower ground."""
 
 
-def solve_static_scene(pair: ImagePair, geometry: TwoView, matches: Matches) -> tuple[Positions, Region]:
+def solve_static_scene(
+    pair: ImagePair, geometry: TwoView, matches: Matches, search_road: bool
+) -> tuple[Positions, Region, Map | None]:
     """Find the parallax of every point from the matches, a plane sweep and local planes.
 
+    With `search_road`, the road is searched for again, because the sweep also matches what the flow missed.
+
     Returns:
-        The target that each point would have if it were static, and the mask of the matched points.
+        The target that each point would have if it were static, the mask of the matched points, and the road.
     """
-    camera, background = geometry.camera, matches.objects == 0
+    camera, road, background = geometry.camera, geometry.road, matches.objects == 0
     given, px_per_unit, on_line = static_matches(pair.pixels, camera, matches.targets)
-    floor = np.full_like(given, -1e3)
-    if geometry.road is not None:
-        floor = np.where(background & (geometry.road > 0), geometry.road, floor)
-    lowest = floor * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit
+    slope, lowest = _slope_along_lines(pair, camera), np.full_like(given, -1e3)
+    if road is not None:
+        is_flat = background & (road > 0) & (slope < FLAT_SLOPE)
+        lowest = np.where(is_flat, road * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit, lowest)
     known = matches.trusted & on_line & (given > lowest)
     if known.sum() < MIN_KNOWN_POINTS:
-        return camera.targets(np.maximum(given, floor)), known
+        return camera.targets(np.maximum(given, lowest)), known, road
 
     found, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, matches.affinities)
     confirmed = known & (np.abs(found - given) * px_per_unit < SAME_PX)
-    parallax = np.where(confirmed, given, found)
-    known = confirmed | (reliable & matches.usable & (found > lowest))
+    parallax, known = np.where(confirmed, given, found), confirmed | (reliable & matches.usable)
+    targets = camera.targets(parallax)
+    measured = known & background & (length(targets - pair.pixels) > 1)
+    if search_road and (better := find_road(pair, camera, targets, measured & matches.textured)) is not None:
+        road = better
+
+    floor = np.full_like(given, -1e3)
+    if road is not None:
+        # The ground beside the road may be lower. Much lower matches are reflections or traffic.
+        lower = measured & (slope > MEASURED_SLOPE) & (road > 0) & (parallax > road / 4)
+        drop = spread((1 - parallax / np.maximum(road, 1e-6)).clip(0, 1)[None], lower, matches.affinities)[0]
+        floor = np.where(background & (road > 0), road * (1 - drop), floor)
+        known &= parallax > floor * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit
+    if known.sum() < MIN_KNOWN_POINTS:
+        return camera.targets(np.maximum(parallax, floor)), known, road
 
     # An extrapolated plane may not leave the range of the sweep, nor sink below the road.
     filled = fit_local_planes(parallax, known, px_per_unit, matches.affinities)
     filled = np.where(pair.contains(matches.targets), filled, np.maximum(filled, LEAVING_FRAC * given))
     filled = np.maximum(filled.clip(found.min(), found.max()), floor)
     known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
-    return camera.targets(np.where(known, parallax, filled)), known
+    return camera.targets(np.where(known, parallax, filled)), known, road
+
+
+def _slope_along_lines(pair: ImagePair, camera: Camera) -> Map:
+    """Return the local gradient along the epipolar lines, without which depth cannot be measured."""
+    along = pair.pixels * camera.epipole[2] - camera.epipole[:2, None, None]
+    gray = np.ascontiguousarray(pair.sources[..., 3])
+    slope = cv2.Sobel(gray, -1, 1, 0) * along[0] + cv2.Sobel(gray, -1, 0, 1) * along[1]
+    return local_mean(np.abs(slope) / (16 * length(along) + np.float32(1e-3)), 5)
