@@ -16,7 +16,7 @@ from semraft.data.synthetic.world import driving_scene
 from semraft.data.synthetic.world.drive import DrivePair, draw_footage, drive
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample
-from semraft.scene_types import CameraMotion, Hints, RoadMotion, resize, resize_flow
+from semraft.scene_types import CameraMotion, Hints, RoadMotion, resize, resize_flow, resize_mask
 
 SEED = 53
 WIDE, DASHCAM = (256, 832), (344, 608)
@@ -34,13 +34,17 @@ class Input(NamedTuple):
 def render(index: int, split: str) -> tuple[FlowSample, DrivePair | None]:
     """Render a drive, a street at 10 frames per second, or layered shapes, which are no rigid scene."""
     rng = np.random.default_rng([SEED, index, 0])
-    kind, pair = rng.choice(["dashcam", "town", "street", "shapes"], p=[0.42, 0.28, 0.18, 0.12]), None
+    kind, pair = rng.choice(["dashcam", "town", "street", "shapes"], p=[0.34, 0.3, 0.24, 0.12]), None
     if kind == "shapes":
-        config = ShapesConfig(size=DASHCAM, seed=SEED, motion_px=float(rng.choice([3, 8, 20])))
+        config = ShapesConfig(
+            size=DASHCAM, seed=SEED, motion_px=float(rng.choice([2, 6, 20])), effects=index % 2 == 0
+        )
         return shapes_dataset.scene(config, index, split), None
     if kind == "street":
-        interval_s = float(rng.choice([0.1, 0.15]))
-        sample = driving_scene.scene(SEED, index, WIDE, split, interval_s=interval_s, photographs=True)
+        interval_s = float(rng.choice([0.02, 0.1, 0.1, 0.15]))
+        sample = driving_scene.scene(
+            SEED, index, WIDE, split, interval_s=interval_s, photographs=index % 3 > 0
+        )
     else:
         footage = draw_footage(SEED, index)
         footage = replace(footage, dashcam=replace(footage.dashcam, bars=False))
@@ -48,9 +52,13 @@ def render(index: int, split: str) -> tuple[FlowSample, DrivePair | None]:
             motion = replace(footage.motion, speed=min(footage.motion.speed, 15.0), yaw_deg=0.0)
             clean = type(footage.dashcam)()
             footage = replace(footage, motion=motion, dashcam=clean, frames_per_s=10.0)
-            footage = replace(footage, flat_asphalt=index % 5 == 0, condition=("clear", "overcast")[index % 2])
+            footage = replace(
+                footage, flat_asphalt=index % 5 == 0, condition=("clear", "overcast")[index % 2]
+            )
         pair = next(drive(SEED, index, WIDE if kind == "town" else DASHCAM, split, footage=footage))
         sample = pair.sample
+        if footage.dashcam.quality and index % 2:
+            sample = replace(sample, image2=_skip_blocks(sample.image1, sample.image2, rng.uniform(1, 4)))
     if rng.random() < 0.5:  # A lens and a rolling shutter move real matches off their epipolar lines.
         size = sample.valid.shape
         shift = (
@@ -68,6 +76,13 @@ def render(index: int, split: str) -> tuple[FlowSample, DrivePair | None]:
         )
         sample = replace(sample, image2=image2, flow=sample.flow + at_targets)
     return sample, pair
+
+
+def _skip_blocks(image1: np.ndarray, image2: np.ndarray, max_levels: float) -> np.ndarray:
+    """Repeat the blocks that hardly change, as a video encoder does. They then match best at zero flow."""
+    blocks = image1.shape[0] // 16, image1.shape[1] // 16
+    change = resize(cv2.absdiff(image1, image2).mean(axis=2), blocks)
+    return np.where(resize_mask(change < max_levels, image1.shape)[..., None], image1, image2)
 
 
 def smooth_noise(rng: np.random.Generator, size: tuple[int, ...], rows: int, channels: int = 1) -> np.ndarray:

@@ -23,7 +23,7 @@ from tqdm import tqdm
 
 import semraft
 from semraft import runtime
-from semraft.scene.evidence import COUNT, collect_evidence, to_cells
+from semraft.scene.evidence import CHANNELS, COUNT, PER_PROPOSAL, collect_evidence, to_cells
 from semraft.scene.matching import HALF, length
 from semraft.scene.proposals import propose
 from semraft.scene.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
@@ -54,7 +54,7 @@ def make_example(given: selector_inputs.Input, rng: np.random.Generator) -> Exam
     errors = np.stack([length(targets - proposals.pair.pixels - flow_gt) for targets in proposals.candidates])
     relative = errors / np.maximum(3, 0.05 * length(flow_gt))
     # The three terms stand for the outlier rate, the endpoint error and subpixel accuracy.
-    costs = relative**3 / (1 + relative**3) + 0.015 * errors.clip(0, 40) + 0.2 * errors / (errors + 0.7)
+    costs = relative**3 / (1 + relative**3) + 0.015 * errors.clip(0, 40) + 0.3 * errors / (errors + 0.5)
     maps = costs * valid, relative > 1, sample.moving1[HALF][None], (valid * (1 + sample.moving1[HALF]))[None]
     arrays = [collect_evidence(proposals), *(np.stack([to_cells(plane) for plane in one]) for one in maps)]
     return Example(*(torch.from_numpy(array).half() for array in arrays))
@@ -104,8 +104,12 @@ def train(examples: list[Example], steps: int) -> Selector:
     schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, 3e-3, total_steps=steps, pct_start=0.08)
     for _ in tqdm(range(steps), desc="steps", mininterval=10):
         batch = draw_batch(examples, rng)
-        # Real images shift the evidence, so the selector must not rely on its exact level.
-        evidence = batch.evidence.add_(0.08 * torch.randn(*batch.evidence.shape[:2], 1, 1))
+        # Real images shift the evidence, so the selector must not rely on its level. The proposals share
+        # their shifts, because small differences between them do matter.
+        shifts = 0.12 * torch.randn(BATCH, CHANNELS, 1, 1)
+        shifts[:, : COUNT * PER_PROPOSAL] = shifts[:, :PER_PROPOSAL].repeat(1, COUNT, 1, 1)
+        shifts[:, COUNT * PER_PROPOSAL :] /= 2
+        evidence = batch.evidence.add_(shifts)
         loss = selector_loss(selector(evidence.contiguous(memory_format=torch.channels_last)), batch)
         optimizer.zero_grad()
         loss.backward()

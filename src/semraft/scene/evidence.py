@@ -13,9 +13,9 @@ from jaxtyping import Float32
 from semraft.kernels.cpu import scene_numba
 from semraft.scene.matching import (
     NEUTRAL_COST,
+    ImagePair,
     Map,
     Positions,
-    feature_distance,
     length,
     local_mean,
     sample,
@@ -43,61 +43,61 @@ def collect_evidence(proposals: Proposals) -> Float32[np.ndarray, "C h w"]:
     pixels, camera = np.ascontiguousarray(pair.pixels[:, *corners]), geometry.camera.at(*corners)
     road = np.zeros_like(gray) if geometry.road is None else geometry.road[corners].clip(0)
 
-    channels: list[np.ndarray] = []
-    flows: list[Positions] = []
-    for index, dense in enumerate(proposals.candidates):
-        first = next(number for number, other in enumerate(proposals.candidates) if other is dense)
-        if first < index:
-            channels += channels[first * PER_PROPOSAL : (first + 1) * PER_PROPOSAL]
-            flows.append(flows[first])
-            continue
+    # Several proposals may be the same array, whose evidence is computed once.
+    distinct = {id(dense): dense for dense in proposals.candidates}
+    best_arrivals = np.ones_like(gray)
+    found = {}
+    for key, dense in distinct.items():
         targets = np.ascontiguousarray(dense[:, *corners])
         flow = targets - pixels
+        cost, brightness, inside = _compare_images(pair, dense)
+        counts, smooth = np.zeros_like(gray), local_mean(cost, 3)
+        scene_numba.count_arrivals(targets, smooth, CELL_PX, counts, best_arrivals)
+        at = targets / CELL_PX - np.float32(0.5)
         parallax, px_per_unit = camera.parallax(targets)
         off_line = length(camera.targets(parallax) - targets) * np.float32(geometry.motion is not None)
-        roughness = length(flow - np.stack([local_mean(axis, 3) for axis in flow]))
-        flows.append(flow)
-        channels += [
-            *_photometric_evidence(proposals, dense, targets),
-            np.log1p(3 * off_line),
-            np.log1p(4 * roughness),
-            np.log1p(length(flow)) / 2 - 1,
+        own = [
+            4 * cost - 1.6,
+            _log(brightness) / 1.5 - 1,
+            inside,
+            _log(sample(local_mean(counts, 3), at)) * inside,
+            _log(3 * off_line),
+            _log(4 * length(flow - np.stack([local_mean(axis, 3) for axis in flow]))),
+            _log(length(flow)) / 2 - 1,
             np.arcsinh((parallax - road) * px_per_unit / 2) / 2,
         ]
-    channels += [np.log1p(length(one - other)) / 1.5 for one, other in combinations(flows, 2)]
+        found[key] = flow, own, at, smooth, inside
+    channels, flows = [], []
+    for flow, own, at, smooth, inside in (found[id(dense)] for dense in proposals.candidates):
+        # A point is occluded if another point matches its target better, under any proposal.
+        channels += [*own, 5 * (smooth - sample(best_arrivals, at)).clip(0) * inside]
+        flows.append(flow)
+    channels += [_log(length(one - other)) / 1.5 for one, other in combinations(flows, 2)]
     masks = proposals.objects > 0, proposals.matched, proposals.has_object_motion, proposals.hulls
     ones = np.ones_like(gray)
     channels += [
         *(to_cells(mask) for mask in masks),
-        np.log1p(to_cells(pair.texture)) / 1.5 - 1,
-        np.log1p(cv2.cornerMinEigenVal(gray, 3)) / 2,
-        np.log1p(gray) / 2 - 2,
+        _log(to_cells(pair.texture)) / 1.5 - 1,
+        _log(np.abs(cv2.cornerMinEigenVal(gray, 3))) / 2,
+        _log(gray) / 2 - 2,
         (road > 0) * ones,
         (road > 0) * ones * proposals.is_road_known,
         ones * (geometry.status == "driving"),
         ones * (geometry.status == "standing"),
         pixels[1] * np.float32(2 / pair.size[0]) - 1,
-        np.log1p(np.minimum(pixels, np.float32(pair.size[::-1])[:, None, None] - pixels).min(axis=0)) / 2 - 2,
+        _log(np.minimum(pixels, np.float32(pair.size[::-1])[:, None, None] - pixels).min(axis=0)) / 2 - 2,
     ]
     return np.stack(channels)
 
 
-def _photometric_evidence(proposals: Proposals, dense: Positions, targets: Positions) -> list[Map]:
-    """Compare the images along one proposal, which is given on the half grid and on the cells."""
-    pair = proposals.pair
-    there, inside = sample(pair.features[1], dense), to_cells(pair.contains(dense))
-    cost = to_cells(feature_distance(pair.sources, there))
-    cost += (1 - inside) * (NEUTRAL_COST - cost)
-    brightness = to_cells(np.abs(there[..., 3] - pair.sources[..., 3])) * inside
-    # Points that share their target with better matches are occluded.
-    counts, lowest, smooth = np.zeros_like(cost), np.ones_like(cost), local_mean(cost, 3)
-    scene_numba.count_arrivals(targets, smooth, CELL_PX, counts, lowest)
-    at = targets / CELL_PX - np.float32(0.5)
-    crowding, rival = sample(local_mean(counts, 3), at), sample(lowest, at)
-    return [
-        4 * cost - 1.6,
-        np.log1p(brightness) / 1.5 - 1,
-        inside,
-        np.log1p(crowding) * inside,
-        5 * (smooth - rival).clip(0) * inside,
-    ]
+def _compare_images(pair: ImagePair, targets: Positions) -> tuple[Map, Map, Map]:
+    """Return each cell's matching cost, its difference in gray levels, and its share inside image 2."""
+    difference = to_cells(cv2.absdiff(pair.sources, sample(pair.features[1], targets)))
+    inside = to_cells(pair.contains(targets))
+    cost = np.minimum((difference[..., 0] + difference[..., 1] + difference[..., 2]) / 3, 1)
+    return cost + (1 - inside) * (NEUTRAL_COST - cost), difference[..., 3] * inside, inside
+
+
+def _log(values: Map) -> Map:
+    """Compress values of at least 0. `np.log1p` takes three times as long."""
+    return np.log(values + 1)
