@@ -1,14 +1,17 @@
-"""Find the real pairs with ground truth under a folder: KITTI 2015, Middlebury and FlyingChairs."""
+"""Find the real pairs with ground truth under a folder."""
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from pathlib import Path
 
+import av
 import numpy as np
 
 from semraft.data.datasets import kitti
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.sample import FlowSample
+from semraft.scene_types import resize
 
 
 def real_pairs(folder: Path, wanted: Sequence[str]) -> list[FlowSample]:
@@ -52,3 +55,23 @@ def _sample(dataset: str, name: str, *arrays: np.ndarray) -> FlowSample:
         flow=flow,
         valid=valid,
     )
+
+
+def ddad_pairs(folder: Path) -> Iterator[FlowSample]:
+    """Read the pairs of `cameras/ddad_*`. Their ground truth belongs to the frames at half their size."""
+    for camera in sorted(folder.glob("cameras/ddad_*")):
+        for files in pairwise(sorted(camera.glob("*.jpg"))):
+            flow, valid = read_flow(camera / "flow" / f"{files[0].stem}.png", encoding="kitti")
+            yield _sample(
+                "ddad", camera.name, *(resize(read_image(file), valid.shape) for file in files), flow, valid
+            )
+
+
+def highway_pairs(folder: Path) -> Iterator[FlowSample]:
+    """Read the pairs of the clip in `cameras/udacity_highway` that have ground truth for the road."""
+    camera = folder / "cameras" / "udacity_highway"
+    with av.open(str(next(camera.glob("*.mp4")))) as clip:
+        for number, frames in enumerate(pairwise(clip.decode(video=0))):
+            if (file := camera / "flow" / f"{number:06d}.png").exists():
+                images = (frame.to_ndarray(format="rgb24") for frame in frames)
+                yield _sample("highway", str(number), *images, *read_flow(file, encoding="kitti"))

@@ -1,19 +1,21 @@
-"""Measure the accuracy and speed of the refinement with scene geometry, for docs/scene-geometry.md.
+"""Score real and synthetic pairs with and without the scene estimation, for docs/scene-geometry.md.
 
-    python -m benchmarks.results.scene_geometry --data FOLDER [--public raft-small.pth]
-        [--parts kitti world ...]
+    python -m benchmarks.results.scene_geometry --data FOLDER [--public raft-small.pth] [--parts kitti ...]
 
-The script searches FOLDER for KITTI 2015 with its `semantic` and `instance` folders, Middlebury, FlyingChairs
-and Sintel, and for `drives/NAME/*.jpg`, whose frames form non-overlapping pairs. Errors are means over pairs.
-Times are CPU times on one thread, and the methods take turns on each pair.
+The script searches FOLDER for KITTI 2015 with its `semantic` and `instance` folders, Middlebury, Sintel,
+FlyingChairs and the folders of `cameras`. Scores are "EPE in pixels / Fl in percent", as means over pairs.
+The part `speed` needs the git history. `detected` runs only on request, because it downloads two models.
 """
 
 import argparse
 import os
-import time
-import tracemalloc
-from collections.abc import Callable, Iterator
-from functools import partial
+import subprocess
+import sys
+import tempfile
+import warnings
+from collections.abc import Sequence
+from dataclasses import fields
+from functools import cache
 from pathlib import Path
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
@@ -21,34 +23,33 @@ os.environ.setdefault("OMP_NUM_THREADS", "1")
 import cv2
 import numpy as np
 import torch
-from benchmarks.results.real_pairs import real_pairs
+from benchmarks.results.real_pairs import ddad_pairs, highway_pairs, real_pairs
+from benchmarks.tools import selector_inputs
 from scipy import stats
 
 import semraft
-from semraft import runtime
-from semraft.data.synthetic.world.driving_scene import scene
-from semraft.inference import estimate
-from semraft.inference.classical import opencv_flow
-from semraft.inference.finishing import apply_finish
-from semraft.inference.network import EARLY_UPDATES
-from semraft.objects.labeling.labeler import Labeler
+from semraft import SceneOptions, runtime
+from semraft.inference import EARLY_UPDATES, estimate
+from semraft.inference.classical import fuse_with_classical
+from semraft.inference.finishing import run_network
+from semraft.inference.settings import resolve_settings
 from semraft.objects.sources import objects_of_sample
 from semraft.sample import Estimate, FlowSample
+from semraft.scene.dense import opencv_flow
 
-WORLD_SEED, WORLD_SIZE = 43, (192, 512)
-"""The seed and size of the synthetic scenes. No constant was tuned on the scenes of this seed."""
-
-
-def finisher(model: torch.nn.Module, sample: FlowSample) -> Callable[..., Estimate]:
-    """Run the network once, and return a function that post-processes its flow, given a mode and objects."""
-    padding = "none" if sample.dataset == "kitti" else "half"
-    found = estimate(model, sample.image1, sample.image2, None, top_padding=padding, finish="none")
-    return partial(apply_finish, sample.image1, sample.image2, found, found.flows[EARLY_UPDATES - 1])
-
-
-def epe_and_fl(flow: np.ndarray, sample: FlowSample) -> tuple[float, float]:
-    scores = semraft.evaluate_flow(flow, sample.flow, sample.valid)
-    return scores["epe"], scores["fl"]
+ROOT, RELEASE = Path(__file__).parents[2], "a4455f6"
+FIRST_SCENE = 5000
+"""No setting was chosen on the synthetic scenes from this number on."""
+TIMER = """
+import sys, time, cv2, torch, semraft.runtime
+torch.set_num_threads(1), cv2.setNumThreads(1), semraft.runtime.keep_freed_memory()
+model, samples = semraft.load(), list(semraft.open_dataset("kitti", sys.argv[1], "val"))
+for line in sys.stdin:
+    index, fast = map(int, line.split())
+    start = time.process_time()
+    semraft.predict(model, samples[index].image1, samples[index].image2, fast=bool(fast))
+    print(time.process_time() - start, flush=True)
+"""
 
 
 def print_row(*cells: object) -> None:
@@ -61,159 +62,227 @@ def print_header(*cells: str) -> None:
     print_row(*["---"] * len(cells))
 
 
-def kitti_samples(data: Path) -> list[FlowSample]:
-    folder = next(
-        path.parent for path in sorted(data.rglob("instance")) if (path.parent / "flow_occ").is_dir()
+def scores(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> np.ndarray:
+    """Return the EPE and Fl of each pair."""
+    found = (
+        semraft.evaluate_flow(flow, one.flow, one.valid) for flow, one in zip(flows, samples, strict=True)
     )
-    return list(semraft.open_dataset("kitti", folder, "val"))
+    return np.array([(one["epe"], one["fl"]) for one in found])
+
+
+def cell(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> str:
+    return "{:.2f} / {:.1f}".format(*scores(flows, samples).mean(axis=0))
+
+
+def run(weights: str, samples: Sequence[FlowSample], **options: object) -> list[Estimate]:
+    """Predict the samples as `semraft evaluate` does."""
+    model = semraft.load(weights)
+    return [
+        estimate(
+            model,
+            one.image1,
+            one.image2,
+            None,
+            top_padding="none" if one.dataset == "kitti" else "half",
+            **options,
+        )
+        for one in samples
+    ]
+
+
+def last(estimates: Sequence[Estimate]) -> list[np.ndarray]:
+    return [one.flows[-1] for one in estimates]
+
+
+def refined(
+    flows: Sequence[np.ndarray | None],
+    samples: Sequence[FlowSample],
+    objects: Sequence[object] | None = None,
+    options: SceneOptions = SceneOptions(),
+) -> list[np.ndarray]:
+    return [
+        semraft.estimate_scene(one.image1, one.image2, flow, ids, options=options).flow
+        for one, flow, ids in zip(samples, flows, objects or [None] * len(samples), strict=True)
+    ]
+
+
+@cache
+def kitti_folder(data: Path) -> Path:
+    return next(path.parent for path in sorted(data.rglob("instance")) if (path.parent / "flow_occ").is_dir())
+
+
+@cache
+def kitti_samples(data: Path) -> list[FlowSample]:
+    return list(semraft.open_dataset("kitti", kitti_folder(data), "val"))
+
+
+@cache
+def reduced_flows(data: Path, weights: str) -> list[np.ndarray]:
+    """Return the flows that the default post-processing starts from on KITTI."""
+    return [network_flow(weights, sample) for sample in kitti_samples(data)]
+
+
+def network_flow(weights: str, sample: FlowSample) -> np.ndarray:
+    model = semraft.load(weights)
+    settings = resolve_settings(model, finish="rigid")
+    padding = "none" if sample.dataset == "kitti" else "half"
+    return run_network(model, sample.image1, sample.image2, settings, top_padding=padding).flows[-1]
 
 
 def kitti(options: argparse.Namespace) -> None:
-    """Score the flow of each network and of DIS on KITTI, refined with each source of labels."""
-    samples, labelers = kitti_samples(options.data), (Labeler(mask_model=None), Labeler())
-    labels = [
-        (None, *(labeler(sample.image1).instances for labeler in labelers), objects_of_sample(sample))
-        for sample in samples
-    ]
-    title = f"{len(samples)} KITTI pairs, EPE px / Fl %"
-    print_header(
-        title, "unprocessed", "fused", "geometry", "+ detected boxes", "+ detected masks", "+ KITTI's labels"
+    """Score inputs of rising quality, the confidence, and the effect of a label in a corner."""
+    samples = kitti_samples(options.data)
+    labels = [objects_of_sample(sample) for sample in samples]
+    print_header(f"{len(samples)} KITTI pairs, input", "as given", "refined", "with KITTI's labels")
+    dis, start = (
+        [opencv_flow(one.image1, one.image2) for one in samples],
+        reduced_flows(options.data, options.weights),
     )
-    starts = {"included weights": "small", "public RAFT small": options.public, "DIS": "dis"}
-    for name, weights in starts.items():
-        if not weights:
-            continue
-        scores = []
-        for sample, choices in zip(samples, labels, strict=True):
-            if weights == "dis":
-                images, flow = (sample.image1, sample.image2), opencv_flow(sample.image1, sample.image2)
-                flows = [flow, flow, *(semraft.refine_flow(*images, flow, objects) for objects in choices)]
-            else:
-                finish = finisher(semraft.load(weights), sample)
-                found = finish("none"), finish("fused"), *(finish("rigid", objects) for objects in choices)
-                flows = [one.flows[-1] for one in found]
-            scores.append([epe_and_fl(flow, sample) for flow in flows])
-        cells = [f"{epe:.2f} / {fl:.1f}" for epe, fl in np.mean(scores, axis=0)]
-        print_row(name, cells[0], "" if weights == "dis" else cells[1], *cells[2:])
-
-
-def world(options: argparse.Namespace) -> None:
-    """Score synthetic scenes with and without labels, and count the objects that are marked as moving."""
-    model, scores, counts = semraft.load(), [], np.zeros((2, 2), int)
-    for index in range(options.scenes):
-        sample = scene(WORLD_SEED, index, WORLD_SIZE, "val", photographs=index % 2 == 1)
-        finish, objects = finisher(model, sample), objects_of_sample(sample)
-        found = finish("fused"), finish("rigid"), finish("rigid", objects)
-        scores.append([epe_and_fl(one.flows[-1], sample) for one in found])
-        for number in np.flatnonzero(np.bincount(objects.ravel())[1:] >= 400) + 1:
-            masks = sample.moving1, found[2].moving1
-            counts[
-                tuple(int(mask is not None and mask[objects == number].mean() > 0.5) for mask in masks)
-            ] += 1
-    print_header(
-        f"{options.scenes} world scenes", "fused", "geometry", "+ labels", "labels - none (95 % interval)"
-    )
-    for name, values in zip(("EPE px", "Fl %"), np.transpose(scores, (2, 1, 0)), strict=True):
-        low, high = stats.ttest_rel(values[2], values[1]).confidence_interval()
-        means = values.mean(axis=1)
+    alone = last(run(options.weights, samples, finish="none"))
+    rows = {"DIS (`--fast`)": (dis, [None] * len(samples)), f"`{options.weights}`": (alone, start)}
+    if options.public:
+        public = last(run(options.public, samples))
+        for kept in (1, 0.5, 0.25, 0):
+            flows = [selector_inputs.scale_error(*both, kept) for both in zip(public, samples, strict=True)]
+            rows[f"public RAFT small, error x {kept}" if kept else "ground truth"] = flows, flows
+    for name, (given, flows) in rows.items():
         print_row(
             name,
-            *(f"{mean:.2f}" for mean in means),
-            f"{means[2] - means[1]:+.2f} ({low:+.2f} to {high:+.2f})",
+            cell(given, samples),
+            *(cell(refined(flows, samples, ids), samples) for ids in (None, labels)),
         )
-    static, moving = (f"{row[1]} of {row.sum()}" for row in counts)
-    print(f"\nMarked as moving: {moving} moving objects and {static} static objects.")
+
+    doubtful, outliers, changes = 0, 0, []
+    for sample, flow in zip(samples, start, strict=True):
+        scene = semraft.estimate_scene(sample.image1, sample.image2, flow)
+        errors, lengths = (
+            np.linalg.norm(one[sample.valid], axis=1) for one in (scene.flow - sample.flow, sample.flow)
+        )
+        is_outlier, confidence = errors > np.maximum(3, 0.05 * lengths), scene.confidence[sample.valid]
+        doubtful += is_outlier[confidence <= np.percentile(confidence, 20)].sum()
+        outliers += is_outlier.sum()
+        corners = [
+            np.pad(np.ones((side, side), int), [(0, all_ - side) for all_ in flow.shape[:2]])
+            for side in (1, 24)
+        ]
+        changes.append(
+            [
+                np.linalg.norm(one - scene.flow, axis=2).mean()
+                for one in refined([flow] * 2, [sample] * 2, corners)
+            ]
+        )
+    print(f"\nOutliers in the least confident fifth of the pixels: {doubtful / outliers:.0%}")
+    print(
+        "Mean change by a label of 1 and of 24 x 24 pixels in a corner: {:.3f} and {:.3f} px".format(
+            *np.mean(changes, axis=0)
+        )
+    )
+
+
+def detected(options: argparse.Namespace) -> None:
+    """Score KITTI with model-labelled masks and boxes."""
+    samples, start = kitti_samples(options.data), reduced_flows(options.data, options.weights)
+    found = [semraft.label(sample.image1) for sample in samples]
+    print_header("KITTI", "detected masks", "their boxes")
+    choices = found, [one.boxes.astype(float) for one in found]
+    print_row(f"`{options.weights}`", *(cell(refined(start, samples, ids), samples) for ids in choices))
 
 
 def other_scenes(options: argparse.Namespace) -> None:
-    """Check that the refinement does not increase the error on pairs that are not driving scenes."""
-    model, samples = semraft.load(), real_pairs(options.data, ["middlebury", "chairs"])
-    for folder in sorted(options.data.rglob("training/final")):
-        samples += semraft.open_dataset("sintel-final", folder.parents[1], "train")
-    print_header("pair", "fused, EPE px", "geometry", "ratio")
-    for sample in samples:
-        finish = finisher(model, sample)
-        fused, rigid = (epe_and_fl(finish(name).flows[-1], sample)[0] for name in ("fused", "rigid"))
-        print_row(sample.id, f"{fused:.2f}", f"{rigid:.2f}", f"{rigid / fused:.2f}")
+    """Score other cameras, and scenes that are no drives."""
+    groups = {"DDAD": list(ddad_pairs(options.data)), "highway, the road": list(highway_pairs(options.data))}
+    groups |= {name: real_pairs(options.data, [name.lower()]) for name in ("Middlebury", "Chairs")}
+    folders = sorted(options.data.rglob("training/final"))
+    groups["Sintel"] = [
+        one for path in folders for one in semraft.open_dataset("sintel-final", path.parents[1], "train")
+    ]
+    print_header("pairs", "DIS", "network alone", "`fused`", "default", "`--fast`", "worst EPE / `fused`")
+    for name, samples in groups.items():
+        dis = [opencv_flow(one.image1, one.image2) for one in samples]
+        unfinished = run(options.weights, samples, finish="none")
+        fused = [
+            fuse_with_classical(one.image1, one.image2, found.flows[-1], found.flows[:EARLY_UPDATES][-1])
+            for one, found in zip(samples, unfinished, strict=True)
+        ]
+        default, fast = (
+            last(run(options.weights, samples, finish="rigid", fast=fast)) for fast in (False, True)
+        )
+        ratio = (scores(default, samples) / scores(fused, samples).clip(1e-9))[:, 0].max()
+        cells = (cell(flows, samples) for flows in (dis, last(unfinished), fused, default, fast))
+        print_row(f"{name} ({len(samples)})", *cells, f"{ratio:.2f}")
 
 
-def cpu_s(function: Callable[[], object]) -> float:
-    start = time.process_time()
-    function()
-    return time.process_time() - start
+def ablation(options: argparse.Namespace) -> None:
+    """Turn off one stage at a time, on KITTI and on held-out synthetic scenes."""
+    synthetic = [selector_inputs.render(FIRST_SCENE + index, "val")[0] for index in range(options.scenes)]
+    synthetic = [sample for sample in synthetic if sample.dataset == "world"]
+    sets = [
+        (kitti_samples(options.data), reduced_flows(options.data, options.weights)),
+        (synthetic, [network_flow(options.weights, sample) for sample in synthetic]),
+    ]
+    print_header("stage turned off", "KITTI", "with labels", f"{len(synthetic)} synthetic", "with labels")
+    for stage in ["none", *(field.name for field in fields(SceneOptions) if field.type is bool)]:
+        chosen, cells = SceneOptions(**({} if stage == "none" else {stage: False})), []
+        for samples, flows in sets:
+            labels = [objects_of_sample(sample) for sample in samples]
+            results = [refined(flows, samples, ids, chosen) for ids in (None, labels)]
+            cells += [cell(result, samples) for result in results]
+        print_row(f"`{stage}`", *cells)
+        if stage == "none":
+            gain = stats.ttest_rel(
+                *(scores(result, synthetic)[:, 1] for result in results)
+            ).confidence_interval()
+    print_row("all (the input)", *(text for samples, flows in sets for text in (cell(flows, samples), "")))
+    print(
+        f"\nLabels lower the synthetic Fl by {gain.low:.1f} to {gain.high:.1f} points (95 % interval)."
+    )
 
 
 def speed(options: argparse.Namespace) -> None:
-    """Time `predict` with each post-processing mode, relative to the mode `fused`."""
-    model, samples = semraft.load(), kitti_samples(options.data)
-    seconds = []
-    for sample in [samples[0], *samples]:  # The first call loads the kernels.
-        predict = partial(semraft.predict, model, sample.image1, sample.image2)
-        methods = {
-            "fused": partial(predict, finish="fused"),
-            "rigid (the default)": predict,
-            "rigid with labels": partial(predict, objects=objects_of_sample(sample)),
-            "fast": partial(predict, fast=True),
-        }
-        seconds.append([cpu_s(method) for method in methods.values()])
-    print_header("1242 x 375", "s per pair", "relative to fused")
-    for name, times in zip(methods, np.transpose(seconds[1:]), strict=True):
-        print_row(name, f"{np.median(times):.2f}", f"{np.median(times / np.transpose(seconds[1:])[0]):.2f}")
-
-
-def drive_pairs(data: Path) -> Iterator[tuple[np.ndarray, np.ndarray]]:
-    for folder in sorted(data.glob("drives/*/")):
-        frames = [semraft.read_image(path) for path in sorted(folder.glob("*.jpg"))]
-        yield from zip(frames[::2], frames[1::2], strict=True)
-
-
-def scaling(options: argparse.Namespace) -> None:
-    """Time the refinement of DIS on real drives, and at larger sizes. The network's time is constant."""
-    pairs = list(drive_pairs(options.data))
-    seconds, unchanged = [], 0
-    for images in [pairs[0], *pairs]:
-        flow, start = opencv_flow(*images), time.process_time()
-        refined = semraft.refine_flow(*images, flow)
-        seconds.append(time.process_time() - start)
-        unchanged += np.array_equal(refined, flow)
-    median, slowest = np.median(seconds[1:]), max(seconds[1:])
-    print(
-        f"\n{len(pairs)} real pairs: median {median:.2f} s, slowest {slowest:.2f} s, {unchanged} not refined."
-    )
-    print_header("size", "s", "s per megapixel", "peak MB of arrays", "MB per megapixel")
-    for size in ((1242, 375), (1280, 720), (1920, 1080), (3840, 2160)):
-        images = [cv2.resize(image, size) for image in pairs[0]]
-        flow = cv2.resize(
-            opencv_flow(*pairs[0]) * np.divide(size, pairs[0][0].shape[1::-1], dtype="f4"), size
+    """Measure the CPU time of `predict` on KITTI. This version and an earlier release take turns."""
+    with tempfile.TemporaryDirectory() as folder:
+        archive = subprocess.run(
+            ["git", "archive", RELEASE, "src"], cwd=ROOT, capture_output=True, check=True
         )
-        run, megapixels = partial(semraft.refine_flow, *images, flow), size[0] * size[1] / 1e6
-        time_s = cpu_s(run)
-        tracemalloc.start()
-        run()
-        peak_mb = tracemalloc.get_traced_memory()[1] / 1e6
-        tracemalloc.stop()
-        print_row(
-            f"{size[0]} x {size[1]}",
-            f"{time_s:.2f}",
-            f"{time_s / megapixels:.2f}",
-            f"{peak_mb:.0f}",
-            f"{peak_mb / megapixels:.0f}",
-        )
+        subprocess.run(["tar", "-x"], input=archive.stdout, cwd=folder, check=True)
+        command, pipes = [sys.executable, "-c", TIMER, str(kitti_folder(options.data))], subprocess.PIPE
+        timers = [
+            subprocess.Popen(
+                command, stdin=pipes, stdout=pipes, text=True, env=os.environ | {"PYTHONPATH": f"{root}/src"}
+            )
+            for root in (folder, ROOT)
+        ]
+
+        def cpu_s(timer: subprocess.Popen, index: int, fast: int) -> float:
+            print(index, fast, file=timer.stdin, flush=True)
+            return float(timer.stdout.readline())
+
+        print_header("CPU time per KITTI pair", f"{RELEASE}, s", "this version, s", "median ratio")
+        indices = [0, *range(len(kitti_samples(options.data)))]  # The first call compiles the kernels.
+        for fast, name in enumerate(("default", "`--fast`")):
+            old, new = np.transpose(
+                [[cpu_s(timer, index, fast) for timer in timers] for index in indices][1:]
+            )
+            print_row(name, *(f"{np.median(values):.2f}" for values in (old, new, new / old)))
+        for timer in timers:
+            timer.communicate()
 
 
-PARTS = {"kitti": kitti, "world": world, "other": other_scenes, "speed": speed, "scaling": scaling}
+PARTS = {"kitti": kitti, "other": other_scenes, "ablation": ablation, "speed": speed, "detected": detected}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--data", type=Path, required=True)
+    parser.add_argument("--weights", default="small", help="The network to score.")
     parser.add_argument("--public", default="", help="The public weights of RAFT small.")
-    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
-    parser.add_argument("--scenes", type=int, default=200)
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS)[:-1])
+    parser.add_argument("--scenes", type=int, default=30, help="The number of synthetic scenes.")
     options = parser.parse_args()
     torch.set_num_threads(1)
     cv2.setNumThreads(1)
     runtime.keep_freed_memory()
+    warnings.simplefilter("ignore", semraft.SemraftWarning)
     for part in options.parts:
         PARTS[part](options)
 

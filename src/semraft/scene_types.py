@@ -149,8 +149,8 @@ class Scene:
     inverse_depth: Float32[np.ndarray, "_ _"] | None
     """The distance that the camera moved, divided by the depth. It is None unless the status is `driving`.
 
-    It is 0 at infinity and on pixels that are fixed to the camera. A moving object has the depth of the road
-    below it.
+    It is 0 at infinity and on pixels that are fixed to the camera, and unreliable at the focus of expansion.
+    A moving object has the depth of the road below it.
     """
     static_flow: Float32[np.ndarray, "_ _ 2"]
     """The flow that each pixel would have if it were static. It equals `flow` for a rejected pair."""

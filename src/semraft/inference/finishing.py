@@ -39,7 +39,7 @@ def estimate_pair(
     size = image1.shape[:2]
     working = size
     if settings.max_side is not None:
-        working = reduced_size(size, size[0] * size[1] * (settings.max_side / max(size)) ** 2)
+        working = reduced_size(size, min(size) * settings.max_side**2 // max(size))
     first, second = resize(image1, working), resize(image2, working)
     ids = None if objects is None else resize_mask(objects, working)
     small_hints, found = hints.resized(size, working), None
@@ -49,7 +49,7 @@ def estimate_pair(
             back = _refine_backward(first, second, None, small_hints) if backward else None
             found = _with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
     if found is None:
-        found = _run_network(network, first, second, settings, keep, backward, top_padding, labels)
+        found = run_network(network, first, second, settings, keep, backward, top_padding, labels)
         early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
         found = replace(found, flows=found.flows[-1:]) if keep == "last" else found
         found = apply_finish(first, second, found, early, settings.finish, ids, small_hints)
@@ -61,15 +61,15 @@ def estimate_pair(
     return found
 
 
-def _run_network(
+def run_network(
     network: FlowNetwork,
     image1: Image,
     image2: Image,
     settings: Settings,
-    keep: Keep,
-    backward: bool,
-    top_padding: TopPadding,
-    labels: tuple[Labels | None, Labels | None],
+    keep: Keep = "last",
+    backward: bool = False,
+    top_padding: TopPadding = "half",
+    labels: tuple[Labels | None, Labels | None] = (None, None),
 ) -> Estimate:
     """Run the network, if the settings say so on the reduced picture between the black bars."""
     size, start = image1.shape[:2], settings.start

@@ -45,7 +45,7 @@ def refine_scene(
     return scene
 
 
-def reduced_size(size: tuple[int, ...], max_pixels: float) -> tuple[int, int]:
+def reduced_size(size: tuple[int, ...], max_pixels: int) -> tuple[int, int]:
     """Scale a height and width down to at most `max_pixels`, but no side below `MIN_SIDE_PX`."""
     scale = min(1.0, max((max_pixels / (size[0] * size[1])) ** 0.5, MIN_SIDE_PX / min(size[:2])))
     return round(size[0] * scale), round(size[1] * scale)

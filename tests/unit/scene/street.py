@@ -17,6 +17,7 @@ MOTIONS = {
     "standing": ((0.0, 0.0, 0.0), 0.002),
 }
 """The camera's translation in meters (right, down, ahead) and its rotation in radians, for each motion."""
+CROSSING = 1.5, 0.0, 0.0
 _BORDER_PX = 96
 
 
@@ -33,6 +34,11 @@ class Street(NamedTuple):
     def ends(self):
         return np.ascontiguousarray(PIXELS + self.flow.transpose(2, 0, 1))
 
+    @property
+    def targets(self):
+        """The endpoints of every second row and column."""
+        return np.ascontiguousarray(self.ends[:, ::2, ::2])
+
     def errors(self, flow):
         return np.linalg.norm(np.asarray(flow) - self.flow, axis=2)
 
@@ -44,8 +50,11 @@ def texture(seed):
 
 
 @cache
-def street(motion="forward", car_m=(0.0, 0.0, 0.0)):
-    """Render two images by painting planes from far to near. `car_m` is the translation of the first car."""
+def street(motion="forward", car_m=(0.0, 0.0, 0.0), is_near=False):
+    """Render two images by painting planes from far to near. `car_m` is the translation of the first car.
+
+    A near car is seen from its side, from 2 to 8 m ahead.
+    """
     translation, turn = MOTIONS[motion]
     rotation = cv2.Rodrigues(np.array([0, -turn, 0.0]))[0]
     x, y = np.indices((HEIGHT + 2 * _BORDER_PX, WIDTH + 2 * _BORDER_PX))[::-1] - _BORDER_PX
@@ -64,6 +73,10 @@ def street(motion="forward", car_m=(0.0, 0.0, 0.0)):
         (*panel(11, 2.2, 4.4, 1.5), 2, 0),
         (*panel(10, -3.5, -0.8, 1.5), 1, np.array(car_m)),
     ]
+    if is_near:
+        ahead_m = -1.5 / np.minimum(rays[..., 0], -1e-3)
+        side = (ahead_m > 2.2) & (ahead_m < 8) & (np.abs(rays[..., 1] * ahead_m - 0.7) < 0.9)
+        planes[-1] = np.array([-1 / 1.5, 0, 0]), side, 1, np.array(car_m)
     images = np.zeros((2, HEIGHT, WIDTH, 3), np.float32)
     flow, depth_m = np.zeros((HEIGHT, WIDTH, 2), np.float32), np.zeros((HEIGHT, WIDTH))
     objects, index_map = np.zeros((2, HEIGHT, WIDTH), np.int32)

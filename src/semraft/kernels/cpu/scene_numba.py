@@ -246,10 +246,10 @@ def blend_proposals(given, proposals, weights, columns, rows, out, given_share):
             w00, w01, w10, w11 = (
                 weights[top, left], weights[top, left + 1], weights[top + 1, left], weights[top + 1, left + 1]
             )  # fmt: skip
-            best = 0
+            best, highest = 0, np.float32(0)
             for k in range(count):
-                here[k] = a * w00[k] + b * w01[k] + c * w10[k] + d * w11[k]
-                best = k if here[k] > here[best] else best
+                weight = a * w00[k] + b * w01[k] + c * w10[k] + d * w11[k]
+                here[k], best, highest = weight, k if weight > highest else best, max(weight, highest)
             u[0], v[0] = given[y, x, 0], given[y, x, 1]
             p00, p01 = proposals[top, left], proposals[top, left + 1]
             p10, p11 = proposals[top + 1, left], proposals[top + 1, left + 1]

@@ -1,0 +1,89 @@
+"""The proposals and the kernel that blends them, against exact geometry."""
+
+import numpy as np
+import pytest
+
+from semraft.kernels.cpu import scene_numba
+from semraft.scene import CameraMotion, Hints, RoadMotion, SceneOptions
+from semraft.scene.affinities import find_affinities, fit_local_planes
+from semraft.scene.matching import HALF, dilate, length, prepare_pair
+from semraft.scene.object_motion import search_affine
+from semraft.scene.proposals import propose
+from tests.unit.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, street
+
+
+def proposals_of(scene, flow, objects=None, hints=Hints()):
+    return propose(scene.image1, scene.image2, flow, objects, hints, SceneOptions(dis=False))[0]
+
+
+def test_the_static_scene_is_matched_where_the_flow_is_wrong():
+    scene = street()
+    flow = scene.flow.copy()
+    flow[:, 40:130] = 9
+    found = proposals_of(scene, flow)
+    visible = found.pair.contains(scene.targets)
+    assert np.percentile(length(found.candidates.static - scene.targets)[:, 20:65], 85) < 1
+    assert found.matched[visible].mean() > 0.85
+    assert found.matched[~visible].mean() < 0.15
+
+
+def test_planes_fill_a_hole_and_stop_at_an_outline():
+    y, x = np.indices((80, 192), np.float32)
+    objects, hole = (x > 100).astype(np.int32), (np.abs(x - 100) < 12) & (np.abs(y - 40) < 15)
+    values = np.where(objects > 0, 30 - 0.1 * x, 0.2 * y)
+    affinities = find_affinities(np.zeros((80, 192, 3), np.uint8), objects)
+    filled = fit_local_planes(np.where(hole, np.float32(99), values), ~hole, np.ones_like(x), affinities)
+    assert np.abs(filled - values)[hole & (np.abs(x - 100.5) > 1)].max() < 0.1
+
+
+def test_a_labeled_car_gets_its_motion_even_if_the_flow_missed_it():
+    scene = street(car_m=CROSSING)
+    found = proposals_of(scene, street().flow, scene.objects)
+    assert length(found.candidates.affine - scene.targets)[scene.objects[HALF] == 1].mean() < 0.25
+
+
+def test_the_side_of_a_near_car_needs_a_rigid_body():
+    scene = street(car_m=(0.0, 0.0, 1.3), is_near=True)
+    found = proposals_of(scene, street(is_near=True).flow, scene.objects)
+    car = (scene.objects[HALF] == 1) & found.pair.contains(scene.targets)
+    affine, near = (length(targets - scene.targets)[car].mean() for targets in found.candidates[-2:])
+    assert near < 0.5 * affine
+
+
+def test_a_small_object_does_not_jump_to_a_distant_copy_of_itself():
+    image1, image2 = street().image1, np.full_like(street().image1, 128)
+    box = np.s_[60:76, 60:76]
+    image2[60:76, 200:216] = image1[box]
+    assert search_affine(prepare_pair(image1, image2), box, np.ones((16, 16), bool)) is None
+
+
+@pytest.mark.parametrize("motion", ["forward", "standing"])
+def test_an_unlabeled_car_is_found_from_the_images(motion):
+    scene = street(motion, CROSSING)
+    found, car = proposals_of(scene, street(motion).flow), scene.objects[HALF] == 1
+    assert (length(found.candidates.affine - scene.targets)[car] < 1).mean() > 0.85
+    assert found.hulls[car].mean() > 0.5
+    assert not found.hulls[~dilate(car, 9)].any()
+
+
+def test_a_known_road_is_proposed_on_asphalt_without_texture():
+    scene = street()
+    flat = scene._replace(image1=np.full_like(scene.image1, 90), image2=np.full_like(scene.image1, 90))
+    road = RoadMotion(
+        CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0])), np.array([0, 0.8 / CAMERA_HEIGHT_M, 0])
+    )
+    found = proposals_of(flat, 0 * scene.flow, hints=Hints(road=road))
+    assert length(found.candidates.road - scene.targets)[scene.road[HALF]].max() < 0.01
+    np.testing.assert_allclose(road.reversed().reversed().plane, road.plane)
+
+
+def test_blending_averages_only_the_proposals_near_the_likeliest():
+    given = np.full((3, 4, 2), 10, np.float32)
+    others = np.tile(np.float32([[10.5, 10], [40, 10]]), (2, 2, 1, 1))
+    weights = np.tile(np.float32([[0.45, 0.15, 0.4], [0.2, 0.1, 0.7]]), (2, 1, 1))
+    flow, share = np.empty_like(given), np.empty((3, 4), np.float32)
+    scene_numba.blend_proposals(
+        given, others, weights, np.float32([0, 0, 1, 1]), np.zeros(3, "f4"), flow, share
+    )
+    np.testing.assert_allclose(flow[1], [[10.125, 10]] * 2 + [[40, 10]] * 2, rtol=1e-6)
+    np.testing.assert_allclose(share[1], [0.75, 0.75, 0, 0], atol=1e-6)
