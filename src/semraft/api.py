@@ -4,31 +4,28 @@ import dataclasses
 import math
 import os
 import warnings
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, Literal
 
+import torch
 from torch import nn
 
-from semraft import data, runtime
-from semraft.config import RunConfig, ShapesConfig, WorldConfig, load_config, parse_term
+from semraft import data
+from semraft.config import KernelChoice, RunConfig, ShapesConfig, WorldConfig, load_config, parse_term
 from semraft.config.data import IdTable
+from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES
-from semraft.data.checks.requirements import refuse_doubtful_table, require_labels
-from semraft.data.loader import validation_draw
+from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.torch_data import Transform, with_transform
-from semraft.evaluation import evaluate as scoring
-from semraft.evaluation.baselines import BASELINES, baseline
-from semraft.evaluation.evaluate import Evaluation, Predict
-from semraft.evaluation.evaluate_command import draw_seeds_of, score_network
-from semraft.evaluation.geometry import open_sample_objects, score_other_method
-from semraft.evaluation.training_overlap import training_overlap
+from semraft.evaluation import evaluate_command
 from semraft.experiments.faults import altered_training
 from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.inference.loading import load
-from semraft.inference.settings import Finish, NamedStart, require_one_of
-from semraft.models.custom import as_network
+from semraft.inference.settings import Finish, NamedStart
+from semraft.models.kernel_choice import use_kernels
 from semraft.models.weights import resolve_arch
+from semraft.notices import warn
 from semraft.plugins.loading import Plugins
 from semraft.plugins.recipe_terms import skip_raft_terms
 from semraft.plugins.records import recorded_plugins, require_parts
@@ -40,6 +37,7 @@ from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
 
 PathName = str | os.PathLike[str]
+Method = nn.Module | PathName
 
 
 def train(
@@ -203,7 +201,7 @@ def open_dataset(
 
 
 def evaluate(
-    model: nn.Module | PathName,
+    model: Method | Sequence[Method] | Mapping[str, Method] | None,
     dataset: FlowDataset | str,
     *,
     root: PathName | None = None,
@@ -217,13 +215,31 @@ def evaluate(
     damaged: Literal["refuse", "skip"] = "refuse",
     plugins: Plugins = (),
     progress: bool = False,
-) -> Evaluation:
-    """Score a network on a dataset, as `semraft evaluate` does.
+    split: Literal["train", "val"] = "val",
+    held_out: str = "",
+    missing: Literal["skip", "refuse"] = "skip",
+    label_table: IdTable | None = None,
+    size: tuple[int, int] | None = None,
+    photographs: bool = False,
+    flow: PathName | None = None,
+    arch: str = "",
+    max_side: int | None = None,
+    object_options: ObjectOptions | None = None,
+    device: str | torch.device = "auto",
+    kernels: KernelChoice = "auto",
+    json: PathName = "",
+    per_sample: PathName = "",
+) -> Any:
+    """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
+
+    Networks that are scored together get the same settings. Where the settings stored with their weights
+    differ, they start from zero, are not post-processed, and run the fewest iterations of their architecture.
 
     Args:
-        model: A module as for `predict`, which runs on its own device; weights as for `load`, which run on a
-            GPU if there is one; or one of the baselines "zero", "constant", "farneback" and "dis".
-        dataset: A dataset from `open_dataset`, or the name of a dataset whose split "val" is scored.
+        model: A module as for `predict`, which runs on its own device; weights as for `load`; or one of the
+            baselines "zero", "constant", "farneback" and "dis". A list or a dict of these is scored on the
+            same pairs. None scores only `flow`.
+        dataset: A dataset from `open_dataset`, or the name of a dataset.
         root: The folder of a dataset that is given by name.
         pairs: Score a fixed random subset of this many pairs. Default: all pairs.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
@@ -236,10 +252,26 @@ def evaluate(
         damaged: Whether a corrupt pair raises an error ("refuse") or is listed in `skipped` ("skip").
         plugins: Files or modules that define the architecture or the dataset.
         progress: Show a progress bar.
+        split: The split of a dataset that is given by name.
+        held_out: Score the pairs that a training run held out. Pass the value of its `data.split`.
+        missing: Whether a pair with a missing file is listed in `skipped` ("skip") or raises an error.
+        label_table: The table of the ids in the label files, if it is not the dataset's usual one.
+        size: Height and width of the scenes of "world" or "shapes".
+        photographs: Render the scenes of "world" with the blur, noise and exposure of a camera.
+        flow: A folder of flow files that are named after the first frames. They are refined only with
+            `finish` or `objects`.
+        arch: The plugin's architecture that a file of a plain state dict belongs to.
+        max_side: The working resolution of the networks, as for `predict`.
+        object_options: How the objects are read or detected.
+        device: The device for weights that are given by name or file, and for the detector.
+        kernels: "plain" computes the correlation with PyTorch's operations.
+        json: Write all metrics to this file.
+        per_sample: Write one row per pair to this CSV file.
 
     Returns:
-        The result. `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent, and
-        `per_sample` holds one dict for each pair.
+        An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,
+        and whose `per_sample` holds one dict for each pair. For a list or a dict, or for a model together
+        with `flow`, a dict of them by name.
 
     Raises:
         ValueError: An argument is invalid, or no pair could be scored.
@@ -251,34 +283,52 @@ def evaluate(
         >>> len(result.per_sample), result.metrics["epe"] < 3
         (2, True)
     """
-    require_one_of("start", start, NamedStart)
-    require_one_of("finish", finish, Finish)
-    require_one_of("damaged", damaged, Literal["refuse", "skip"])
-    if isinstance(dataset, str):
-        dataset = open_dataset(dataset, root, "val", plugins=plugins)
-    elif not isinstance(dataset, FlowDataset):
+    if not isinstance(dataset, str | FlowDataset):
         raise ValueError(
             f"dataset: expected a name or the result of open_dataset, got {type(dataset).__name__}"
         )
-    opened, is_named = dataset, isinstance(model, str | os.PathLike)
-    (draw_seed,) = draw_seeds_of([str(model)] if is_named else [])
-    indices = range(len(opened)) if pairs is None else validation_draw(opened, pairs, draw_seed)
+    if not isinstance(dataset, str) and (size or photographs or split != "val"):
+        raise ValueError("split, size and photographs apply only to a dataset that is given by name")
+    is_several = isinstance(model, list | tuple | Mapping)
+    with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
+        results = evaluate_command.score(
+            _name_methods(model),
+            dataset,
+            root=None if root is None else Path(root),
+            split=split,
+            pairs=pairs,
+            num_updates=num_updates,
+            device=str(device),
+            precision=precision,
+            damaged=damaged,
+            missing=missing,
+            held_out=held_out,
+            label_table=label_table,
+            flow=None if flow is None else Path(flow),
+            start=start,
+            finish=finish,
+            world=WorldConfig(size=size or WorldConfig().size, photographs=photographs),
+            shapes=ShapesConfig(size=size or ShapesConfig().size),
+            objects=os.fspath(objects),
+            fast=fast,
+            object_options=object_options,
+            arch=arch,
+            max_side=max_side,
+            progress=progress,
+        )
+    first = next(iter(results.values()))
+    if first.skipped and isinstance(dataset, str):
+        warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")
+    evaluate_command.write_files(results, os.fspath(json), os.fspath(per_sample))
+    return results if is_several or len(results) > 1 else first
 
-    def score(predict: Predict) -> Evaluation:
-        result = scoring.evaluate(predict, opened, indices, damaged=damaged, progress=progress)
-        return dataclasses.replace(result, skipped=[*opened.problems, *result.skipped])
 
-    source = (
-        open_sample_objects(os.fspath(objects), opened, runtime.choose_device("auto")) if objects else None
-    )
-    if isinstance(model, str) and model in BASELINES:
-        return score_other_method(score, baseline(model, opened, indices, damaged), finish, source)
-    overlap = ""
-    if isinstance(model, str | os.PathLike):
-        weights = os.fspath(model)
-        model = load(weights, plugins=plugins).to(runtime.choose_device("auto"))
-        overlap = training_overlap(weights, opened, None if root is None else Path(root))
-    network = as_network(model)
-    require_labels(network.conditioning, [opened])
-    result = score_network(network, score, num_updates, precision, start, finish, source, fast)
-    return dataclasses.replace(result, training_overlap=overlap)
+def _name_methods(given: Any) -> dict[str, Any]:
+    """Name each of one or several methods. Modules are named by their position."""
+    if not isinstance(given, Mapping):
+        listed = given if isinstance(given, list | tuple) else [] if given is None else [given]
+        given = {
+            os.fspath(one) if isinstance(one, str | os.PathLike) else f"model{number}": one
+            for number, one in enumerate(listed)
+        }
+    return {name: os.fspath(one) if isinstance(one, os.PathLike) else one for name, one in given.items()}

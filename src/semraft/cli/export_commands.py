@@ -13,6 +13,7 @@ from semraft.cli.options import (
     Finish,
     Kernels,
     LabelTable,
+    MaxSide,
     NumUpdates,
     Weights,
     require_writable,
@@ -106,6 +107,7 @@ def submit(
     *,
     arch: Arch = "",
     finish: Finish = "as-validated",
+    max_side: MaxSide = None,
     objects: Objects = "",
     label_table: LabelTable = None,
     model: LabelModel = DETECTOR,
@@ -137,7 +139,7 @@ def submit(
     network = choose_network(weights, arch, device)
     inform(f"network: {describe_network(network)}")
     call = benchmark, network, root, out, num_updates, start, partial
-    count = write_submission(*call, finish=finish, objects=objects, object_options=options)
+    count = write_submission(*call, finish=finish, objects=objects, object_options=options, max_side=max_side)
     print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
     if packer := packing_command(benchmark, out):
         print(f"pack it with the benchmark's program: {packer}")

@@ -9,12 +9,14 @@ from tyro.conf import Positional
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import Fast, ObjectFlags, object_options
 from semraft.cli.options import (
+    Arch,
     DatasetName,
     Device,
     Finish,
     Json,
     Kernels,
     LabelTable,
+    MaxSide,
     NumUpdates,
     PrecisionName,
     print_table,
@@ -50,6 +52,8 @@ def evaluate(
     *,
     objects: Annotated[str, tyro.conf.arg(metavar="PATH|dataset|detect")] = "",
     fast: Fast = False,
+    arch: Arch = "",
+    max_side: MaxSide = None,
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
     reading: ObjectFlags = ObjectReading(),
@@ -57,9 +61,12 @@ def evaluate(
 ) -> None:
     """Score checkpoints, classical methods or existing flow files on a dataset.
 
+    Weights that are scored together get the same settings. Where their stored settings differ, they start
+    from zero, are not post-processed, and run the fewest iterations of their architecture.
+
     Args:
-        checkpoints: Weights (a name, a file, or a run folder for its last checkpoint), or the baselines zero,
-            constant, farneback and dis.
+        checkpoints: Weights (a name, a file, a run folder for its last checkpoint, or a plugin's pretrained
+            network), or the baselines zero, constant, farneback and dis.
         root: The folder of the dataset.
         split: The split to score.
         pairs: Score a fixed random subset of this many pairs. Default: all pairs.
@@ -79,17 +86,19 @@ def evaluate(
             rigid. By default no labels are used.
     """
     with fast_imports():
+        from semraft import runtime
         from semraft.evaluation import evaluate_command
-        from semraft.evaluation.evaluate import write_per_sample
+        from semraft.models.custom import CUSTOM_ARCHITECTURES
 
     if not checkpoints and not flow:
-        raise ValueError("pass a checkpoint, a baseline (zero, constant, farneback, dis), or --flow FOLDER")
+        checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)
     options = object_options(objects, reading, label_table, model, mask_model)
     for path in (json, per_sample):
         if path not in ("", "-"):
             require_writable(Path(path), *checkpoints)
     if json and json == per_sample:
         raise ValueError(f"--json and --per-sample both write to {json}: use different files")
+    runtime.keep_freed_memory()
     evaluations = evaluate_command.score(
         checkpoints,
         dataset,
@@ -109,15 +118,14 @@ def evaluate(
         objects=objects,
         fast=fast,
         object_options=options,
+        arch=arch,
+        max_side=max_side,
         world=WorldConfig(size=size or WorldConfig().size, photographs=photographs),
         shapes=ShapesConfig(size=size or ShapesConfig().size),
     )
     if json != "-":
         print(evaluate_command.table(evaluations))
-    if json:
-        evaluate_command.write_json(json, evaluations)
-    if per_sample:
-        write_per_sample(Path(per_sample), evaluations)
+    evaluate_command.write_files(evaluations, json, per_sample)
 
 
 def weights(json: Json = False) -> None:

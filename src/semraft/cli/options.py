@@ -38,6 +38,14 @@ Weights = Annotated[
 Arch = Annotated[
     str, arg(help="The plugin's network to run, with its own weights or with a file of a plain state dict.")
 ]
+MaxSide = Annotated[
+    int | None,
+    arg(
+        help="The working resolution: reduce larger frames to this longer side. The flow is scaled back to "
+        "the size of the frames.",
+        metavar="PX",
+    ),
+]
 NumUpdates = Annotated[
     int | None,
     arg(help="Number of flow update iterations. Default: the value stored with the weights, or 24."),

@@ -93,6 +93,10 @@ class Evaluation:
     """The source of the objects that the finish `rigid` used, or None if it used no labels."""
     fast: bool = False
     """Whether the fast pipeline was scored, which refines a classical flow instead of the network's."""
+    start: str | None = None
+    """The initial flow of the network, "zero" or "coarse", or None if the predictor is not a network."""
+    common_settings: str = ""
+    """The settings that replaced the stored ones because several networks were compared, or else empty."""
     unrefined: tuple[str, ...] = ()
     """The ids of the pairs that the finish `rigid` left unchanged, because they show no rigid scene."""
 
@@ -104,7 +108,9 @@ class Evaluation:
             "pairs": len(self.per_sample),
             "precision": self.precision,
             "num_updates": self.num_updates,
+            "start": self.start,
             "finish": self.finish,
+            "common_settings": self.common_settings,
             "objects": self.objects,
             "fast": self.fast,
             "unrefined": list(self.unrefined),

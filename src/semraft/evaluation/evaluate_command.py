@@ -1,10 +1,12 @@
-"""The implementation of `semraft evaluate`: scoring of checkpoints and baselines, and the printed table."""
+"""The implementation of `semraft evaluate` and `semraft.evaluate`, and the printed table."""
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal
+
+from torch import nn
 
 from semraft import runtime
 from semraft.config import DataConfig, ShapesConfig, WorldConfig
@@ -15,21 +17,24 @@ from semraft.data.checks.requirements import refuse_doubtful_table, refuse_probl
 from semraft.data.held_out import part_of_split
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, validation_draw
 from semraft.evaluation.baselines import BASELINES, baseline
-from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
+from semraft.evaluation.comparison import equalize
+from semraft.evaluation.evaluate import Evaluation, Predict, evaluate, write_per_sample
 from semraft.evaluation.flow_files import flow_files
 from semraft.evaluation.geometry import (
-    SampleObjects,
     open_sample_objects,
     score_other_method,
     score_with_finish,
 )
 from semraft.evaluation.training_overlap import training_overlap
-from semraft.evaluation.validate import network_predictor
-from semraft.inference.settings import Finish, NamedStart, resolve_settings
+from semraft.evaluation.validate import predictor_with
+from semraft.inference.loading import load
+from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
 from semraft.metrics import METRICS, OF_HEADS
+from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
-from semraft.models.weights import load_model
+from semraft.notices import option
 from semraft.runs.directory import CONFIG
+from semraft.sample import FlowDataset
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 
@@ -41,8 +46,8 @@ EPE."""
 
 
 def score(
-    checkpoints: Sequence[str],
-    dataset_name: str,
+    checkpoints: Sequence[str] | Mapping[str, str | nn.Module],
+    dataset_name: str | FlowDataset,
     *,
     root: Path | None,
     split: Literal["train", "val"],
@@ -55,7 +60,7 @@ def score(
     held_out: str = "",
     label_table: IdTable | None = None,
     flow: Path | None = None,
-    start: Literal["as-validated", "zero", "coarse"] = "as-validated",
+    start: NamedStart = "as-validated",
     finish: Finish = "as-validated",
     world: WorldConfig,
     shapes: ShapesConfig,
@@ -64,81 +69,94 @@ def score(
     label_model: str = DETECTOR,
     mask_model: str | None = MASK_MODEL,
     object_options: ObjectOptions | None = None,
+    arch: str = "",
+    max_side: int | None = None,
+    progress: bool = True,
 ) -> dict[str, Evaluation]:
-    """Score checkpoints, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
+    """Score networks, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 
-    With `held_out` (see `part_of_split`), the held-out pairs of the training split are scored.
+    `semraft.evaluate` describes the arguments. A mapping of `checkpoints` gives each row its name.
     """
-    split = "train" if held_out else split
-    dataset = open_dataset(dataset_name, root, split, world, shapes, label_table)
-    refuse_problems(dataset, damaged, missing)
-    if label_table is None:
-        refuse_doubtful_table(dataset)
-    draw_seeds = draw_seeds_of(checkpoints)
-    if held_out:
-        if len(draw_seeds) > 1:
-            raise ValueError(
-                f"--held-out: these runs held out different pairs (--data.draw-seed "
-                f"{' and '.join(map(str, draw_seeds))}): evaluate them separately"
-            )
-        dataset = part_of_split(dataset, held_out, draw_seeds[0], "val")
-    if dataset_name == "world" and len(checkpoints) > 1:
-        dataset = keep_in_memory(dataset, WORLD_MEMORY_MB)
-    indices = range(len(dataset)) if pairs is None else validation_draw(dataset, pairs, draw_seeds[0])
-    where = runtime.choose_device(device)
-    runtime.keep_freed_memory()
+    require_one_of("start", start, NamedStart)
+    require_one_of("finish", finish, Finish)
+    for name, choice in (("damaged", damaged), ("missing", missing)):
+        require_one_of(name, choice, Literal["refuse", "skip"])
+    methods = dict(checkpoints) if isinstance(checkpoints, Mapping) else {name: name for name in checkpoints}
+    if not methods and flow is None:
+        raise ValueError(f"pass weights, a baseline ({', '.join(BASELINES)}), or {option('flow', 'FOLDER')}")
+    names = [method for method in methods.values() if isinstance(method, str)]
+    if isinstance(dataset := dataset_name, str):
+        dataset = open_dataset(dataset, root, "train" if held_out else split, world, shapes, label_table)
+        refuse_problems(dataset, damaged, missing)
+        if label_table is None:
+            refuse_doubtful_table(dataset)
+    elif missing == "refuse":
+        refuse_problems(dataset, "skip", missing)
+    dataset, indices = _select_pairs(dataset, draw_seeds_of(names), held_out, pairs, len(methods) > 1)
+    needs_device = objects or device != "auto" or not set(names) <= set(BASELINES)
+    where = runtime.choose_device(device if needs_device else "cpu")
     reading = object_options or ObjectOptions(
         label_table=label_table, model=label_model, mask_model=mask_model
     )
     source = open_sample_objects(objects, dataset, where, reading)
+    of_files = None if flow is None else flow_files(flow, dataset, indices)
+    networks, own = {}, {}
+    for name, method in methods.items():
+        if isinstance(method, str) and method in BASELINES:
+            continue
+        if isinstance(method, str):
+            method = load(method, arch if arch and Path(method).is_file() else None, device=where)
+        networks[name] = network = as_network(method)
+        require_labels(network.conditioning, [dataset])
+        options, needs_geometry = (num_updates, precision, start, finish), option("objects") if source else ""
+        own[name] = resolve_settings(
+            network, *options, fast=fast, needs_geometry=needs_geometry, max_side=max_side
+        )
+    settings, common = equalize(networks, own)
 
     def scored(predict: Predict) -> Evaluation:
-        found = evaluate(predict, dataset, indices, damaged=damaged, progress=True)
+        found = evaluate(predict, dataset, indices, damaged=damaged, progress=progress)
         return replace(found, skipped=[*dataset.problems, *found.skipped])
 
-    of_files = None if flow is None else flow_files(flow, dataset, indices)
     evaluations = {}
-    for checkpoint in checkpoints:
-        if checkpoint in BASELINES:
-            evaluations[checkpoint] = score_other_method(
-                scored, baseline(checkpoint, dataset, indices, damaged), finish, source
-            )
+    for name, method in methods.items():
+        if name not in networks:
+            predict = baseline(str(method), dataset, indices, damaged)
+            evaluations[name] = score_other_method(scored, predict, finish, source)
             continue
-        model = load_model(checkpoint).to(where)
-        require_labels(model.conditioning, [dataset])
-        found = score_network(model, scored, num_updates, precision, start, finish, source, fast)
-        evaluations[checkpoint] = replace(found, training_overlap=training_overlap(checkpoint, dataset, root))
-    if of_files is not None:  # The folder may have the same name as a baseline.
-        evaluations[f"{flow}/" if str(flow) in evaluations else str(flow)] = score_other_method(
-            scored, of_files, finish, source
+        network, used = networks[name], settings[name]
+        evaluations[name] = replace(
+            score_with_finish(scored, predictor_with(network, used, source), used.finish, source),
+            precision=used.precision,
+            num_updates=used.num_updates,
+            start=str(used.start),
+            fast=fast,
+            common_settings=common,
+            unlike_validation=unlike_validation(
+                network, used.num_updates, used.precision, str(used.start), used.finish
+            ),
+            training_overlap=training_overlap(method, dataset, root) if isinstance(method, str) else "",
         )
+    if of_files is not None:  # The folder may have the same name as a baseline.
+        name = f"{flow}/" if str(flow) in evaluations else str(flow)
+        evaluations[name] = score_other_method(scored, of_files, finish, source)
     return evaluations
 
 
-def score_network(
-    model: FlowNetwork,
-    score_predictor: Callable[[Predict], Evaluation],
-    num_updates: int | None,
-    precision: str,
-    start: NamedStart,
-    finish: Finish,
-    objects: SampleObjects | None = None,
-    fast: bool = False,
-) -> Evaluation:
-    """Score a network with `score_predictor`, and record the settings that "as-validated" resolved to."""
-    settings = resolve_settings(
-        model, num_updates, precision, start, finish, fast=fast, needs_geometry="--objects" if objects else ""
-    )
-    assert isinstance(settings.start, str)
-    options = settings.num_updates, settings.precision, settings.start, settings.finish
-    predict = network_predictor(model, *options, objects=objects, fast=fast)
-    return replace(
-        score_with_finish(score_predictor, predict, settings.finish, objects),
-        precision=settings.precision,
-        num_updates=settings.num_updates,
-        fast=fast,
-        unlike_validation=unlike_validation(model, *options),
-    )
+def _select_pairs(
+    dataset: FlowDataset, draw_seeds: Sequence[int], held_out: str, pairs: int | None, is_reused: bool
+) -> tuple[FlowDataset, Sequence[int]]:
+    """Return the part of a dataset that is scored, and the indices of the scored pairs in it."""
+    if held_out:
+        if len(draw_seeds) > 1:
+            raise ValueError(
+                f"{option('held_out')}: these runs held out different pairs ({option('data.draw_seed')} "
+                f"{' and '.join(map(str, draw_seeds))}): evaluate them separately"
+            )
+        dataset = part_of_split(dataset, held_out, draw_seeds[0], "val")
+    if dataset.name == "world" and is_reused:
+        dataset = keep_in_memory(dataset, WORLD_MEMORY_MB)
+    return dataset, range(len(dataset)) if pairs is None else validation_draw(dataset, pairs, draw_seeds[0])
 
 
 def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
@@ -155,8 +173,8 @@ def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, star
     own = model.validation_updates, model.validation_precision
     if (num_updates, precision, start, finish) == (*own, model.validation_start, model.validation_finish):
         return ""
-    first = "" if start == model.validation_start else f" and --start {start}"
-    last = "" if finish == model.validation_finish else f" and --finish {finish}"
+    first = "" if start == model.validation_start else f" and {option('start', start)}"
+    last = "" if finish == model.validation_finish else f" and {option('finish', finish)}"
     return (
         f"scored with {num_updates} iterations{first}{last} in {precision}; its validation uses "
         f"{model.validation_updates} in {model.validation_precision} and gives different numbers"
@@ -178,10 +196,15 @@ def table(evaluations: dict[str, Evaluation]) -> str:
     width = max(map(len, evaluations))
     skipped = f", {len(first.skipped)} skipped" if first.skipped else ""
     lines = [f"{first.dataset} {first.split}, {len(first.per_sample)} pairs{skipped}"]
-    lines.append(" " * width + "".join(f"{name:>15}" for name in (*SHOWN, "precision")))
+    lines.append(" " * width + "".join(f"{name:>15}" for name in (*SHOWN, "iterations", "precision")))
     for name, of in evaluations.items():
         row = "".join(f"{of.metrics[metric]:15.4f}" for metric in SHOWN)
-        lines.append(f"{name:{width}}{row}{of.precision or '-':>15}")
+        lines.append(f"{name:{width}}{row}{of.num_updates or '-':>15}{of.precision or '-':>15}")
+    if common := next((of.common_settings for of in evaluations.values() if of.common_settings), ""):
+        lines.append(
+            f"! the weights store different settings, so all are scored with {common}; pass other values, or "
+            "evaluate each by itself"
+        )
     for name, of in evaluations.items():
         if of.training_overlap:
             lines.append(f"! {name}: {of.training_overlap}")
@@ -235,6 +258,14 @@ def _geometry_line(name: str, evaluation: Evaluation) -> str:
     if count := len(evaluation.unrefined):
         line += f"; {count} of {len(evaluation.per_sample)} pairs show no rigid scene and are not refined"
     return line
+
+
+def write_files(evaluations: dict[str, Evaluation], json_path: str, per_sample_path: str) -> None:
+    """Write the metrics and the rows of the pairs, each if its path is not empty."""
+    if json_path:
+        write_json(json_path, evaluations)
+    if per_sample_path:
+        write_per_sample(Path(per_sample_path), evaluations)
 
 
 def write_json(path: str, evaluations: dict[str, Evaluation]) -> None:

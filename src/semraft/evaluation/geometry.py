@@ -12,6 +12,7 @@ import torch
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.finishing import apply_finish
 from semraft.inference.settings import Finish, resolve_finish
+from semraft.notices import option
 from semraft.objects import InputFrames, ObjectOptions, ObjectSource, open_objects
 from semraft.objects.sources import objects_of_sample
 from semraft.sample import Estimate, FlowDataset, FlowSample
@@ -39,7 +40,7 @@ def open_sample_objects(
     if objects == "dataset":
         if not {"labels1", "instances1"} & dataset.provides:
             raise ValueError(
-                f"--objects dataset: {dataset.name} has no labels; pass a folder of them or `detect`"
+                f"{option('objects', 'dataset')}: {dataset.name} has no labels; pass a folder or `detect`"
             )
         return SampleObjects(objects_of_sample, f"the labels of {dataset.name}")
     paths = {pair.id: pair.files.get("image1", Path(f"{pair.id}.png")) for pair in dataset.pairs}
@@ -86,7 +87,7 @@ def score_other_method(
     score: Callable[[Predict], Evaluation], predict: Predict, finish: Finish, objects: SampleObjects | None
 ) -> Evaluation:
     """Score a baseline or flow files. Their flow is post-processed only on request."""
-    chosen = resolve_finish(finish, "none", "--objects" if objects else "")
+    chosen = resolve_finish(finish, "none", option("objects") if objects else "")
     if chosen == "none":
         return score(predict)
 

@@ -15,8 +15,9 @@ from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs,
 from semraft.evaluation.geometry import SampleObjects
 from semraft.inference.finishing import estimate_pair
 from semraft.inference.network import run_model, to_estimate
-from semraft.inference.settings import Finish, Start, TopPadding, resolve_settings
+from semraft.inference.settings import Finish, Settings, Start, TopPadding, resolve_settings
 from semraft.models.network import FlowNetwork
+from semraft.notices import option
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
 from semraft.runs.scores import EPE, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
@@ -37,24 +38,32 @@ def network_predictor(
     objects: SampleObjects | None = None,
     fast: bool = False,
 ) -> Callable[[FlowSample], Estimate]:
+    """Resolve the settings of a network, and return its `predictor_with` them."""
+    needs_geometry = option("objects") if objects else ""
+    settings = resolve_settings(
+        model, num_updates, precision, start, finish, fast=fast, needs_geometry=needs_geometry
+    )
+    return predictor_with(model, settings, objects)
+
+
+def predictor_with(
+    model: FlowNetwork, settings: Settings, objects: SampleObjects | None = None
+) -> Callable[[FlowSample], Estimate]:
     """Wrap a network as a predictor that returns its flow, its error per iteration and its heads' outputs.
 
     Without post-processing, only the last flow is copied from the device, where the other errors are summed.
     """
-    settings = resolve_settings(
-        model, num_updates, precision, start, finish, fast=fast, needs_geometry="--objects" if objects else ""
-    )
 
     def predict(sample: FlowSample) -> Estimate:
         padding: TopPadding = "none" if sample.dataset in PADDED_BELOW else "half"
-        if settings.finish != "none":
+        if settings.finish != "none" or settings.max_side is not None:
             return estimate_pair(
                 model,
                 sample.image1,
                 sample.image2,
                 settings,
                 objects=objects.objects_of(sample) if objects else None,
-                keep="last" if fast else "all",
+                keep="last" if settings.fast else "all",
                 top_padding=padding,
                 labels=(sample.labels1, sample.labels2),
             )
@@ -62,8 +71,8 @@ def network_predictor(
             model,
             sample.image1,
             sample.image2,
-            num_updates,
-            precision=precision,
+            settings.num_updates,
+            precision=settings.precision,
             top_padding=padding,
             labels1=sample.labels1,
             labels2=sample.labels2,

@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import warnings
 import zipfile
 from collections.abc import Sequence
 from itertools import pairwise
@@ -28,7 +27,7 @@ from semraft.inference.network import carried_forward
 from semraft.inference.settings import Finish, Start, resolve_finish
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.tensor_files import digest_of
-from semraft.notices import inform
+from semraft.notices import inform, option, warn
 from semraft.objects import InputFrames, ObjectOptions, open_objects
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write, write_text
@@ -60,6 +59,7 @@ def write_submission(
     finish: Finish = "as-validated",
     objects: str = "",
     object_options: ObjectOptions = ObjectOptions(),
+    max_side: int | None = None,
 ) -> int:
     """Predict the flow of a benchmark's test frames, write the files, and return their number.
 
@@ -78,6 +78,7 @@ def write_submission(
         finish: The post-processing, as for `predict`.
         objects: "detect", or the files of the objects, as for `open_objects`. It implies the finish "rigid".
         object_options: How the objects are read or detected.
+        max_side: The working resolution, as for `predict`.
 
     Raises:
         ValueError: If the test set is incomplete, `out` is of the wrong kind or holds another submission,
@@ -100,9 +101,11 @@ def write_submission(
         if before.image2 == after.image1 and Path(before.file).parent == Path(after.file).parent
     }
     if start == "previous" and not followed:
-        raise ValueError(f"--start previous: the test set of {benchmark} has no consecutive pairs")
+        raise ValueError(
+            f"{option('start', 'previous')}: the test set of {benchmark} has no consecutive pairs"
+        )
     folder = out.with_suffix(".files") if is_kitti else out
-    finish = resolve_finish(finish, model.validation_finish, "--objects" if objects else "")
+    finish = resolve_finish(finish, model.validation_finish, option("objects") if objects else "")
     source = None
     if objects:
         every = dict.fromkeys(path for pair in wanted for path in (pair.image1, pair.image2))
@@ -113,7 +116,7 @@ def write_submission(
     # A record of release 0.1.0 has no finish, and implies the finish that the weights had in that release.
     if finish != ("none" if model.validation_finish == "none" else "fused"):
         call += [finish, source.fingerprint if source else None]
-    _begin(folder, call)
+    _begin(folder, call if max_side is None else [*call, max_side])
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
     for file, image1, image2 in tqdm(wanted, unit="pair"):
         path = folder / file
@@ -132,6 +135,7 @@ def write_submission(
             top_padding="none" if is_kitti else "half",
             start=first,
             finish=finish,
+            max_side=max_side,
             objects=source.instances(image1, frame1) if source else None,
         )
         if not np.isfinite(flow).all():
@@ -157,10 +161,12 @@ def _find_test_pairs(benchmark: Benchmark, root: Path, partial: bool) -> list[Wa
     if missing := describe_missing(benchmark, wanted):
         problem = f"{root} is not the complete test set of {benchmark}: {missing}"
         if not partial:
-            raise ValueError(f"{problem}. Unpack all test archives, or pass --partial for a trial run")
-        warnings.warn(f"{problem}. The server will not accept this submission", stacklevel=3)
+            raise ValueError(
+                f"{problem}. Unpack all test archives, or pass {option('partial')} for a trial run"
+            )
+        warn(f"{problem}. The server will not accept this submission")
     elif benchmark == "sintel" and len(wanted) != SINTEL_FILES:
-        warnings.warn(f"{root} has {len(wanted)} test pairs, but Sintel has {SINTEL_FILES}", stacklevel=3)
+        warn(f"{root} has {len(wanted)} test pairs, but Sintel has {SINTEL_FILES}")
     return [entry for entry in wanted if entry.image1.is_file() and entry.image2.is_file()]
 
 
@@ -171,7 +177,7 @@ def _begin(folder: Path, call: list[Any]) -> None:
         return
     if folder.exists() and any(folder.iterdir()):
         raise ValueError(
-            f"{folder} holds flow from different weights, options or frames: delete it, or change --out"
+            f"{folder} holds flow of other weights, options or frames: delete it, or change {option('out')}"
         )
     folder.mkdir(parents=True, exist_ok=True)
     write_text(record, text)

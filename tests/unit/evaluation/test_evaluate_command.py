@@ -1,13 +1,17 @@
 """`semraft evaluate` reports the pairs that it skips, in its table and in its output file."""
 
+import inspect
 import json
+import zipfile
 from pathlib import Path
 from typing import Literal
 
+import numpy as np
 import pytest
 import torch
 
 import semraft
+from semraft.cli import main, network_commands
 from semraft.config import DataConfig, ModelConfig, RunConfig, ShapesConfig, WorldConfig
 from semraft.config.run import to_json
 from semraft.data import open_dataset
@@ -137,7 +141,7 @@ def test_held_out_pairs_are_those_of_the_run(tmp_path: Path) -> None:
         held_out = part_of_split(training, "0.3", draw_seed, "val")
         assert ids(checkpoint) == {pair.id for pair in held_out.pairs}
     assert ids(runs[0]) != ids(runs[1])
-    with pytest.raises(ValueError, match=r"--data\.draw-seed 0 and 1"):
+    with pytest.raises(ValueError, match=r"draw_seed 0 and 1"):
         ids(*runs.values())
 
 
@@ -176,3 +180,55 @@ def test_published_scores_stand_beside_ones_own(tmp_path: Path) -> None:
         synthesize(tmp_path / dataset, dataset, train=1, val=1, size=(64, 96), seed=0, progress=False)
         printed = table(scored(tmp_path / dataset, "refuse", dataset=dataset))
         assert ("RAFT small 7.66 px" in printed) == (dataset == "kitti")
+
+
+def test_python_has_the_options_and_the_results_of_the_command(tmp_path):
+    options = inspect.signature(network_commands.evaluate).parameters.keys()
+    of_objects = {"model", "mask_model", "reading"}  # They are the fields of `object_options`.
+    assert options - {"checkpoints"} - of_objects <= inspect.signature(semraft.evaluate).parameters.keys()
+    command = (
+        f"evaluate zero dis --dataset world --size 64 96 --pairs 2 --held-out 0.3 --json {tmp_path}/a.json"
+    )
+    assert main.run(command.split()) == 0
+    found = semraft.evaluate(
+        ["zero", "dis"], "world", size=(64, 96), pairs=2, held_out="0.3", json=tmp_path / "b.json"
+    )
+    assert (tmp_path / "a.json").read_text() == (tmp_path / "b.json").read_text()
+    assert found["dis"].metrics["epe"] < found["zero"].metrics["epe"]
+
+
+@pytest.mark.parametrize(("finish", "used"), [("as-validated", "none"), ("rigid", "rigid")])
+def test_equal_weights_get_equal_scores_whatever_settings_they_store(finish, used, monkeypatch):
+    monkeypatch.setattr("semraft.inference.settings.NETWORK_PIXELS", 64 * 96)
+    included = semraft.load()
+    included.validation_updates = 2
+    both = {"included": included, "run": semraft.load(included.state_dict())}
+    found = semraft.evaluate(both, "world", size=(128, 160), pairs=1, finish=finish)
+    assert found["included"].metrics["epe"] == found["run"].metrics["epe"]
+    assert {(one.num_updates, one.start, one.finish) for one in found.values()} == {(2, "zero", used)}
+    assert found["run"].common_settings in table(found)
+    assert ("finish" in found["run"].common_settings) == (used == "none")
+
+
+def test_predict_refine_flow_evaluate_and_submit_give_one_flow(tmp_path):
+    root = tmp_path / "kitti"
+    synthesize(root, "kitti", train=1, val=0, size=(96, 192), seed=0, progress=False)
+    (root / "testing").symlink_to(root / "training")
+    frames = [root / f"training/image_2/000000_{number}.png" for number in (10, 11)]
+    network, sample = semraft.load(), semraft.open_dataset("kitti", root)[0]
+    raw, flow = (semraft.predict(network, *frames, 2, finish=finish) for finish in ("none", "rigid"))
+    assert np.abs(raw - flow).mean() > 0.05
+    np.testing.assert_array_equal(semraft.refine_flow(*frames, raw), flow)
+
+    (tmp_path / "raw").mkdir()
+    semraft.write_flow(tmp_path / "raw/000000_10.flo", raw)
+    scores = semraft.evaluate(
+        "small", "kitti", root=root, num_updates=2, flow=tmp_path / "raw", finish="rigid"
+    )
+    expected = np.linalg.norm(flow - sample.flow, axis=2)[sample.valid].mean()
+    assert [one.metrics["epe"] for one in scores.values()] == pytest.approx([expected] * 2, rel=1e-5)
+
+    assert main.run(f"submit kitti {root} --out {tmp_path}/a.zip --partial --num-updates 2".split()) == 0
+    with zipfile.ZipFile(tmp_path / "a.zip") as archive:
+        submitted = semraft.read_flow(archive.extract("flow/000000_10.png", tmp_path), "kitti")[0]
+    np.testing.assert_allclose(submitted, flow, atol=1 / 64)

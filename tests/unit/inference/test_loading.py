@@ -1,5 +1,7 @@
 """The choice of a network and of its device."""
 
+import json
+
 import cv2
 import numpy as np
 import pytest
@@ -80,3 +82,10 @@ def test_an_unused_gpu_is_mentioned_unless_the_cpu_was_chosen(plugin, monkeypatc
         assert sum("device=" in str(caught.message) for caught in recwarn) == count
     with pytest.raises(ValueError, match="abacus"):
         semraft.load(device="abacus")
+
+
+@pytest.mark.parametrize("options", ["", "shift", "--arch shift"])
+def test_evaluate_scores_the_network_of_a_plugin(plugin, capsys, options):
+    command = f"evaluate {options} --dataset world --size 64 96 --pairs 1 --json - --plugin"
+    assert main.run([*command.split(), plugin("shift=Shift")]) == 0
+    assert json.loads(capsys.readouterr().out)["checkpoint"] == "shift"

@@ -1,0 +1,35 @@
+"""The settings under which several networks are compared."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork
+from semraft.notices import option
+
+
+def equalize(
+    networks: Mapping[str, FlowNetwork], settings: Mapping[str, Settings]
+) -> tuple[dict[str, Settings], str]:
+    """Give networks the same settings where their stored ones differ, so that only the weights differ.
+
+    A differing start becomes zero, a differing finish none, and a differing working size the full size.
+    Networks of one architecture get the fewest iterations among them, because the flow may drift in more
+    iterations than it was validated with. An option that the user gave is the same for all, and is kept.
+
+    Returns:
+        The settings of each network, and the changed settings as options, or "" if none were changed.
+    """
+    common, told = dict(settings), []
+    for field, plain in (("start", "zero"), ("finish", "none"), ("network_pixels", None)):
+        if len({getattr(one, field) for one in common.values()}) > 1:
+            common = {name: replace(one, **{field: plain}) for name, one in common.items()}  # type: ignore[arg-type]
+            if plain or any(one.finish == "rigid" for one in common.values()):
+                told.append(option(field, plain) if plain else "images of the full size")
+    for arch in dict.fromkeys(network.arch for network in networks.values()):
+        counts = {name: common[name].num_updates for name in networks if networks[name].arch == arch}
+        fewest = min(counts.values())
+        if fewest < max(counts.values()):
+            common |= {name: replace(common[name], num_updates=fewest) for name in counts}
+            told.append(f"{option('num_updates', fewest)} for the architecture {arch}")
+    return common, ", ".join(told)
