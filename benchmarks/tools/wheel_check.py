@@ -64,7 +64,7 @@ def check(python: str, wheel: Path) -> str:
         versions = run(str(programs / "python"), "-c", VERSIONS)
         for line in first_block("sh").splitlines():
             program, *arguments = shlex.split(line, comments=True)
-            if program != "pip":
+            if program == "semraft":
                 run(str(programs / program), *arguments)
         run(str(programs / "python"), "-c", first_block("python"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")

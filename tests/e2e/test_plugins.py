@@ -347,6 +347,7 @@ def test_the_parts_of_a_study_file_reach_its_runs_on_ray(call, cluster):  # noqa
     assert "edge_loss" in Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text()
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:The .grad attribute")
 def test_compiled_code_allows_a_backward_pass_for_each_term(call):
     compiled = 'wave = torch.compile(lambda x: x.sin().cos(), backend="aot_eager")\n'

@@ -4,7 +4,7 @@ import re
 import tomllib
 from pathlib import Path
 
-from semraft.extras import EXTRAS
+from semraft.extras import EXTRAS, install_command
 
 ROOT = Path(__file__).parents[2]
 
@@ -12,6 +12,13 @@ ROOT = Path(__file__).parents[2]
 def test_the_extras_are_those_of_the_package():
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     assert {name: listed for name, listed in declared.items() if name not in ("dev", "docs")} == EXTRAS
+
+
+def test_the_manual_lists_every_requirement():
+    page = (ROOT / "docs/how-to/install.md").read_text()
+    required = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    assert [name for name in required if f"'{name}'" not in page and "opencv" not in name] == []
+    assert [extra for extra in EXTRAS if install_command(extra) not in page] == []
 
 
 def test_nothing_asks_pypi_for_semraft():

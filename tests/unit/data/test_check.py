@@ -9,10 +9,12 @@ import cv2
 import numpy as np
 import pytest
 
+import semraft
 from semraft.data.checks.check import Report, as_text, check_dataset
 from semraft.data.datasets import kitti, viper, virtual_kitti
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import read_image, write_image
+from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import FlowDataset, FlowSample, Pair, Problem
 from tests.helpers import REAL_DATA, make_sample, needs_real_data
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_mask, write_viper
@@ -333,3 +335,12 @@ def test_unrelated_frames_without_ground_truth_are_reported(rng: np.random.Gener
     report = check_dataset(dataset_of(unrelated))
     assert len(report.scene_changes) == 1
     assert "different scenes" in as_text(report)
+
+
+def test_other_readings_are_printed_only_if_the_flow_is_not_aligned(tmp_path: Path) -> None:
+    synthesize(tmp_path, "kitti", train=2, val=0, size=(64, 96), seed=0, progress=False)
+    report = check_dataset(semraft.open_dataset("kitti", tmp_path))
+    doubted = dataclasses.replace(
+        report, alignment=dataclasses.replace(report.alignment, verdict="undecided")
+    )
+    assert ["frames swapped" in as_text(one) for one in (report, doubted)] == [False, True]

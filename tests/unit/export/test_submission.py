@@ -155,7 +155,7 @@ def test_files_of_another_call_are_not_handed_in(
     command += ["--weights", str(weights), "--partial", "--num-updates"]
     assert run([*command, "1"]) == 0
     assert run([*command, "2"]) == 2
-    assert "different weights" in capsys.readouterr().err
+    assert "other weights" in capsys.readouterr().err
     command = ["submit", "kitti", str(tmp_path / "kitti"), "--out", str(tmp_path / "k.zip"), *command[5:]]
     found = []
     for updates in ("1", "2"):
