@@ -8,7 +8,6 @@ import pytest
 import torch
 from hypothesis import settings
 
-from semraft.cli.messages import command_messages
 from tests import first_calls
 from tests.progress import Progress
 
@@ -69,6 +68,8 @@ def no_unusable_gpu() -> Iterator[None]:
 @pytest.fixture
 def as_command() -> Iterator[None]:
     """Make the library name options and print its notices, as it does while a command runs."""
+    from semraft.cli.messages import command_messages  # The type checks of `first_calls` must come first.
+
     with command_messages():
         yield
 
