@@ -7,6 +7,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from semraft.data.frames.scene_change import is_scene_change
 from semraft.sample import Image
 from semraft.scene_types import Hints, Matrix, RoadMotion, SceneOptions, resize, resize_mask, scaling
 from semraft.sequence.mounting import Exposure, Region, add_agreement, expose, find_fixed
@@ -18,6 +19,8 @@ WARM_UP_PAIRS = 30
 WORKING_PIXELS = 130_000
 """Larger frames are reduced to this size, which all thresholds in pixels assume."""
 MIN_SIDE_PX = 48
+CUT_FRAC = 0.25
+"""A pair is tested for a cut if at most this fraction of its corners is found again."""
 FIXED_EVERY = 8
 """The fixed parts are searched for in one of this many pairs, and in the first pairs."""
 
@@ -77,7 +80,8 @@ class Drive:
         ignored = state.fixed if given.fixed is None else state.fixed | given.fixed
         is_repeated = cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= 2
         tracks = track_corners(grays[0], grays[1], ignored)
-        is_cut, road = _is_cut(grays[0], grays[1], tracks, ignored), None
+        is_cut = len(tracks.starts) <= CUT_FRAC * tracks.tried and is_scene_change(image1, image2)
+        road = None
         if is_cut:
             state = _after_gap(state, grays[1]) or blank
         elif not is_repeated:
@@ -138,23 +142,11 @@ def _assumed_intrinsics(size: tuple[int, int]) -> Matrix:
     return np.array([[focal_px, 0, (width - 1) / 2], [0, focal_px, (height - 1) / 2], [0, 0, 1]])
 
 
-def _is_cut(gray1: Gray, gray2: Gray, tracks: Tracks, ignored: Region) -> bool:
-    """Return whether hardly any corner is found again, and the images also differ at a coarse scale."""
-    if len(tracks.starts) > 0.2 * tracks.tried:
-        return False
-    first, second = (resize(gray * ~ignored, (18, 32)).astype(np.float32) for gray in (gray1, gray2))
-    slopes = (np.r_[np.diff(image, axis=0).ravel(), np.diff(image).ravel()] for image in (first, second))
-    return _similarity(*slopes) < 0.5 and tracks.tried > 0
-
-
 def _after_gap(state: DriveState, gray: Gray) -> DriveState | None:
     """Forget the speed, or return None if the fixed parts are no longer in their place."""
     if state.exposure is None or not state.fixed.any():
         return None
     old, new = (cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.fixed] for image in (state.exposure.gray, gray))
+    similarity = old @ new / (np.linalg.norm(old) * np.linalg.norm(new) + 1)
     road = replace(state.road.rescaled(1, keep=0), pairs=0)
-    return replace(state, road=road, odometry=None) if _similarity(old, new) > 0.5 else None
-
-
-def _similarity(one: np.ndarray, other: np.ndarray) -> float:
-    return float((one * other).sum() / (np.linalg.norm(one) * np.linalg.norm(other) + 1))
+    return replace(state, road=road, odometry=None) if similarity > 0.5 else None

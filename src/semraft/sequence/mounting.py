@@ -100,7 +100,8 @@ def find_fixed(exposure: Exposure, camera: CameraMotion) -> Region:
     if exposure.frames >= MIN_FRAMES or exposure.agreement.any():
         level = cv2.blur(kept * (across & (np.abs(y) > 0.5 * np.abs(x))), (7, 1))
         level /= needed * (cv2.blur(exposure.gradients, (7, 1)) + np.float32(EDGE_NOISE**2))
-        fixed |= _find_hood(level, exposure.agreement)
+        # Of two persistent edges, the one with more contrast is the likelier outline.
+        fixed |= _find_hood(np.minimum(level, 1.2) * (0.8 + np.log1p(kept) / 8), exposure.agreement)
     if exposure.frames >= MIN_FRAMES:
         # Distant things near the focus of expansion hardly move either.
         fixed |= _find_text(x, y, (persistence > 0.75) & (parallax > 0.2 * camera.intrinsics[0, 0]))
@@ -131,7 +132,7 @@ def _find_text(x: Map, y: Map, persistent: Region) -> Region:
     strokes = persistent & (x * x + y * y > TEXT_GRADIENT**2) & _dilate(weaker > TEXT_GRADIENT**2, 7, 11)
     lines = ~_dilate(~_dilate(strokes, 5, 21), 5, 21)  # This covers digits that change, too.
     _, parts, boxes, _ = cv2.connectedComponentsWithStats(lines.view(np.uint8))
-    return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 12)[parts])
+    return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 16)[parts])
 
 
 def _find_hood(edges: Map, agreement: Map) -> Region:
@@ -142,15 +143,15 @@ def _find_hood(edges: Map, agreement: Map) -> Region:
     height, width = edges.shape
     top = height - int(HOOD_FRAC * height)
     edges = edges[top:, ::2].copy()
-    edges[-3:] = 0  # Encoders leave lines along the border.
+    edges[-4:] = 0  # Encoders leave lines along the border.
     road = np.clip(agreement[top:, ::2] / np.float32(ROAD_AGREEMENT), -1, 1)
     # Reflections in paint agree with the road as often as they disagree, so they cancel in a mean.
-    band = cv2.blur(np.pad(road, ((0, 16), (0, 0))), (15, 13))
+    band = cv2.blur(np.pad(road, ((0, 16), (0, 0)), "edge"), (15, 13))
     road_above, road_below = np.roll(band, 8, axis=0)[: len(road)], band[9:][: len(road)]
     rows, columns = np.arange(len(road))[:, None], np.arange(road.shape[1])
     floor = np.full(len(columns), len(road))
     for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
-        gains = 0.5 * np.minimum(edges, 1.4) - 0.3 - np.maximum(road_below - 0.15, 0)
+        gains = 0.5 * edges - 0.3 - np.maximum(road_below - 0.15, 0)
         path = _trace(np.where(rows >= floor - 1, np.float32(0), gains))
         on_edge = _dilate(edges > 0.7, 3, 3)[path, columns]
         changes = np.flatnonzero(np.diff(np.r_[False, path < floor - 1, False]))
@@ -160,9 +161,10 @@ def _find_hood(edges: Map, agreement: Map) -> Region:
             is_opaque = road_below[line].mean() < 0.03 + 0.3 * road_above[line].mean()
             # A chain of reflections has gaps and corners.
             seen = on_edge[start:stop].mean()
-            is_outline = is_long and (seen > 0.92 or (seen > 0.6 and _is_arc(path[start:stop], len(path))))
-            if is_outline and is_opaque:
-                floor[start:stop] = path[start:stop] - 1
+            is_main = floor[start:stop].min() == len(road) or stop - start > 0.6 * len(path)
+            is_outline = (is_main and seen > 0.92) or (seen > 0.6 and _is_arc(path[start:stop], len(path)))
+            if is_long and is_outline and is_opaque:
+                floor[start:stop] = path[start:stop]
         edges[np.abs(rows - path) <= 2] = 0
     return np.asarray(np.arange(height)[:, None] >= top + np.repeat(floor, 2)[:width])
 
@@ -171,7 +173,7 @@ def _is_arc(rows: np.ndarray, width: int) -> bool:
     """Return whether a path is one smooth curve over at least half of the image's width."""
     powers = np.vander(np.linspace(-1, 1, len(rows)), 5)
     misses = rows - powers @ np.linalg.lstsq(powers, rows.astype(float), rcond=None)[0]
-    return bool(2 * len(rows) > width and np.abs(misses).mean() < 1.2)
+    return bool(2 * len(rows) > width and np.abs(misses).mean() < 1)
 
 
 def _trace(gains: Map) -> np.ndarray:
