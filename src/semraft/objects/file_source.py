@@ -234,6 +234,8 @@ class FileSource:
             raise ValueError("is one image, but there are several pairs: pass a folder")
         labels, how = match_frames(frames, names, start)
         missing = [frame for frame in frames.used if frame not in labels]
+        if not labels and isinstance(self.files, DetectionFiles) and not any(self.files.formats):
+            raise ValueError("is empty: it holds no detections")
         if not labels:
             raise ValueError(
                 f"no label fits a frame: the labels begin with {names.names[0]}, and the frames with "

@@ -108,7 +108,7 @@ def _coco(path: Path, document: _Document, place: str) -> dict[int | str | None,
         category = str(entry.category_id)
         frames.setdefault(image.file_name or image.id if image else entry.image_id, []).append(
             found._replace(
-                name=entry.category_name or names.get(category, category),
+                name=(entry.category_name or names.get(category, category)).strip(),
                 score=entry.score,
                 track=next((track for track in tracks if type(track) is int and abs(track) < 2**53), -1),
                 canvas=found.canvas or (_canvas(image) if image else None),
@@ -158,7 +158,7 @@ def _labelme(path: Path, document: _Document) -> list[Detection]:
                 )
             elif len(points) == 2:
                 points = np.array([[left, top], [right, top], [right, bottom], [left, bottom]])
-            key = str(shape.label), -1 - at if track < 0 else track
+            key = str(shape.label).strip(), -1 - at if track < 0 else track
             before = groups[key].outline if key in groups else None
             polygons = [*(before if isinstance(before, list) else ()), points]
             groups[key] = Detection(

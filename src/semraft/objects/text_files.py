@@ -4,7 +4,7 @@ import csv
 import re
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from itertools import chain, islice
+from itertools import chain, islice, zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
@@ -114,12 +114,7 @@ def _is_row(line: str) -> bool:
 def _splitter(line: str) -> Callable[[str], list[str]]:
     """Return a function that splits lines like this one. Without commas between cells, they are decimal."""
     words = line.split(maxsplit=6)
-    if (
-        len(words) >= 5
-        and not any(word[-1] in ',;|"' for word in words[:4])
-        and words[0].count(",") < 2
-        and not re.search("[;|]", words[0])
-    ):
+    if len(words) >= 5 and not re.search(r'[;|"]|, | ,|,\S*,', " ".join(words[:4]) + " "):
         return lambda text: text.replace(",", ".").split()
     delimiter = next((mark for mark in ";|\t" if line.count(mark) >= 4), ",")
 
@@ -167,13 +162,16 @@ def _choose_parser(
 ) -> tuple[str, Callable[[list[str]], _Row], int | None]:
     """Return the name of the format, the parser of a row, and the number of the format's first frame."""
     cells, columns = rows[0], next(filter(None, map(_header, titles)), {})
-    is_word = [not _NUMBER.fullmatch(cell) for cell in cells[:6]]
-    is_relative = not any(is_word) and all(abs(float(cell)) <= 2 for cell in cells[1:5])
-    if stated == "yolo" or (
-        stated == "auto"
-        and "frame" not in columns
-        and (is_relative or (len(cells) <= 6 and not any(is_word) and not columns and not _is_mot(rows)))
-    ):
+    # One broken cell must not change the format, so a column of words has no number in any row.
+    numbers = [
+        [float(cell) for cell in column if _NUMBER.fullmatch(cell)]
+        for column in islice(zip_longest(*rows, fillvalue=""), 6)
+    ]
+    is_word = [not column for column in numbers]
+    is_relative = not any(is_word) and all(abs(column[0]) <= 2 for column in numbers[1:5])
+    is_short_mot = len(cells) == 6 and not any(is_word) and numbers[1][0].is_integer() and numbers[5][0] > 1
+    is_yolo = is_relative or (len(cells) <= 6 and not (any(is_word) or columns or is_short_mot))
+    if stated == "yolo" or (stated == "auto" and is_yolo and "frame" not in columns):
         has_tracks = all(len(row) > 5 and row[-1].isdigit() and int(row[-1]) for row in rows)
         return "YOLO", lambda row: (None, _yolo(row, has_tracks, names)), None
     if columns:
@@ -200,13 +198,9 @@ def _choose_parser(
             strict=False,
         )
     )
-    if len(cells) > 9 and any("." in row[7].rstrip("0").rstrip(".") for row in rows if len(row) > 7):
-        del columns["name"]  # MOT15 has a position in the world there.
+    if len(cells) > 9 and not all(row[7].isdigit() for row in rows if len(row) > 7):
+        del columns["name"]  # It is -1 there, or in MOT15 a position in the world.
     return "MOT", lambda row: _table(_as_long(row, cells), columns), 1
-
-
-def _is_mot(rows: Sequence[list[str]]) -> bool:
-    return len(rows[0]) == 6 and float(rows[0][1]).is_integer() and float(rows[0][5]) > 1
 
 
 def _as_long(row: list[str], first: list[str]) -> list[str]:

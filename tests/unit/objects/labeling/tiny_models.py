@@ -1,6 +1,7 @@
 """Tiny `transformers` models with random weights."""
 
 import json
+import re
 
 import torch
 from safetensors.torch import load_file, save_file
@@ -117,7 +118,12 @@ def save_published_families(folder):
         hf.Mask2FormerImageProcessorPil(size=SIZE).save_pretrained(folder / "mask2former")
         file = folder / "mask2former" / "model.safetensors"
         weights = load_file(file)
-        kept = {key: value.clone() for key, value in weights.items() if ".layernorm." not in key}
+        kept = {
+            key: value.clone()
+            for key, value in weights.items()
+            if not re.search(r"encoder\.(swin\.)?layernorm\.", key)
+        }
+        assert len(kept) == len(weights) - 2
         save_file(kept, file, {"format": "pt"})
 
         hiera = hf.Sam2HieraDetConfig(
