@@ -114,7 +114,8 @@ def _is_row(line: str) -> bool:
 def _splitter(line: str) -> Callable[[str], list[str]]:
     """Return a function that splits lines like this one. Without commas between cells, they are decimal."""
     words = line.split(maxsplit=6)
-    if len(words) >= 5 and not re.search(r'[;|"]|, | ,|,\S*,', " ".join(words[:4]) + " "):
+    is_spaced = len(words) >= 5 and line.count("\t") < 4
+    if is_spaced and not re.search(r'[;|"]|, | ,|,\S*,', " ".join(words[:4]) + " "):
         return lambda text: text.replace(",", ".").split()
     delimiter = next((mark for mark in ";|\t" if line.count(mark) >= 4), ",")
 
