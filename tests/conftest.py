@@ -1,5 +1,6 @@
 """Fixtures for all tests, and the hooks that report a test run's progress."""
 
+import warnings
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -62,6 +63,19 @@ def no_unusable_gpu() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         if not torch.cuda.is_available():
             patch.setenv("CUDA_VISIBLE_DEVICES", "")
+        yield
+
+
+@pytest.fixture(autouse=True)
+def notices_of_training(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Print the notices in tests that train, because most tiny runs cause some. Elsewhere they are errors."""
+    from semraft.cli.messages import show_warning  # semraft must be imported after the type checker.
+    from semraft.notices import SemraftWarning
+
+    with warnings.catch_warnings():
+        if {"training", "experiments", "studies", "e2e"} & set(request.node.nodeid.split("/")):
+            warnings.simplefilter("always", SemraftWarning)
+            warnings.showwarning = show_warning
         yield
 
 

@@ -147,6 +147,7 @@ def test_a_custom_network_is_trained_resumed_evaluated_and_reported(call):
     assert not {"length", "shifted", "mynet"} & {*TERMS, *DATASETS, *CUSTOM_ARCHITECTURES}
 
 
+@pytest.mark.usefixtures("as_command")
 def test_a_checkpoint_or_run_that_names_a_plugin_imports_nothing(call):
     call(f"{TRAIN} --output run --max-minutes 0", 75)
     Path("mine.py").write_text("open('imported', 'w')\n" + PLUGIN)

@@ -88,7 +88,7 @@ def test_predict_names_a_wrong_argument(images):
     ):
         with pytest.raises(ValueError, match=named):
             semraft.predict(*arguments)
-    with pytest.raises(ValueError, match="--start zero"):
+    with pytest.raises(ValueError, match="start='zero'"):
         semraft.predict(Difference(), first, second, start=torch.zeros(2, 9, 9))
 
 
@@ -107,6 +107,7 @@ def test_predict_normalizes_the_images_for_torchvisions_raft(rng):
     torch.testing.assert_close(semraft.predict(model, *pair, num_updates=1), expected, atol=1e-3, rtol=0)
 
 
+@pytest.mark.usefixtures("as_command")
 def test_raft_rejects_normalized_and_unbatched_images(generator, capsys):
     model, image = semraft.raft_tiny(), torch.rand(1, 3, 64, 64, generator=generator)
     with pytest.raises(ValueError, match=r"^image1 .* -1\.\.1"):

@@ -22,7 +22,7 @@ def _write_line(text: str) -> None:
         print(text, file=sys.stderr)
 
 
-def _show_warning(message: Warning | str, category: type[Warning], *location: object) -> None:
+def show_warning(message: Warning | str, category: type[Warning], *location: object) -> None:
     """Print a warning as one line, without its source code. This replaces `warnings.showwarning`."""
     is_notice = category in (UserWarning, notices.SemraftWarning)
     _write_line(f"! {message}" if is_notice else f"! {category.__name__}: {message}")
@@ -40,7 +40,7 @@ def command_messages() -> Iterator[None]:
     logger.setLevel(logging.INFO)
     try:
         with warnings.catch_warnings(action="default", category=notices.SemraftWarning):
-            warnings.showwarning = _show_warning  # type: ignore[assignment]
+            warnings.showwarning = show_warning  # type: ignore[assignment]
             yield
     finally:
         notices.is_command_line, level, logger.propagate, logger.handlers = before

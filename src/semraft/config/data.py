@@ -276,10 +276,14 @@ def by_name(text: str, names: Sequence[str] | None, option: str) -> dict[str, st
         if match is not found[0] and not is_part:
             last, start = match[1], match.end()
             if last in values:
-                raise ValueError(f"--{option} {text!r}: {last} appears twice; list it only once")
+                raise ValueError(
+                    f"{notices.option(option)} {text!r}: {last} appears twice; list it only once"
+                )
         values[last] = text[start:end].strip()
     if empty := [name for name, value in values.items() if not value]:
-        raise ValueError(f"--{option} {text!r}: {empty[0]} has no value, expected NAME=VALUE,NAME=VALUE,...")
+        raise ValueError(
+            f"{notices.option(option)} {text!r}: {empty[0]} has no value, expected NAME=VALUE,NAME=VALUE,..."
+        )
     return values if names is None else {name: values[name] for name in names if name in values}
 
 

@@ -12,6 +12,7 @@ from semraft.data.describe.names import FrameNames, files_in
 from semraft.data.files import png
 from semraft.data.files.formats import read_flow
 from semraft.evaluation.evaluate import Predict
+from semraft.notices import option
 from semraft.sample import FlowDataset, FlowSample, require_size
 
 SUFFIXES = (*FLOW_SUFFIXES, ".png")
@@ -27,7 +28,7 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
         ValueError: The folder does not exist, a pair has no file or several, or a file matches several pairs.
     """
     if not folder.is_dir():
-        raise ValueError(f"--flow {folder}: no such folder")
+        raise ValueError(f"{option('flow', folder)}: no such folder")
     frames = {pair.id: pair.files.get("image1", Path(pair.id)).absolute() for pair in dataset.pairs}
     above = os.path.commonpath([frame.parent for frame in frames.values()])
     names = {pair_id: frame.relative_to(above) for pair_id, frame in frames.items()}
@@ -37,19 +38,20 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
         owners = known.of(path)
         if len(owners) > 1:
             raise ValueError(
-                f"--flow {folder}: {path} matches both {owners[0]} and {owners[1]}: add scene folders"
+                f"{option('flow', folder)}: {path} matches both {owners[0]} and {owners[1]}: add scene "
+                "folders"
             )
         for owner in owners:
             if owner in found:
                 raise ValueError(
-                    f"--flow {folder}: {found[owner].relative_to(folder)} and {path} both match {owner}: "
-                    "give a folder with one flow file for each pair"
+                    f"{option('flow', folder)}: {found[owner].relative_to(folder)} and {path} both match "
+                    f"{owner}: give a folder with one flow file for each pair"
                 )
             found[owner] = folder / path
     if missing := [pair_id for pair_id in wanted if names[pair_id] not in found]:
         raise ValueError(
-            f"--flow {folder}: no flow for {len(missing)} of {len(wanted)} pairs, the first {missing[0]} "
-            f"({frames[missing[0]]})"
+            f"{option('flow', folder)}: no flow for {len(missing)} of {len(wanted)} pairs, the first "
+            f"{missing[0]} ({frames[missing[0]]})"
         )
 
     def predict(sample: FlowSample) -> list[Float32[np.ndarray, "H W 2"]]:

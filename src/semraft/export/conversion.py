@@ -17,6 +17,7 @@ from semraft.inference.loading import load
 from semraft.models.custom import CustomNetwork
 from semraft.models.network import FlowNetwork
 from semraft.models.weights import CHECKPOINT_VERSION, Layout, revert
+from semraft.notices import option
 from semraft.storage.atomic import write_bytes
 
 ENDINGS = (".pt", ".pth", ".safetensors")
@@ -33,7 +34,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
         ValueError: If the architectures or heads differ, or `other_frac` is not between 0 and 1.
     """
     if not 0 <= other_frac <= 1:
-        raise ValueError(f"--mix-frac is {other_frac}: expected a fraction from 0 to 1")
+        raise ValueError(f"{option('mix_frac')} is {other_frac}: expected a fraction from 0 to 1")
     state, others = model.state_dict(), other.state_dict()
     if model.arch != other.arch or state.keys() != others.keys():
         raise ValueError(
@@ -97,11 +98,11 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     if not difference_px <= PARITY_PX:
         out.unlink()
         raise RuntimeError(f"{out}: its flow differs by {difference_px:.2g} px, so it was removed")
-    lost = [f"--num-updates {updates}"] if written.validation_updates != updates else []
+    lost = [option("num_updates", updates)] if written.validation_updates != updates else []
     for name in ("precision", "start", "finish"):
         setting = getattr(model, f"validation_{name}")
         if setting != getattr(written, f"validation_{name}"):
-            lost.append(f"--{name} {setting}")
+            lost.append(option(name, setting))
     told = f"{out} does not store the validation settings of the weights: pass {' '.join(lost)}"
     return difference_px, told if lost else ""
 
@@ -120,7 +121,9 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
     parts += ["RAFT tiny"] if model.arch == "tiny" else []
     parts += [f"the custom network {model.arch}"] if isinstance(model, CustomNetwork) else []
     if parts:
-        raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: use --layout semraft")
+        raise ValueError(
+            f"the {layout} layout has no names for {' and '.join(parts)}: use {option('layout', 'semraft')}"
+        )
     # The RAFT repository saves and loads the weights of a DataParallel wrapper, which have this prefix.
     prefix = "module." if layout == "princeton" else ""
     return {prefix + name: value for name, value in revert(state, layout, model.arch).items()}

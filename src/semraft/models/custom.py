@@ -13,6 +13,7 @@ from torch.optim.swa_utils import AveragedModel
 
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
+from semraft.notices import option
 from semraft.sample import Prediction
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
 
@@ -74,7 +75,9 @@ class CustomNetwork(FlowNetwork):
         if num_updates < 1:
             raise ValueError(f"num_updates is {num_updates}: expected 1 or more")
         if flow_init is not None:
-            raise ValueError(f"network {self.arch!r} does not accept an initial flow: use --start zero")
+            raise ValueError(
+                f"network {self.arch!r} does not accept an initial flow: use {option('start', 'zero')}"
+            )
         # The module gets copies, because losses read the images after a module may have changed them.
         images = [image / 127.5 - 1 if self._normalizes else image.clone() for image in (image1, image2)]
         with report_errors(self.location, f"network {self.arch!r}", plugin_file=self._plugin_file):

@@ -9,7 +9,7 @@ from torch import Tensor
 from semraft.config import ModelConfig
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
 from semraft.models.raft import ARCHITECTURES
-from semraft.notices import warn
+from semraft.notices import option, warn
 from semraft.storage.user_code import PluginError, PluginRecord, describe_change, describe_missing
 
 
@@ -67,6 +67,6 @@ def reject_raft_options(config: ModelConfig) -> None:
     for name in ("heads", "conditioning"):  # `correlation` and `recompute` change no result, and are ignored.
         if getattr(config, name) != getattr(default, name):
             raise ValueError(
-                f"--model.{name} applies only to RAFT, but the architecture is {config.arch!r}: remove the "
-                "option, or start from a recipe that does not set it"
+                f"{option(f'model.{name}')} applies only to RAFT, but the architecture is {config.arch!r}: "
+                "remove the option, or start from a recipe that does not set it"
             )

@@ -16,6 +16,7 @@ import torch
 from torch import Tensor
 
 from semraft.config import KernelChoice
+from semraft.notices import option, warn
 
 TOLERANCE = 1e-4
 """Largest error of a kernel relative to the largest reference value. Rounding causes less than 1e-5."""
@@ -62,10 +63,10 @@ def reject_kernels(device: torch.device, reason: str) -> None:
     """Use the plain lookup on a device for the rest of the process, and report the reason once."""
     if device not in _rejected:
         _rejected.add(device)
-        print(
-            f"! the Triton kernels cannot be used on {device} ({reason}): using the plain PyTorch lookup on "
-            "the same device, which is slower and stores the correlation volume; --kernels plain selects it",
-            file=sys.stderr,
+        warn(
+            f"the Triton kernels cannot be used on {device} ({reason}): using the plain PyTorch lookup on "
+            "the same device, which is slower and stores the correlation volume; "
+            f"{option('kernels', 'plain')} selects it"
         )
 
 

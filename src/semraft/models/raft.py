@@ -1,6 +1,5 @@
 """RAFT: recurrent all-pairs field transforms for optical flow (Teed and Deng, ECCV 2020)."""
 
-import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Literal
@@ -26,6 +25,7 @@ from semraft.models.update import (
     upsample_bilinear,
     upsample_convex,
 )
+from semraft.notices import option, warn
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Prediction, required
 
@@ -143,7 +143,7 @@ class RAFT(FlowNetwork):
         if found == "-1..1":
             raise ValueError(describe_range("image1", found))
         if found and not self._has_checked_range:
-            print(f"! {describe_range('image1', found)}", file=sys.stderr)
+            warn(describe_range("image1", found))
         self._has_checked_range = True
 
     def refinements(
@@ -155,15 +155,15 @@ class RAFT(FlowNetwork):
         num_updates: int,
         flow_init: Float[Tensor, "B 2 h w"] | None,
         keep: Literal["all", "last"] | int,
-        recompute: RecomputeMode,
+        again: RecomputeMode,
     ) -> Iterator[Float[Tensor, "B D P Q"]]:
         """Yield the flow of the padded frames after each kept iteration.
 
         With an occlusion head, the last result has the occlusion logits as a third channel.
         """
         lookup = make_lookup(features1, features2, self.levels, self.radius, num_updates, self.correlation)
-        checkpoint_ends = partial(maybe_checkpoint, self, recompute != "nothing")
-        checkpoint_update = partial(maybe_checkpoint, self, recompute == "everything")
+        checkpoint_ends = partial(maybe_checkpoint, self, again != "nothing")
+        checkpoint_update = partial(maybe_checkpoint, self, again == "everything")
         context = checkpoint_ends(self.context_encoder, image1)
         if self.label_conditioning is not None:
             context = context + self.label_conditioning(*classes)
@@ -244,8 +244,9 @@ class RAFT(FlowNetwork):
             return [classes_of_logits(logits) for logits in decoded if logits is not None]
         if labels1 is None or labels2 is None:
             raise ValueError(
-                "the network is conditioned on ground-truth labels (--model.conditioning truth) and needs "
-                "them for both frames: use data with labels, or train with --model.conditioning decoder"
+                "the network is conditioned on ground-truth labels "
+                f"({option('model.conditioning', 'truth')}) and needs them for both frames: use data with "
+                f"labels, or train with {option('model.conditioning', 'decoder')}"
             )
         return [classes_of_labels(labels1), classes_of_labels(labels2)]
 

@@ -26,6 +26,7 @@ from semraft.models.network import FlowNetwork
 from semraft.models.raft import ARCHITECTURES, RAFT
 from semraft.models.state_dicts import shorten, unwrap_state_dict
 from semraft.models.tensor_files import read_tensors
+from semraft.notices import option
 from semraft.runs.find import resolve_checkpoint
 from semraft.shipped import card, is_shipped, weights_file
 from semraft.storage.records import DamagedFile, validate_schema
@@ -135,13 +136,13 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
         model.validation_start, model.validation_finish = "zero", "none"
         if unnamed := [head for head in model.heads if head not in config.heads]:
             raise ValueError(
-                f"{config.weights} has the head {' and '.join(unnamed)}, which --model.heads "
+                f"{config.weights} has the head {' and '.join(unnamed)}, which {option('model.heads')} "
                 f"({' '.join(config.heads) or 'empty'}) does not list: add it, or use other weights"
             )
         if model.conditioning not in ("none", config.conditioning):
             raise ValueError(
                 f"{config.weights} is conditioned on labels ({model.conditioning}): pass "
-                f"--model.conditioning {model.conditioning}, or use other weights"
+                f"{option('model.conditioning', model.conditioning)}, or use other weights"
             )
     else:
         with torch.random.fork_rng(devices=[]):

@@ -8,6 +8,7 @@ from typing import Any
 import numpy as np
 
 from semraft.data.checks.sample_checks import find_sample_fault
+from semraft.notices import option
 from semraft.plugins.loading import Plugin, import_plugin
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair
 from semraft.storage.user_code import PluginError, locate, report_errors
@@ -42,7 +43,8 @@ class PluginIndex:
     def __call__(self, root: Path | None, split: str) -> FlowDataset:
         what = f"dataset {self.name!r}"
         where = locate(self.index, self.plugin.locate_entry("DATASETS", self.name))
-        subject = f"opening {what}" if root else f"opening {what} without a root (--root or --data.root)"
+        roots = f"{option('root')} or {option('data.root')}"
+        subject = f"opening {what}" if root else f"opening {what} without a root ({roots})"
         with report_errors(where, subject, (DamagedFile,), self.plugin.file):
             dataset = self.index(root, split)
         if not isinstance(dataset, FlowDataset):

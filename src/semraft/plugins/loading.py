@@ -12,6 +12,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from semraft.notices import option
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
 
 PluginSource = str | os.PathLike[str] | ModuleType
@@ -79,7 +80,7 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
     if is_file_name(source):
         path = Path(source).expanduser().resolve()
         if not path.is_file():
-            raise PluginError(f"--plugin {os.fspath(source)}: no such file")
+            raise PluginError(f"{option('plugins', os.fspath(source))}: no such file")
         main = sys.modules["__main__"]
         if getattr(main, "__file__", None) and Path(str(main.__file__)).resolve() == path:
             return import_plugin(main)  # A script that names itself must not run a second time.
@@ -145,10 +146,10 @@ def _holds_parts(value: object) -> bool:
 
 
 def _find_module(name: str, what: str) -> Path:
-    with report_errors(CodeLocation(f"--plugin {name}"), what):
+    with report_errors(CodeLocation(option("plugins", name)), what):
         spec = importlib.util.find_spec(name)
     if spec is None or not spec.has_location or spec.origin is None:
-        raise PluginError(f"--plugin {name}: no such module; the name of a file must end in .py")
+        raise PluginError(f"{option('plugins', name)}: no such module; the name of a file must end in .py")
     return Path(spec.origin)
 
 

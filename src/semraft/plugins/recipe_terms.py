@@ -1,8 +1,7 @@
 """Adaptation of a recipe that was written for RAFT to a custom network."""
 
-import sys
-
 from semraft.config import RunConfig, changed
+from semraft.notices import warn
 from semraft.plugins.loading import registries
 from semraft.plugins.registry import active_plugins
 
@@ -23,7 +22,5 @@ def skip_raft_terms(recipe: RunConfig, config: RunConfig) -> RunConfig:
     terms = registries()["TERMS"]
     skipped = [t.name for t in config.loss.terms if t.name in terms and terms[t.name].acts_on == "features"]
     for name in skipped:
-        print(
-            f"! the recipe's loss term {name!r} needs RAFT's features: skipped for {arch!r}", file=sys.stderr
-        )
+        warn(f"the recipe's loss term {name!r} needs RAFT's features: skipped for {arch!r}")
     return changed(config, loss={"terms": tuple(t for t in config.loss.terms if t.name not in skipped)})

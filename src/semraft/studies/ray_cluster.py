@@ -2,7 +2,6 @@
 
 import signal
 import socket
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
@@ -11,6 +10,7 @@ from typing import Any
 
 from semraft.config.data import CORES
 from semraft.extras import install_command
+from semraft.notices import option, warn
 from semraft.studies.job import GRACE_S, Job, Submit, run_job
 
 KNOCK_S = 5.0
@@ -81,7 +81,7 @@ def available_cores(wanted: int, gpus: int, nodes: Sequence[Mapping[str, float]]
     if not 0 < most < wanted:
         return wanted
     unit = "GPU" if gpus else "node"
-    print(f"! Ray has at most {most} cores per {unit}: each run gets {most}, not {wanted}", file=sys.stderr)
+    warn(f"Ray has at most {most} cores per {unit}: each run gets {most}, not {wanted}")
     return most
 
 
@@ -96,7 +96,7 @@ def _connect(address: str) -> Any:
 
         ray.init(address=address, log_to_driver=False)
     except ImportError as error:
-        raise ValueError(f"--ray needs Ray: {install_command('ray')}") from error
+        raise ValueError(f"{option('ray')} needs Ray: {install_command('ray')}") from error
     except (OSError, RuntimeError, ValueError) as error:
         raise ValueError(f"no Ray cluster at {address}: {error}") from error
     signal.signal(signal.SIGTERM, handler)  # Ray has replaced it with a handler that exits without a message.

@@ -1,9 +1,9 @@
 """The plugins of a study: they are checked once before any run starts, and passed to every run."""
 
-import sys
 from dataclasses import replace
 from pathlib import Path
 
+from semraft.notices import warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.studies.runner import jobs_of
@@ -30,6 +30,6 @@ def resolve_plugins(study: Study, folder: Path) -> Study:
             for change in describe_changes(study.variants[job.variant], recorded_plugins(job.run))
         }
         for change in sorted(changes):
-            print(f"! {change}", file=sys.stderr)
+            warn(change)
         start = study.start and resolve_plugins(study.start, folder / START)
         return replace(study, plugins=tuple(plugin.name for plugin in active_plugins()), start=start)

@@ -8,7 +8,6 @@ import math
 import os
 import shutil
 import signal
-import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,6 +17,7 @@ from typing import Any, Literal
 
 from semraft.distributed import TrainingFailed, TrainingStopped
 from semraft.extras import install_command
+from semraft.notices import option, warn
 from semraft.runs.directory import (
     CHECKPOINTS,
     CONFIG,
@@ -71,15 +71,15 @@ class ClearMLSession:
         try:
             from clearml import Task
         except ImportError as error:
-            raise ValueError(f"--tracker clearml needs ClearML: {install_command('clearml')}") from error
+            raise ValueError(
+                f"{option('tracker', 'clearml')} needs ClearML: {install_command('clearml')}"
+            ) from error
         self._run = run
         self._status: Status = "completed"
         self._reason = ""
         self._aborted, self._closed = False, threading.Event()
         if not Task.is_offline() and not server_answers():
-            print(
-                f"! no ClearML server is reachable: the session is stored in {run / FOLDER}", file=sys.stderr
-            )
+            warn(f"no ClearML server is reachable: the session is stored in {run / FOLDER}")
             Task.set_offline(True)
         self._offline: bool = Task.is_offline()
         (run / FOLDER).mkdir(exist_ok=True)
@@ -156,7 +156,7 @@ class ClearMLSession:
                     task.upload_artifact(name, artifact_object=str(self._run / name), wait_on_upload=True)
             self._add_output_model()
         except Exception as error:  # The SDK has no common error type, and the run itself is already saved.
-            print(f"! the files of {self._run} were not uploaded to ClearML: {error}", file=sys.stderr)
+            warn(f"the files of {self._run} were not uploaded to ClearML: {error}")
         finally:
             self._set_final_status()
             task.close()

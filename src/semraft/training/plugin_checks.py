@@ -1,7 +1,6 @@
 """Checks of plugins in training: a trial pass before the first step, and changes since the run started."""
 
 import json
-import sys
 from pathlib import Path
 
 import torch
@@ -11,7 +10,7 @@ from semraft.losses.objective import objective
 from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
-from semraft.notices import warn
+from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes
 from semraft.runs import directory
 from semraft.runs.schema import Environment
@@ -71,7 +70,7 @@ def _require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> No
         if missing := [name for name in needed if getattr(prediction, name) is None]:
             raise ValueError(
                 f"loss term {chosen.name!r} needs {' and '.join(missing)}, which network {arch!r} does not "
-                "return: set --loss.terms without it, or return a Prediction with these fields"
+                f"return: set {option('loss.terms')} without it, or return a Prediction with these fields"
             )
 
 
@@ -94,7 +93,7 @@ def record_plugin_changes(run: Path, state: TrainingState, config: RunConfig) ->
     recorded = environment.get("plugins", [])
     changes = [f"{line} after step {state.step}" for line in describe_changes(config, recorded)]
     for change in changes:
-        print(f"! {change}", file=sys.stderr)
+        warn(change)
     if changes:
         environment["plugins"] = recorded + state.plugins
         environment["warnings"] = environment.get("warnings", []) + changes

@@ -1,6 +1,5 @@
 """Recovery from a failing run, by stopping it or rolling it back to the last healthy checkpoint."""
 
-import sys
 from dataclasses import asdict
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from semraft.diagnosis.rollback import (
 )
 from semraft.diagnosis.symptoms import Finding
 from semraft.distributed import TrainingFailed, largest_over_processes
+from semraft.notices import option, warn
 from semraft.runs import directory
 from semraft.runs.scores import best_score, read_scores
 from semraft.training.monitor.monitor import Monitor
@@ -57,7 +57,7 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
     if rollback is None or len(before) == MAX_ROLLBACKS:
         monitor.judge(stopped=True)
         if config.when_worse == "stop":
-            return f"stopped at step {step} because of --when-worse stop: {what}"
+            return f"stopped at step {step} because of {option('when_worse', 'stop')}: {what}"
         why = f"after {MAX_ROLLBACKS} rollbacks" if rollback else "with no earlier checkpoint to roll back to"
         return f"stopped at step {step}, {why}: {what}"
     best = run / directory.CHECKPOINTS / "best.pt"
@@ -69,7 +69,7 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
         _link_best(run, checkpoints)
     link_checkpoint(checkpoints[rollback.step], "last.pt")
     directory.append_line(run / directory.ROLLBACKS, asdict(rollback))
-    print(f"! {run} {rollback.text()}", file=sys.stderr)
+    warn(f"{run} {rollback.text()}")
     return ""
 
 

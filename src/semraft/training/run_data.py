@@ -3,7 +3,6 @@
 import functools
 import hashlib
 import os
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Literal
@@ -27,6 +26,7 @@ from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
+from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
 from semraft.sample import FlowDataset, Pair
 
@@ -45,7 +45,9 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
     names = [name for name, _ in mixture]
     roots = parse_roots(config.root, names)
     if unknown := [name for name in config.pictures_only if name not in names]:
-        raise ValueError(f"--data.pictures-only {unknown[0]}: the training sets are {', '.join(names)}")
+        raise ValueError(
+            f"{option('data.pictures_only', unknown[0])}: the training sets are {', '.join(names)}"
+        )
     datasets = []
     for name in names:
         dataset = _opened(config, name, roots[name], "train")
@@ -62,7 +64,9 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
         conditions = {condition_of(pair.id) for dataset in datasets for pair in dataset.pairs}
         if unknown := [name for name in config.no_truth_in if name not in conditions]:
             there = ", ".join(sorted(filter(None, conditions))) or "none"
-            raise ValueError(f"--data.no-truth-in {unknown[0]}: the training pairs' conditions are {there}")
+            raise ValueError(
+                f"{option('data.no_truth_in', unknown[0])}: the training pairs' conditions are {there}"
+            )
     return datasets, [weight for _, weight in mixture]
 
 
@@ -122,7 +126,7 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
         if not is_by_name(config.root) and name not in trained and root is not None and root.name != name:
             root = None  # A common root holds only the training data, unless it has a matching subfolder.
         if root is None and needs_root(name):
-            left_out.append(f"{name}: no root given (--data.root ...,{name}=FOLDER)")
+            left_out.append(f"{name}: no root given ({option('data.root', f'...,{name}=FOLDER')})")
             continue
         dataset = _opened(config, name, root, "val")
         if name in TAKEN_WHOLE:
@@ -203,7 +207,7 @@ def data_record(
             ),
             *(
                 f"{split}: {count} of {len(validation[split][1])} validation pairs are also training pairs, "
-                "so its scores include training errors (--data.split holds out pairs)"
+                f"so its scores include training errors ({option('data.split')} holds out pairs)"
                 for split, count in trained_on.items()
                 if count and not split.endswith(TRAIN_SUFFIX)
             ),
@@ -246,7 +250,7 @@ def require_same_data(
             raise ValueError(
                 f"{name} has {change}: restore its files, or start a new run from the last weights"
             )
-        print(f"! {name} has {change}", file=sys.stderr)
+        warn(f"{name} has {change}")
 
 
 def _identity(

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from semraft.data.files.pictures import write_palette
-from semraft.data.labels.label_images import identify_classes, read_label_image
+from semraft.data.labels.label_images import identify_classes
 from semraft.data.labels.label_tables import IdCounts, count_by_thirds, recognize_table
 from semraft.data.labels.taxonomy import (
     CITYSCAPES_TRAIN_CLASSES,
@@ -13,7 +13,6 @@ from semraft.data.labels.taxonomy import (
     common_ids,
     read_labels,
 )
-from semraft.sample import DamagedFile
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.data.streets import COLORS, COMMON, IDS, instances, labels, save, save_indexed
 
@@ -28,6 +27,12 @@ STORAGES = {
         np.dstack([ids, instances(0), 0 * ids]).astype(np.uint16) * np.uint16([1, 300, 1])
     ),
 }
+
+
+def read_label_image(path, table=None):
+    guess = identify_classes([path], table=table)
+    assert guess.sure != "guess"
+    return read_labels(path, guess.table)
 
 
 @pytest.mark.parametrize("storage", STORAGES)
@@ -48,13 +53,10 @@ def test_public_ids_are_recognized_in_every_storage(storage, tmp_path):
         (255, 255, 255, 255, 0, 13, 255),  # Only two classes of labelTrainIds.
     ],
 )
-@pytest.mark.usefixtures("as_command")
 def test_custom_ids_are_listed_and_not_guessed(ids, tmp_path):
     path = save(tmp_path / "a.png", labels(0, ids))
     guess = identify_classes([path])
     assert (guess.sure, set(guess.unsure)) == ("guess", set(ids) - {255})
-    with pytest.raises(ValueError, match=r"a\.png.*--label-table"):
-        read_label_image(path)
 
 
 @pytest.mark.extended
@@ -97,12 +99,6 @@ def test_the_palette_of_semraft_is_enough(tmp_path):
     ids = labels(0, [255] * 5 + [10, 255])
     write_palette(tmp_path / "a.png", ids, PALETTE)
     np.testing.assert_array_equal(read_label_image(tmp_path / "a.png"), ids)
-
-
-def test_a_corrupt_file_is_reported_as_corrupt(tmp_path):
-    (tmp_path / "a.png").write_bytes(b"text")
-    with pytest.raises(DamagedFile, match=r"a\.png"):
-        read_label_image(tmp_path / "a.png")
 
 
 @needs_real_data

@@ -148,7 +148,7 @@ def test_roots_may_contain_separator_characters(
     [("viper=,kitti=/b", "viper has no value"), ("viper=/a,viper=/b", "viper appears twice")],
 )
 def test_wrong_roots_are_named(text: str, says: str) -> None:
-    with pytest.raises(ValueError, match=f"--data.root .*{says}"):
+    with pytest.raises(ValueError, match=f"^data.root .*{says}"):
         parse_roots(text, ["viper", "kitti"])
 
 

@@ -109,6 +109,7 @@ def test_classes_of_cells() -> None:
     assert classes_of_labels(first[:, :57, :91]).shape == (2, len(CLASSES), 8, 12)
 
 
+@pytest.mark.usefixtures("as_command")
 def test_no_flow_without_the_labels_it_needs() -> None:
     with pytest.raises(ValueError, match=r"--model\.conditioning truth"):
         tiny("truth")(*images(), 1, labels1=labels()[0])
@@ -117,6 +118,7 @@ def test_no_flow_without_the_labels_it_needs() -> None:
 
 
 @pytest.mark.parametrize(("conditioning", "heads"), [("truth", ()), ("decoder", ("occlusion", "decoder"))])
+@pytest.mark.usefixtures("as_command")
 def test_weights_tell_their_conditioning(
     conditioning: Conditioning, heads: tuple[Head, ...], tmp_path: Path
 ) -> None:

@@ -62,6 +62,7 @@ def test_working_kernels_are_tried_once_and_used(
 
 @pytest.mark.parametrize("factor", [1.001, float("nan")])
 @pytest.mark.parametrize("name", KERNELS)
+@pytest.mark.usefixtures("as_command")
 def test_a_kernel_with_wrong_values_is_replaced(
     kernels: ModuleType, name: str, factor: float, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -78,6 +79,7 @@ def test_a_kernel_with_wrong_values_is_replaced(
     assert "--kernels plain" in line
 
 
+@pytest.mark.usefixtures("as_command")
 def test_a_failing_compiler_costs_one_line_with_its_message(
     kernels: ModuleType, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -91,6 +93,7 @@ def test_a_failing_compiler_costs_one_line_with_its_message(
 
 
 @pytest.mark.usefixtures("kernels")
+@pytest.mark.usefixtures("as_command")
 def test_triton_that_cannot_be_imported_is_reported(
     monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

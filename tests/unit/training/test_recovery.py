@@ -56,6 +56,7 @@ def test_a_healthy_run_continues(run: Path, state: TrainingState) -> None:
     assert kept(run) == []
 
 
+@pytest.mark.usefixtures("as_command")
 def test_a_symptom_that_was_not_validated_over_such_runs_is_only_printed(
     run: Path, state: TrainingState, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -72,6 +73,7 @@ def test_a_symptom_that_was_not_validated_over_such_runs_is_only_printed(
     assert "up to 180 steps" in said[of_spike + 1]
 
 
+@pytest.mark.usefixtures("as_command")
 def test_it_stops_where_that_was_asked_for(run: Path, state: TrainingState) -> None:
     state.step = 30
     reason = "stopped at step 30 because of --when-worse stop: spike since step 25: it jumped"

@@ -110,6 +110,7 @@ def test_the_fingerprint_tells_data_apart(folders: Path) -> None:
     assert world(0) != world(1)
 
 
+@pytest.mark.usefixtures("as_command")
 def test_a_condition_without_truth_must_be_there() -> None:
     world = WorldConfig(size=(64, 96), scenes=20)
     with pytest.raises(ValueError, match=r"--data\.no-truth-in rain: .* conditions are clear, .*night"):

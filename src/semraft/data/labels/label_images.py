@@ -11,10 +11,9 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 import numpy as np
-from jaxtyping import Int64, UInt8
+from jaxtyping import Int64
 
-from semraft import notices
-from semraft.config.data import ID_TABLES, IdTable
+from semraft.config.data import IdTable
 from semraft.data.files import png
 from semraft.data.files.channels import CHANNELS, read_samples
 from semraft.data.files.pictures import holds_ids, read_ids
@@ -35,7 +34,6 @@ from semraft.data.labels.taxonomy import (
     LABEL_TABLES,
     PALETTE,
     TABLE_NAMES,
-    read_labels,
     stuff_ids,
 )
 from semraft.ops.classes import Color
@@ -73,34 +71,6 @@ class ClassGuess(NamedTuple):
     def table(self) -> OwnTable:
         """The label table that reads the images."""
         return OwnTable(self.found, self.classes, self.by_color, stuff_ids(self.classes), self.channel)
-
-
-def read_label_image(
-    path: Path | str, table: IdTable | None = None, option: str = "label_table"
-) -> UInt8[np.ndarray, "H W"]:
-    """Read a PNG label image that stores ids, palette indices or colors, and map it to the common classes.
-
-    Args:
-        path: The label image.
-        table: Name of the label table. By default the table is recognized from the image.
-        option: The argument that names the table, for the error message.
-
-    Returns:
-        The common class id of each pixel, or 255 where the pixel is ignored.
-
-    Raises:
-        ValueError: If no table is given and none is recognized.
-        DamagedFile: If the file is corrupt, or holds an id or a color that the table lacks.
-    """
-    path = Path(path)
-    read_samples(path)  # `identify_classes` would skip a corrupt file instead of reporting it.
-    guess = identify_classes([path], table=table)
-    if guess.sure == "guess":
-        raise ValueError(
-            f"{path}: cannot recognize the label table ({guess.found}). Name it with "
-            f"{notices.option(option.removeprefix('--'))}: {', '.join(ID_TABLES)}"
-        )
-    return read_labels(path, guess.table)
 
 
 def identify_classes(

@@ -1,12 +1,10 @@
 """The training monitor, which records step statistics and checks the run's health while it trains."""
 
-import sys
 import time
 from dataclasses import InitVar, dataclass, field
 from pathlib import Path
 
 import torch
-from tqdm import tqdm
 
 from semraft.config import RunConfig
 from semraft.diagnosis.record import RecordReader
@@ -14,6 +12,7 @@ from semraft.diagnosis.rollback import VALIDATED_STEPS, is_acted_on, read_rollba
 from semraft.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.distributed import StopReason
 from semraft.models.network import FlowNetwork
+from semraft.notices import inform, option, warn
 from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.storage.quoting import shell_command
@@ -107,11 +106,11 @@ class Monitor:
             if cause.name not in self._named_causes:
                 self._named_causes.add(cause.name)
                 what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
-                tqdm.write(f"! {what} ({shell_command('semraft', 'diagnose', self.run)})", sys.stderr)
+                warn(f"{what} ({shell_command('semraft', 'diagnose', self.run)})")
                 asked = self.config.when_worse
                 if asked != "go-on" and not is_acted_on(self.config, cause):
                     why = f"its false-positive rate is unknown, or known only up to {VALIDATED_STEPS} steps"
-                    tqdm.write(f"! --when-worse {asked} does not act on {cause.name}: {why}", sys.stderr)
+                    warn(f"{option('when_worse', asked)} does not act on {cause.name}: {why}")
 
     def end(self) -> None:
         """Write the final verdict. Call this after the last step and its validation."""
@@ -119,9 +118,9 @@ class Monitor:
             return
         self.judge()
         for rollback in read_rollbacks(self.run):
-            tqdm.write(f"! {self.run} {rollback.text()}", sys.stderr)
+            warn(f"{self.run} {rollback.text()}")
         part = f"{self.share_pct:.1f} % of the time"
-        tqdm.write(f"monitoring took {part}: {self.run / directory.HEALTH}", sys.stderr)
+        inform(f"monitoring took {part}: {self.run / directory.HEALTH}")
 
     def close(self) -> None:
         """Remove the monitor's hooks from the model."""

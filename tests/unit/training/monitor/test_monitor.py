@@ -113,6 +113,7 @@ def test_a_verdict_every_ten_lines(run: Path, state: TrainingState) -> None:
     assert (step, group, line["epe_px"]) == (20, "pulse", 1.0)
 
 
+@pytest.mark.usefixtures("as_command")
 def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.CaptureFixture[str]) -> None:
     rollback = {"step": 1, "seen_at": 2, "first_step": 2, "cause": "spike", "evidence": "it jumped"}
     directory.append_line(run / "rollbacks.jsonl", rollback)
