@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
-from beartype import beartype
+from beartype import BeartypeConf, beartype
 
 CHECKED_CALLS = 5
 """The number of calls per function that are checked in each test."""
@@ -26,7 +26,7 @@ def checked(function: Callable[..., Any]) -> Callable[..., Any]:
     """
     name = f"{function.__module__}:{function.__qualname__}"
     # Build the check lazily: most functions are never called, and building all checks takes seconds.
-    check = cache(lambda: beartype(function))
+    check = cache(lambda: beartype(function, conf=BeartypeConf(is_pep484_tower=True)))  # An int is a float.
 
     def counted(*arguments: Any, **options: Any) -> Any:
         _calls[name] += 1

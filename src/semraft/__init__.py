@@ -20,6 +20,7 @@ _HOMES = {
     "Scene": "semraft.scene_types",
     "SceneOptions": "semraft.scene_types",
     "SemraftWarning": "semraft.notices",
+    "Stream": "semraft.sequence.stream",
     "Term": "semraft.losses.auxiliary_term",
     "collate": "semraft.data.torch_data",
     "estimate_scene": "semraft.inference",

@@ -1,20 +1,19 @@
 """The command `semraft predict`."""
 
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
-import tyro
-from tyro.conf import Positional
+from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import (
     Every,
     Fast,
     FrameRange,
+    ObjectFlags,
     Objects,
-    model_or_none,
+    object_options,
     print_left_out,
-    require_detection,
     video_cut,
 )
 from semraft.cli.options import (
@@ -30,9 +29,24 @@ from semraft.cli.options import (
     require_writable,
     selects_kernels,
 )
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel
+from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.notices import inform
 from semraft.runs.find import is_run
+
+if TYPE_CHECKING:
+    from semraft.sequence.job import JobResult
+
+Formats = Annotated[
+    tuple[Format, ...] | None,
+    arg(
+        metavar="NAME ...",
+        help="The files to write. "
+        + "".join(f"{name}: {kind.about}. " for name, kind in FORMATS.items())
+        + f"The formats {', '.join(sorted(formats_that_need('backward')))} double the time. "
+        + f"Default: {', '.join(DEFAULT_FORMATS)}; for a single pair also sheet.",
+    ),
+]
 
 
 @selects_kernels
@@ -42,11 +56,8 @@ def predict(
     out: Path | None = None,
     weights: Weights = "",
     num_updates: NumUpdates = None,
-    formats: tuple[
-        Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted", "moving"], ...
-    ]
-    | None = None,
-    overlay: Annotated[Path | None, tyro.conf.arg(metavar="FILE.mp4")] = None,
+    formats: Formats = None,
+    overlay: Annotated[Path | None, arg(metavar="FILE.mp4")] = None,
     frames: FrameRange = None,
     every: Every = 1,
     start: Literal["as-validated", "zero", "coarse", "previous"] = "as-validated",
@@ -55,73 +66,112 @@ def predict(
     precision: PrecisionName = "as-validated",
     *,
     arch: Arch = "",
-    objects: Objects = "",
     fast: Fast = False,
+    max_side: Annotated[int | None, arg(metavar="PX")] = None,
+    independent: FlagCreatePairsOff[bool] = False,
+    mask: Annotated[Path | None, arg(metavar="FILE")] = None,
+    overlay_scale: Annotated[float | None, arg(metavar="PX")] = None,
+    frames_per_s: float | None = None,
+    track: Annotated[int | None, arg(metavar="N")] = None,
+    workers: Annotated[int | None, arg(metavar="N")] = None,
+    restart: FlagCreatePairsOff[bool] = False,
+    objects: Objects = "",
+    reading: ObjectFlags = ObjectReading(),
     label_table: LabelTable = None,
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
     kernels: Kernels = "auto",
 ) -> int:
-    """Predict the flow of two images, a folder of frames, or a video.
+    """Predict the flow of two images, a folder of frames, or videos.
 
-    Frames that form no pair are listed. The exit code is 1 if a frame is corrupt or nothing was written. A
-    network with heads also writes NAME_labels.png and NAME_occlusion.png.
+    The same command resumes a job that was stopped. Frames that form no pair are listed. The exit code is 1
+    if a frame or a video is corrupt or nothing was written. A network with heads also writes NAME_labels.png
+    and NAME_occlusion.png.
 
     Args:
-        inputs: Two images, one folder, or one video. In a folder the numbers in the file names give the
-            order of the frames. A weights file or a run folder may come first.
+        inputs: Two images, a folder of frames, one or more videos, or a folder of videos. The numbers in the
+            file names give the order of the frames. A weights file or a run folder may come first.
         out: The folder to write to. It is optional with --overlay.
-        formats: The files to write. flo and kitti: the flow. color: the flow as an image. sheet: a contact
-            sheet of the frames, objects, flow and unreliable pixels, which doubles the time. moving: a mask
-            of the independently moving objects. backward: the backward flow. untrusted: a mask of the
-            unreliable pixels. labels: the classes from the network's decoder. Default: flo, kitti and color;
-            for a single pair also sheet.
-        overlay: For a video: write a video (.mp4, .webm or .avi) that shows the flow over the frames.
+        overlay: Write a video (.mp4, .webm or .avi) that shows the flow over the frames and outlines moving
+            objects. With several videos, the name of each is added to the file's name.
         start: The initial flow. coarse starts from the flow of the frames at half their size, which helps
             with fast motion. previous starts from the preceding pair (RAFT's warm start). Default: the value
             stored with the weights.
+        max_side: The working resolution: reduce larger frames to this longer side. The flow is still written
+            in the pixels of the frames.
+        independent: Solve each pair alone. By default the fixed parts and the road are learned from the
+            sequence, and each pair uses the pair before it.
+        mask: An image that is white where the frames are fixed to the camera, such as on the hood. These
+            pixels get zero flow. Implies --finish rigid.
+        overlay_scale: The flow that has the overlay's full color. Default: chosen from some of the pairs.
+        frames_per_s: The frame rate, for the times in the tables and for the overlay. Default: the video's.
+        track: The video track to read, counted from 0. Default: the main track.
+        workers: The number of pairs to predict at once. The results are the same. Default: one per core.
+        restart: Predict all pairs again instead of resuming.
     """
     with fast_imports():
         from semraft.inference.loading import choose_network, describe_network
-        from semraft.sequence.predict_files import predict_files
+        from semraft.sequence.options import JobOptions, read_fixed_mask
+        from semraft.sequence.predict_files import run_jobs
 
     if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
         if weights:
             raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
         weights, inputs = str(inputs[0]), inputs[1:]
-    require_detection(objects, model, mask_model)
-    cut = video_cut(frames, every)
-    if overlay is not None:
-        require_writable(overlay)
-    if out is not None:
-        require_output_folder(out)
-    network = choose_network(weights, arch, device)
-    inform(f"network: {describe_network(network)}")
-    written, found, used_objects, video = predict_files(
-        network,
-        inputs,
-        out,
-        formats=formats,
+    options = JobOptions(
+        out=out,
+        formats=formats or (),
         overlay=overlay,
-        cut=cut,
+        cut=video_cut(frames, every),
         num_updates=num_updates,
         precision=precision,
         start=start,
         finish=finish,
         fast=fast,
         objects=objects,
-        label_table=label_table,
-        label_model=model,
-        mask_model=model_or_none(mask_model),
+        object_options=object_options(objects, reading, label_table, model, mask_model),
+        max_side=max_side,
+        independent=independent,
+        mask=read_fixed_mask(mask),
+        frames_per_s=frames_per_s,
+        overlay_scale=overlay_scale,
+        track=track,
+        workers=workers,
+        restart=restart,
     )
-    if used_objects:
-        print(f"objects: {used_objects}")
-    if video is not None and written:
-        print(f"overlay: {overlay} ({found.frames_per_s:.5g} frames/s, full color {video.fastest_px:.1f} px)")
+    if overlay is not None:
+        require_writable(overlay)
+    if out is not None:
+        require_output_folder(out)
+    network = choose_network(weights, arch, device)
+    inform(f"network: {describe_network(network)}")
+    successes = [_report(result, out) for result in run_jobs(network, inputs, options)]
+    if len(successes) > 1:
+        print(f"videos: {sum(successes)} of {len(successes)} were predicted without an error")
+    return 0 if all(successes) else 1
+
+
+def _report(result: "JobResult", out: Path | None) -> bool:
+    """Print what was written for one input, and return whether the input was predicted without an error."""
+    found, overlay, counts = result.found, result.overlay, result.counts
+    if result.objects:
+        print(f"objects: {result.objects}")
+    if overlay is not None:
+        scale = f"full color {overlay.fastest_px:.1f} px"
+        print(f"overlay: {overlay.path} ({overlay.frames_per_s:.5g} frames/s, {scale})")
+    for table in result.tables:
+        print(f"table: {table}")
     print_left_out(found.left_out, [found.gaps, *found.notices])
+    if counts["refined"] or counts["rejected"]:
+        print(
+            f"pairs: {counts['refined']} refined ({counts['no road']} with no road, "
+            f"{counts['standing']} with a standing camera), {counts['rejected']} rejected"
+        )
     left_out = f", {len(found.left_out)} left out" if found.left_out else ""
     scenes = f" in {found.sequences} sequences" if found.sequences > 1 else ""
+    place = (out or (overlay and overlay.path)) if result.written else "none"
     print(
-        f"flow: {out or overlay} ({written} of {found.count} pairs, {found.frames} frames{scenes}{left_out})"
+        f"flow: {place} ({result.written} of {found.count} pairs, {found.frames} frames{scenes}{left_out})",
+        flush=True,
     )
-    return 1 if found.damaged or not written else 0
+    return bool(result.written) and not found.damaged

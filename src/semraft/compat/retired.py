@@ -1,18 +1,27 @@
 """Functions and constants of earlier releases that semraft no longer uses. See `compat.table`."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
+from semraft.config.formats import formats_that_need
 from semraft.data.files.flow_units import FLOW_ENCODINGS
+from semraft.data.frames import FramePair, FramePairs
 from semraft.data.labels import label_images
 from semraft.data.labels.label_images import ClassGuess
 from semraft.inference.finishing import apply_finish
+from semraft.inference.network import carried_forward
 from semraft.inference.settings import Finish, resolve_finish
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
 from semraft.sample import Estimate, Flow, Image
+from semraft.sequence.outputs import PairOutput, write_files
+from semraft.sequence.overlay import Overlay
+from semraft.storage.output_folder import OutputFolder, written_before
 
+BOTH_WAYS = formats_that_need("backward")
 CHOICES = {"encoding": FLOW_ENCODINGS, "sparse": ("yes", "no"), "split": ("train", "val", "test")}
 CLEAR_RATIO = 4.0
 ROAD_AND_SKY = {"label-ids": (7, 23), "train-ids": (0, 10), "viper-ids": (3, 2)}
@@ -27,6 +36,42 @@ def classes_of_ids(paths: Sequence[Path], named: str) -> ClassGuess:
 def classes_of_colors(paths: Sequence[Path]) -> ClassGuess:
     """Call `identify_classes` for label images of colors."""
     return label_images._classes_of_colors(label_images.count_colors(paths), "", None)
+
+
+def write_prediction(
+    out: Path, pair: FramePair, found: Estimate, formats: Sequence[str], own: set[str]
+) -> None:
+    """Call `write_files`, which may overwrite only the files in `own`."""
+    write_files(PairOutput(pair, found), formats, OutputFolder(out, own).claim)
+
+
+def predict_pairs(
+    predict: Callable[..., Estimate],
+    found: FramePairs,
+    out: Path | None,
+    formats: Sequence[str],
+    overlay: Overlay | None,
+    follows: bool,
+) -> int:
+    """Predict each pair alone, write its files and its frame of the overlay, and count the pairs."""
+    written, own, starts = 0, set[str]() if out is None else written_before(out), dict[int, Flow]()
+    for written, pair in enumerate(found.pairs, start=1):  # noqa: B007
+        start = {"start": starts[id(pair.image1)]} if id(pair.image1) in starts else {}
+        estimate = predict(
+            pair.image1, pair.image2, keep="last", backward=bool(BOTH_WAYS & set(formats)), **start
+        )
+        starts = {id(pair.image2): carried_forward(estimate.flows[-1])} if follows else {}
+        if out is not None:
+            write_prediction(out, pair, estimate, formats, own)
+        if overlay is not None:
+            overlay.write(pair.image1, estimate.flows[-1])
+    return written
+
+
+def fastest_px(predict: Callable[..., Estimate], pairs: Iterable[FramePair]) -> float:
+    """Return the 99th percentile of the flow's magnitude over these pairs, and at least 1 px."""
+    speeds = [np.hypot(*predict(pair.image1, pair.image2, keep="last").flows[-1].T) for pair in pairs]
+    return max(float(np.percentile(speeds or [0], 99)), 1.0)
 
 
 def finished(

@@ -195,6 +195,12 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "MOST_WORKERS_ON_CPU": "MAX_WORKERS_ON_CPU",
     },
     "semraft.sequence.outputs": {
+        "BOTH_WAYS": "semraft.compat.retired:BOTH_WAYS",
+        "Format": "semraft.config.formats:Format",
+        "fastest_px": "semraft.compat.retired:fastest_px",
+        "predict_pairs": "semraft.compat.retired:predict_pairs",
+        "write_prediction": "semraft.compat.retired:write_prediction",
+        "written_before": "semraft.storage.output_folder:written_before",
         "SHEET_WIDTH_PX": "semraft.sequence.contact_sheet:SHEET_WIDTH_PX",
         "RECORD": "semraft.storage.output_folder:RECORD",
         "WrittenFile": "semraft.storage.output_folder:WrittenFile",

@@ -51,13 +51,13 @@ def to_image_pairs(image1: object, image2: object) -> list[tuple[np.ndarray, np.
         ValueError: An image has a wrong type or shape, or the batches differ in length.
         DamagedFile: An image file cannot be decoded.
     """
-    first, second = _to_images("image1", image1), _to_images("image2", image2)
+    first, second = to_images("image1", image1), to_images("image2", image2)
     if len(first) != len(second):
         raise ValueError(f"image1 and image2 differ in batch size: {len(first)} and {len(second)}")
     return list(zip(first, second, strict=True))
 
 
-def _to_images(name: str, image: object) -> list[Image]:
+def to_images(name: str, image: object) -> list[Image]:
     if isinstance(image, str | os.PathLike):
         return [read_image(os.fspath(image))]
     if isinstance(image, Tensor):

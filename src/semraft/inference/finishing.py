@@ -1,5 +1,7 @@
 """The prediction of one pair with resolved settings: the network, and then the post-processing."""
 
+import threading
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any, Literal
 
@@ -8,7 +10,8 @@ import numpy as np
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
 from semraft.inference.settings import Finish, Settings, TopPadding
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.raft import RAFT
 from semraft.sample import Estimate, Flow, Image, Labels
 from semraft.scene.bars import find_picture
 from semraft.scene.matches import ObjectIds
@@ -17,6 +20,15 @@ from semraft.scene_types import Hints, Scene, resize, resize_flow, resize_mask
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""
+_NETWORK_TURN = threading.RLock()
+
+
+def is_reentrant(network: FlowNetwork) -> bool:
+    """Return whether several threads may run a network at once.
+
+    A custom network may keep the state of a pair in its modules, and a GPU has memory for only one pair.
+    """
+    return type(network) is RAFT and reference_tensor(network).device.type == "cpu"
 
 
 def estimate_pair(
@@ -49,7 +61,8 @@ def estimate_pair(
             back = _refine_backward(first, second, None, small_hints) if backward else None
             found = _with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
     if found is None:
-        found = run_network(network, first, second, settings, keep, backward, top_padding, labels)
+        with nullcontext() if is_reentrant(network) else _NETWORK_TURN:
+            found = run_network(network, first, second, settings, keep, backward, top_padding, labels)
         early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
         found = replace(found, flows=found.flows[-1:]) if keep == "last" else found
         found = apply_finish(first, second, found, early, settings.finish, ids, small_hints)

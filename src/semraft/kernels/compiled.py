@@ -22,9 +22,10 @@ from typing import Any
 import numba
 import torch
 from numba import njit as njit
+from numba.core import event
 from torch import Tensor
 
-from semraft.notices import warn
+from semraft.notices import inform, warn
 
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
@@ -102,4 +103,19 @@ def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, 
     return x.device.type == "cpu" and x.dtype in dtypes and not torch.compiler.is_exporting()
 
 
+class _CompilationNotice(event.Listener):
+    """Explains the wait when Numba compiles the first kernel of semraft. A cached kernel sends no event."""
+
+    is_given = False
+
+    def on_start(self, started: event.Event) -> None:
+        if not self.is_given and started.data["dispatcher"].py_func.__module__.startswith("semraft."):
+            self.is_given = True
+            inform("compiling kernels for this processor, which takes up to a minute; later runs reuse them")
+
+    def on_end(self, ended: event.Event) -> None:
+        pass
+
+
 require_cache()
+event.register("numba:compile", _CompilationNotice())  # type: ignore[no-untyped-call]

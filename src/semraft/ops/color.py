@@ -7,6 +7,12 @@ from jaxtyping import Bool, Float, UInt8
 # "A Database and Evaluation Methodology for Optical Flow" (2007).
 _WHEEL_COLORS = ((1, 0, 0), (1, 1, 0), (0, 1, 0), (0, 1, 1), (0, 0, 1), (1, 0, 1), (1, 0, 0))
 _WHEEL_STEPS = (15, 6, 4, 11, 13, 6)
+_DIRECTIONS = 512 * sum(_WHEEL_STEPS)
+_HUES = [
+    np.interp(np.arange(_DIRECTIONS) / 512, np.cumsum((0, *_WHEEL_STEPS)), levels).astype(np.float32)
+    for levels in zip(*_WHEEL_COLORS, strict=True)
+]
+"""Red, green and blue for each direction, clockwise from the right. Negative indices count the other way."""
 
 
 def flow_to_color(
@@ -30,18 +36,17 @@ def flow_to_color(
     seen = np.isfinite(flow[..., 0]) & np.isfinite(flow[..., 1])
     if valid is not None:
         seen &= valid
-    u, v = np.moveaxis(np.where(seen[..., None], flow, 0).astype(np.float32), -1, 0)
+    u, v = (np.where(seen, flow[..., axis], 0).astype(np.float32, copy=False) for axis in range(2))
     speed_px = np.hypot(u, v)
     speed = speed_px / (max_px or speed_px.max(initial=0) or 1.0)
-    angle = np.arctan2(v, u) % (2 * np.pi)
-
-    corners = 2 * np.pi * np.cumsum((0, *_WHEEL_STEPS)) / sum(_WHEEL_STEPS)
-    color = np.empty((*flow.shape[:2], 3), np.float32)
-    for channel, levels in enumerate(zip(*_WHEEL_COLORS, strict=True)):
-        hue = np.interp(angle, corners, levels)
-        color[..., channel] = np.where(speed <= 1, 1 - speed * (1 - hue), 0.75 * hue)
-    color[~seen] = 0
-    return np.asarray(np.rint(255 * color), np.uint8)
+    # Each channel is `white + gain * hue`, with the hue of the nearest of many directions.
+    is_within = speed <= 1
+    white, gain = (255 * np.where(is_within, *parts) * seen for parts in ((1 - speed, 0), (speed, 0.75)))
+    direction = np.rint(np.arctan2(v, u) * (_DIRECTIONS / (2 * np.pi))).astype(np.intp)
+    color = np.empty((*flow.shape[:2], 3), np.uint8)
+    for channel, hues in enumerate(_HUES):
+        color[..., channel] = np.rint(white + gain * hues[direction])
+    return color
 
 
 def color_wheel_legend(size_px: int) -> UInt8[np.ndarray, "S S 3"]:

@@ -1,34 +1,28 @@
-"""Predict the flow of many pairs, check it without ground truth, and write the output files."""
+"""Write the files of one pair, and check its flow without ground truth."""
 
-import sys
-import warnings
-from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
 import torch
-from tqdm import tqdm
 
+from semraft.config.formats import FORMATS, HEAD_FORMATS
 from semraft.data.files.formats import write_flow
-from semraft.data.files.pictures import write_image, write_mask, write_palette
-from semraft.data.frames import FramePair, FramePairs
+from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
+from semraft.data.frames import FramePair
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.inference.network import carried_forward
-from semraft.objects.object_sources import ObjectSource
+from semraft.notices import warn
+from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
 from semraft.ops.warp import warp
-from semraft.sample import Estimate, Flow, Image, Mask
-from semraft.scene.matches import ObjectIds
+from semraft.sample import Estimate, Flow, Mask
 from semraft.sequence.contact_sheet import contact_sheet, untrusted
-from semraft.sequence.overlay import Overlay
-from semraft.storage.output_folder import OutputFolder, written_before
+from semraft.storage.atomic import atomic_write
 
-Format = Literal["flo", "kitti", "color", "sheet", "labels", "backward", "untrusted", "moving"]
-BOTH_WAYS: set[Format] = {"sheet", "backward", "untrusted"}
-"""The formats that need the flow from frame 2 to frame 1 too."""
 UNDONE_RESIDUAL = 1.05
 """Minimum ratio of the last iteration's residual to an earlier residual for a warning."""
 UNDONE_PX = 0.5
@@ -47,76 +41,76 @@ class Undone(NamedTuple):
     last_residual: float
 
 
-def predict_pairs(
-    predict: Callable[..., Estimate],
-    found: FramePairs,
-    out: Path | None,
-    formats: Sequence[Format],
-    overlay: Overlay | None,
-    follows: bool,
-    *,
-    objects: ObjectSource | None = None,
-    expects_geometry: bool = False,
-) -> int:
-    """Predict every pair, write its files and its frame of the overlay, and return the number of pairs.
+@dataclass(frozen=True)
+class PairOutput:
+    """A pair, its prediction and the ids of its objects. A property is None if the prediction lacks it."""
 
-    For the first pair, and for every pair with a contact sheet, a warning reports late iterations that make
-    the flow worse.
+    pair: FramePair
+    found: Estimate
+    objects: np.ndarray | None = None
 
-    Args:
-        predict: `inference.estimate` with the network and its options bound.
-        found: The pairs.
-        out: The output folder, or None to write no files.
-        formats: The files to write for each pair.
-        overlay: The video to append to, if any.
-        follows: Start each pair from the flow of the preceding pair of its sequence.
-        objects: The source of each pair's objects.
-        expects_geometry: Add a notice to `found` about the pairs that the geometry did not refine.
-    """
-    written, own, unrefined = 0, set[str]() if out is None else written_before(out), []
-    before: tuple[Image, Flow] | None = None
-    for written, pair in enumerate(tqdm(found.pairs, total=found.count, unit="pair"), start=1):
-        is_checked = written == 1 or "sheet" in formats
-        run, ids = predict, None
-        if follows and before is not None and pair.image1 is before[0]:
-            run = partial(run, start=carried_forward(before[1]))
-        if objects is not None:
-            ids = objects.objects_of(pair.name, pair.image1)
-            run = partial(run, objects=ids)
-        keep, backward = "all" if is_checked else "last", bool(BOTH_WAYS & set(formats))
-        estimated = run(pair.image1, pair.image2, keep=keep, backward=backward)
-        flow = estimated.flows[-1]
-        before = pair.image2, flow
-        if estimated.moving1 is None:
-            unrefined.append(pair.name)
-            # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
-            if is_checked and (undone := undone_refinements(pair, estimated.flows)):
-                tqdm.write(
-                    f"! {pair.name}: iteration {undone.best} matches frame 2 better than iteration "
-                    f"{len(estimated.flows)} (error {undone.best_residual:.1f} against "
-                    f"{undone.last_residual:.1f} gray levels): try --num-updates {undone.best}",
-                    file=sys.stderr,
-                )
-        if out is not None:
-            write_prediction(out, pair, estimated, formats, own, ids)
-        if overlay is not None:
-            overlay.write(pair.image1, flow)
-    if expects_geometry and unrefined:
-        no_masks = ", and they have no _moving.png" if "moving" in formats else ""
-        found.notices.append(
-            f"{len(unrefined)} of {written} pairs show no rigid scene (the first is {unrefined[0]}): their "
-            f"flow is not refined by the geometry{no_masks}"
-        )
-    return written
+    @property
+    def flow(self) -> Flow:
+        """The final flow."""
+        return self.found.flows[-1]
+
+    @cached_property
+    def doubtful(self) -> Mask | None:
+        """The pixels that leave the frame or contradict the backward flow."""
+        return None if self.found.backward_flow is None else untrusted(self.flow, self.found.backward_flow)
+
+    @property
+    def sheet(self) -> np.ndarray | None:
+        """The contact sheet."""
+        if self.doubtful is None:
+            return None
+        return contact_sheet(self.pair, self.flow, self.doubtful, self.objects, self.found.moving1)
+
+    @property
+    def confidence(self) -> np.ndarray | None:
+        """The confidence as gray levels from 0 to 255."""
+        return self.found.scene and cv2.convertScaleAbs(self.found.scene.confidence, alpha=255)
 
 
-def fastest_px(predict: Callable[..., Estimate], pairs: Iterable[FramePair]) -> float:
-    """Return the flow magnitude for full saturation: the 99th percentile over these pairs, at least 1 px."""
-    flows = [predict(pair.image1, pair.image2, keep="last").flows[-1] for pair in pairs]
-    if not flows:  # The video has only one frame.
-        return 1.0
-    speeds_px = np.hypot(*np.moveaxis(np.stack(flows), -1, 0))
-    return max(float(np.percentile(speeds_px, 99)), 1.0)
+def _write_kitti(path: Path, output: PairOutput) -> None:
+    if lost := output.flow[..., 0].size - write_flow(path, output.flow, encoding="kitti"):
+        warn(f"{output.pair.name}: {lost} pixels beyond +-512 px are marked invalid in KITTI's encoding")
+
+
+def _write_array(path: Path, array: np.ndarray) -> None:
+    with atomic_write(path) as file:
+        np.save(file, np.ascontiguousarray(array))
+
+
+def _write_labels(path: Path, labels: np.ndarray) -> None:
+    write_palette(path, labels, PALETTE)
+
+
+_WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], object]]] = {
+    "flo": (lambda output: output.flow, write_flow),
+    "kitti": (lambda output: output, _write_kitti),
+    "npy": (lambda output: output.flow, _write_array),
+    "color": (lambda output: flow_to_color(output.flow), write_image),
+    "warped": (lambda output: user_arrays.warp(output.pair.image2, output.flow)[0], write_image),
+    "moving": (lambda output: output.found.moving1, write_mask),
+    "confidence": (lambda output: output.confidence, write_ids),
+    "sheet": (lambda output: output.sheet, write_image),
+    "backward": (lambda output: output.found.backward_flow, write_flow),
+    "untrusted": (lambda output: output.doubtful, write_mask),
+    "labels": (lambda output: output.found.labels1, _write_labels),
+    "occlusion": (lambda output: output.found.occluded1, write_mask),
+}
+"""For each format of a pair: the content of its file, or None if there is none, and how that is written."""
+
+
+def write_files(output: PairOutput, formats: Collection[str], place: Callable[[str], Path]) -> None:
+    """Write a pair's files, and those of the network's heads. `place` returns the path for a file's name."""
+    for name, (content_of, write) in _WRITERS.items():
+        if name in (*formats, *HEAD_FORMATS) and (content := content_of(output)) is not None:
+            write(place(f"{output.pair.name}{FORMATS[name].ending}"), content)
+    if "labels" in formats and output.found.labels2 is not None:
+        # The next pair writes the same file, but the last frame of a sequence is in no other pair.
+        _write_labels(place(f"{output.pair.name2}{FORMATS['labels'].ending}"), output.found.labels2)
 
 
 def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
@@ -150,53 +144,3 @@ def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
 
 def _as_tensor(flow: Flow) -> torch.Tensor:
     return torch.from_numpy(np.ascontiguousarray(flow)).permute(2, 0, 1)[None]
-
-
-def write_prediction(
-    out: Path,
-    pair: FramePair,
-    found: Estimate,
-    formats: Sequence[Format],
-    own: set[str],
-    objects: ObjectIds | None = None,
-) -> None:
-    """Write the files of one pair.
-
-    The formats are `flo` (NAME.flo), `kitti` (NAME_kitti.png), `color` (NAME_flow.png), `backward`
-    (NAME_backward.flo), `sheet` (NAME_sheet.png), and the masks `untrusted` (NAME_untrusted.png) and `moving`
-    (NAME_moving.png). A network with heads also writes NAME_labels.png and NAME_occlusion.png, and with
-    `labels` the classes of frame 2 under that frame's name.
-
-    Raises:
-        ValueError: A file exists and is not among `own`, the names from `written_before`.
-    """
-    flow, folder = found.flows[-1], OutputFolder(out, own)
-
-    def at(ending: str, name: str = pair.name) -> Path:
-        return folder.claim(f"{name}{ending}")
-
-    if "flo" in formats:
-        write_flow(at(".flo"), flow)
-    if "kitti" in formats:
-        path = at("_kitti.png")
-        if lost := flow.shape[0] * flow.shape[1] - write_flow(path, flow, encoding="kitti"):
-            warnings.warn(f"{path}: {lost} pixels beyond +-512 px are marked invalid", stacklevel=2)
-    if "color" in formats:
-        write_image(at("_flow.png"), flow_to_color(flow))
-    if found.backward_flow is not None:
-        doubtful = untrusted(flow, found.backward_flow)
-        if "backward" in formats:
-            write_flow(at("_backward.flo"), found.backward_flow)
-        if "untrusted" in formats:
-            write_mask(at("_untrusted.png"), doubtful)
-        if "sheet" in formats:
-            write_image(at("_sheet.png"), contact_sheet(pair, flow, doubtful, objects, found.moving1))
-    if "moving" in formats and found.moving1 is not None:
-        write_mask(at("_moving.png"), found.moving1)
-    if found.labels1 is not None:
-        write_palette(at("_labels.png"), found.labels1, PALETTE)
-    if "labels" in formats and found.labels2 is not None:
-        # The next pair writes the same file, but the last frame of a sequence is in no other pair.
-        write_palette(at("_labels.png", pair.name2), found.labels2, PALETTE)
-    if found.occluded1 is not None:
-        write_mask(at("_occlusion.png"), found.occluded1)

@@ -1,6 +1,8 @@
 """Write a video that shows the flow over its frames, with one color scale for all frames."""
 
-from contextlib import ExitStack, suppress
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from pathlib import Path
 from types import TracebackType
@@ -10,21 +12,32 @@ import cv2
 import numpy as np
 from av.container import OutputContainer
 
+from semraft.data.files.pictures import decode, encode
+from semraft.objects import moving_regions
 from semraft.ops.color import color_wheel_legend, flow_to_color
-from semraft.sample import Flow, Image
-from semraft.storage.atomic import atomic_write
+from semraft.sample import Flow, Image, Mask
+from semraft.storage.atomic import atomic_path
 
-CODECS = {".mp4": "libvpx-vp9", ".avi": "mjpeg", ".webm": "libvpx-vp9"}
-"""FFmpeg's encoder for each extension. Browsers play VP9, and its encoder has a permissive license."""
+_H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
+CODECS = {".mp4": (*_H264, "libvpx-vp9")[0], ".avi": "mjpeg", ".webm": "libvpx-vp9"}
+"""FFmpeg's encoder for each extension. Every player opens H.264, but not every build of PyAV encodes it."""
 ENCODER_OPTIONS = {
+    "libx264": {"crf": "21", "preset": "superfast", "bf": "0", "x264-params": "stitchable=1"},
+    "libopenh264": {"rc_mode": "off", "qmin": "22", "qmax": "22"},
     "libvpx-vp9": {"crf": "24", "b": "0", "deadline": "realtime", "cpu-used": "7", "lag-in-frames": "0"},
     "mjpeg": {"qmin": "3", "qmax": "3"},
 }
-"""Options for constant quality. VP9 encodes in real-time mode, to take less time than the network."""
+"""Options for fast encoding at a constant quality. No frames are reordered, so that parts can be joined."""
 BT601 = 6
 """FFmpeg's number for the BT.601 color matrix (AVCOL_SPC_SMPTE170M)."""
 FLOW_FRAC = 0.6
 """Weight of the flow colors in the blend. The grayscale frame gets the remaining weight."""
+COMMENT = "semraft overlay"
+"""The comment in the file's metadata, which keeps an overlay from being taken for an input."""
+PART_FRAMES = 30
+"""The number of frames in each part of an `OverlayParts`."""
+SCALE_QUANTILE = 0.7
+"""The quantile of the sampled pairs that sets the scale. It is below the top, where cuts and jumps are."""
 
 
 class Overlay:
@@ -36,70 +49,82 @@ class Overlay:
         path: The output file. Its extension selects the format: .mp4, .webm or .avi.
         frames_per_s: The frame rate.
         fastest_px: The flow magnitude, in pixels, at which the colors are fully saturated.
+        pixel_aspect: The width of a pixel divided by its height.
 
     Raises:
         ValueError: If the extension is not supported.
     """
 
-    def __init__(self, path: Path, frames_per_s: float, fastest_px: float) -> None:
-        if path.suffix.lower() not in CODECS:
-            raise ValueError(
-                f"{path}: the extension selects the format and must be one of {', '.join(CODECS)}"
-            )
+    def __init__(
+        self, path: Path, frames_per_s: float, fastest_px: float, pixel_aspect: Fraction = Fraction(1)
+    ) -> None:
+        self.codec = choose_codec(path)
         self.path, self.frames_per_s, self.fastest_px = path, frames_per_s, fastest_px
+        self.pixel_aspect, self.rate = pixel_aspect, Fraction(frames_per_s).limit_denominator(1001)
         self.frames = 0
+        # PyAV cannot store the aspect in a WebM file, so its pixels are made square.
+        self._stretch = pixel_aspect if path.suffix.lower() == ".webm" else Fraction(1)
+        self.size: tuple[int, int] | None = None
+        """The height and width to which all frames are scaled. By default the first frame sets it."""
         self._stream: av.VideoStream | None = None
         self._open_files = ExitStack()
 
     def write(self, frame: Image, flow: Flow) -> None:
-        """Append a frame and its flow. All frames are scaled to the size of the first frame."""
+        """Append a frame and its flow."""
+        self.append(self.picture(frame, flow))
+
+    def append(self, picture: Image) -> None:
+        """Append a result of `picture`."""
+        self.size = self.size or (picture.shape[0], round(picture.shape[1] * self._stretch))
+        if picture.shape[:2] != self.size:
+            picture = np.asarray(cv2.resize(picture, self.size[::-1], interpolation=cv2.INTER_AREA))
+        if self.codec in _H264:  # The profile that players support needs even sides.
+            picture = np.pad(picture, ((0, self.size[0] % 2), (0, self.size[1] % 2), (0, 0)), "edge")
         if self._stream is None:
-            self._stream = self._open(*frame.shape[:2])
-        encoded = av.VideoFrame.from_ndarray(self.picture(frame, flow), format="rgb24")
+            self._stream = self._open(*picture.shape[:2])
+        encoded = av.VideoFrame.from_ndarray(picture, format="rgb24")
         encoded.pts = self.frames
         self._container.mux(self._stream.encode(encoded))
         self.frames += 1
 
-    def picture(self, frame: Image, flow: Flow) -> Image:
-        """Blend the grayscale frame with the flow colors, and draw the color wheel and the scale."""
+    def picture(self, frame: Image, flow: Flow, moving: Mask | None = None) -> Image:
+        """Blend the grayscale frame with the flow colors, outline what moves, and draw the legend."""
         gray = cv2.cvtColor(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
         colors = flow_to_color(flow, max_px=self.fastest_px)
         image = cv2.addWeighted(colors, FLOW_FRAC, gray, 1 - FLOW_FRAC, 0).astype(np.uint8)
-        side = min(frame.shape[:2]) // 5
+        short_side = min(frame.shape[:2])
+        line_px = max(round(short_side / 400), 1)
+        if moving is not None and moving.any():
+            regions = (moving_regions(moving).ids > 0).view(np.uint8)
+            outlines, _ = cv2.findContours(regions, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
+            cv2.drawContours(image, outlines, -1, (0, 0, 0), 2 * line_px, cv2.LINE_AA)
+        side = short_side // 5
         image[-side:, -side:] = color_wheel_legend(side)
-        text = f"{self.fastest_px:.1f} px"
-        cv2.putText(image, text, (6, 16), cv2.FONT_HERSHEY_SIMPLEX, 0.5, (0, 0, 0), 1, cv2.LINE_AA)
+        text, corner = f"{self.fastest_px:.1f} px", (6 * line_px, 16 * line_px)
+        cv2.putText(
+            image, text, corner, cv2.FONT_HERSHEY_SIMPLEX, line_px / 2, (0, 0, 0), line_px, cv2.LINE_AA
+        )
         return image
 
     def _open(self, height: int, width: int) -> av.VideoStream:
         """Create the temporary file and its video stream."""
-        extension = self.path.suffix.lower()
-        codec = CODECS[extension]
-        if codec not in av.codecs_available:
-            raise ValueError(f"{self.path}: this build of PyAV has no {codec} encoder. Write an .avi file")
-        file = self._open_files.enter_context(atomic_write(self.path))
-        # FFmpeg opens the file itself, because PyAV prints a traceback when a Python file fails twice.
-        self._container: OutputContainer = av.open(f"/dev/fd/{file.fileno()}", "w", format=extension[1:])
-        rate = Fraction(self.frames_per_s).limit_denominator(1001)
-        stream = self._container.add_stream(codec, rate, dict(ENCODER_OPTIONS[codec]))
+        self._container = self._open_files.enter_context(_create_video(self.path))
+        stream = self._container.add_stream(self.codec, self.rate, dict(ENCODER_OPTIONS[self.codec]))
         assert isinstance(stream, av.VideoStream)
-        stream.codec_context.height, stream.codec_context.width = height, width
-        stream.codec_context.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
+        context = stream.codec_context
+        context.height, context.width = height, width
+        context.sample_aspect_ratio = self.pixel_aspect / self._stretch
+        context.pix_fmt = "yuvj420p" if self.codec == "mjpeg" else "yuv420p"
         # FFmpeg converts RGB with the BT.601 matrix. Without this tag, browsers assume BT.709 for HD video.
-        stream.codec_context.colorspace = BT601
-        self._open_files.push(self._finish)
+        context.colorspace = BT601
+        context.thread_count = 1  # The encoded bytes would depend on the number of cores.
+        self._open_files.push(self._flush)
         return stream
 
-    def _finish(self, kind: type[BaseException] | None, *_: object) -> None:
-        """Write the frames that the encoder still holds, and close the container."""
-        assert self._stream is not None
-        try:
-            if kind is None:
-                self._container.mux(self._stream.encode(None))
-                self._container.close()
-        finally:
-            with suppress(OSError, av.FFmpegError):  # After an error, the file is deleted anyway.
-                self._container.close()
+    def _flush(self, kind: type[BaseException] | None, *_: object) -> None:
+        """Write the frames that the encoder still holds."""
+        if kind is None and self._stream is not None:
+            self._container.mux(self._stream.encode(None))
 
     def __enter__(self) -> "Overlay":
         return self
@@ -108,3 +133,122 @@ class Overlay:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._open_files.__exit__(kind, error, trace)
+
+
+@dataclass(frozen=True)
+class OverlayState:
+    """How far an `OverlayParts` has come."""
+
+    fastest_px: float
+    size: tuple[int, int] | None = None
+    parts: int = 0
+    """The number of complete parts."""
+    pictures: tuple[bytes, ...] = ()
+    """The pictures of the incomplete part, as JPEG files."""
+
+
+class OverlayParts(ExitStack):
+    """Writes an overlay in parts, so that a job that resumes from `state` ends with the same bytes.
+
+    An encoder cannot be saved. Each part therefore has a new one, and the state holds its input so far.
+
+    Args:
+        overlay: The video that `join` writes.
+        folder: A folder for the parts.
+        state: The state to continue from.
+    """
+
+    def __init__(self, overlay: Overlay, folder: Path, state: OverlayState) -> None:
+        super().__init__()
+        self.overlay, self.folder, self.state = overlay, folder, replace(state, pictures=())
+        for picture in state.pictures:
+            self.append(picture)
+
+    def draw(self, frame: Image, flow: Flow, moving: Mask | None) -> bytes:
+        """Return the argument of `append` for a frame. Any thread may call this."""
+        return encode(".jpg", cv2.cvtColor(self.overlay.picture(frame, flow, moving), cv2.COLOR_RGB2BGR))
+
+    def append(self, picture: bytes) -> None:
+        """Append a result of `draw`."""
+        state, whole = self.state, self.overlay
+        if not state.pictures:
+            path = part_path(self.folder, state.parts, whole.path)
+            self._part = self.enter_context(Overlay(path, whole.frames_per_s, 1.0, whole.pixel_aspect))
+            self._part.size = state.size
+        self._part.append(cv2.cvtColor(decode(whole.path, picture, cv2.IMREAD_COLOR), cv2.COLOR_BGR2RGB))
+        self.state = replace(state, size=self._part.size, pictures=(*state.pictures, picture))
+        if len(self.state.pictures) == PART_FRAMES:
+            self._end_part()
+
+    def _end_part(self) -> None:
+        self.close()
+        self.state = replace(self.state, parts=self.state.parts + 1, pictures=())
+
+    def join(self) -> None:
+        """Copy all parts into the overlay's file, without encoding them again."""
+        if self.state.pictures:
+            self._end_part()
+        if not self.state.parts:
+            return
+        with _create_video(self.overlay.path) as container:
+            stream, frames = None, 0
+            for number in range(self.state.parts):
+                with av.open(str(part_path(self.folder, number, self.overlay.path).absolute())) as part:
+                    stream = stream or self._add_stream(container, part.streams.video[0])
+                    for packet in (packet for packet in part.demux() if packet.size):
+                        packet.stream, packet.time_base = stream, 1 / self.overlay.rate
+                        packet.pts, packet.dts, packet.duration = frames, frames, 1
+                        container.mux(packet)
+                        frames += 1
+
+    def _add_stream(self, container: OutputContainer, template: av.VideoStream) -> av.stream.Stream:
+        if self.overlay.path.suffix.lower() != ".webm":
+            return container.add_stream_from_template(template, opaque=True)
+        # A copied stream would lose the frame rate, which WebM stores apart from the time stamps.
+        return container.add_mux_stream(
+            "vp9", self.overlay.rate, width=template.width, height=template.height
+        )
+
+
+def part_path(folder: Path, number: int, overlay: Path) -> Path:
+    """Return the file of one part of an overlay."""
+    return folder / f"part_{number:06d}{overlay.suffix}"
+
+
+def choose_codec(path: Path) -> str:
+    """Return the encoder for a file's extension, or raise a ValueError if there is none."""
+    if (codec := CODECS.get(path.suffix.lower())) is None:
+        raise ValueError(f"{path}: the extension selects the format and must be one of {', '.join(CODECS)}")
+    if codec not in av.codecs_available:
+        raise ValueError(f"{path}: this build of PyAV has no {codec} encoder. Write an .avi file")
+    return codec
+
+
+def choose_scale(flows: Iterable[Flow]) -> float:
+    """Return the flow magnitude for full saturation from the flows of some pairs. It is at least 1 px."""
+    fastest = [np.percentile(np.hypot(*flow[::4, ::4].T), 99) for flow in flows]
+    return max(float(np.quantile(fastest or [0], SCALE_QUANTILE, method="lower")), 1.0)
+
+
+def is_overlay(path: Path) -> bool:
+    """Return whether semraft wrote a video."""
+    with suppress(OSError, av.FFmpegError), av.open(str(path.absolute()), metadata_errors="replace") as video:
+        return COMMENT in video.metadata.values()
+    return False
+
+
+@contextmanager
+def _create_video(path: Path) -> Iterator[OutputContainer]:
+    """Write a video file atomically, and without the random ids that would make two runs differ."""
+    kind = path.suffix.lower()[1:]
+    options = {"fflags": "+bitexact"} | ({"movflags": "+faststart"} if kind == "mp4" else {})
+    # FFmpeg opens the file itself, because PyAV prints a traceback when a Python file fails twice.
+    with atomic_path(path) as partial:
+        container = av.open(str(partial.absolute()), "w", format=kind, container_options=options)
+        container.metadata["comment"] = COMMENT
+        try:
+            yield container
+            container.close()
+        finally:
+            with suppress(OSError, av.FFmpegError):  # After an error, the file is deleted anyway.
+                container.close()

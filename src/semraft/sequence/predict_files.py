@@ -1,34 +1,34 @@
-"""The implementation of `semraft predict`, which writes the flow of two images, a folder or a video."""
+"""The implementation of `semraft predict`, which writes the flow of images, folders and videos."""
 
 import os
-from collections.abc import Sequence
-from contextlib import nullcontext
-from functools import partial
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+import numpy as np
 from torch import nn
 
 from semraft.config.data import IdTable
-from semraft.config.label_models import DETECTOR, MASK_MODEL
-from semraft.data.frames import WHOLE, Cut, FramePairs, frame_pairs, spread_pairs
-from semraft.inference.api import estimate
-from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
+from semraft.config.formats import DEFAULT_FORMATS, Format, formats_that_need
+from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
+from semraft.data.frames import WHOLE, Cut, FramePairs
+from semraft.inference.settings import Finish, NamedStart, Settings, require_one_of
 from semraft.models.custom import as_network
-from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.objects.object_sources import open_object_source
-from semraft.sequence import outputs
-from semraft.sequence.outputs import Format
-from semraft.sequence.overlay import Overlay
-
-PathName = str | os.PathLike[str]
+from semraft.models.network import FlowNetwork
+from semraft.notices import inform, option, warn
+from semraft.sequence.clips import Clip, find_videos
+from semraft.sequence.job import Job, JobResult
+from semraft.sequence.options import JobOptions, PathName, read_fixed_mask
+from semraft.sequence.overlay import Overlay, choose_codec
+from semraft.sequence.resume import Workspace
 
 
 class PredictedFiles(NamedTuple):
-    """The result of `predict_files`."""
+    """The result of `predict_files`. For several videos it holds their sums, and the last overlay."""
 
     written: int
-    """The number of pairs that were predicted."""
+    """The number of pairs that were predicted, including those before the job was resumed."""
     frames: FramePairs
     """The input, with the frames that were left out and the notices about it."""
     objects: str
@@ -53,112 +53,150 @@ def predict_files(
     label_table: IdTable | None = None,
     label_model: str = DETECTOR,
     mask_model: str | None = MASK_MODEL,
+    object_options: ObjectOptions | None = None,
+    max_side: int | None = None,
+    independent: bool = False,
+    mask: PathName | np.ndarray | None = None,
+    intrinsics: np.ndarray | None = None,
+    frames_per_s: float | None = None,
+    overlay_scale: float | None = None,
+    track: int | None = None,
+    workers: int | None = None,
+    restart: bool = False,
 ) -> PredictedFiles:
-    """Predict the flow of two images, a folder of frames or a video, as `semraft predict` does.
+    """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
+
+    The same call resumes a job that was interrupted. The notices about the input are also issued as a
+    `SemraftWarning`.
 
     Args:
         model: A network, as for `predict`.
-        inputs: Two image files, a folder, or a video.
+        inputs: Two image files, a folder of frames, one or more videos, or a folder of videos.
         out: The folder to write to. It is created if necessary.
-        formats: The files to write for each pair. Default: flo, kitti and color; for one pair also sheet.
-        overlay: For a video, a video file that shows the flow over the frames.
+        formats: The files to write. Default: flo, kitti and color; for one pair also sheet.
+        overlay: A video file that shows the flow over the frames. Several videos add their names to it.
         cut: For a video, the frames to use.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
         precision: The precision of the network. Default: the value stored with the weights.
         start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
         finish: The post-processing, as for `predict`.
         fast: Use the fast pipeline, as for `predict`.
-        objects: "detect", a label image, or a folder of label images that are named after the frames.
+        objects: "detect", or a file or folder with the objects of the frames.
         label_table: The table of the class ids in the label images. By default it is recognized.
         label_model: The model of "detect": a name on the Hugging Face Hub, or a folder.
         mask_model: The model that turns a detector's boxes into masks, or None to use the boxes.
+        object_options: All options of `objects`, in place of the last three arguments.
+        max_side: The working size, as for `predict`.
+        independent: Solve each pair alone, as `predict` does.
+        mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
+        intrinsics: The camera's matrix K (3, 3) in pixels, if it is known.
+        frames_per_s: The frame rate of the input. Default: the video's.
+        overlay_scale: The flow in pixels that has the overlay's full color. Default: chosen from the input.
+        track: The video track, counted from 0. Default: the main track.
+        workers: The number of pairs that are predicted at once. Default: one per core.
+        restart: Predict all pairs again instead of resuming.
 
     Raises:
         ValueError: The input or an option is invalid, or a file that semraft did not write would be
-            overwritten.
+            overwritten. Among several videos, one that cannot be read is only reported in `frames.left_out`.
 
     Examples:
         >>> import cv2
         >>> sample = semraft.open_dataset("world", split="val", size=(64, 96))[0]
         >>> cv2.imwrite("1.png", sample.image1) and cv2.imwrite("2.png", sample.image2)
         True
-        >>> semraft.predict_files(semraft.load(), ["1.png", "2.png"], "flow", formats=["flo"]).written
+        >>> model = semraft.load()
+        >>> semraft.predict_files(model, ["1.png", "2.png"], "flow", formats=["flo"], finish="none").written
         1
     """
+    options = JobOptions(
+        out=None if out is None else Path(out),
+        formats=tuple(formats or ()),
+        overlay=None if overlay is None else Path(overlay),
+        cut=cut,
+        num_updates=num_updates,
+        precision=precision,
+        start=start,
+        finish=finish,
+        fast=fast,
+        objects=os.fspath(objects),
+        object_options=object_options
+        or ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model),
+        max_side=max_side,
+        independent=independent,
+        mask=read_fixed_mask(mask),
+        intrinsics=intrinsics,
+        frames_per_s=frames_per_s,
+        overlay_scale=overlay_scale,
+        track=track,
+        workers=workers,
+        restart=restart,
+    )
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
-    if out is None and overlay is None:
-        raise ValueError("pass --out DIR to write files, or --overlay FILE.mp4 to write a video")
-    found = frame_pairs(paths, cut)
-    if overlay is not None and found.frames_per_s is None:
-        raise ValueError("--overlay needs a video as input: for images, pass --out DIR")
-    if overlay is not None and Path(overlay).exists() and Path(overlay).samefile(paths[0]):
-        raise ValueError(f"--overlay {overlay} is the video itself: give it another name")
-    formats = formats or ("flo", "kitti", "color", *(("sheet",) if found.count == 1 else ()))
-    network = as_network(model)
-    _require_formats(network, formats, fast)
-    settings = resolve_settings(
-        network,
-        num_updates,
-        precision,
-        "as-validated" if start == "previous" else start,
-        finish,
-        fast=fast,
-        needs_geometry="--objects" if objects else "--formats moving" if "moving" in formats else "",
-    )
-    source = None
-    if objects:
-        by_path = open_object_source(
-            os.fspath(objects),
-            reference_tensor(network).device,
-            label_table=label_table,
-            model=label_model,
-            mask_model=mask_model,
-            many_frames=found.count > 1,
-        )
-        # The folder of the frames tells which sequence of the label images they belong to.
-        folder = Path(os.path.abspath(paths[0] if paths[0].is_dir() else paths[0].parent))
-        source = by_path._replace(
-            objects_of=lambda name, image: by_path.objects_of(str(folder / name), image)
-        )
-    predict = partial(
-        estimate,
-        network,
-        num_updates=settings.num_updates,
-        precision=settings.precision,
-        start=settings.start,
-        finish=settings.finish,
-        fast=fast,
-    )
-    video = None
-    if overlay is not None and found.frames_per_s is not None:
-        video = Overlay(
-            Path(overlay), found.frames_per_s, outputs.fastest_px(predict, spread_pairs(paths[0], cut, 5))
-        )
-    with video or nullcontext():
-        written = outputs.predict_pairs(
-            predict,
-            found,
-            None if out is None else Path(out),
-            () if out is None else formats,
-            video,
-            start == "previous",
-            objects=source,
-            expects_geometry=settings.finish == "rigid",
-        )
-    return PredictedFiles(written, found, source.description if source else "", video)
+    first, *others = run_jobs(as_network(model), paths, options)
+    found, last = first.found, (first, *others)[-1]
+    for other in others:
+        for name in ("frames", "count", "sequences", "left_out", "damaged", "notices"):
+            setattr(found, name, getattr(found, name) + getattr(other.found, name))
+    left_out = [f"{len(found.left_out)} left out, such as {found.left_out[0]}"] if found.left_out else []
+    for notice in filter(None, (found.gaps, *found.notices, *left_out)):
+        warn(notice)
+    return PredictedFiles(sum(one.written for one in (first, *others)), found, last.objects, last.overlay)
 
 
-def _require_formats(network: FlowNetwork, formats: Sequence[Format], fast: bool) -> None:
-    """Raise a ValueError if the network cannot predict these formats from images only."""
-    for name in formats:
-        require_one_of("formats", name, Format)
-    if network.conditioning == "truth":
-        raise ValueError(
-            "the network is conditioned on ground-truth labels (--model.conditioning truth), which frames do "
-            "not have: score it with `semraft evaluate` on a dataset with labels"
-        )
-    if "labels" in formats and (fast or not {"decoder", "decoder-down"} & set(network.heads)):
-        raise ValueError(
-            "--formats labels needs a network with a decoder (--model.heads decoder in training), and does "
-            "not work with --fast: use `semraft label` instead"
-        )
+def run_jobs(network: FlowNetwork, inputs: Sequence[Path], options: JobOptions) -> Iterator[JobResult]:
+    """Check the options, and then predict each input. A video among several may fail without an exception."""
+    settings = _resolve(network, options)
+    for path in inputs:
+        if not path.exists():
+            raise ValueError(f"{path} does not exist")
+        if options.overlay is not None and options.overlay.exists() and options.overlay.samefile(path):
+            raise ValueError(
+                f"{option('overlay')} {options.overlay} is the video itself: give it another name"
+            )
+    workspaces: list[Workspace | None] = []
+
+    def run(paths: Sequence[Path], name: str, options: JobOptions) -> JobResult:
+        clip = Clip(paths, options, name)
+        formats = options.formats or (*DEFAULT_FORMATS, *(["sheet"] if clip.found.count == 1 else []))
+        job = Job(network, clip, replace(options, formats=formats if options.out else ()), settings)
+        result = job.run()
+        workspaces.append(job.workspace)
+        return result
+
+    if not (videos := find_videos(inputs)):
+        yield run(inputs, "", options)
+    for number, (path, name) in enumerate(videos.items(), 1):
+        inform(f"video {number} of {len(videos)}: {path}")
+        overlay = options.overlay
+        if overlay is not None and len(videos) > 1:
+            overlay = overlay.with_stem(f"{overlay.stem}_{name.replace('/', '_')}")
+        try:
+            if overlay is not None and overlay.exists() and any(map(overlay.samefile, videos)):
+                raise ValueError(f"its overlay would overwrite the video {overlay}")
+            yield run([path], name, replace(options, overlay=overlay))
+        except ValueError as error:
+            reason = str(error) if str(path) in str(error) else f"{path}: {error}"
+            yield JobResult(name, FramePairs(frames=0, count=0, left_out=[reason], damaged=1))
+    if options.out is None:  # Without an output folder, nothing but the overlays remains.
+        for workspace in filter(None, workspaces):
+            workspace.remove()
+
+
+def _resolve(network: FlowNetwork, options: JobOptions) -> Settings:
+    """Return the settings of each pair, or raise a ValueError if the outputs cannot be written with them."""
+    for name in options.formats:
+        require_one_of(option("formats"), name, Format)
+    if options.overlay is not None:
+        choose_codec(options.overlay)
+    heads = {head.removesuffix("-down") for head in network.heads}
+    for head in ("decoder", "occlusion"):
+        for name in formats_that_need(head) & set(options.formats):
+            if options.fast or head not in heads:
+                raise ValueError(
+                    f"{option('formats')} {name} needs a network that was trained with --model.heads {head}, "
+                    f"and does not work with {option('fast')}"
+                    + (": use `semraft label` instead" if head == "decoder" else "")
+                )
+    geometric = sorted(formats_that_need("geometry") & set(options.formats))
+    return options.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "")

@@ -20,16 +20,28 @@ def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
     After an error, the temporary file is removed and the old file is unchanged. Concurrent writers of one
     path wait for each other. An OSError includes the path and the free space on its disk.
     """
-    path = Path(path)
+    with _replacing(Path(path)) as (file, _):
+        yield file
+
+
+@contextmanager
+def atomic_path(path: Path) -> Iterator[Path]:
+    """Return the name of the temporary file of `atomic_write`, for a library that opens files itself."""
+    with _replacing(path) as (_, partial):
+        yield partial
+
+
+@contextmanager
+def _replacing(path: Path) -> Iterator[tuple[BinaryIO, Path]]:
     if path.exists() and not path.is_file():  # A pipe or a device must be written in place.
         with errors_with_path(path), open(path, "wb") as file:
-            yield file
+            yield file, path
         return
     # Without locks, each writer needs a separate temporary file.
     partial = path.with_name(f".{path.name}{'' if locks.HAS_LOCKS else f'.{uuid.uuid4().hex}'}.partial")
     with errors_with_path(path), _open_alone(partial) if locks.HAS_LOCKS else open(partial, "xb") as file:
         try:
-            yield file
+            yield file, partial
             file.flush()
             os.fsync(file.fileno())
             if not locks.HAS_LOCKS:  # Windows cannot rename or remove an open file.

@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import TypedDict
 
+from semraft.notices import option
 from semraft.storage.atomic import append_line
 from semraft.storage.records import read_lines
 
@@ -27,16 +28,18 @@ class OutputFolder:
     def __init__(self, path: Path, own: set[str] | None = None) -> None:
         self.path, self.own = path, written_before(path) if own is None else own
 
-    def claim(self, file: str) -> Path:
-        """Register a file that is about to be written, and return its path.
+    def require_own(self, file: str) -> None:
+        """Raise a ValueError if a file exists and is the user's, such as ground truth of the same name."""
+        if file not in self.own and (self.path / file).exists():
+            raise ValueError(
+                f"{self.path / file} exists and was not written by semraft: choose another {option('out')}"
+            )
 
-        Raises:
-            ValueError: The file exists and is the user's, for example ground truth of the same name.
-        """
+    def claim(self, file: str) -> Path:
+        """Register a file that is about to be written, and return its path. See `require_own`."""
         path = self.path / file
         if file not in self.own:
-            if path.exists():
-                raise ValueError(f"{path} exists and was not written by semraft: choose another --out")
+            self.require_own(file)
             self.own.add(file)
             self.path.mkdir(parents=True, exist_ok=True)
             append_line(self.path / RECORD, WrittenFile(file=file))

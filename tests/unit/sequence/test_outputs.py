@@ -12,6 +12,7 @@ import torch
 import semraft
 from semraft import shipped
 from semraft.cli import main
+from semraft.compat.retired import write_prediction
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, read_mask, write_image
@@ -20,13 +21,9 @@ from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import carried_forward, estimate
 from semraft.models.weights import build_model
 from semraft.sample import Estimate
-from semraft.sequence.outputs import (
-    contact_sheet,
-    undone_refinements,
-    untrusted,
-    write_prediction,
-    written_before,
-)
+from semraft.sequence.contact_sheet import contact_sheet, untrusted
+from semraft.sequence.outputs import undone_refinements
+from semraft.storage.output_folder import written_before
 
 
 def picture(rng: np.random.Generator, height: int = 70, width: int = 93) -> np.ndarray:
@@ -243,7 +240,7 @@ def test_weights_without_a_name_are_the_shipped_ones_and_say_what_they_are_bad_a
     for name in ("f1.png", "f2.png"):
         write_image(tmp_path / name, np.zeros((64, 64, 3), np.uint8))
     frames = tmp_path / "f1.png", tmp_path / "f2.png"
-    options = ("--num-updates", 1, "--formats", "flo")
+    options = ("--num-updates", 1, "--formats", "flo", "--finish", "none")
     assert run("predict", *frames, "--out", tmp_path / "out", *options) == 0
     assert (tmp_path / "out" / "f1.flo").exists()
     said = shipped.card("small").get("warning", "")

@@ -154,12 +154,12 @@ def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
     with sync_playwright() as playwright:
         flags = ["--no-sandbox", "--disable-gpu", "--disable-background-networking"]
         page = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags).new_page()
-        for kind in ("mp4", "webm"):
+        for kind, size in (("mp4", (98, 66)), ("webm", (97, 65))):  # H.264 needs even sides.
             with Overlay(tmp_path / f"a.{kind}", RATE, fastest_px=8.0) as overlay:
                 for sign in (-1, -1, -1, 1, 1, 1):
                     overlay.write(frame, sign * flow)
             content = base64.b64encode(overlay.path.read_bytes()).decode()
             page.set_content(f'<video muted src="data:video/{kind};base64,{content}"></video>')
             width, height, duration_s, color = page.evaluate(PLAY_TO_THE_END)
-            assert (width, height, duration_s) == (97, 65, pytest.approx(6 / RATE, abs=0.01))
+            assert (width, height, duration_s) == (*size, pytest.approx(6 / RATE, abs=0.01))
             assert color[:3] == pytest.approx(overlay.picture(frame, flow)[30, 40].tolist(), abs=8)

@@ -135,7 +135,8 @@ def write_flow(
     match suffix := path.suffix.lower():
         case ".flo" | ".flo5" | ".pfm":
             valid &= _largest_component(flow) <= UNKNOWN_FLOW_PX
-            known = np.where(valid[..., None], flow, np.float32(1e10 if suffix == ".flo" else np.nan))
+            known = flow  # It is a copy.
+            known[~valid] = 1e10 if suffix == ".flo" else np.nan
             if suffix == ".flo":
                 size = struct.pack("<ii", *reversed(valid.shape))
                 write_bytes(path, b"PIEH" + size + known.astype("<f4").tobytes())
@@ -150,11 +151,12 @@ def write_flow(
             scale, offset = _png_scale(path, encoding, *valid.shape)
             if not scale.all():
                 raise ValueError(f"{path}: Virtual KITTI's encoding needs at least 2x2 pixels")
-            raw = np.rint((flow - offset) / scale)
-            valid &= ((raw >= 0) & (raw <= 65535)).all(-1)
-            raw = np.where(valid[..., None], raw, 32768)  # Real KITTI files hold this at invalid pixels.
-            flag = np.where(valid, 1 if encoding == "kitti" else 65535, 0)
-            write_bytes(path, encode(".png", np.dstack([flag, raw[..., 1], raw[..., 0]]).astype(np.uint16)))
+            # NumPy is several times as fast on separate planes as on a last axis of length 2.
+            u, v = (np.rint((flow[..., axis].astype(float) - offset[axis]) / scale[axis]) for axis in (0, 1))
+            valid &= (u >= 0) & (u <= 65535) & (v >= 0) & (v <= 65535)
+            u[~valid] = v[~valid] = 32768  # Real KITTI files hold this at invalid pixels.
+            flag = valid * np.uint16(1 if encoding == "kitti" else 65535)
+            write_bytes(path, encode(".png", np.dstack([flag, v.astype(np.uint16), u.astype(np.uint16)])))
         case ".npz":
             valid &= _largest_component(flow) <= np.finfo(np.float16).max
             half = np.where(valid[..., None], flow, np.float32(np.nan)).astype(np.float16)
@@ -301,7 +303,7 @@ def _check_flow(
             raise ValueError(f"{name}: expected a NumPy array, got {type(array).__name__}")
     if flow.ndim != 3 or flow.shape[2] != 2 or flow.size == 0:
         raise ValueError(f"flow: shape {flow.shape}, expected (H, W, 2)")
-    finite = np.isfinite(flow).all(-1)
+    finite = np.isfinite(flow[..., 0]) & np.isfinite(flow[..., 1])
     if valid is None:
         return flow.astype(np.float32), finite
     if valid.shape != finite.shape or valid.dtype != np.bool_:

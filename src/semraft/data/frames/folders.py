@@ -9,12 +9,13 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.config.formats import FORMATS
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames.sequences import series_of, stems_without_hashes
 from semraft.sample import DamagedFile
 
 IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp", ".webp")
-OUTPUT_ENDINGS = ("_flow", "_kitti", "_labels", "_moving", "_occlusion", "_sheet", "_untrusted")
+OUTPUT_ENDINGS = tuple(kind.ending[:-4] for kind in FORMATS.values() if kind.ending.endswith(".png"))
 """Suffixes that `semraft predict` appends to the name of a pair for the images that it writes."""
 TRUTH_FOLDERS = {
     *("flow_occ", "flow_noc", "disp_occ", "disp_noc", "disp_occ_0", "disp_noc_0", "disp_occ_1", "disp_noc_1"),

@@ -86,6 +86,8 @@ class FramePairs:
     """The name of every image file, in order; empty for a video."""
     files: list[tuple[Path, Path]] = field(default_factory=list)
     """The image files of each pair; empty for a video."""
+    lengths: list[int] = field(default_factory=list)
+    """The number of pairs in each sequence of a folder."""
 
 
 def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
@@ -231,7 +233,7 @@ def _folder_pairs(folder: Path) -> FramePairs:
         sequences = [[(images[0], images[1])]]
     pairs = [pair for sequence in sequences for pair in sequence]
     found.frames, found.count, found.sequences = len(images), len(pairs), len(sequences)
-    found.names, found.files = names, pairs
+    found.names, found.files, found.lengths = names, pairs, list(map(len, sequences))
     paired = {path for pair in pairs for path in pair}
     reasons = "no frame of its sequence directly follows or precedes it", "its name has no frame number"
     found.left_out += [
@@ -397,8 +399,13 @@ def _report_scene_changes(pairs: Iterator[FramePair], notices: list[str]) -> Ite
             names.append(pair.name)
         yield pair
     if names:
-        more = f" and {len(names) - MAX_NAMED_PAIRS} more" if len(names) > MAX_NAMED_PAIRS else ""
-        notices.append(
-            f"{', '.join(names[:MAX_NAMED_PAIRS])}{more}: the two frames appear to show different scenes, "
-            "so their flow is not meaningful"
-        )
+        notices.append(describe_scene_changes(names[:MAX_NAMED_PAIRS], len(names)))
+
+
+def describe_scene_changes(names: Sequence[str], count: int) -> str:
+    """Return the notice about `count` pairs that show different scenes, given the names of the first."""
+    more = f" and {count - len(names)} more" if count > len(names) else ""
+    return (
+        f"{', '.join(names)}{more}: the two frames appear to show different scenes, "
+        "so their flow is not meaningful"
+    )

@@ -1,0 +1,101 @@
+"""Measure how `semraft predict --fast` scales with the cores and with the length of a video.
+
+    python -m benchmarks.timing.video_job cores VIDEO [--pairs 100]
+    python -m benchmarks.timing.video_job length VIDEO [--pairs 20]
+    python -m benchmarks.timing.video_job serial VIDEO [--pairs 30]
+
+`cores` compares the wall time on one and on two cores, and needs an idle Linux machine. `length` compares the
+CPU time per pair and the peak memory with those of a clip that is ten times as long. `serial` reports the
+share of the CPU time that the main thread takes, which more cores cannot reduce.
+"""
+
+import argparse
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+FORMATS = ("flo", "objects", "pairs")
+
+
+class Cost(NamedTuple):
+    """The cost of one command, including its start."""
+
+    wall_s: float
+    cpu_s: float
+    memory_mb: float
+
+
+def measure(video: Path, pairs: int, cores: int) -> Cost:
+    """Predict the first pairs of a video in a new process that may use this many cores."""
+    allowed = sorted(os.sched_getaffinity(0))[:cores]
+    environment = {name: value for name, value in os.environ.items() if "THREADS" not in name}
+    with tempfile.TemporaryDirectory() as out, tempfile.TemporaryFile("w+") as log:
+        command = [sys.executable, "-m", "semraft", "predict", str(video), "--fast", "--device", "cpu"]
+        command += ["--frames", "0", str(pairs), "--out", out, "--overlay", f"{out}/overlay.mp4"]
+        started_s = time.perf_counter()
+        process = subprocess.Popen(
+            [*command, "--formats", *FORMATS],
+            stdout=log,
+            stderr=log,
+            env=environment,
+            preexec_fn=lambda: os.sched_setaffinity(0, allowed),
+        )
+        _, status, usage = os.wait4(process.pid, 0)
+        wall_s = time.perf_counter() - started_s
+        log.seek(0)
+        if f"({pairs} of {pairs} pairs" not in (printed := log.read()) or status:
+            raise RuntimeError(f"the command did not predict {pairs} pairs:\n{printed}")
+    return Cost(wall_s, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
+
+
+def compare_cores(video: Path, pairs: int = 100) -> None:
+    """Print the wall time on one and on two cores."""
+    measure(video, 2, 1)  # The first run compiles the kernels.
+    one, two = (measure(video, pairs, cores).wall_s for cores in (1, 2))
+    print(f"{pairs} pairs: {one:.1f} s on one core, {two:.1f} s on two: {one / two:.2f} times as fast")
+
+
+def compare_lengths(video: Path, pairs: int = 20) -> None:
+    """Print the CPU time of each added pair, and the peak memory."""
+    measure(video, 2, 1)
+    start = measure(video, 2, 2)
+    for count in (pairs, 10 * pairs):
+        cost = measure(video, count, 2)
+        pair_s = (cost.cpu_s - start.cpu_s) / (count - 2)
+        print(f"{count} pairs: {pair_s:.3f} s per pair, {cost.memory_mb:.0f} MB")
+
+
+def measure_serial_share(video: Path, pairs: int = 30) -> None:
+    """Print the CPU time per pair, and the main thread's share of it."""
+    import semraft
+    from semraft.data.frames import Cut
+
+    model = semraft.load()
+    for count in (2, pairs):  # The first run loads the kernels.
+        with tempfile.TemporaryDirectory() as out:
+            all_s, main_s = time.process_time(), time.thread_time()
+            overlay = Path(out, "overlay.mp4")
+            semraft.predict_files(
+                model, video, out, formats=FORMATS, overlay=overlay, cut=Cut(0, count), fast=True
+            )
+            all_s, main_s = time.process_time() - all_s, time.thread_time() - main_s
+    print(f"{pairs} pairs: {all_s / pairs:.3f} s per pair, {main_s / all_s:.0%} of it in the main thread")
+
+
+def main() -> None:
+    """Run the measurement that the first argument names."""
+    measurements = {"cores": compare_cores, "length": compare_lengths, "serial": measure_serial_share}
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("measurement", choices=measurements)
+    parser.add_argument("video", type=Path)
+    parser.add_argument("--pairs", type=int)
+    arguments = parser.parse_args()
+    measurements[arguments.measurement](arguments.video, *filter(None, [arguments.pairs]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,54 @@
+"""The files that `semraft predict` can write.
+
+The choices and the help of `--formats`, and the images that are never read as frames, follow from `FORMATS`.
+A new format needs a row here and an entry in `sequence/outputs.py`, or in `sequence/tables.py` for a table.
+"""
+
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+
+class FileFormat(NamedTuple):
+    """A kind of output file."""
+
+    ending: str
+    """The end of the file's name. It follows the name of the pair, or of the input for a table."""
+    about: str
+    needs: Literal["", "backward", "geometry", "decoder", "occlusion"] = ""
+    """What the format needs besides the flow: the backward flow, the refinement, or a head of the network."""
+
+    @property
+    def is_table(self) -> bool:
+        """Whether there is one file for the whole input instead of one for each pair."""
+        return self.ending.endswith(".csv")
+
+
+FORMATS = {
+    "flo": FileFormat(".flo", "the flow in Middlebury's format"),
+    "kitti": FileFormat("_kitti.png", "the flow in KITTI's encoding"),
+    "npy": FileFormat(".npy", "the flow as a NumPy array"),
+    "color": FileFormat("_flow.png", "the flow as an image"),
+    "warped": FileFormat("_warped.png", "frame 2 warped onto frame 1"),
+    "moving": FileFormat("_moving.png", "a mask of the independently moving objects", "geometry"),
+    "confidence": FileFormat("_confidence.png", "the confidence of each pixel's flow", "geometry"),
+    "objects": FileFormat("_objects.csv", "a table of each object's motion in each frame", "geometry"),
+    "pairs": FileFormat("_pairs.csv", "a table of the camera's motion in each pair", "geometry"),
+    "sheet": FileFormat("_sheet.png", "the frames, objects, flow and unreliable pixels", "backward"),
+    "backward": FileFormat("_backward.flo", "the backward flow", "backward"),
+    "untrusted": FileFormat("_untrusted.png", "a mask of the unreliable pixels", "backward"),
+    "labels": FileFormat("_labels.png", "the classes from the network's decoder", "decoder"),
+    "occlusion": FileFormat("_occlusion.png", "the mask from the network's occlusion head", "occlusion"),
+}
+DEFAULT_FORMATS = ("flo", "kitti", "color")
+"""A single pair also gets `sheet`."""
+HEAD_FORMATS = ("labels", "occlusion")
+"""The formats that are always written if the network predicts them."""
+
+if TYPE_CHECKING:
+    Format = str
+else:
+    Format = Literal[tuple(FORMATS)]
+
+
+def formats_that_need(need: str) -> set[str]:
+    """Return the names of the formats with this value of `needs`."""
+    return {name for name, kind in FORMATS.items() if kind.needs == need}

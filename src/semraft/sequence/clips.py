@@ -1,0 +1,147 @@
+"""The inputs of a job: two images, a folder of frames, or each of several videos."""
+
+import os
+import re
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from fractions import Fraction
+from itertools import accumulate, pairwise
+from pathlib import Path
+
+import numpy as np
+
+from semraft.data.frames import VIDEOS, FramePair, files_below
+from semraft.data.frames.reading import open_pairs, pairs_at
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.inference.classical import opencv_flow
+from semraft.notices import option, warn
+from semraft.objects import InputFrames
+from semraft.scene_types import Hints
+from semraft.sequence.options import JobOptions
+from semraft.sequence.overlay import choose_scale, is_overlay
+
+SCALE_PAIRS = 7
+"""The number of pairs, spread over the input, from which the overlay's scale is chosen."""
+
+
+class Clip:
+    """One input and its pairs.
+
+    Args:
+        inputs: Two images, a folder of frames, or a video.
+        options: The options that select the frames.
+        name: For a video, the start of the names of its files. Default: the video's name.
+
+    Raises:
+        ValueError: The input cannot be read, or does not have the selected frames.
+    """
+
+    def __init__(self, inputs: Sequence[Path], options: JobOptions, name: str = "") -> None:
+        self.inputs, self.cut = inputs, options.cut
+        self.found = found = open_pairs(inputs, options.cut, options.track)
+        path, video = Path(os.path.abspath(inputs[0])), found.video
+        self.name = name or (path.name if path.is_dir() else path.stem)
+        self.files = list(found.names) if video is None else [video.path]
+        self.frames_per_s = (
+            options.frames_per_s / self.cut.every if options.frames_per_s else found.frames_per_s
+        )
+        """The rate of the selected frames, if it is known."""
+        self._numbers = {file: number for number, file in enumerate(self.files)}
+        self._pairs = {file: at for at, (file, _) in enumerate(found.files)}
+        self._names = {found.names[file] for file in self._pairs}
+        ends = pairwise(accumulate(found.lengths or [found.count], initial=0))
+        self._sequences = [range(start, stop) for start, stop in ends]
+        if video is None and options.track is not None:
+            raise ValueError(f"{option('track')} applies only to a video")
+        if video is not None:
+            video.name = self.name
+            if video.tracks > 1 and options.track is None:
+                warn(
+                    f"{video.path} has {video.tracks} video tracks, and track {video.track} is used: "
+                    f"{option('track')} selects another, counted from 0"
+                )
+
+    def _index_of(self, pair: FramePair) -> int:
+        if isinstance(pair.source, Path):
+            return self._pairs[pair.source]
+        return (pair.source - self.cut.first) // self.cut.every
+
+    def sequence_of(self, pair: FramePair) -> range:
+        """Return the indices of the pairs that come from the same camera as this pair."""
+        return self._sequences[
+            max(bisect_right(self._sequences, self._index_of(pair), key=lambda one: one.start) - 1, 0)
+        ]
+
+    def consecutive(self, first: FramePair, most: int) -> Iterator[FramePair]:
+        """Read at most this many pairs from a pair on, up to the next gap."""
+        name = None
+        for pair in pairs_at(self.found, self.cut, self._index_of(first), most):
+            if name not in (None, pair.name):
+                return
+            name = pair.name2
+            yield pair
+
+    def position(self, pair: FramePair) -> tuple[int, float | None]:
+        """Return the number of a pair's first frame in the input, and its time in seconds if it is known."""
+        number = self._numbers[pair.source] if isinstance(pair.source, Path) else pair.source
+        return number, self.frames_per_s and number / (self.frames_per_s * self.cut.every)
+
+    def has_pair(self, name: str) -> bool:
+        """Return whether a pair of this input has this name, also outside the selected frames."""
+        if self.found.video is None:
+            return name in self._names
+        return re.fullmatch(rf"{re.escape(self.name)}_\d{{6,}}", name) is not None
+
+    def frames(self, size: tuple[int, ...]) -> InputFrames:
+        """Describe the frames, which have this height and width, to a source of objects."""
+        if (video := self.found.video) is None:
+            return InputFrames.of_images(self.files, size, self._pairs)
+        used = range(self.cut.first, video.frames, self.cut.every)[: self.found.count]
+        return InputFrames.of_video(video.path, video.frames, size, used)
+
+    def pixel_aspect(self, size: tuple[int, ...]) -> Fraction:
+        """Return the width of a pixel divided by its height, in frames of this height and width."""
+        if (video := self.found.video) is None:
+            return Fraction(1)
+        return video.pixel_aspect if size == video.size else 1 / video.pixel_aspect  # They may be rotated.
+
+    def estimate_scale(self, hints: Hints) -> float:
+        """Choose the overlay's scale from the classical flow of some pairs, and the road of the first."""
+        places = np.unique(np.linspace(0, self.found.count - 1, SCALE_PAIRS).astype(int)).tolist()
+        pairs = (pair for at in places for pair in pairs_at(self.found, self.cut, at))
+        images = ((pair.image1, pair.image2) for pair in pairs)
+        return choose_scale(opencv_flow(*two) for two in images if not is_scene_change(*two))
+
+
+def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
+    """Return the name of each video if the inputs are several videos or a folder of them, and else nothing.
+
+    A video is named by its path below the common folder, with its extension only where that is needed.
+    """
+    if len(inputs) == 1 and inputs[0].is_dir():
+        below = (inputs[0] / path for path in files_below(inputs[0]) if path.suffix.lower() in VIDEOS)
+        videos = [path for path in below if not is_overlay(path)]
+        if videos and _has_pairs(inputs[0]):
+            warn(f"{inputs[0]} holds frames, so its videos are not used: pass {videos[0]} to predict a video")
+            return {}
+    elif len(inputs) > 1 and all(path.suffix.lower() in VIDEOS for path in inputs):
+        videos = list(inputs)
+    else:
+        return {}
+    places = {Path(os.path.abspath(path)): path for path in videos}
+    top = (
+        os.path.abspath(inputs[0])
+        if len(inputs) == 1
+        else os.path.commonpath([path.parent for path in places])
+    )
+    stems = {path: place.relative_to(top).with_suffix("").as_posix() for place, path in places.items()}
+    counts = Counter(stems.values())
+    return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
+
+
+def _has_pairs(folder: Path) -> bool:
+    try:
+        return open_pairs([folder]).count > 0
+    except ValueError:
+        return False

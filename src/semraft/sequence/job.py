@@ -1,0 +1,355 @@
+"""The job that predicts all pairs of one input on all cores, writes their files, and resumes after a kill."""
+
+import logging
+import shutil
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import fields, replace
+from itertools import chain, islice
+from pathlib import Path
+from typing import NamedTuple
+
+from tqdm import tqdm
+
+import semraft
+from semraft.config.formats import FORMATS, formats_that_need
+from semraft.data.frames import FramePair, FramePairs
+from semraft.data.frames.reading import MAX_NAMED_PAIRS, describe_scene_changes
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.notices import inform, logger, option, warn
+from semraft.objects import ObjectSource, open_objects
+from semraft.sample import Estimate
+from semraft.sequence.clips import Clip
+from semraft.sequence.drive import WARM_UP_PAIRS, learn_mounting
+from semraft.sequence.options import JobOptions, StreamOptions
+from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
+from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState, part_path
+from semraft.sequence.resume import (
+    JobFolder,
+    JobKey,
+    Progress,
+    Workspace,
+    digest,
+    digest_files,
+    digest_network,
+)
+from semraft.sequence.steps import Steps, Task
+from semraft.sequence.tables import TABLES, PairFacts
+from semraft.sequence.workers import choose_workers, map_in_order
+from semraft.storage.atomic import errors_with_path
+
+FOLDER_FRAMES_PER_S = 10.0
+"""The rate of the overlay of a folder whose frame rate is not given."""
+_REPORTED = ("frames", "count", "left_out", "damaged", "notices")
+"""The fields of `FramePairs` that are known only after the last pair."""
+
+
+class JobResult(NamedTuple):
+    """What a job has done with one input."""
+
+    name: str
+    found: FramePairs
+    written: int = 0
+    counts: Counter[str] = Counter()  # noqa: RUF012 (never changed)
+    """The numbers of pairs that were "refined" (of which "no road" and "standing"), "rejected" or a "cut"."""
+    objects: str = ""
+    overlay: Overlay | None = None
+    tables: tuple[Path, ...] = ()
+
+
+class _Solved(NamedTuple):
+    """What a worker returns for a pair."""
+
+    task: Task
+    found: Estimate
+    files: dict[str, Path]
+    """The name of each file in the output folder, and its place in the workspace."""
+    picture: bytes
+    undone: Undone | None
+
+
+class Job:
+    """Predicts one input. Workers write to the workspace, and one thread publishes the pairs in order.
+
+    Args:
+        network: The network.
+        clip: The input.
+        options: The options, with the formats and the overlay of this input.
+        settings: The result of `options.resolve`.
+    """
+
+    def __init__(self, network: FlowNetwork, clip: Clip, options: JobOptions, settings: Settings) -> None:
+        self.network, self.clip, self.options, self.settings = network, clip, options, settings
+        self.progress = Progress()
+        self.source: ObjectSource | None = None
+        self.workspace: Workspace | None = None
+        self._parts: OverlayParts | None = None
+        self._tables = {
+            f"{clip.name}{FORMATS[name].ending}": name for name in options.formats if name in TABLES
+        }
+
+    def run(self) -> JobResult:
+        """Predict the pairs that are not yet done. After an error or a signal, the progress is saved."""
+        clip, options = self.clip, self.options
+        if (first := next(clip.found.pairs, None)) is None:
+            return JobResult(clip.name, clip.found)
+        self._size = size = first.image1.shape[:2]
+        if options.objects:
+            device = reference_tensor(self.network).device
+            self.source = open_objects(options.objects, clip.frames(size), options.object_options, device)
+            if clip.found.count > 1:
+                inform(f"objects of {clip.name}: {self.source.description}")
+        home = options.out or (options.overlay or Path()).parent
+        key = self._identify()
+        self._folder = None if options.out is None else JobFolder(options.out, key)
+        with Workspace(home, key) as self.workspace:
+            self.progress = self._resume(self.workspace)
+            if self.progress.report is None:
+                try:
+                    self._predict(chain([first], clip.found.pairs), self.workspace)
+                finally:
+                    if not self.progress.done or clip.found.count == 1:
+                        self.workspace.remove()
+                    else:
+                        self.workspace.save(self.progress)
+                        if self.progress.report is not None:
+                            self.workspace.clear()
+        progress, overlay = self.progress, None
+        if progress.overlay is not None:
+            overlay = self._create_overlay(progress.overlay)
+            overlay.frames = progress.done
+        found = replace(clip.found, **(progress.report or {}))
+        found.notices = [*found.notices, *(self._folder.finish() if self._folder else [])]
+        objects, tables = (
+            self.source.description if self.source else "",
+            tuple(home / file for file in self._tables),
+        )
+        return JobResult(clip.name, found, progress.done, Counter(progress.counts), objects, overlay, tables)
+
+    def _identify(self) -> JobKey:
+        clip, options = self.clip, self.options
+        stated = {field.name: getattr(options, field.name) for field in fields(StreamOptions)}
+        # The rate changes only tables and the overlay. The other entries are known more exactly below.
+        for name in ("frames_per_s", "objects", "num_updates", "precision", "finish"):
+            del stated[name]
+        if sum(path.stat().st_size for path in clip.files if path.exists()) > 10**9:
+            inform(f"reading {clip.name} once, to recognize it when the job is resumed")
+        settings = digest(
+            *(semraft.__version__, digest_network(self.network), reference_tensor(self.network).device.type),
+            *(stated, self.settings, self.source and self.source.fingerprint),
+            *(digest_files(clip.files), list(map(Path, clip.found.names.values())), options.cut.every),
+            clip.found.video and clip.found.video.track,
+        )
+        overlay = options.overlay and (options.overlay.name, options.overlay_scale)
+        outputs = digest(Path(clip.name), options.cut, sorted(options.formats), overlay, options.frames_per_s)
+        return JobKey(digest([path.resolve() for path in clip.inputs]), settings, outputs)
+
+    def _resume(self, workspace: Workspace) -> Progress:
+        """Return the saved progress if everything that it refers to is still there."""
+        progress, overlay, out = workspace.load(), self.options.overlay, self.options.out or Path()
+        if self.options.restart or not progress.done:
+            return Progress()
+        lost = [self._folder and self._folder.find_lost(progress.done)]
+        lost += [
+            out / file
+            for file, size in progress.table_bytes.items()
+            if not (out / file).exists() or (out / file).stat().st_size < size
+        ]
+        if overlay is not None and progress.report is not None:
+            lost.append(overlay if digest_files([overlay]) != progress.overlay_digest else None)
+        elif overlay is not None and progress.overlay is not None:
+            parts = (part_path(workspace.path, number, overlay) for number in range(progress.overlay.parts))
+            lost += [path for path in parts if not path.exists()]
+        if path := next(filter(None, lost), None):
+            inform(f"{self.clip.name}: starting anew, because {path} was removed or changed")
+            return Progress()
+        anew = f"{option('restart')} predicts them again"
+        if progress.report is not None:
+            inform(f"{self.clip.name}: all {progress.done} pairs are already done ({anew})")
+        else:
+            inform(
+                f"{self.clip.name}: resuming after {progress.done} of {self.clip.found.count} pairs ({anew})"
+            )
+        return progress
+
+    def _predict(self, pairs: Iterator[FramePair], workspace: Workspace) -> None:
+        options, found, done = self.options, self.clip.found, self.progress.done
+        steps = Steps(self.network, options, self.settings, self.source, self.progress.steps)
+        # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
+        is_serial = found.count == 1 or options.start == "previous"
+        workers = (
+            0 if is_serial else options.workers or choose_workers(self.network, self._size[0] * self._size[1])
+        )
+        inform(_describe(self.settings, steps.uses_sequence and found.count > 1, workers))
+        backward = bool(formats_that_need("backward") & set(options.formats))
+
+        def solve(numbered: tuple[int, Task]) -> _Solved:
+            (index, task), files = numbered, dict[str, Path]()
+            is_checked = index == 0 or "sheet" in options.formats
+            estimate = steps.solve(task, keeps_all=is_checked, backward=backward)
+            # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
+            is_checked &= estimate.moving1 is None
+            undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
+
+            def stage(file: str) -> Path:
+                return files.setdefault(file, workspace.path / f"{index}_{len(files)}{Path(file).suffix}")
+
+            if options.out is not None:
+                ids = None if task.objects is None else task.objects.ids
+                write_files(PairOutput(task.pair, estimate, ids), options.formats, stage)
+            flow, moving = estimate.flows[-1], None if task.step.is_cut else estimate.moving1
+            picture = self._parts.draw(task.pair.image1, flow, moving) if self._parts is not None else b""
+            return _Solved(task, estimate, files, picture, undone)
+
+        # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
+        tasks = enumerate(self._prepare(islice(pairs, done, None), steps, workspace), done)
+        is_silent = not logger.isEnabledFor(logging.INFO)
+        with (
+            closing(map_in_order(solve, tasks, workers, self.network)) as results,
+            tqdm(total=found.count, initial=done, unit="pair", disable=is_silent) as bar,
+        ):
+            for solved in results:
+                self._publish(solved, steps, workspace)
+                bar.update()
+        self._finish(workspace)
+
+    def _prepare(self, pairs: Iterator[FramePair], steps: Steps, workspace: Workspace) -> Iterator[Task]:
+        """Yield the task of each pair. Before a new sequence, learn the mounting from its first pairs."""
+        clip, state = self.clip, self.progress.overlay
+        self._sequence = self.progress.sequence
+        if state is not None:
+            self._open_overlay(state, workspace)
+        for pair in pairs:
+            sequence = clip.sequence_of(pair)
+            if steps.uses_sequence and sequence.start != self._sequence:
+                self._sequence, steps.drive_state = sequence.start, None
+                if len(sequence) > 1:
+                    hints = steps.hints_for(pair.image1.shape)
+                    images = ((one.image1, one.image2) for one in clip.consecutive(pair, WARM_UP_PAIRS))
+                    steps.drive_state = learn_mounting(images, hints.fixed, hints.intrinsics)
+            task = steps.prepare(pair, is_alone=len(sequence) == 1)
+            if self.options.overlay is not None and self._parts is None:
+                scale = self.options.overlay_scale or clip.estimate_scale(task.step.hints)
+                self._open_overlay(OverlayState(scale), workspace)
+            yield task
+
+    def _create_overlay(self, state: OverlayState) -> Overlay:
+        assert self.options.overlay is not None
+        rate = self.clip.frames_per_s or FOLDER_FRAMES_PER_S
+        return Overlay(self.options.overlay, rate, state.fastest_px, self.clip.pixel_aspect(self._size))
+
+    def _open_overlay(self, state: OverlayState, workspace: Workspace) -> None:
+        parts = OverlayParts(self._create_overlay(state), workspace.path, state)
+        self._parts = workspace.enter_context(parts)
+
+    def _publish(self, solved: _Solved, steps: Steps, workspace: Workspace) -> None:
+        """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
+        (task, found, files, picture, undone), progress, folder = solved, self.progress, self._folder
+        if undone:
+            warn(
+                f"{task.pair.name}: iteration {undone.best} matches frame 2 better than iteration "
+                f"{len(found.flows)} (error {undone.best_residual:.1f} against {undone.last_residual:.1f} "
+                f"gray levels): try {option('num_updates')} {undone.best}"
+            )
+        motions = steps.conclude(task, found, self.clip.frames_per_s, "objects" in self.options.formats)
+        table_bytes = {}
+        if not progress.done:  # Earlier results stay in place until one pair has succeeded.
+            workspace.remove_superseded()
+            if folder is not None:
+                folder.set_aside(self._is_result)
+        if folder is not None:
+            for file, staged in files.items():
+                shutil.move(staged, folder.claim_for(file, progress.done))
+            for file, name in self._tables.items():
+                content = b"" if progress.done else TABLES[name].header()
+                if found.scene is not None:  # A network whose flow is not finite has no scene.
+                    position = self.clip.position(task.pair)
+                    content += TABLES[name].lines(
+                        PairFacts(task.pair, *position, task.step, found.scene, motions)
+                    )
+                table_bytes[file] = _write_at(
+                    folder.claim_for(file, 0), progress.table_bytes.get(file, 0), content
+                )
+        if self._parts is not None:
+            self._parts.append(picture)
+        counts, examples = dict(progress.counts), dict(progress.examples)
+        for outcome in _outcomes(task, found):
+            counts[outcome] = counts.get(outcome, 0) + 1
+            examples[outcome] = (*examples.get(outcome, ()), task.pair.name)[:MAX_NAMED_PAIRS]
+        self.progress = Progress(
+            done=progress.done + 1,
+            sequence=self.clip.sequence_of(task.pair).start,
+            counts=counts,
+            examples=examples,
+            table_bytes=table_bytes,
+            overlay=None if self._parts is None else self._parts.state,
+            steps=steps.state,
+        )
+        if self.clip.found.count > 1:
+            workspace.save(self.progress, only_if_due=True)
+
+    def _is_result(self, file: str) -> bool:
+        """Return whether a file is named like a result of this input, in any format."""
+        return any(
+            name == self.clip.name if kind.is_table else self.clip.has_pair(name)
+            for kind in FORMATS.values()
+            if (name := file.removesuffix(kind.ending)) != file
+        )
+
+    def _finish(self, workspace: Workspace) -> None:
+        found, progress, overlay = self.clip.found, self.progress, self.options.overlay
+        if self._parts is not None:
+            self._parts.join()
+        if self.source is not None:
+            self.source.finish()
+        if cuts := progress.counts.get("cut"):
+            found.notices.append(describe_scene_changes(progress.examples["cut"], cuts))
+        if rejected := progress.counts.get("rejected"):
+            no_masks = ", and they have no _moving.png" if "moving" in self.options.formats else ""
+            found.notices.append(
+                f"{rejected} of {progress.done} pairs show no rigid scene (the first is "
+                f"{progress.examples['rejected'][0]}): their flow is not refined by the geometry{no_masks}"
+            )
+        self.progress = replace(
+            progress,
+            steps=None,
+            overlay=progress.overlay and OverlayState(progress.overlay.fastest_px),
+            overlay_digest=digest_files([overlay] if overlay else []),
+            report={name: getattr(found, name) for name in _REPORTED},
+        )
+
+
+def _describe(settings: Settings, uses_sequence: bool, workers: int) -> str:
+    """Name the post-processing and the other settings in one line."""
+    network = f"{settings.num_updates} iterations in {settings.precision}"
+    parts = [
+        f"post-processing: {settings.finish}",
+        f"from DIS, or from the network ({network}) if a pair is not rigid"
+        if settings.fast
+        else f"after {network}",
+        *(["using the sequence"] if uses_sequence else []),
+        *([f"at a longer side of at most {settings.max_side} px"] if settings.max_side else []),
+    ]
+    return ", ".join(parts) + (f"; workers: {workers}" if workers else "")
+
+
+def _outcomes(task: Task, found: Estimate) -> list[str]:
+    outcomes = ["cut"] if task.step.is_cut else []
+    if (scene := found.scene) is None:
+        return outcomes
+    if scene.is_rejected:
+        return [*outcomes, "rejected"]
+    return [
+        *outcomes,
+        "refined",
+        *(["standing"] if scene.status == "standing" else [] if scene.has_road else ["no road"]),
+    ]
+
+
+def _write_at(path: Path, position: int, content: bytes) -> int:
+    """Replace the end of a file from a position on, and return its new size."""
+    with errors_with_path(path), path.open("ab") as file:
+        file.truncate(position)
+        return position + file.write(content)

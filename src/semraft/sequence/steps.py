@@ -1,0 +1,194 @@
+"""The three steps of each pair of a sequence, which a stream and a job share.
+
+`prepare` and `conclude` are cheap, keep state and see the pairs in order. `solve` does most of the work and
+may run for several pairs at once, so `prepare` may be several pairs ahead of `conclude`.
+"""
+
+from concurrent.futures import Future
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.inference.api import to_hints
+from semraft.inference.finishing import estimate_pair
+from semraft.inference.network import carried_forward
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork
+from semraft.notices import option, warn
+from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracker, moving_regions
+from semraft.sample import Estimate, Mask
+from semraft.scene_types import Hints, Scene, resize_mask
+from semraft.sequence.drive import Drive, DriveState, Step
+from semraft.sequence.motions import ObjectMotion, measure_objects
+from semraft.sequence.options import StreamOptions
+from semraft.sequence.preceding import use_preceding
+
+LARGE_PIXELS = 4_000_000
+"""Frames with more pixels get a notice that names the option for the working size."""
+
+
+@dataclass(frozen=True)
+class StepsState:
+    """What the pairs up to one pair leave for the next. No part of it is changed in place."""
+
+    next_name: str | None = None
+    was_cut: bool = False
+    drive: DriveState | None = None
+    labeled: dict[str, np.ndarray] = field(default_factory=Tracker().state)
+    discovered: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
+    scene: Scene | None = None
+    """The scene of the pair alone, without the help of its preceding pair."""
+    start: np.ndarray | None = None
+    """The warm start of the next pair."""
+
+
+@dataclass(frozen=True)
+class Task:
+    """A pair with everything that `solve` needs."""
+
+    pair: FramePair
+    step: Step
+    follows: bool
+    """Whether the pair continues the preceding pair, without a gap or a cut."""
+    settings: Settings
+    objects: Instances | None
+    preceding: Future[Scene | None] | None
+    scene: Future[Scene | None]
+    """`solve` sets this to the `preceding` of the next task."""
+    state: StepsState
+    """The state after `prepare`, which `conclude` completes."""
+
+
+class Steps:
+    """Predicts the pairs of one input.
+
+    Args:
+        network: The network.
+        options: The options.
+        settings: The result of `options.resolve`.
+        source: The source of each frame's objects.
+        state: An earlier value of the attribute `state`, to continue from.
+    """
+
+    def __init__(
+        self,
+        network: FlowNetwork,
+        options: StreamOptions,
+        settings: Settings,
+        source: ObjectSource | None = None,
+        state: StepsState | None = None,
+    ) -> None:
+        self.network, self.options, self.settings, self.source = network, options, settings, source
+        self.state = state = state or StepsState()
+        """The state after the last pair that was concluded."""
+        self.uses_sequence = settings.finish == "rigid" and not options.independent
+        self.drive_state, self._next_name, self._was_cut = state.drive, state.next_name, state.was_cut
+        self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
+        self._last: Future[Scene | None] = Future()
+        self._last.set_result(state.scene)
+        self._size: tuple[int, ...] = ()
+        self._hints = Hints()
+
+    def hints_for(self, size: tuple[int, ...]) -> Hints:
+        """Return what the user has stated about frames of this height and width."""
+        if size[:2] != self._size:
+            fixed = None if self.options.mask is None else _fit_mask(self.options.mask, size)
+            self._hints, self._size = to_hints(self.options.intrinsics, fixed, size), size[:2]
+            if size[0] * size[1] > LARGE_PIXELS and self.options.max_side is None:
+                warn(
+                    f"frames of {size[1]}x{size[0]} pixels (width x height) take much time and memory: "
+                    f"{option('max_side')} sets a smaller working size, and the flow keeps the frames' size"
+                )
+        return self._hints
+
+    def prepare(self, pair: FramePair, objects: Instances | None = None, is_alone: bool = False) -> Task:
+        """Learn from a pair's images, and find the objects of its first frame.
+
+        Args:
+            pair: The next pair. It continues the preceding pair if its `name` is that pair's `name2`.
+            objects: The caller's detections in the first frame, which take the place of the source's.
+            is_alone: The pair's sequence has no other pair.
+        """
+        follows, self._next_name = pair.name == self._next_name, pair.name2
+        hints = self.hints_for(pair.image1.shape)
+        if self.uses_sequence and not is_alone:
+            drive = Drive(hints.fixed, hints.intrinsics, self.drive_state)
+            step, self.drive_state = drive.observe(pair.image1, pair.image2, follows), drive.state
+        else:
+            step = Step(hints, is_scene_change(pair.image1, pair.image2), False)
+        if not follows:
+            self._labeled.reset()
+        if objects is not None or (self.source is None and self._labeled.tracks):
+            objects = self._labeled.update(pair.image1, objects)
+        elif self.source is not None and self.options.independent:
+            objects = self._labeled.update(pair.image1, self.source.instances(pair.source, pair.image1))
+        elif self.source is not None:
+            objects = self._labeled.follow(self.source, pair.source, pair.image1)
+        if step.is_cut:
+            self._labeled.reset()
+        settings = self.settings
+        if follows and self.state.start is not None:
+            settings = replace(settings, start=self.state.start)
+        follows, self._was_cut = follows and not (step.is_cut or self._was_cut), step.is_cut
+        preceding, self._last = self._last if follows and self.uses_sequence else None, Future()
+        state = StepsState(self._next_name, step.is_cut, self.drive_state, self._labeled.state())
+        return Task(pair, step, follows, settings, objects, preceding, self._last, state)
+
+    def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
+        """Predict a pair. This waits for the preceding task, which must have been started before."""
+        image1, image2 = task.pair.image1, task.pair.image2
+        try:
+            found = estimate_pair(
+                self.network,
+                image1,
+                image2,
+                task.settings,
+                objects=None if task.objects is None else task.objects.ids,
+                hints=task.step.hints,
+                keep="all" if keeps_all else "last",
+                backward=backward,
+            )
+        except BaseException:
+            task.scene.set_result(None)  # The next task must not wait forever.
+            raise
+        task.scene.set_result(found.scene)
+        preceding = task.preceding and task.preceding.result()
+        if found.scene is None or preceding is None:
+            return found
+        scene = use_preceding(preceding, found.scene, image1, image2)
+        moving = None if found.moving1 is None else scene.moving
+        return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)
+
+    def conclude(
+        self, task: Task, found: Estimate, frames_per_s: float | None, measures: bool
+    ) -> list[ObjectMotion]:
+        """Advance `state`. With `measures`, return the motions of the labeled and the discovered objects."""
+        motions = []
+        if measures and found.scene is not None:
+            if not task.follows:
+                self._discovered.reset()
+            regions = self._discovered.update(
+                task.pair.image1, moving_regions(found.scene.moving, task.objects)
+            )
+            for objects in (task.objects, regions):
+                if objects is not None and not task.step.is_cut:
+                    motions += measure_objects(objects, found.scene, frames_per_s, objects is not regions)
+        self.state = replace(
+            task.state,
+            discovered=self._discovered.state(),
+            scene=task.scene.result() if self.uses_sequence else None,
+            start=carried_forward(found.flows[-1]) if self.options.start == "previous" else None,
+        )
+        return motions
+
+
+def _fit_mask(mask: Mask, size: tuple[int, ...]) -> Mask:
+    """Scale a mask to the frames, if it has their proportions."""
+    if abs(mask.shape[0] * size[1] / (mask.shape[1] * size[0]) - 1) > 0.02:
+        raise ValueError(
+            f"{option('mask')} is {mask.shape[1]}x{mask.shape[0]} (width x height), but the frames are "
+            f"{size[1]}x{size[0]}: draw it on one of the frames"
+        )
+    return resize_mask(np.ascontiguousarray(mask), size)

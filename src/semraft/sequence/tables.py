@@ -1,0 +1,88 @@
+"""The rows of the two tables of a sequence: the objects of each frame, and the camera's motion."""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.scene_types import Scene
+from semraft.sequence.drive import Step
+from semraft.sequence.motions import ObjectMotion
+from semraft.storage.spreadsheet import format_csv
+
+Row = Sequence[str | float | None]
+SHARED_COLUMNS = ("name", "frame", "time_s")
+"""The first columns of each table, which identify the first frame of the pair."""
+
+
+class PairFacts(NamedTuple):
+    """What the tables report about a pair."""
+
+    pair: FramePair
+    frame: int
+    time_s: float | None
+    step: Step
+    scene: Scene
+    objects: list[ObjectMotion]
+
+
+class Table(NamedTuple):
+    """The columns of a table after `SHARED_COLUMNS`, and the function that returns the rows of a pair."""
+
+    columns: str
+    rows: Callable[[PairFacts], list[Row]]
+
+    def header(self) -> bytes:
+        """Return the first line of the file."""
+        return format_csv([[*SHARED_COLUMNS, *self.columns.split()]]).encode()
+
+    def lines(self, facts: PairFacts) -> bytes:
+        """Return the lines of a pair. An unknown value is an empty cell, and a truth value is 0 or 1."""
+        rows = ([facts.pair.name, facts.frame, facts.time_s, *row] for row in self.rows(facts))
+        return format_csv(map(_cell, row) for row in rows).encode(errors="surrogateescape")
+
+
+def _cell(value: str | float | None) -> str | float:
+    if value is None or isinstance(value, str):
+        return value or ""
+    return int(value) if isinstance(value, int) else round(float(value), 4) + 0.0  # Adding 0 turns -0 into 0.
+
+
+def _object_rows(facts: PairFacts) -> list[Row]:
+    return [
+        [
+            *(one.id, "labeled" if one.is_labeled else "discovered", one.class_name, *one.box, *one.flow),
+            *(one.relative_flow or (None, None)),
+            *(one.is_moving, one.time_to_collision_frames, one.time_to_collision_s),
+        ]
+        for one in facts.objects
+    ]
+
+
+def _pair_rows(facts: PairFacts) -> list[Row]:
+    scene, step = facts.scene, facts.step
+    status = "cut" if step.is_cut else "repeated" if step.is_repeated else scene.status
+    focus: Row = (None, None)
+    angles: Row = (None, None, None)
+    if scene.camera is not None and not step.is_cut:
+        focus = scene.camera.focus_of_expansion or focus
+        # The camera turns the other way than the points do.
+        pitch, yaw, roll = np.degrees(cv2.Rodrigues(scene.camera.rotation.T)[0]).ravel().tolist()
+        angles = yaw, pitch, roll
+    mean_px = cv2.mean(cv2.magnitude(*cv2.split(scene.flow)))[0]
+    moving_frac = np.count_nonzero(scene.moving) / scene.moving.size
+    return [[status, scene.has_road, *focus, *angles, mean_px, moving_frac, scene.reason]]
+
+
+TABLES = {
+    "objects": Table(
+        "id source class left top right bottom flow_x flow_y relative_x relative_y moving "
+        "time_to_collision_frames time_to_collision_s",
+        _object_rows,
+    ),
+    "pairs": Table(
+        "status road focus_x focus_y yaw_deg pitch_deg roll_deg mean_flow_px moving_frac reason", _pair_rows
+    ),
+}

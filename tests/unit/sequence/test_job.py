@@ -1,0 +1,254 @@
+"""The job of `semraft predict`: resuming, workers, earlier results, several videos, and the tables."""
+
+import logging
+import threading
+from fractions import Fraction
+
+import av
+import cv2
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.cli.main import run
+from semraft.config.formats import FORMATS
+from semraft.data.files.formats import read_flow
+from semraft.data.files.pictures import read_ids, read_image, write_ids, write_mask
+from semraft.data.frames import Cut, pictures_of
+from semraft.notices import SemraftWarning
+from semraft.sequence import outputs, overlay, resume, steps, tables
+from semraft.storage.output_folder import OutputFolder
+from semraft.storage.records import read_table
+from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
+from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
+
+pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
+
+
+class Shift(torch.nn.Module):
+    """A network that predicts a constant flow, counts its calls, and must not run twice at once."""
+
+    def __init__(self, px=1.0):
+        super().__init__()
+        self.px, self.calls, self.busy = torch.nn.Parameter(torch.tensor(px)), [], threading.Lock()
+
+    def forward(self, image1, image2, num_updates=1):
+        assert self.busy.acquire(blocking=False)
+        threading.Event().wait(0.002)
+        self.calls.append(1)
+        self.busy.release()
+        return [self.px + 0 * image1[:, :2]]
+
+
+def contents(folder):
+    files = (path for path in folder.rglob("*") if path.is_file())
+    return {str(path.relative_to(folder)): path.read_bytes() for path in files}
+
+
+def visible(folder):
+    return sorted(path.name for path in folder.glob("[!.]*"))
+
+
+@pytest.fixture
+def pan(tmp_path):
+    return write_clip(tmp_path / "pan.mp4", [frame(number) for number in range(5)])
+
+
+@pytest.fixture(scope="module")
+def street(tmp_path_factory):
+    """A drive with labels, and a function that predicts it with all that has a state."""
+    home = tmp_path_factory.mktemp("street")
+    frames, labels = write_folder(home / "street", drive_frames()), home / "labels"
+    labels.mkdir()
+    for number, pair in enumerate(drive_pairs()):
+        write_ids(labels / f"f{number}.png", pair.sample.instances1.astype(np.int32))
+
+    def predict(out, **options):
+        out.mkdir(exist_ok=True)
+        formats = ["npy", "moving", "confidence", "warped", "objects", "pairs"]
+        options |= {"objects": labels, "overlay": out / "overlay.mp4", "fast": True, "frames_per_s": 10.0}
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(overlay, "PART_FRAMES", 2)
+            return semraft.predict_files(semraft.load(), frames, out, formats=formats, **options)
+
+    assert predict(home / "whole", workers=1).written == 5
+    return predict, home / "whole"
+
+
+def test_an_interrupted_job_with_other_workers_ends_with_the_same_files(street, tmp_path, monkeypatch):
+    predict, whole = street
+    solve, solved = steps.Steps.solve, []
+
+    def stop_once(self, task, **options):
+        solved.append(task.pair.name)
+        if solved.count("f3") == 1 and task.pair.name == "f3":
+            task.scene.set_result(None)
+            raise KeyboardInterrupt
+        return solve(self, task, **options)
+
+    monkeypatch.setattr(steps.Steps, "solve", stop_once)
+    with pytest.raises(KeyboardInterrupt):
+        predict(tmp_path, workers=3)
+    with (tmp_path / "street_pairs.csv").open("a") as table:
+        table.write("a row that a killed job had appended\n")
+    before = len(solved)
+    assert predict(tmp_path, workers=2).written == 5
+    assert sorted(solved[before:]) == ["f3", "f4"]
+    assert contents(tmp_path) == contents(whole)
+
+
+def test_the_files_and_tables_describe_the_drive(street):
+    _, out = street
+    pairs, objects = (read_table(out / f"street_{name}.csv") for name in ("pairs", "objects"))
+    assert [(row["name"], row["frame"], float(row["time_s"])) for row in pairs] == [
+        (f"f{number}", str(number), number / 10) for number in range(5)
+    ]
+    for row, truth in zip(pairs, drive_pairs(), strict=True):
+        flow, sample = np.load(out / f"{row['name']}.npy"), truth.sample
+        focus = truth.intrinsics @ truth.rotation.T @ truth.translation_m
+        assert row["status"] == "driving"
+        assert [float(row["focus_x"]), float(row["focus_y"])] == pytest.approx(focus[:2] / focus[2], abs=10)
+        assert float(row["mean_flow_px"]) == pytest.approx(np.linalg.norm(flow, axis=-1).mean(), abs=1e-3)
+        warped = read_image(out / f"{row['name']}_warped.png")
+        np.testing.assert_array_equal(warped, semraft.warp(sample.image2, flow)[0])
+        assert read_ids(out / f"{row['name']}_confidence.png").max() > 128
+    labeled = [row for row in objects if row["source"] == "labeled"]
+    assert {row["frame"] for row in labeled} == set("01234")
+    assert len({row["id"] for row in labeled}) < len(labeled) / 2
+    assert len(list(av.open(str(out / "overlay.mp4")).decode())) == 5
+
+
+def test_independent_pairs_are_those_of_predict_and_a_mask_fixes_pixels(tmp_path):
+    images, model = drive_frames()[:3], semraft.load()
+    frames = write_folder(tmp_path / "in", images)
+    semraft.predict_files(model, frames, tmp_path / "alone", formats=["npy"], fast=True, independent=True)
+    expected = semraft.predict(model, *images[1:], fast=True)
+    np.testing.assert_allclose(np.load(tmp_path / "alone" / "f1.npy"), expected, atol=0.05)
+    half_size = np.zeros((SIZE[0] // 2, SIZE[1] // 2), bool)
+    half_size[-8:] = True
+    write_mask(tmp_path / "hood.png", half_size)
+    command = ["predict", frames, "--out", tmp_path / "out", "--fast", "--mask", tmp_path / "hood.png"]
+    assert run([*map(str, command), "--formats", "npy"]) == 0
+    flow = np.load(tmp_path / "out" / "f1.npy")
+    assert not flow[-16:].any()
+    assert np.abs(flow[-24:-16]).mean() > 0.5
+
+
+def test_a_finished_job_is_repeated_only_if_something_has_changed(pan, tmp_path, caplog):
+    caplog.set_level(logging.INFO, "semraft")
+    network, out = Shift(), tmp_path / "out"
+
+    def count_calls(**options):
+        network.calls.clear()
+        assert semraft.predict_files(network, pan, out, formats=["flo"], workers=2, **options).written == 4
+        return len(network.calls)
+
+    assert [count_calls(), count_calls(), count_calls(restart=True)] == [4, 0, 4]
+    (out / "pan_000002.flo").unlink()
+    assert [count_calls(), count_calls()] == [4, 0]
+    assert "pan_000002.flo" in caplog.text
+    write_clip(pan, [frame(number + 1) for number in range(5)])
+    assert count_calls() == 4
+    network.px.data += 1
+    assert count_calls() == 4
+    assert read_flow(out / "pan_000003.flo")[0].min() == 2
+    next(out.rglob("progress.msgpack")).write_bytes(b"\x81corrupt")
+    assert count_calls() == 4
+
+
+def test_results_of_other_settings_are_set_aside(pan, tmp_path):
+    out = tmp_path / "out"
+    for name in ("pan_000003_kitti.png", "other_000003.flo"):  # As an earlier release recorded its files.
+        OutputFolder(out).claim(name).write_bytes(b"earlier")
+    with pytest.warns(SemraftWarning, match="pan_000003_kitti.png"):
+        semraft.predict_files(Shift(1.0), pan, out, formats=["flo"], cut=Cut(0, 2))
+    semraft.predict_files(Shift(1.0), pan, out, formats=["flo"], cut=Cut(2, 4))
+    assert visible(out) == ["other_000003.flo", *(f"pan_00000{number}.flo" for number in range(4))]
+    before = contents(out)
+    with pytest.raises(ValueError, match="at least one"):
+        semraft.predict_files(semraft.raft_tiny(), pan, out, num_updates=0)
+    assert contents(out) == before
+    with pytest.warns(SemraftWarning, match="3 files"):
+        semraft.predict_files(Shift(2.0), pan, out, formats=["flo"], cut=Cut(0, 1))
+    assert visible(out) == ["other_000003.flo", "pan_000000.flo"]
+    assert read_flow(out / "pan_000000.flo")[0].min() == 2
+    assert (out / resume.EARLIER / "pan_000003.flo").read_bytes() == before["pan_000003.flo"]
+
+
+def test_one_corrupt_video_does_not_stop_the_others(tmp_path):
+    videos = tmp_path / "videos"
+    (videos / "day").mkdir(parents=True)
+    for name in ("a.mp4", "a.mkv", "day/c.mp4"):
+        write_clip(videos / name, [frame(number) for number in range(3)])
+    (videos / "b.mp4").write_bytes(b"not a video")
+    for _ in range(2):  # The second run must not read the overlays as inputs.
+        with pytest.warns(SemraftWarning, match=r"b\.mp4"):
+            result = semraft.predict_files(
+                Shift(), videos, tmp_path / "out", formats=["flo"], overlay=videos / "o.mp4"
+            )
+        assert (result.written, result.frames.damaged) == (6, 1)
+    written = sorted(path.relative_to(tmp_path / "out").as_posix() for path in tmp_path.rglob("*1.flo"))
+    assert written == ["a_mkv_000001.flo", "a_mp4_000001.flo", "day/c_000001.flo"]
+    assert [name for name in visible(videos) if name[0] == "o"] == [
+        "o_a_mkv.mp4",
+        "o_a_mp4.mp4",
+        "o_day_c.mp4",
+    ]
+
+
+def test_a_second_track_is_reported_and_can_be_selected(tmp_path):
+    with av.open(str(tmp_path / "two.mkv"), "w") as container:
+        streams = [container.add_stream("ffv1", 10, width=width, height=64) for width in (96, 80)]
+        for number in range(2):
+            for stream in streams:
+                image = np.ascontiguousarray(frame(number)[:, : stream.width])
+                container.mux(stream.encode(av.VideoFrame.from_ndarray(image, format="rgb24")))
+    arguments = Shift(), tmp_path / "two.mkv", tmp_path / "out"
+    with pytest.warns(SemraftWarning, match="2 video tracks"):
+        semraft.predict_files(*arguments, formats=["npy"])
+    for track, width in enumerate((96, 80)):
+        semraft.predict_files(*arguments, formats=["npy"], track=track)
+        assert np.load(tmp_path / "out" / "two_000000.npy").shape == (64, width, 2)
+    with pytest.raises(ValueError, match="no video track 2"):
+        semraft.predict_files(*arguments, track=2)
+
+
+@pytest.mark.parametrize("ending", ["mp4", "webm"])
+def test_the_overlay_keeps_the_pixel_aspect_and_its_scale_at_a_cut(tmp_path, ending):
+    def widen(stream):
+        stream.codec_context.sample_aspect_ratio = Fraction(4, 3)
+
+    images = [frame(number, scene=number // 3) for number in range(6)]
+    clip, path = write_clip(tmp_path / "wide.mp4", images, prepare=widen), tmp_path / f"overlay.{ending}"
+    with pytest.warns(SemraftWarning, match="wide_000002: .* different scenes"):
+        result = semraft.predict_files(Shift(), clip, overlay=path)
+    assert result.overlay.fastest_px == pytest.approx(np.hypot(*FLOW_PX), rel=0.3)
+    with av.open(str(path)) as video:
+        stream = video.streams.video[0]
+        assert stream.width * (stream.sample_aspect_ratio or 1) / stream.height == 2
+    assert sorted(path.name for path in tmp_path.iterdir()) == [path.name, "wide.mp4"]
+
+
+def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, monkeypatch):
+    monkeypatch.setattr(steps, "LARGE_PIXELS", 1000)
+    with pytest.warns(SemraftWarning, match="max_side"):
+        semraft.predict_files(Shift(), pan, tmp_path / "out", formats=["npy"])
+    large = write_folder(tmp_path / "large", [cv2.resize(frame(n), None, fx=2, fy=2) for n in range(2)])
+    semraft.predict_files(Shift(1.0), large, tmp_path / "out", formats=["npy"], max_side=96)
+    np.testing.assert_allclose(np.load(tmp_path / "out" / "f0.npy"), np.full((128, 192, 2), 2), atol=1e-5)
+
+
+def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, request):
+    assert FORMATS.keys() == outputs._WRITERS.keys() | tables.TABLES.keys()
+    guide = (request.config.rootpath / "docs/how-to/predict.md").read_text()
+    assert [
+        name for name, kind in FORMATS.items() if f"| `{name}` | `NAME{kind.ending}` |" not in guide
+    ] == []
+    reference = (request.config.rootpath / "docs/reference/frames-and-video.md").read_text()
+    columns = [*tables.SHARED_COLUMNS, *" ".join(one.columns for one in tables.TABLES.values()).split()]
+    assert [name for name in columns if f"`{name}`" not in reference] == []
+    write_folder(tmp_path, [frame(0), frame(1)])
+    for kind in FORMATS.values():
+        (tmp_path / f"f0{kind.ending}").write_bytes((tmp_path / "f0.png").read_bytes())
+    assert [path.name for path in pictures_of(tmp_path)] == ["f0.png", "f1.png"]
