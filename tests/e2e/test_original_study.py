@@ -53,7 +53,7 @@ def write_archives(downloads):
     downloads.mkdir()
     for dataset in ("viper", "kitti", "virtual-kitti"):
         root = downloads.parent / f"synthetic-{dataset}"
-        size = ["--train", "2", "--val", "1", "--size", "64", "80"]
+        size = ["--train", "2", "--val", "1", "--size", "96", "160"]
         assert main.run(["data", "synthesize", str(root), "--layout", dataset, *size]) == 0
         for file in sorted(path.relative_to(root) for path in root.rglob("*") if path.is_file()):
             name = archive_name(dataset, file)
@@ -81,7 +81,7 @@ def toy(tmp_path_factory):
     folder = tmp_path_factory.mktemp("original-study")
     weights = build_model(ModelConfig(arch="tiny"), 1).state_dict()
     torch.save({"semraft": 1, "arch": "tiny", "model": weights}, folder / "tiny.pth")
-    smaller = {"small": "tiny.pth", "12": "2", "4": "1", "96": "64", "160": "80"}
+    smaller = {"small": "tiny.pth", "12": "2", "4": "1"}
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         run_jobs_in_this_process(patch)
