@@ -116,7 +116,7 @@ def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: 
         (*of_world, *in_half, "--json", str(scores[0])),
         ("predict", checkpoint, *images, "--out", str(tmp_path / "flow"), *in_half),
     )
-    assert all(torch.equal(weights(resumed)[name], value) for name, value in last["model"].items())
+    torch.testing.assert_close(weights(resumed), last["model"], rtol=0, atol=0)
     assert lines(resumed) == lines(run)
     semraft(*of_world, "--device", "cpu", "--precision", "float32", "--json", str(scores[1]))
     there, here = (json.loads(path.read_text())["metrics"]["epe"] for path in scores)

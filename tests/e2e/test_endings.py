@@ -206,5 +206,5 @@ def test_killed_ten_times_and_stopped_ten_times_it_ends_with_the_same_weights(tm
         command = ["train", "--resume", str(run)]
         assert last_step(tmp_path, "run") == logged(run)
     on_two_processes(*command)
-    assert all(torch.equal(weights(run)[name], value) for name, value in weights(whole).items())
+    torch.testing.assert_close(weights(run), weights(whole), rtol=0, atol=0)
     assert lines(run) == lines(whole)

@@ -115,7 +115,7 @@ def slurm(tmp_path_factory):
             **{name: value for name, value in os.environ.items() if not name.startswith("SLURM_")},
             "SLURM_CONF": str(folder / "slurm.conf"),
             "PATH": f"{command.parent}:{Path(sys.executable).parent}:{os.environ['PATH']}",
-            "PYTHONPATH": str(PAUSE),
+            "PYTHONPATH": os.pathsep.join(filter(None, (str(PAUSE), os.environ.get("PYTHONPATH")))),
             "OMP_NUM_THREADS": "1",
         }
     )

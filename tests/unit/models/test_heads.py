@@ -115,22 +115,23 @@ def test_half_a_head_is_refused() -> None:
         load_state({"semraft": 1, "arch": "tiny", "model": state})
 
 
+<<<<<<< Updated upstream
 @pytest.mark.extended
 @pytest.mark.usefixtures("as_command")
+=======
+>>>>>>> Stashed changes
 def test_weights_with_and_without_heads(tmp_path: Path) -> None:
     for heads in ((), BOTH):
         torch.save(tiny(*heads, seed=1).state_dict(), tmp_path / f"{len(heads)}.pth")
     base = replace(TINY, weights=str(tmp_path / "0.pth"), heads=BOTH)
+    saved, fresh = (tiny(*BOTH, seed=seed).state_dict() for seed in (1, 9))
     assert all(
-        torch.equal(value, tiny(*BOTH, seed=9).state_dict()[name]) == is_of_head(name)
+        torch.equal(value, fresh[name]) == is_of_head(name)
         for name, value in build_model(base, 9).state_dict().items()
         if value.ndim == 4
     )
     whole = replace(base, weights=str(tmp_path / "2.pth"))
-    assert all(
-        torch.equal(value, tiny(*BOTH, seed=1).state_dict()[name])
-        for name, value in build_model(whole, 9).state_dict().items()
-    )
+    assert all(torch.equal(value, saved[name]) for name, value in build_model(whole, 9).state_dict().items())
     for named in ((), ("occlusion",), ("occlusion", "decoder-down")):
         with pytest.raises(ValueError, match=r"has the head .*decoder, which --model\.heads"):
             build_model(replace(whole, heads=named), 9)

@@ -66,6 +66,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", WRITERS)
 def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(
     tmp_path: Path, small_disk: None, name: str

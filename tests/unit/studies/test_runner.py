@@ -158,6 +158,7 @@ def wait_for(condition: Callable[[], bool]) -> None:
         time.sleep(0.02)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
 def test_a_stopped_study_leaves_no_training_behind_and_goes_on(
     number: signal.Signals, tmp_path: Path
@@ -178,6 +179,7 @@ def test_a_stopped_study_leaves_no_training_behind_and_goes_on(
         assert 6 <= len(lines(job)) <= 7
 
 
+@pytest.mark.extended
 def test_a_training_that_outlives_its_study_is_waited_for(tmp_path: Path) -> None:
     go = tmp_path / "go"
     study = start_study(tmp_path, json.dumps({"wait_for": str(go), "step_s": 0.15, "stubborn": True}))
@@ -304,6 +306,7 @@ def test_a_wrong_call_is_refused_before_the_start_trains(
     assert not any(tmp_path.iterdir())
 
 
+@pytest.mark.extended
 def test_runs_start_from_the_run_of_their_seed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "report", lambda *arguments: "")
     mine = tmp_path / "mine.py"

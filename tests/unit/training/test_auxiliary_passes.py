@@ -109,6 +109,7 @@ def test_passes_are_made_where_terms_ask() -> None:
             assert (image1.shape[-2:], updates) == ((64, 64), UPDATES)
 
 
+@pytest.mark.extended
 def test_batch_norm_learns_nothing_and_all_else_does() -> None:
     torch.manual_seed(0)
     model = raft_large().train()
@@ -157,6 +158,7 @@ def test_passes_run_in_the_precision_of_the_step() -> None:
         torch.testing.assert_close(half.values[name], value, rtol=0.1, atol=1e-3)
 
 
+@pytest.mark.extended
 def test_a_run_with_further_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     seen: list[Any] = []
 

@@ -14,6 +14,8 @@ from semraft.losses.objective import Objective, objective
 from semraft.training import loop, step
 from tests.unit.training.test_loop import CONFIG, last
 
+pytestmark = pytest.mark.extended
+
 STEPS = 10
 """Enough steps to pass the batches over which the initial flow loss is averaged."""
 

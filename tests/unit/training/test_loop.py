@@ -97,6 +97,7 @@ def test_other_ranks_do_not_accumulate_statistics(tmp_path: Path, monkeypatch: p
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.extended
 def test_a_run_from_given_weights_is_validated_before_its_first_step(tmp_path: Path) -> None:
     weights, run = tmp_path / "start.pt", tmp_path / "run"
     begun = build_model(CONFIG.model, 0).state_dict()
@@ -179,6 +180,7 @@ def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> N
     assert set(records[0]) == {"initial_weights", "sample_order", "first_batches"}
 
 
+@pytest.mark.extended
 def test_resuming_after_every_step_equals_an_uninterrupted_run(tmp_path: Path) -> None:
     config = replace(CONFIG, optim=replace(CONFIG.optim, steps=3, ema=0.9), validate_every=2, log_every=2)
     whole, sittings = tmp_path / "whole", tmp_path / "sittings"

@@ -55,6 +55,7 @@ def profiled(config: RunConfig) -> dict[str, float]:
     return parts_of(profiler.events(), names)
 
 
+@pytest.mark.extended
 def test_the_parts_of_a_step() -> None:
     parts = profiled(VARIANT)
     names = [chosen.name for chosen in VARIANT.loss.terms]
@@ -117,6 +118,7 @@ def test_the_printed_profile() -> None:
     assert [line.split("  ")[0] for line in table[1:-2]] == list(found.parts)
 
 
+@pytest.mark.extended
 def test_from_the_command_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

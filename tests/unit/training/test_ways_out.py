@@ -31,6 +31,8 @@ from tests.helpers import PATIENCE_S
 from tests.unit.training.test_loop import CONFIG as ONE_CHECKPOINT_A_STEP
 from tests.unit.training.test_loop import last
 
+pytestmark = pytest.mark.extended
+
 CONFIG = replace(ONE_CHECKPOINT_A_STEP, checkpoint_every=100, validate_every=2, log_every=4)
 """Four steps with validations after two and four. The logging window spans all four steps."""
 GLOO = "[../third_party/gloo/gloo/transport/tcp/pair.cc:553] Connection closed by peer [127.0.0.1]:12011"

@@ -207,6 +207,7 @@ def one_pair() -> FlowBatch:
     return collate([open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=1))[0]])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", LOSSES.values())
 def test_every_recipe_has_gradient_statistics(name: str, one_pair: FlowBatch, tmp_path: Path) -> None:
     recipe = RECIPES[name].config
