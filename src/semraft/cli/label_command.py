@@ -7,7 +7,7 @@ from tyro.conf import Positional
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import Every, FrameRange, print_left_out, video_cut
 from semraft.cli.options import Device, require_output_folder
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, MinScore
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, MinScore, ObjectClasses
 
 
 def label(
@@ -21,6 +21,7 @@ def label(
     device: Device = "auto",
     *,
     min_score: MinScore = None,
+    object_classes: ObjectClasses = (),
 ) -> int:
     """Label the people and vehicles in images or a video with a pretrained model.
 
@@ -40,7 +41,7 @@ def label(
 
     found = single_frames(inputs, video_cut(frames, every))
     require_output_folder(out)
-    labeler = Labeler(model, mask_model, runtime.choose_device(device), min_score)
+    labeler = Labeler(model, mask_model, runtime.choose_device(device), min_score, object_classes)
     written = write_labels(labeler, found, out)
     print_left_out(found.left_out, [*found.notices, labeler.notice])
     print(f"labels: {out} ({written} of {found.count} frames, model-labelled by {labeler.description})")

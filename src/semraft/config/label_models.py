@@ -31,6 +31,10 @@ MaskModel = Annotated[
         metavar="NAME|FOLDER|none",
     ),
 ]
+ObjectClasses = Annotated[
+    tuple[str, ...],
+    arg(help="Use only the objects of these classes, by name or number.", metavar="CLASS ..."),
+]
 MinScore = Annotated[
     float | None,
     arg(help="Ignore detections with a lower score. Default: a value that suits the model or the files."),
@@ -45,8 +49,7 @@ class ObjectReading:
     """What the images or text files of --objects hold. auto: recognize it from their content."""
     objects_start: int | None = None
     """The number that the files of --objects give to the first frame. Default: found from the files."""
-    object_classes: Annotated[tuple[str, ...], arg(metavar="CLASS ...")] = ()
-    """Use only the objects of these classes, by name or number."""
+    object_classes: ObjectClasses = ()
     min_score: MinScore = None
     detect_every: Annotated[int, arg(metavar="N")] = 4
     """With --objects detect on a video or folder, run the models on every Nth frame, and carry the objects

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -29,6 +28,7 @@ MIN_BORDER_FRAC = 0.75
 MIN_PART_PIXELS = 100
 MOTS_IGNORE = 10000
 """The value of regions to ignore in MOTS, which stores 1000 * class + track id."""
+_MOTS = {1: "car", 2: "pedestrian"}
 _WHITE = (255, 65535, -1)
 _VOC_VOID = COLOR | 0xE0E0C0
 _CITYSCAPES_ROAD = 7
@@ -94,9 +94,7 @@ def recognize_values(
     notes += [f"{_spell(value)} is void" for value in void]
     noun = "color" if max(values, default=0) >= COLOR else "number"
     encoding = Encoding(f"one {noun} for each object", background, void)
-    if values and min(values) >= 1000 and max(values) < 3000 and stated != "classes":
-        encoding = encoding._replace(description="MOTS instances", void=(MOTS_IGNORE,), are_tracks=True)
-    elif len(values) == 1 and stated == "auto" and max(values) in (0, 1, *_WHITE):
+    if len(values) == 1 and stated == "auto" and max(values) in (0, 1, *_WHITE):
         encoding = encoding._replace(description="a mask", is_mask=True)
     elif stated == "classes" or (stated == "auto" and (is_soft or _look_like_classes(images, encoding))):
         encoding = encoding._replace(
@@ -200,8 +198,11 @@ def _dataset_reader(
     if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and top < 34 * 256:
         return lambda file: cityscapes(read_ids(file), 256), "KITTI's instances (256 x class + number)"
     is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
-    if _CITYSCAPES_ROAD in values and is_instance.any() and (is_instance | (values < 34)).all():
+    has_instances = is_instance.any() or files[0].stem.endswith("_instanceIds")
+    if _CITYSCAPES_ROAD in values and has_instances and (is_instance | (values < 34)).all():
         return lambda file: cityscapes(read_ids(file), 1000), "Cityscapes' instanceIds"
+    if top >= 1000 and ((values == 0) | (values == MOTS_IGNORE) | np.isin(values // 1000, list(_MOTS))).all():
+        return lambda file: _coded(read_ids(file), 1000, _MOTS, are_tracks=True), "MOTS instances"
     if 255 < top < COLOR:
         return None
     guess = identify_classes(files, files[0].name, table)
@@ -221,13 +222,12 @@ def _thing_names(classes: Sequence[SourceClass]) -> dict[int, str]:
     return {entry.id: entry.name or str(entry.id) for entry in classes if entry.common in THINGS}
 
 
-def _coded(values: np.ndarray, per_class: int, names: dict[int, str]) -> Instances:
+def _coded(values: np.ndarray, per_class: int, names: dict[int, str], are_tracks: bool = False) -> Instances:
     """Extract the named classes from an image of class ids, or of `per_class` * class + instance."""
     classes = np.where(values < per_class, values, values // per_class)
     ids, found = number_values(np.where(np.isin(classes, list(names)), values, 0))
-    return replace(
-        Instances(ids), classes=tuple(names[value // per_class or value] for value in found.tolist())
-    )
+    named = tuple(names[value // per_class or value] for value in found.tolist())
+    return Instances(ids, named, None, found.astype(np.int64) if are_tracks else None)
 
 
 def _is_bdd_bitmask(images: Sequence[np.ndarray]) -> bool:

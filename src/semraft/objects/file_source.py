@@ -232,6 +232,8 @@ class FileSource:
             return {frames.used[0]: list(names.names)}, ""
         if path.is_file() and path.suffix.lower() in MASK_SUFFIXES:
             raise ValueError("is one image, but there are several pairs: pass a folder")
+        if frames.video is None and not all(isinstance(frame, Path) for frame in frames.used):
+            raise ValueError("holds several frames: pass it to predict_files, or pass the objects of one")
         labels, how = match_frames(frames, names, start)
         missing = [frame for frame in frames.used if frame not in labels]
         if not labels and isinstance(self.files, DetectionFiles) and not any(self.files.formats):
@@ -239,7 +241,8 @@ class FileSource:
         if not labels:
             raise ValueError(
                 f"no label fits a frame: the labels begin with {names.names[0]}, and the frames with "
-                f"{missing[0]}. Name them after the frames, or pass {option('objects_start')}"
+                f"{next(iter(missing), 'none')}. Name them after the frames, or pass "
+                f"{option('objects_start')}"
             )
         if len(missing) > (len(labels) if names.are_rows else 0):
             warn(

@@ -1,7 +1,6 @@
 """The sources of objects: the user's files, a pretrained model, or the labels of a dataset."""
 
 import os
-from dataclasses import replace
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
@@ -45,7 +44,11 @@ class ModelSource:
             options.model, options.mask_model, device, options.min_score, options.object_classes
         )
         self.description = f"model-labelled by {self.labeler.description}"
-        self.fingerprint, self.every = repr(replace(options, objects_start=None)), options.detect_every
+        files = [
+            file for name in (options.model, options.mask_model) if name for file in Path(name).glob("*")
+        ]
+        stamps = sorted((file.name, file.stat().st_mtime_ns) for file in files)
+        self.fingerprint, self.every = repr((options, stamps)), options.detect_every
         self.frames, self.objects, self.share = 0, 0, 0.0
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:

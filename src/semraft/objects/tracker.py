@@ -169,7 +169,7 @@ def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
 
 
 def _move(track: _Track, gray1: np.ndarray, gray2: np.ndarray, flow: np.ndarray) -> _Track | None:
-    """Move a track by the similarity that fits the flow of its pixels. Return None if it left the frame."""
+    """Move a track by the motion that fits the flow of its pixels. Return None if it left the frame."""
     steps = np.maximum(np.array(track.mask.shape) // _GRID, 1)
     grid = track.mask[steps[0] // 2 :: steps[0], steps[1] // 2 :: steps[1]]
     starts = (np.argwhere(grid) * steps + steps // 2)[:, ::-1] @ track.motion[:, :2].T + track.motion[:, 2]
@@ -182,7 +182,10 @@ def _move(track: _Track, gray1: np.ndarray, gray2: np.ndarray, flow: np.ndarray)
     step = np.hstack([np.eye(2), np.median(ends - starts, axis=0)[:, None]])
     if len(starts) >= _MIN_POINTS:
         tolerance_px = 1 + 0.02 * max(track.mask.shape)
-        fitted, _ = cv2.estimateAffinePartial2D(starts, ends, ransacReprojThreshold=tolerance_px)
-        if fitted is not None and 0.7 < np.hypot(*fitted[0, :2]) < 1.4:
+        # The side of a near vehicle stretches, but a small object has too little flow for six parameters.
+        is_large = min(track.mask.shape) > gray1.shape[1] / 10 and len(starts) > 3 * _MIN_POINTS
+        fit = cv2.estimateAffine2D if is_large else cv2.estimateAffinePartial2D
+        fitted, _ = fit(starts, ends, ransacReprojThreshold=tolerance_px)
+        if fitted is not None and (abs(np.linalg.svd(fitted[:, :2], compute_uv=False) - 1.1) < 0.45).all():
             step = np.asarray(fitted)
     return track._replace(motion=step @ np.vstack([track.motion, [0, 0, 1]]))

@@ -66,7 +66,12 @@ FILES = {
         [5, 6],
     ),
     "mots": ("0002.txt", lines("0 {id} 1 96 160 {}", zip(COMPRESSED)), "car", [5, 6]),
-    "header": ("a.csv", "name,xmin,ymin,xmax,ymax,frame\n" + lines("car,{},{},{},{},0", BOXES), "car", None),
+    "header": (
+        "a.csv",
+        "name ,xmin ,ymin ,xmax ,ymax ,frame\n" + lines("car,{},{},{},{},0", BOXES),
+        "car",
+        None,
+    ),
     "kitti": ("000000.txt", lines(KITTI, BOXES), "Car", None),
     "kitti tracking": (
         "0003.txt",
@@ -156,6 +161,7 @@ def test_nearer_and_smaller_boxes_stay_visible():
         ("a.txt", MOT + "2,5,10,10", "line 3"),
         ("a.txt", MOT + "2,5,10,10,nan,5,1,-1,-1,-1\n", "line 3"),
         ("a.txt", MOT + "2,5,10,10,-8,5,1,-1,-1,-1\n", "line 3.*negative"),
+        ("a.txt", "1,5,n/a,10,8,5,1,-1,-1,-1\n" + MOT, "line 1.*n/a"),
         ("a.txt", "1,5,10\n" + MOT, "1,5,10"),
         ("a.txt", "a,b,c,d,e,f,g,h,i,j\n" + MOT, "header"),
         ("a.txt", MOT * 11, "22 objects"),
@@ -170,7 +176,7 @@ def test_nearer_and_smaller_boxes_stay_visible():
         ("a.json", '{"info": ' + "[" * 10**5, "line 1"),
         ("a.json", '{"frames": []}', "annotations"),
     ],
-    ids=range(17),
+    ids=range(18),
 )
 def test_a_malformed_file_is_named_with_the_place(name, text, place, tmp_path, monkeypatch):
     monkeypatch.setattr("semraft.objects.file_source.MAX_OBJECTS", 20)

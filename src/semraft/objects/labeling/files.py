@@ -7,6 +7,7 @@ from tqdm import tqdm
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import Frames
 from semraft.data.labels.taxonomy import PALETTE
+from semraft.notices import option, warn
 from semraft.objects.file_source import INSTANCES_FOLDER
 from semraft.objects.labeling.labeler import Labeler
 from semraft.storage.output_folder import OutputFolder
@@ -20,7 +21,7 @@ def write_labels(labeler: Labeler, frames: Frames, out: Path) -> int:
     Raises:
         ValueError: A file that semraft did not write would be overwritten.
     """
-    folder, count = OutputFolder(out), 0
+    folder, count, has_objects = OutputFolder(out), 0, False
     for name, image in tqdm(frames.frames, total=frames.count, unit="frame"):
         classes_path, instances_path = (
             folder.claim(f"{kind}/{name}.png") for kind in ("classes", INSTANCES_FOLDER)
@@ -30,5 +31,7 @@ def write_labels(labeler: Labeler, frames: Frames, out: Path) -> int:
         write_ids(instances_path, labels.instances)
         if frames.frames_per_s is not None:
             write_image(folder.claim(f"frames/{name}.png"), image)
-        count += 1
+        count, has_objects = count + 1, has_objects or bool(labels.instances.any())
+    if count and not has_objects:
+        warn(f"{labeler.description} found no object in any frame: try a lower {option('min_score')}")
     return count
