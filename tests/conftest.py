@@ -1,5 +1,6 @@
 """Fixtures for all tests, and the hooks that report a test run's progress."""
 
+import re
 import warnings
 from collections.abc import Iterator
 from pathlib import Path
@@ -73,7 +74,7 @@ def notices_of_training(request: pytest.FixtureRequest) -> Iterator[None]:
     from semraft.notices import SemraftWarning
 
     with warnings.catch_warnings():
-        if {"training", "experiments", "studies", "e2e"} & set(request.node.nodeid.split("/")):
+        if re.search(r"/(training|experiments|studies|e2e)/|::test_train_", request.node.nodeid):
             warnings.simplefilter("always", SemraftWarning)
             warnings.showwarning = show_warning
         yield

@@ -1,6 +1,7 @@
 """Packages import each other in one direction only, and the lightweight modules do not import torch."""
 
 import ast
+import re
 import subprocess
 import sys
 from graphlib import TopologicalSorter
@@ -44,6 +45,20 @@ READS_FILES_ONLY = {
     "report": {"report", "analysis", "diagnosis", "config", "data", "metrics", "ops", "runs", "storage"},
 }
 """Packages that may not import the code that trains or evaluates."""
+TEXT_OF_COMMANDS = (
+    "semraft.cli",
+    "semraft.compat.options",
+    *("semraft.config.recipes", "semraft.experiments"),  # The listings of recipes and studies.
+    *("semraft.data.describe", "semraft.data.labels.label_images"),
+    *("semraft.diagnosis", "semraft.report.caveats", "semraft.report.diagnosis_section"),
+    "semraft.evaluation.evaluate_command",
+    "semraft.studies.exit_with_parent",
+)
+"""Modules whose texts are the output of a command, so that they may name its options."""
+WRITES_RESULTS = ("evaluate_command.py", "session.py", "runner.py", "job.py")
+"""Files that print scores to standard output, or a command to a log."""
+FLAG = re.compile(r"(?<![\w-])--(?!shm-size|ipc|gpus|nodes|ntasks)([a-z]|$)")
+"""An option that is not one of Docker or SLURM, or the dashes before a formatted name."""
 
 
 def package_of(module: str) -> str:
@@ -71,6 +86,35 @@ def test_imports_go_down(module: str) -> None:
     below = {name for packages in LAYERS[:layer] for name in packages} | {package}
     assert imported <= MODULES.keys()
     assert {package_of(name) for name in imported} <= READS_FILES_ONLY.get(package, below)
+
+
+def nodes_outside(modules: tuple[str, ...], pattern: str) -> list[tuple[str, ast.AST]]:
+    """Return the nodes of the other modules. Only files that match `pattern` are parsed, to save time."""
+    files = (file for module, file in MODULES.items() if not module.startswith(modules))
+    files = (file for file in files if re.search(pattern, file.read_text()))
+    return [(file.name, node) for file in files for node in ast.walk(ast.parse(file.read_text()))]
+
+
+def test_the_library_names_no_flags() -> None:
+    """Messages use `notices.option`. A whole command in backticks and the words of a command are allowed."""
+    nodes = nodes_outside((*TEXT_OF_COMMANDS, "semraft.notices"), "--[a-z{]")
+    allowed = {node.value for _, node in nodes if isinstance(node, ast.Expr)}
+    allowed |= {item for _, node in nodes for item in getattr(node, "elts", [])}
+    for _, node in nodes:
+        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(
+            ("shell_command", "_run", "prefix")
+        ):
+            allowed.update(node.args)
+    texts = [(name, node) for name, node in nodes if isinstance(node, ast.Constant) and node not in allowed]
+    prose = [(name, re.sub("`semraft [^`]*`?", "", str(node.value))) for name, node in texts]
+    assert [(name, text) for name, text in prose if FLAG.search(text)] == []
+
+
+def test_the_library_addresses_its_caller_through_notices() -> None:
+    for name, node in nodes_outside(("semraft.cli", "semraft.notices"), r"\bprint\(|tqdm.write|\.warn\("):
+        if isinstance(node, ast.Call) and ast.unparse(node.func) in ("print", "tqdm.write", "warnings.warn"):
+            assert name in WRITES_RESULTS
+            assert not re.search("stderr|warn", ast.unparse(node)), name
 
 
 def test_there_is_no_import_cycle() -> None:

@@ -3,7 +3,6 @@
 import dataclasses
 import math
 import os
-import warnings
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
@@ -192,10 +191,9 @@ def open_dataset(
         refuse_doubtful_table(dataset)
     if dataset.problems:
         first = dataset.problems[0]
-        warnings.warn(
+        warn(
             f"{name} {split}: {len(dataset.problems)} files cannot be used and their pairs are left out, for "
-            f"example {first.path} ({first.kind})",
-            stacklevel=2,
+            f"example {first.path} ({first.kind})"
         )
     return dataset if transform is None else with_transform(dataset, transform)
 

@@ -15,8 +15,8 @@ logger = logging.getLogger("semraft")
 is_command_line = False
 """Whether the caller is the command `semraft`, whose users know options and not arguments."""
 
-_FLAGS = {"plugins": "plugin"}
-"""The arguments whose command-line option has another name."""
+_FLAGS = {"plugins": "--plugin", "cut": "--frames and --every"}
+"""The arguments whose command-line options have other names."""
 
 
 class SemraftWarning(UserWarning):
@@ -43,7 +43,7 @@ def option(name: str, value: object = None) -> str:
     `--num-updates` or `--data.small-frames enlarge`.
     """
     if is_command_line:
-        flag = f"--{_FLAGS.get(name, name).replace('_', '-')}"
+        flag = _FLAGS.get(name, f"--{name.replace('_', '-')}")
         return flag if value is None else f"{flag} {value}"
     name = name.replace("-", "_")
     return name if value is None else f"{name}={(str(value) if isinstance(value, Path) else value)!r}"

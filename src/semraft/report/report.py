@@ -19,6 +19,7 @@ from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY
 from semraft.analysis.summary import compare, summarize_study
 from semraft.analysis.variants import differences, short_setting, variants
 from semraft.metrics import BY_LABELS, METRICS, OF_HEADS, STRATA
+from semraft.notices import option
 from semraft.ops.color import color_wheel_legend
 from semraft.report import forest
 from semraft.report.caveats import caveats
@@ -79,8 +80,8 @@ def write_report(
     if len(paths) == 1 and (paths[0] / STUDY).is_file():
         if metric:
             raise ValueError(
-                f"--metric: the study {paths[0]} sets its own deciding metric. To compare its runs by "
-                f"another metric, pass the folder {paths[0] / RUNS}"
+                f"{option('metric')}: the study {paths[0]} sets its own deciding metric. To compare its runs "
+                f"by another metric, pass the folder {paths[0] / RUNS}"
             )
         (runs, numbers), scored = summarize_study(paths[0]), scored_starts(paths[0])
     else:
@@ -103,7 +104,9 @@ def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
     known = {split for run in runs for split in (*run.splits, *run.pair_files)}
     if unknown := set(splits) - known:  # A typo must not cause the images to be published.
         there = ", ".join(sorted(known)) or "none"
-        raise ValueError(f"--without-pictures: no run has the split {min(unknown)!r}; the splits are {there}")
+        raise ValueError(
+            f"{option('without_pictures')}: no run has the split {min(unknown)!r}; the splits are {there}"
+        )
     return [
         replace(run, pair_files={name: files for name, files in run.pair_files.items() if name not in splits})
         for run in runs

@@ -45,8 +45,9 @@ class StreamOptions:
         """Return the settings of each pair. `needs_geometry` names another option that implies "rigid"."""
         if network.conditioning == "truth":
             raise ValueError(
-                "the network is conditioned on ground-truth labels (--model.conditioning truth), which "
-                "frames do not have: score it with `semraft evaluate` on a dataset with labels"
+                "the network is conditioned on ground-truth labels "
+                f"({option('model.conditioning', 'truth')}), which frames do not have: score it with "
+                "`semraft evaluate` on a dataset with labels"
             )
         given = {"objects": self.objects or None, "mask": self.mask, "intrinsics": self.intrinsics}
         implying = [option(name) for name, value in given.items() if value is not None]

@@ -194,8 +194,8 @@ def _resolve(network: FlowNetwork, options: JobOptions) -> Settings:
         for name in formats_that_need(head) & set(options.formats):
             if options.fast or head not in heads:
                 raise ValueError(
-                    f"{option('formats')} {name} needs a network that was trained with --model.heads {head}, "
-                    f"and does not work with {option('fast')}"
+                    f"{option('formats')} {name} needs a network that was trained with "
+                    f"{option('model.heads', head)}, and does not work with {option('fast')}"
                     + (": use `semraft label` instead" if head == "decoder" else "")
                 )
     geometric = sorted(formats_that_need("geometry") & set(options.formats))

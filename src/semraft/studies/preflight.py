@@ -17,6 +17,7 @@ from semraft.analysis.comparability import (
 from semraft.analysis.runs import Run, load_run
 from semraft.analysis.study_file import WITHIN_STUDY
 from semraft.config import load_config
+from semraft.notices import option
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.studies.job import Job
 from semraft.studies.study import differing_fields, settings_of
@@ -54,7 +55,8 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
         if len(values) > 1:
             found = ", ".join(f"{name} with {value}" for value, name in values.items())
             raise ValueError(
-                f"`{field}` differs between runs ({found}): set it for the study and choose another --out"
+                f"`{field}` differs between runs ({found}): set it for the study and choose another "
+                f"{option('out')}"
             )
     _refuse_other_data(list(runs.values()))
     if bare := without_fingerprints(list(runs.values())):
@@ -88,7 +90,7 @@ def _same_protocol(job: Job, wanted: Mapping[str, Any]) -> None:
         if not (settled or (field == "model.weights" and started)):
             raise ValueError(
                 f"{job.run} was run with {field} {found[field]}, but its study has {wanted[field]}: runs "
-                f"with different protocols cannot be compared; choose another --out"
+                f"with different protocols cannot be compared; choose another {option('out')}"
             )
 
 
@@ -112,5 +114,5 @@ def _advice(one: Run, other: Run) -> str:
     """Return advice on how to give two runs the same data, by changing an option or by restoring files."""
     for field, value in one.config.items():
         if field.startswith(CHOOSE_PAIRS) and value != other.config.get(field):
-            return f"give all variants the same {field}, and choose another --out"
+            return f"give all variants the same {field}, and choose another {option('out')}"
     return "restore the dataset's files, and remove the run that started without them to repeat it"

@@ -24,6 +24,7 @@ from semraft.analysis.study_file import INITIAL, RUNS, STUDY, read_study, select
 from semraft.analysis.summary import SUMMARY
 from semraft.config import LossConfig, RunConfig, to_json
 from semraft.config.data import CORES
+from semraft.notices import option
 from semraft.report.report import write_report
 from semraft.runs.directory import write_text
 from semraft.runs.scores import error_text, read_scores
@@ -218,13 +219,15 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
         ValueError: If `jobs` is less than 1, or `ray` is combined with `jobs` or `launcher`.
     """
     if jobs is not None and jobs < 1:
-        raise ValueError(f"--jobs is {jobs}: expected 1 or more")
+        raise ValueError(f"{option('jobs')} is {jobs}: expected 1 or more")
     configs = study.variants.values()
     gpus = [] if launcher or all(config.device == "cpu" for config in configs) else visible_gpus()
     processes = 1 + max(_workers(config, bool(ray)) for config in configs)
     if ray:
         if launcher or jobs:
-            raise ValueError("--ray schedules the runs itself: remove --launcher and --jobs")
+            raise ValueError(
+                f"{option('ray')} schedules the runs itself: remove {option('launcher')} and {option('jobs')}"
+            )
         return partial(ray_engine, ray, cores=processes, gpu=any(c.device != "cpu" for c in configs))
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     carried = 1 if launcher else len(gpus) or max(1, cores // processes)

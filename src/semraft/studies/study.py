@@ -11,6 +11,7 @@ from typing import Any
 
 from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY, VARIANT, read_study
 from semraft.config import RunConfig, changed, flat, load_config, to_json
+from semraft.notices import option
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
 from semraft.runs.directory import CONFIG, write_text
@@ -156,7 +157,7 @@ def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
     for variant, config in study.variants.items():
         for field in NAMES:
             if getattr(config, field) != getattr(variants[variant], field):
-                raise ValueError(f"--{field} is set by the study for each run: remove the option")
+                raise ValueError(f"{option(field)} is set by the study for each run: remove the option")
     return replace(study, variants=variants, start=study.start and override(study.start, change))
 
 
@@ -230,18 +231,18 @@ def settle(folder: Path, study: Study, only: Collection[str] | None = None) -> N
             for field in differing_fields(was, now):
                 raise ValueError(
                     f"{folder} holds runs with a different protocol ({variant} had {field} {was[field]}, now "
-                    f"{now[field]}): choose another --out"
+                    f"{now[field]}): choose another {option('out')}"
                 )
         if old["name"] != study.name or old["base"] != study.base:
             raise ValueError(
-                f"{folder} holds study {old['name']} with base {old['base']}: choose another --out"
+                f"{folder} holds study {old['name']} with base {old['base']}: choose another {option('out')}"
             )
         gone = [f"variant {name}" for name in old["variants"] if name not in study.variants]
         gone += [f"seed {seed}" for seed in old["seeds"] if seed not in study.seeds]
         if gone:
             raise ValueError(
                 f"{folder} holds runs of {', '.join(gone)}, which the study no longer has: every run must "
-                f"be reported, so restore them or choose another --out"
+                f"be reported, so restore them or choose another {option('out')}"
             )
     folder.mkdir(parents=True, exist_ok=True)
     write_text(folder / STUDY, json.dumps(study.to_json() | {"skipped": skipped}, indent=2) + "\n")

@@ -1,7 +1,6 @@
 """Opening and closing of a training session: its checks, its first files, and the checkpoint on exit."""
 
 import json
-import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
@@ -25,6 +24,7 @@ from semraft.losses.shares import never_acting
 from semraft.losses.terms import TERMS
 from semraft.models.heads import is_of_head
 from semraft.models.raft import RAFT
+from semraft.notices import inform, option, warn
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
@@ -116,7 +116,7 @@ def _prepare(
     if not resume:
         directory.require_new_run(run, to_json(config))
     if config.tracker == "clearml" and find_spec("clearml") is None:
-        raise ValueError(f"--tracker clearml needs ClearML: {install_command('clearml')}")
+        raise ValueError(f"{option('tracker', 'clearml')} needs ClearML: {install_command('clearml')}")
     if config.tracker == "clearml" and processes.is_main:
         check_credentials()
     training, weights = run_data.checked_training_data(config)
@@ -147,7 +147,7 @@ def _prepare(
         record["fingerprints"] = fingerprints(config, shared, training, weights, seed)
         if idle := never_acting(config.loss, config.optim.steps):
             measured = f"its share is measured first, and the run has {config.optim.steps} steps"
-            print(f"! {' and '.join(idle)} never acts: {measured}", file=sys.stderr)
+            warn(f"{' and '.join(idle)} never acts: {measured}")
         record |= run_data.data_record(training, validation, left_out)
         record["warnings"] += _weights_warnings(config, validation) + skipped_checks(state)
         if state.plugins:
@@ -189,7 +189,7 @@ def _begin(
     if processes.is_main and not prepared.is_locked:
         held.enter_context(lock_run(run))
     if processes.is_main:
-        print(runtime.describe_device(device, config.precision, processes, prepared.workers), file=sys.stderr)
+        inform(runtime.describe_device(device, config.precision, processes, prepared.workers))
     if prepared.record is not None:
         _write_run(run, config, prepared.record)
         keep_start(state, run, config)
@@ -243,10 +243,12 @@ def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
     if config.recipe in RECIPES and RECIPES[config.recipe].fine_tunes:
         return [
             f"{config.recipe} is a fine-tuning recipe, but it starts from random weights: give "
-            "--model.weights with a file or a name such as raft-things"
+            f"{option('model.weights')} with a file or a name such as raft-things"
         ]
     if config.model.arch in ("large", "small"):
-        return ["starts from random weights; to fine-tune, give --model.weights with a file or a name"]
+        return [
+            f"starts from random weights; to fine-tune, give {option('model.weights')} with a file or a name"
+        ]
     return []
 
 
@@ -256,7 +258,7 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
     directory.write_text(run / directory.ENVIRONMENT, json.dumps(record, indent=2))
     left_out = [f"not validated on {name}" for name in record["data"]["left_out"]]
     for warning in record["warnings"] + left_out:
-        print(f"! {warning}", file=sys.stderr)
+        warn(warning)
 
 
 def _require_finished_extension(run: Path, config: RunConfig, step: int) -> None:
@@ -293,8 +295,7 @@ def _record_extension(
     rollbacks = read_rollbacks(run)
     rate = f"{apply_rollbacks(config, rollbacks).optim.cycles[-1].peak:g}"
     lowered = ", lowered by the run's rollbacks" if rollbacks else ""
-    print(
+    inform(
         f"{run} is extended from {planned} to {config.optim.steps} steps: after step {planned} the learning "
-        f"rate rises again, to {rate}{lowered}",
-        file=sys.stderr,
+        f"rate rises again, to {rate}{lowered}"
     )

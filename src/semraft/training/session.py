@@ -17,6 +17,7 @@ from semraft.config import RunConfig
 from semraft.data.loader import TrainingBatch
 from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
+from semraft.notices import inform, option, warn
 from semraft.runs import directory
 from semraft.runs.scores import read_scores
 from semraft.sample import DamagedFile, FlowBatch
@@ -125,7 +126,7 @@ class Session:
                 self.run / directory.WEIGHTS, {"step": step, "term": name, "weight": weight}
             )
             what = f"loss term {name}: weight {weight:.4g}, measured up to step {step}"
-            tqdm.write(what, file=sys.stderr)
+            inform(what)
         add_step(self.state.window, result, config.loss)
         if step % config.log_every == 0 or config.optim.ends_cycle(step):  # All processes take part.
             self._count_idle()
@@ -146,9 +147,10 @@ class Session:
         if self.idle_steps >= min(MAX_IDLE_STEPS, self.config.optim.steps):
             raise TrainingFailed(
                 f"there is no training signal: the gradient of {self.idle_steps} steps up to step "
-                f"{self.state.step} is 0. No pixel has ground-truth flow shorter than --loss.max-flow-px "
-                f"{self.config.loss.max_flow_px:g} (`semraft data check` counts them), and no loss term has "
-                "a gradient. For frames without ground truth, use files-frames or files-unsupervised"
+                f"{self.state.step} is 0. No pixel has ground-truth flow shorter than "
+                f"{option('loss.max_flow_px')} {self.config.loss.max_flow_px:g} (`semraft data check` counts "
+                "them), and no loss term has a gradient. For frames without ground truth, use files-frames "
+                "or files-unsupervised"
             )
 
     def validate_and_save(self) -> None:
@@ -207,7 +209,7 @@ class Session:
             try:
                 self._save()
             except OSError as error:
-                print(f"! step {self.state.step} could not be saved: {error}", file=sys.stderr)
+                warn(f"step {self.state.step} could not be saved: {error}")
 
     def _end_if_asked(self) -> None:
         """Interrupt a validation between two pairs if a stop signal has arrived.
@@ -234,7 +236,7 @@ class Session:
         if isinstance(self.upcoming, Exception):
             raise TrainingStopped(f"{self.upcoming}: {self.stopped()}")
         if ending is StopReason.LATE:
-            raise OutOfTime(self.stopped(" because of --max-minutes"))
+            raise OutOfTime(self.stopped(f" because of {option('max_minutes')}"))
         is_elsewhere = ending is StopReason.UNREADABLE
         why = " because another process cannot read its next batch" if is_elsewhere else ""
         raise TrainingStopped(self.stopped(why))
@@ -266,7 +268,7 @@ def _not_finite(result: StepResult, batch: FlowBatch) -> str:
         where = f"loss {' and '.join(broken)}" if broken else "gradient"
     return (
         f"{where} not finite at step {result.step}, samples {', '.join(batch.ids)}: the weights were not "
-        f"updated and the last checkpoint is intact; try a lower --optim.learning-rate"
+        f"updated and the last checkpoint is intact; try a lower {option('optim.learning_rate')}"
     )
 
 

@@ -71,7 +71,7 @@ def test_every_pair_left_out_is_named(broken: Path, tmp_path: Path) -> None:
 
 
 def test_damage_is_refused_unless_told_otherwise(broken: Path) -> None:
-    with pytest.raises(DamagedFile, match="--damaged skip"):
+    with pytest.raises(DamagedFile, match="damaged='skip'"):
         scored(broken, "refuse")
 
 

@@ -181,7 +181,7 @@ def test_a_folder_of_runs_is_compared_with_its_base_by_the_given_metric(tmp_path
     page = Page((tmp_path / "report.html").read_text())
     assert (page.summary["against"], page.summary["verdict"]["metric"]) == ({"a": "base"}, "fl_moving")
     assert page.cells[0].metric == "fl_moving"
-    with pytest.raises(ValueError, match="--metric"):
+    with pytest.raises(ValueError, match=r"^metric"):
         write_report([make_study(tmp_path, {"base": (0.0,)})], tmp_path / "report.html", metric="fl")
 
 

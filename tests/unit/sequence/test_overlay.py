@@ -116,7 +116,7 @@ def test_predict_writes_the_overlay(
     ("options", "says"),
     [
         ([], "--out DIR"),
-        (["--overlay", "a.mp4", "--frames", "3", "3"], "--frames and --every select 1"),
+        (["--overlay", "a.mp4", "--frames", "3", "3"], "--frames and --every would select 1"),
         (["--overlay", "a.mp4", "--every", "0"], "--every is 0"),
         (["--overlay", "CLIP"], "is the video itself"),
         (["--overlay", "a.mp4", "--num-updates", "0"], "at least one"),

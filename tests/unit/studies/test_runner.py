@@ -94,7 +94,7 @@ def test_jobs_share_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
         assert isinstance(made, partial)
         assert made.args == (jobs, gpus, {"OMP_NUM_THREADS": cores, "SEMRAFT_CORES": cores}, ())
     for none in (0, -1):
-        with pytest.raises(ValueError, match=f"--jobs is {none}: expected 1 or more"):
+        with pytest.raises(ValueError, match=f"^jobs is {none}: expected 1 or more"):
             runner.engine(STUDY, jobs=none, ray="", launcher=())
 
 

@@ -124,6 +124,7 @@ def test_a_small_shared_memory_trains_without_workers(
     assert '"loader_workers": 0' in (run / "environment.json").read_text()
 
 
+@pytest.mark.usefixtures("as_command")
 def test_the_device_is_printed_and_the_options_of_the_arithmetic_act(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -19,6 +19,7 @@ from semraft.data.frames.folders import IMAGES, find_frames
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
 from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, index_video, read_frames
+from semraft.notices import option
 from semraft.sample import DamagedFile, Image
 
 MAX_NAMED_PAIRS = 5
@@ -173,9 +174,9 @@ def _is_video(inputs: Sequence[Path], cut: Cut) -> bool:
     """Check the arguments, and return whether the input is a single video."""
     is_video = len(inputs) == 1 and inputs[0].suffix.lower() in VIDEOS and not inputs[0].is_dir()
     if cut != WHOLE and not is_video:
-        raise ValueError("--frames and --every apply only to a video")
+        raise ValueError(f"{option('cut')} can be used only with a video")
     if cut.first < 0:
-        raise ValueError(f"--frames starts at {cut.first}, but frames are counted from 0")
+        raise ValueError(f"{option('cut')}: the first frame is {cut.first}, but frames are counted from 0")
     for path in inputs:
         if not path.exists():
             raise ValueError(f"{path} does not exist")
@@ -342,7 +343,7 @@ def _count_selected(index: VideoIndex, cut: Cut, needed: int) -> int:
     if cut != WHOLE and count < needed:
         required = "two are needed" if needed == 2 else "one is needed"
         raise ValueError(
-            f"{index.path} has {index.frames} frames: --frames and --every select {count}, but {required}"
+            f"{index.path} has {index.frames} frames: {option('cut')} would select {count}, but {required}"
         )
     return count
 
