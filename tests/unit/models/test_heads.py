@@ -115,11 +115,7 @@ def test_half_a_head_is_refused() -> None:
         load_state({"semraft": 1, "arch": "tiny", "model": state})
 
 
-<<<<<<< Updated upstream
-@pytest.mark.extended
 @pytest.mark.usefixtures("as_command")
-=======
->>>>>>> Stashed changes
 def test_weights_with_and_without_heads(tmp_path: Path) -> None:
     for heads in ((), BOTH):
         torch.save(tiny(*heads, seed=1).state_dict(), tmp_path / f"{len(heads)}.pth")
