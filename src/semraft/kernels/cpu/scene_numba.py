@@ -223,47 +223,45 @@ def count_arrivals(targets, cost, cell_px, counts, lowest):
 @njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
 @no_type_check
 def blend_proposals(given, proposals, weights, columns, rows, out, given_share):
-    """Write each pixel's likeliest proposal, averaged with the proposals that are within 1 px + 3 % of it.
+    """Write the weighted mean of each pixel's heaviest group of proposals within 1 px + 3 % of one of them.
 
     Proposal 0 is the flow `given` at full resolution, and the others (`h w K-1 2`) are on the half grid.
     `weights` (`h w K`) are on the same grid. `columns` and `rows` are the pixels' positions on it.
     """
     height, width, count = weights.shape
-    one, least = np.float32(1), np.float32(0.02)
-    here, u, v = np.empty(count, np.float32), np.empty(count, np.float32), np.empty(count, np.float32)
+    zero, one, least = np.float32(0), np.float32(1), np.float32(0.04)
+    w, u, v = np.empty(count, np.float32), np.empty(count, np.float32), np.empty(count, np.float32)
     for y in range(len(rows)):
-        top = min(int(rows[y]), height - 2)
-        down = rows[y] - np.float32(top)
+        top = np.uint32(min(int(rows[y]), height - 2))
+        low, down = top + np.uint32(1), rows[y] - np.float32(top)
         for x in range(len(columns)):
-            left = min(int(columns[x]), width - 2)
-            right = columns[x] - np.float32(left)
-            a, b, c, d = (
-                (one - down) * (one - right),
-                (one - down) * right,
-                down * (one - right),
-                down * right,
-            )
-            w00, w01, w10, w11 = (
-                weights[top, left], weights[top, left + 1], weights[top + 1, left], weights[top + 1, left + 1]
-            )  # fmt: skip
-            best, highest = 0, np.float32(0)
+            left = np.uint32(min(int(columns[x]), width - 2))
+            right, across = left + np.uint32(1), columns[x] - np.float32(left)
+            b, d = (one - down) * across, down * across
+            a, c = one - down - b, down - d
+            w[0], u[0], v[0], used = zero, given[y, x, 0], given[y, x, 1], 1
             for k in range(count):
-                weight = a * w00[k] + b * w01[k] + c * w10[k] + d * w11[k]
-                here[k], best, highest = weight, k if weight > highest else best, max(weight, highest)
-            u[0], v[0] = given[y, x, 0], given[y, x, 1]
-            p00, p01 = proposals[top, left], proposals[top, left + 1]
-            p10, p11 = proposals[top + 1, left], proposals[top + 1, left + 1]
-            for k in range(1, count):
-                if here[k] > least:
-                    u[k] = a * p00[k - 1, 0] + b * p01[k - 1, 0] + c * p10[k - 1, 0] + d * p11[k - 1, 0]
-                    v[k] = a * p00[k - 1, 1] + b * p01[k - 1, 1] + c * p10[k - 1, 1] + d * p11[k - 1, 1]
-            reach = one + np.float32(0.03) * (abs(u[best]) + abs(v[best]))
-            total, sum_u, sum_v, own = np.float32(0), np.float32(0), np.float32(0), np.float32(0)
-            for k in range(count):
-                if here[k] > least and abs(u[k] - u[best]) + abs(v[k] - v[best]) < reach:
-                    total += here[k]
-                    sum_u += here[k] * (u[k] - u[best])
-                    sum_v += here[k] * (v[k] - v[best])
-                    own = here[k] if k == 0 else own
-            out[y, x, 0], out[y, x, 1] = u[best] + sum_u / total, v[best] + sum_v / total
-            given_share[y, x] = own / total
+                weight = a * weights[top, left, k] + b * weights[top, right, k]
+                weight += c * weights[low, left, k] + d * weights[low, right, k]
+                if weight > least and k == 0:
+                    w[0] = weight
+                elif weight > least:
+                    w[used], n = weight, np.uint32(k - 1)
+                    u[used] = a * proposals[top, left, n, 0] + b * proposals[top, right, n, 0]
+                    u[used] += c * proposals[low, left, n, 0] + d * proposals[low, right, n, 0]
+                    v[used] = a * proposals[top, left, n, 1] + b * proposals[top, right, n, 1]
+                    v[used] += c * proposals[low, left, n, 1] + d * proposals[low, right, n, 1]
+                    used += 1
+            heaviest = zero
+            for i in range(0 if w[0] else 1, used):
+                reach = one + np.float32(0.03) * (abs(u[i]) + abs(v[i]))
+                total, sum_u, sum_v, own = zero, zero, zero, zero
+                for k in range(used):
+                    weight = w[k] if abs(u[k] - u[i]) + abs(v[k] - v[i]) < reach else zero
+                    total, own = total + weight, weight if k == 0 else own
+                    sum_u, sum_v = sum_u + weight * (u[k] - u[i]), sum_v + weight * (v[k] - v[i])
+                if total > heaviest:
+                    heaviest, given_share[y, x] = total, own / total
+                    out[y, x, 0], out[y, x, 1] = u[i] + sum_u / total, v[i] + sum_v / total
+                if total > 0.6:  # No other group can be heavier by much.
+                    break
