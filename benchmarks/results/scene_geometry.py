@@ -233,9 +233,7 @@ def ablation(options: argparse.Namespace) -> None:
                 *(scores(result, synthetic)[:, 1] for result in results)
             ).confidence_interval()
     print_row("all (the input)", *(text for samples, flows in sets for text in (cell(flows, samples), "")))
-    print(
-        f"\nLabels lower the synthetic Fl by {gain.low:.1f} to {gain.high:.1f} points (95 % interval)."
-    )
+    print(f"\nLabels lower the synthetic Fl by {gain.low:.1f} to {gain.high:.1f} points (95 % interval).")
 
 
 def speed(options: argparse.Namespace) -> None:

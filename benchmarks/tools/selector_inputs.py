@@ -13,6 +13,7 @@ import semraft
 from semraft.config import ShapesConfig
 from semraft.data.synthetic.shapes import shapes_dataset
 from semraft.data.synthetic.world import driving_scene
+from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK
 from semraft.data.synthetic.world.drive import DrivePair, draw_footage, drive
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample
@@ -59,6 +60,8 @@ def render(index: int, split: str) -> tuple[FlowSample, DrivePair | None]:
         sample = pair.sample
         if footage.dashcam.quality and index % 2:
             sample = replace(sample, image2=_skip_blocks(sample.image1, sample.image2, rng.uniform(1, 4)))
+    if index % 4:
+        sample = _with_shadows(sample, np.random.default_rng([SEED, index, 3]))
     if rng.random() < 0.5:  # A lens and a rolling shutter move real matches off their epipolar lines.
         size = sample.valid.shape
         shift = (
@@ -76,6 +79,23 @@ def render(index: int, split: str) -> tuple[FlowSample, DrivePair | None]:
         )
         sample = replace(sample, image2=image2, flow=sample.flow + at_targets)
     return sample, pair
+
+
+def _with_shadows(sample: FlowSample, rng: np.random.Generator) -> FlowSample:
+    """Let people and vehicles cast shadows, which move with them although the ground does not."""
+    left, slant, reach, images = rng.uniform(0.2, 0.7), rng.normal(0, 1.5), rng.uniform(0.05, 0.3), []
+    for image, labels in ((sample.image1, sample.labels1), (sample.image2, sample.labels2)):
+        things = np.isin(labels, THINGS)
+        (rows, columns), shadow = np.indices(things.shape, np.float32), np.zeros(things.shape, np.float32)
+        for part in (0.3, 0.6, 1):
+            down = np.float32(part * reach) * (rows - len(things) * 0.4).clip(0)
+            cast = cv2.remap(
+                things.astype(np.float32), columns - np.float32(slant) * down, rows - down, cv2.INTER_LINEAR
+            )
+            shadow = np.maximum(shadow, cast)
+        shadow = cv2.GaussianBlur(shadow, (0, 0), 1.5) * np.isin(labels, (ROAD, SIDEWALK))
+        images.append((image * (1 - (1 - left) * shadow[..., None])).astype(np.uint8))
+    return replace(sample, image1=images[0], image2=images[1])
 
 
 def _skip_blocks(image1: np.ndarray, image2: np.ndarray, max_levels: float) -> np.ndarray:
@@ -118,15 +138,25 @@ def scale_error(flow: np.ndarray, sample: FlowSample, kept: float | np.ndarray) 
 
 def _stronger(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) -> np.ndarray:
     """Reduce a flow's error everywhere, in regions, or to almost nothing."""
-    size, kind = sample.valid.shape, rng.choice(["scaled", "regions", "exact"], p=[0.45, 0.3, 0.25])
-    if kind == "scaled":
+    size, kind = (
+        sample.valid.shape,
+        rng.choice(["visible", "scaled", "regions", "exact"], p=[0.4, 0.25, 0.17, 0.18]),
+    )
+    if kind == "visible":  # A real network is good where it can match, and guesses elsewhere.
+        gray = cv2.cvtColor(sample.image1, cv2.COLOR_RGB2GRAY).astype(np.float32)
+        is_flat = cv2.blur(np.abs(gray - cv2.blur(gray, (5, 5))), (15, 15)) < rng.uniform(0, 0.8)
+        hard = cv2.GaussianBlur(
+            (sample.occluded1 | ~sample.valid_noc | is_flat).astype(np.float32), (0, 0), 10
+        )
+        kept = rng.uniform(0.15, 0.7) + rng.uniform(0.5, 1.5) * hard[..., None]
+    elif kind == "scaled":
         kept = rng.uniform(0.1, 0.65) * np.exp(rng.uniform(0, 0.4) * smooth_noise(rng, size, 4))
     elif kind == "regions":
         wrong = rng.uniform(2, 8) * (smooth_noise(rng, size, int(rng.integers(3, 9))) - rng.uniform(0, 1.3))
         kept = np.maximum(wrong, rng.uniform(0, 0.2))
     else:
         kept = np.float32(rng.choice([0, 0, rng.uniform(0, 0.1)]))
-    if rng.random() < 0.35:  # Flow that is interpolated from a laser scanner is rough.
+    if kind != "visible" and rng.random() < 0.45:  # Flow that is interpolated from a laser scanner is rough.
         seen = (rng.random(size) < rng.uniform(0.15, 0.6)) & (
             np.arange(size[0]) > rng.uniform(0, 0.4) * size[0]
         )[:, None]

@@ -49,13 +49,24 @@ def make_example(given: selector_inputs.Input, rng: np.random.Generator) -> Exam
     # The selector must also work with a stage turned off.
     options = SceneOptions(**({str(rng.choice(STAGES)): False} if rng.random() < 0.08 else {}))
     proposals, _ = propose(sample.image1, sample.image2, given.flow, given.objects, given.hints, options)
+    if (road := proposals.geometry.road) is not None:  # Real ground has a camber, curbs and slopes.
+        relief = rng.uniform(0, 0.05) * selector_inputs.smooth_noise(rng, road.shape, 4)[..., 0]
+        uneven = proposals.geometry.camera.targets((road * (1 + relief)).clip(0).astype(np.float32))
+        proposals = proposals._replace(candidates=proposals.candidates._replace(road=uneven))
     flow_gt = sample.flow[HALF].transpose(2, 0, 1)
     valid = sample.valid[HALF] & (True if given.hints.fixed is None else ~given.hints.fixed[HALF])
     errors = np.stack([length(targets - proposals.pair.pixels - flow_gt) for targets in proposals.candidates])
     relative = errors / np.maximum(3, 0.05 * length(flow_gt))
     # The three terms stand for the outlier rate, the endpoint error and subpixel accuracy.
     costs = relative**3 / (1 + relative**3) + 0.015 * errors.clip(0, 40) + 0.3 * errors / (errors + 0.5)
-    maps = costs * valid, relative > 1, sample.moving1[HALF][None], (valid * (1 + sample.moving1[HALF]))[None]
+    # Without this weight, the few scenes in which the geometry fails would make the selector too cautious.
+    weight = 0.5 / (0.2 + costs[1:].min(axis=0)[valid].mean())
+    maps = (
+        costs * valid,
+        relative > 1,
+        sample.moving1[HALF][None],
+        (weight * valid * (1 + sample.moving1[HALF]))[None],
+    )
     arrays = [collect_evidence(proposals), *(np.stack([to_cells(plane) for plane in one]) for one in maps)]
     return Example(*(torch.from_numpy(array).half() for array in arrays))
 

@@ -11,7 +11,7 @@ from semraft.scene.matching import Map, Positions, Region, length
 
 REACH_PX = 40.0
 """The distance at which the influence of a pixel has fallen to 1/e in a region of one color."""
-EDGE_LEVELS = 40.0
+EDGE_LEVELS = 20.0
 """The color difference that weakens an affinity to 1/e."""
 OUTLINE_AFFINITY = 3e-4
 """The factor for neighbors across an object's outline. It is above 0, so that every pixel can be filled."""

@@ -86,24 +86,19 @@ def to_half_grid(image: np.ndarray) -> np.ndarray:
     return np.asarray(cv2.resize(image, None, fx=0.5, fy=0.5, interpolation=cv2.INTER_NEAREST))
 
 
-def contrast_features(gray: Map, blur_px: float, window_px: int, step_px: int = 1) -> Features:
+def contrast_features(gray: Map, blur_px: float, window_px: int) -> Features:
     """Compute features of which the first three do not depend on exposure and shadows.
 
     Args:
         gray: Gray levels, 0 to 255.
         blur_px: Standard deviation of the blur that is applied first.
         window_px: Side of the neighborhood whose mean and contrast are removed.
-        step_px: The distance over which gradients are measured.
     """
     smooth = np.asarray(cv2.GaussianBlur(gray, (0, 0), blur_px))
     mean = local_mean(smooth, window_px)
     variance = local_mean(smooth * smooth, window_px) - mean * mean
     relative = (smooth - mean) / (np.sqrt(np.abs(variance)) + _NOISE)
-    derivative, average = np.zeros((2, 2 * step_px + 1), np.float32)
-    derivative[[0, -1]] = -SLOPE_GAIN / 2, SLOPE_GAIN / 2
-    average[[0, step_px, -1]] = 0.25, 0.5, 0.25
-    slope_x = cv2.sepFilter2D(relative, -1, derivative, average)
-    slope_y = cv2.sepFilter2D(relative, -1, average, derivative)
+    slope_x, slope_y = (cv2.Sobel(relative, -1, x, 1 - x, scale=SLOPE_GAIN / 8) for x in (1, 0))
     return np.asarray(cv2.merge([relative, slope_x, slope_y, smooth]))
 
 

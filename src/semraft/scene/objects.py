@@ -17,10 +17,8 @@ from semraft.scene.matching import (
     sample,
 )
 from semraft.scene.object_motion import Motion, Points, align, fit_affine, search_affine, to_motion
-from semraft.scene.rigid_body import fit_rigid_body
+from semraft.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 
-NEAR_POINTS = 500
-"""The size on the half grid from which an object is also fitted as a rigid body."""
 _SCALES = (3.0, 21), (1.0, 9)
 """The blur and window size of the features at each level of the alignment, from coarse to fine."""
 _FIT_PX, _MIN_MATCHES, _MAX_POINTS = 2.0, 10, 2000

@@ -74,7 +74,9 @@ def _refine(
     selection = select(proposals, resize_flow(start, size) if flow is None else flow)
     refined = selection.flow
     if options.subpixel:  # A network's flow that the selector prefers has its own detail.
-        change = refine_variationally(image1, image2, refined.copy(), iterations=2) - refined
+        # On a road, occlusions and reflections make further iterations useless.
+        iterations = 5 if proposals.geometry.road is None else 2
+        change = refine_variationally(image1, image2, refined.copy(), iterations) - refined
         refined += change if flow is None else change * cv2.merge([1 - selection.given_share] * 2)
 
     pair, geometry = proposals.pair, proposals.geometry

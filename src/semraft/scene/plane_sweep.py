@@ -9,17 +9,14 @@ from semraft.ops.warp import in_frame
 from semraft.scene.affinities import Affinities
 from semraft.scene.camera import Camera
 from semraft.scene.matching import (
-    NEUTRAL_COST,
     Features,
     ImagePair,
     Map,
     Positions,
     Region,
-    contrast_features,
     feature_distance,
     local_mean,
     sample,
-    to_half_grid,
 )
 
 NEAREST = 1.6
@@ -32,7 +29,9 @@ PULL_COST, BELOW_ROAD_COST = 0.03, 0.2
 """The penalties for deviating from the trusted flow and for lying below the road."""
 SURFACE_PX = 3.0
 """Two matches whose flow differs by more than this belong to different surfaces."""
-MIN_PATCH = 50
+MAX_MATCH_COST, OUTSIDE_COST = 0.55, 0.52
+"""The highest cost of a reliable match, and the cost of a level that leaves the image."""
+MIN_PATCH = 80
 """Minimum size of a consistent region on the half grid. Smaller regions are removed as false matches."""
 
 _CODE_SCALE = 24
@@ -65,13 +64,12 @@ def sweep(
         The parallax of the best match, and where that match is reliable.
     """
     levels = _choose_levels(parallax[known], px_per_unit)
-    features1, features2 = (contrast_features(gray, 1.2, 19, step_px=2) for gray in pair.grays)
-    features1 = to_half_grid(features1)
+    features1, features2 = pair.sources, pair.features[1]
 
     matches = np.empty((*known.shape, len(levels)), np.uint8)
     codes = _to_codes(features1), _to_codes(features2)
     scene_numba.sweep_costs(
-        *codes, camera.at_infinity, camera.epipole, levels, int(NEUTRAL_COST * _UNIT), _UNIT, matches
+        *codes, camera.at_infinity, camera.epipole, levels, int(OUTSIDE_COST * _UNIT), _UNIT, matches
     )
     costs = np.empty_like(matches)
     pull, below = known * np.float32(PULL_COST * _UNIT), np.float32(BELOW_ROAD_COST * _UNIT)
@@ -88,7 +86,7 @@ def sweep(
     targets = camera.targets(found)
     cost = local_mean(feature_distance(features1, sample(features2, targets)), 5)
     reliable = in_frame(targets[0] - 4, targets[1] - 4, (pair.size[0] - 8, pair.size[1] - 8)) & (
-        cost < NEUTRAL_COST
+        cost < MAX_MATCH_COST
     )
     reliable &= (
         np.abs(_best_at_same_target(found, targets, cost, reliable) - found) * px_per_unit < SURFACE_PX

@@ -91,10 +91,13 @@ def propose(
         explained = static
         if has_motion.any():
             explained = np.where(local_mean(pair.cost(near) - pair.cost(static), 9) < 0, near, static)
-        found, around, hulls = find_unlabeled_objects(pair, explained, ~has_motion & ~fixed)
+        free = ~has_motion & ~fixed
+        found, bodies, around, hulls = find_unlabeled_objects(
+            pair, geometry.camera, explained, free, options.near_objects
+        )
         affine, near, has_motion = (
             np.where(around, found, affine),
-            np.where(around, found, near),
+            np.where(around, bodies, near),
             has_motion | around,
         )
     candidates = Candidates(given, dis, static, road, affine, near)

@@ -14,6 +14,8 @@ from semraft.scene.dense import dense_inverse_search
 from semraft.scene.matching import NEUTRAL_COST, Box, ImagePair, Positions, Region, length, local_mean, sample
 from semraft.scene.object_motion import Motion
 
+NEAR_POINTS = 500
+"""The size on the half grid from which an object is also fitted as a rigid body."""
 _BORDER_PX, _MIN_MATCHES, _MAX_MATCHES = 16, 50, 1500
 
 
