@@ -56,7 +56,7 @@ def fit_local_planes(values: Map, known: Region, px_per_unit: Map, affinities: A
     return fit
 
 
-def correct_model(
+def add_local_offset(
     model: Positions, pixels: Positions, matches: Positions, trusted: Region, affinities: Affinities
 ) -> Positions:
     """Add to a motion model the local mean offset of the trusted matches that lie within 2 px + 5 % of it."""

@@ -5,7 +5,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.sample import Flow, Image
-from semraft.scene.affinities import correct_model
+from semraft.scene.affinities import add_local_offset
 from semraft.scene.dense import opencv_flow
 from semraft.scene.matches import ObjectIds, find_matches
 from semraft.scene.matching import HALF, ImagePair, Positions, Region, local_mean, prepare_pair
@@ -77,7 +77,7 @@ def propose(
         geometry = geometry._replace(road=plane)
     elif options.static_scene and geometry.status == "standing":
         still = geometry.camera.targets(np.zeros_like(pair.texture))
-        static = correct_model(still, pair.pixels, matches.targets, matches.voters, matches.affinities)
+        static = add_local_offset(still, pair.pixels, matches.targets, matches.voters, matches.affinities)
     road = static
     if geometry.road is not None or (options.static_scene and geometry.status == "standing"):
         road = geometry.camera.targets(

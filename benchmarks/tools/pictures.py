@@ -1,0 +1,147 @@
+"""Draw the images of the manual from synthetic scenes.
+
+    python -m benchmarks.tools.pictures [--report demo/report.html]
+
+With `--report`, Chromium also takes a screenshot of the first screen of that report, which `make demo` writes.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+import av
+import cv2
+import numpy as np
+
+import semraft
+from semraft.cli.main import run
+from semraft.data.synthetic.world.drive import Footage, drive
+from semraft.data.synthetic.world.route import Motion
+from semraft.objects.sources import objects_of_sample
+from semraft.sample import FlowSample
+from semraft.scene import Hints, SceneOptions
+from semraft.scene.proposals import propose
+
+PICTURES = Path(__file__).parents[2] / "docs" / "pictures"
+TILE_PX = 440
+
+
+def save(name: str, tiles: dict[str, np.ndarray], columns: int, tile_px: int = TILE_PX) -> None:
+    """Write captioned images as one sheet."""
+    framed = []
+    for caption, image in tiles.items():
+        image = cv2.resize(
+            image, (tile_px, tile_px * len(image) // image.shape[1]), interpolation=cv2.INTER_AREA
+        )
+        image = cv2.copyMakeBorder(image, 24, 3, 3, 3, cv2.BORDER_CONSTANT, value=(255, 255, 255))
+        framed.append(
+            cv2.putText(image, caption, (4, 17), cv2.FONT_HERSHEY_SIMPLEX, 0.5, (0, 0, 0), 1, cv2.LINE_AA)
+        )
+    sheet = np.vstack(
+        [np.hstack(framed[start : start + columns]) for start in range(0, len(framed), columns)]
+    )
+    cv2.imwrite(str(PICTURES / name), sheet[..., ::-1], [cv2.IMWRITE_JPEG_QUALITY, 85])
+
+
+def colors(flow: np.ndarray, sample: FlowSample) -> np.ndarray:
+    return semraft.flow_to_image(
+        np.ascontiguousarray(flow), None, float(np.percentile(np.abs(sample.flow), 97))
+    )
+
+
+def scored(caption: str, flow: np.ndarray, sample: FlowSample) -> str:
+    return f"{caption}: EPE {semraft.evaluate_flow(flow, sample.flow, sample.valid)['epe']:.1f} px"
+
+
+def gray(values: np.ndarray) -> np.ndarray:
+    return cv2.cvtColor(np.uint8(255 * values), cv2.COLOR_GRAY2RGB)
+
+
+def stages(index: int) -> None:
+    """Draw the proposals of one pair, and what is selected from them."""
+    footage = Footage(motion=Motion(speed=9.0), frames_per_s=10.0)
+    sample = next(drive(57, index, (256, 640), "val", footage=footage)).sample
+    images, objects = (sample.image1, sample.image2), objects_of_sample(sample)
+    given = np.asarray(semraft.predict(semraft.load(), *images, finish="none"))
+    proposals, _ = propose(*images, given, objects, Hints(), SceneOptions())
+    _, _, static, road, _, near = (
+        (one - proposals.pair.pixels).transpose(1, 2, 0) for one in proposals.candidates
+    )
+    scene = semraft.estimate_scene(*images, given, objects)
+    tiles = {
+        "image 1; orange: moving": np.where(
+            scene.moving[..., None], images[0] // 2 + np.uint8([127, 70, 0]), images[0]
+        ),
+        "ground truth": colors(sample.flow, sample),
+        scored("given flow", given, sample): colors(given, sample),
+        "proposal: the static scene": colors(static, sample),
+        "proposal: the road": colors(road, sample),
+        "proposal: objects as rigid bodies": colors(near, sample),
+        scored("selected", scene.flow, sample): colors(scene.flow, sample),
+        "confidence": gray(scene.confidence),
+        "inverse depth": gray((scene.inverse_depth / np.percentile(scene.inverse_depth, 99)).clip(0, 1)),
+    }
+    save("stages.jpg", tiles, 3)
+
+
+def failure(index: int) -> None:
+    """Draw a pair on which the refinement fails: glossy cars on flat asphalt at night."""
+    footage = Footage(
+        motion=Motion(speed=14.0), frames_per_s=10.0, condition="night", flat_asphalt=True, gloss=0.4
+    )
+    sample = next(drive(57, index, (256, 640), "val", footage=footage)).sample
+    scene = semraft.inference.estimate(semraft.load(), sample.image1, sample.image2, None).scene
+    tiles = {
+        "image 1": sample.image1,
+        "ground truth": colors(sample.flow, sample),
+        scored("result", scene.flow, sample): colors(scene.flow, sample),
+        "confidence": gray(scene.confidence),
+    }
+    save("failure.jpg", tiles, 2)
+
+
+def overlay(frame: int) -> None:
+    """Run the commands of the README, and draw one frame of the video that goes in and of the overlay."""
+    with tempfile.TemporaryDirectory() as folder:
+        clip, out = f"{folder}/drive.mp4", f"{folder}/flow.mp4"
+        run(["data", "synthesize", clip, "--layout", "video"])
+        run(["predict", clip, "--overlay", out, "--fast"])
+        tiles = {}
+        for caption, path in (("drive.mp4 (synthetic)", clip), ("flow.mp4: the flow, and what moves", out)):
+            with av.open(path) as video:
+                tiles[caption] = list(video.decode(video=0))[frame].to_ndarray(format="rgb24")
+    save("overlay.jpg", tiles, 2, 600)
+
+
+def first_screen(report: Path) -> None:
+    """Take a screenshot of a report at 1280 x 800 pixels."""
+    with tempfile.TemporaryDirectory() as folder:
+        flags = ["--headless", "--disable-gpu", "--disable-background-networking", "--hide-scrollbars"]
+        flags += [f"--user-data-dir={folder}", "--window-size=1280,800", f"--screenshot={folder}/screen.png"]
+        flags += ["--no-sandbox"] if os.geteuid() == 0 else []
+        subprocess.run(
+            [shutil.which("chromium") or "chromium", *flags, report.resolve().as_uri()],
+            check=True,
+            capture_output=True,
+        )
+        cv2.imwrite(
+            str(PICTURES / "report.jpg"), cv2.imread(f"{folder}/screen.png"), [cv2.IMWRITE_JPEG_QUALITY, 80]
+        )
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--report", type=Path)
+    options = parser.parse_args()
+    stages(0)
+    failure(0)
+    overlay(10)
+    if options.report:
+        first_screen(options.report)
+
+
+if __name__ == "__main__":
+    main()
