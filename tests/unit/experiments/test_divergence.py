@@ -135,6 +135,7 @@ def test_the_cure_differs_only_by_its_terms() -> None:
     assert replace(base, data=replace(base.data, world=world)) == STUDY.variants["base"]
 
 
+@pytest.mark.extended
 def test_the_three_seeds_that_were_one_are_refused(tmp_path: Path) -> None:
     """The original code ignored the seed, so its three seeds were the same run."""
     config = ALTERED_RECIPES["world-as-it-was"].config

@@ -56,6 +56,7 @@ class Lookup(nn.Module):
         return make_lookup(features1, features2, levels=2, radius=1, num_updates=1)(points)
 
 
+@pytest.mark.extended
 def test_the_graph_of_a_lookup() -> None:
     """The lookup is the part of the graph that depends most on the frame size."""
     rng = torch.Generator().manual_seed(0)
@@ -83,6 +84,7 @@ class Difference(nn.Module):
         return (image1 - image2) @ self.weights
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore")  # torch warns about its own code.
 @pytest.mark.parametrize("kind", ["torch-export", pytest.param("onnx", marks=pytest.mark.slow)])
 def test_nothing_stays_of_a_graph_that_the_disk_has_no_room_for(
