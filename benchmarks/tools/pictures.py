@@ -2,7 +2,7 @@
 
     python -m benchmarks.tools.pictures [--report demo/report.html]
 
-With `--report`, Chromium also takes a screenshot of the first screen of that report, which `make demo` writes.
+With `--report`, Chromium also takes a screenshot of the first screen of a report, which `make demo` writes.
 """
 
 import argparse

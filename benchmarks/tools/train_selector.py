@@ -1,8 +1,8 @@
 """Train the selector of the scene estimation on synthetic scenes, on one core.
 
-    python -m benchmarks.tools.train_selector [--out FILE] [--scenes 700] [--steps 9000]
+    python -m benchmarks.tools.train_selector [--out FILE] [--scenes 540] [--steps 6500]
 
-By default it overwrites the included weights. It needs about 6 GB of memory. Run it after every change to the
+By default it overwrites the included weights. It needs about 5 GB of memory. Run it after every change to the
 proposals or to the evidence.
 """
 
@@ -155,8 +155,8 @@ def save(selector: Selector, path: Path) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--out", type=Path, default=WEIGHTS)
-    parser.add_argument("--scenes", type=int, default=700)
-    parser.add_argument("--steps", type=int, default=9000)
+    parser.add_argument("--scenes", type=int, default=540)
+    parser.add_argument("--steps", type=int, default=6500)
     options = parser.parse_args()
     torch.set_num_threads(1)
     cv2.setNumThreads(1)

@@ -70,7 +70,7 @@ def propose(
 
     matches = find_matches(pair, given, dis, ids, fixed, options.min_texture)
     geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
-    static, matched = matches.targets, nowhere
+    static, matched = dis, nowhere
     if options.static_scene and geometry.status == "driving":
         is_searched = options.road and hints.road is None
         static, matched, plane = solve_static_scene(pair, geometry, matches, is_searched)
@@ -93,7 +93,7 @@ def propose(
             explained = np.where(local_mean(pair.cost(near) - pair.cost(static), 9) < 0, near, static)
         free = ~has_motion & ~fixed
         found, bodies, around, hulls = find_unlabeled_objects(
-            pair, geometry.camera, explained, free, options.near_objects
+            pair, geometry, explained, free, options.near_objects
         )
         affine, near, has_motion = (
             np.where(around, found, affine),

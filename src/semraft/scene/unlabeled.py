@@ -12,7 +12,6 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.kernels.cpu import scene_numba
-from semraft.scene.camera import Camera
 from semraft.scene.matching import (
     NEUTRAL_COST,
     Box,
@@ -29,6 +28,7 @@ from semraft.scene.matching import (
 )
 from semraft.scene.object_motion import MAX_SEARCH_PX, Affine, Points, align, fit_affine, to_motion
 from semraft.scene.rigid_body import NEAR_POINTS, fit_rigid_body
+from semraft.scene.two_view import TwoView
 
 MIN_PATCH_CORRELATION = 0.7
 MIN_MATCHES = 6
@@ -45,13 +45,13 @@ _PATCH, _CORNERS, _CANDIDATES = 9, 800, 6000
 
 
 def find_unlabeled_objects(
-    pair: ImagePair, camera: Camera, explained: Positions, free: Region, near_objects: bool
+    pair: ImagePair, geometry: TwoView, explained: Positions, free: Region, near_objects: bool
 ) -> tuple[Positions, Positions, Region, Region]:
     """Propose affine motions where the scene has no match.
 
     Args:
         pair: The images.
-        camera: The camera's motion.
+        geometry: The camera's motion and the road.
         explained: The targets of the static scene and of the labeled objects.
         free: The points that may belong to an unlabeled object.
         near_objects: Whether to fit rigid bodies to the first large objects.
@@ -66,7 +66,11 @@ def find_unlabeled_objects(
     reached[y, x] = True
     starts, ends = _match_patches(pair, unexplained1 & free, dilate(~dilate(reached, 3), 3))
     x, y = (starts / 2).astype(np.intp)
-    is_new = length(ends - explained[:, y, x]) > AGREE_PX
+    own = ends - explained[:, y, x]
+    is_new = length(own) > AGREE_PX
+    if geometry.status == "driving" and geometry.road is None:
+        # This may be no street, and repeated patterns match too, so only crossing traffic is proposed.
+        is_new &= (np.abs(own[1]) < np.abs(own[0]) / 4) & (length(own) > _PATCH)
     targets, cost, hulls = explained.copy(), np.full(free.shape, np.inf, np.float32), np.zeros_like(free)
     near, bodies = explained.copy(), 0
     for affine, points in _propose_motions(starts[:, is_new], ends[:, is_new]):
@@ -77,7 +81,9 @@ def find_unlabeled_objects(
         body = proposed = motion.targets(pair.pixels[:, *box])
         if near_objects and bodies < MAX_BODIES and hull.sum() >= NEAR_POINTS:
             bodies += 1
-            body = fit_rigid_body(pair, camera, box, dilate(hull, 9) & free[box], motion.as_quadratic())
+            body = fit_rigid_body(
+                pair, geometry.camera, box, dilate(hull, 9) & free[box], motion.as_quadratic()
+            )
         own_cost = local_mean(pair.cost(proposed, box) - np.float32(HULL_BONUS) * hull, 15)
         taken = (own_cost < cost[box]) & free[box]
         np.copyto(targets[:, *box], proposed, where=taken)
