@@ -6,7 +6,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Shaped, UInt8
 
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.bounds import in_frame
+from semraft.ops.warp import match_positions
 from semraft.sample import Flow, Image
 from semraft.scene.dense import opencv_flow, refine_variationally
 

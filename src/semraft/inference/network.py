@@ -16,8 +16,8 @@ from semraft.models.encoder import STRIDE
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.models.raft import MIN_SIZE_PX
 from semraft.notices import warn
+from semraft.ops.bounds import in_frame
 from semraft.ops.occlusion import occlusion_mask
-from semraft.ops.warp import in_frame
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 
 EARLY_UPDATES = 6

@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float, Float32
 
-from semraft.ops.warp import in_frame
+from semraft.ops.bounds import in_frame
 from semraft.sample import Image
 
 Positions = Float32[np.ndarray, "2 _ _"]

@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
-from semraft.ops.warp import in_frame
+from semraft.ops.bounds import in_frame
 from semraft.scene.matching import SLOPE_GAIN, Box, Features, ImagePair, Region, sample
 
 Affine = Float[np.ndarray, "2 3"]

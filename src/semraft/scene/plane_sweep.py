@@ -5,7 +5,7 @@ import numpy as np
 from jaxtyping import UInt32
 
 from semraft.kernels.cpu import scene_numba
-from semraft.ops.warp import in_frame
+from semraft.ops.bounds import in_frame
 from semraft.scene.affinities import Affinities
 from semraft.scene.camera import Camera
 from semraft.scene.matching import (

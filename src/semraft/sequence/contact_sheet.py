@@ -6,9 +6,10 @@ import torch
 from jaxtyping import Integer, UInt8
 
 from semraft.data.frames import FramePair
+from semraft.ops.bounds import in_frame
 from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.ops.occlusion import forward_backward, out_of_frame
-from semraft.ops.warp import in_frame, match_positions
+from semraft.ops.warp import match_positions
 from semraft.sample import Flow, Image, Mask
 
 SHEET_WIDTH_PX = 960

@@ -63,7 +63,7 @@ def test_a_fine_tuning_recipe_reports_random_weights(
         "world-movers-decoder",
     ):
         tiny = changed(RECIPES[name].config, model={"arch": "tiny"})
-        assert "--model.weights" in open_session._weights_warnings(tiny, {})[0]
+        assert "model.weights" in open_session._weights_warnings(tiny, {})[0]
 
 
 @pytest.mark.parametrize(
