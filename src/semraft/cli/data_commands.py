@@ -133,6 +133,7 @@ def describe(
         flow_scale: Factors that convert the stored u and v to pixels, with u to the right and v down.
         bits: The number of bits that 16-bit frames use. Default: inferred from their largest value.
     """
+    from semraft.data.describe import description
     from semraft.data.describe import folder as described
     from semraft.data.describe.stated import Stated
     from semraft.data.files.flow_units import FlowUnits
@@ -165,10 +166,10 @@ def describe(
     if out is not None and folder.is_dir():
         out.mkdir(parents=True, exist_ok=True)
     require_writable_folder(where)
-    described.refuse_tables(where)
+    description.refuse_tables(where)
     found = described.describe(folder, stated)
-    written = described.write(found, where)
-    print(described.as_text(found, where))
+    written = description.write(found, where)
+    print(description.as_text(found, where))
     print(f"tables: {' '.join(map(str, written))}")
 
 

@@ -22,6 +22,7 @@ from semraft.cli.options import (
     Finish,
     Kernels,
     LabelTable,
+    MaxSide,
     NumUpdates,
     PrecisionName,
     Weights,
@@ -67,7 +68,7 @@ def predict(
     *,
     arch: Arch = "",
     fast: Fast = False,
-    max_side: Annotated[int | None, arg(metavar="PX")] = None,
+    max_side: MaxSide = None,
     independent: FlagCreatePairsOff[bool] = False,
     mask: Annotated[Path | None, arg(metavar="FILE")] = None,
     overlay_scale: Annotated[float | None, arg(metavar="PX")] = None,
@@ -97,8 +98,6 @@ def predict(
         start: The initial flow. coarse starts from the flow of the frames at half their size, which helps
             with fast motion. previous starts from the preceding pair (RAFT's warm start). Default: the value
             stored with the weights.
-        max_side: The working resolution: reduce larger frames to this longer side. The flow is still written
-            in the pixels of the frames.
         independent: Solve each pair alone. By default the fixed parts and the road are learned from the
             sequence, and each pair uses the pair before it.
         mask: An image that is white where the frames are fixed to the camera, such as on the hood. These

@@ -7,6 +7,7 @@ import torch
 from torch import Tensor
 
 from semraft.ops import warp as warping
+from semraft.ops.bounds import in_frame
 from semraft.ops.color import flow_to_color
 
 
@@ -107,13 +108,13 @@ def _holds_ids(images: Tensor) -> bool:
         return images.dtype == torch.bool
     values = images.long()
     is_flat = (values[..., 1:] == values[..., :-1]).float().mean() >= 0.8
-    return images.dtype not in (torch.uint8, torch.uint16) or bool(is_flat) or len(values.unique()) <= 32
+    return images.dtype not in (torch.uint8, torch.uint16) or bool(is_flat) or len(torch.unique(values)) <= 32
 
 
 def _warp_nearest(images: Tensor, flows: Tensor) -> tuple[Tensor, Tensor]:
     """Warp by indexing, which keeps ids that float32 cannot represent."""
     x, y = warping.target(flows)
-    inside = warping.in_frame(x, y)
+    inside = in_frame(x, y)
     columns, rows = ((values.masked_fill(~inside, 0) + 0.5).long() for values in (x, y))
     samples = torch.arange(len(images), device=images.device).view(-1, 1, 1)
     values = images if images.is_floating_point() else images.long()  # torch cannot index uint16.

@@ -159,7 +159,7 @@ def read_frames(
                     f"{index.path}: cannot convert its colors to RGB ({frame.format.name}, color space "
                     f"{frame.colorspace} of ITU-T H.273): encode the video again as BT.709"
                 ) from error
-            if frame.format.name.startswith("gray1") and not is_flat and 0 < np.ptp(pixels) < 64:
+            if frame.format.name.startswith("gray1") and not is_flat and 0 < int(np.ptp(pixels)) < 64:
                 is_flat = True
                 warn(f"{index.path} keeps few gray levels in 8 bits: save its frames as 16-bit PNG files")
             yield number, _orient(pixels.astype(np.uint8, copy=False), matrix)
