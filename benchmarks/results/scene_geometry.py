@@ -12,11 +12,13 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 import warnings
 from collections.abc import Sequence
 from dataclasses import fields
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
+from timeit import timeit
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
@@ -182,7 +184,10 @@ def kitti(options: argparse.Namespace) -> None:
 def detected(options: argparse.Namespace) -> None:
     """Score KITTI with model-labelled masks and boxes."""
     samples, start = kitti_samples(options.data), reduced_flows(options.data, options.weights)
+    semraft.label(samples[0].image1[:64, :64])  # This loads the models.
+    begin = time.process_time()
     found = [semraft.label(sample.image1) for sample in samples]
+    print(f"\nLabeling takes {(time.process_time() - begin) / len(samples):.1f} s of CPU time per frame.")
     print_header("KITTI", "detected masks", "their boxes")
     choices = found, [one.boxes.astype(float) for one in found]
     print_row(f"`{options.weights}`", *(cell(refined(start, samples, ids), samples) for ids in choices))
@@ -264,6 +269,16 @@ def speed(options: argparse.Namespace) -> None:
             print_row(name, *(f"{np.median(values):.2f}" for values in (old, new, new / old)))
         for timer in timers:
             timer.communicate()
+    model, samples = semraft.load(), kitti_samples(options.data)[:3]
+    for name, method in (
+        ("DIS", opencv_flow),
+        ("`--finish none`", partial(semraft.predict, model, finish="none")),
+    ):
+        seconds = [
+            timeit(partial(method, one.image1, one.image2), timer=time.process_time, number=1)
+            for one in samples
+        ]
+        print_row(name, "", f"{np.median(seconds):.2f}", "")
 
 
 PARTS = {"kitti": kitti, "other": other_scenes, "ablation": ablation, "speed": speed, "detected": detected}
