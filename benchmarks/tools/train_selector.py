@@ -67,7 +67,7 @@ def make_example(given: selector_inputs.Input, rng: np.random.Generator) -> Exam
         sample.moving1[HALF][None],
         (weight * valid * (1 + sample.moving1[HALF]))[None],
     )
-    arrays = [collect_evidence(proposals), *(np.stack([to_cells(plane) for plane in one]) for one in maps)]
+    arrays = [collect_evidence(proposals)[0], *(np.stack([to_cells(plane) for plane in one]) for one in maps)]
     return Example(*(torch.from_numpy(array).half() for array in arrays))
 
 

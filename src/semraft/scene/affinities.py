@@ -15,6 +15,7 @@ EDGE_LEVELS = 20.0
 """The color difference that weakens an affinity to 1/e."""
 OUTLINE_AFFINITY = 3e-4
 """The factor for neighbors across an object's outline. It is above 0, so that every pixel can be filled."""
+_NEIGHBORS = (np.s_[:, 1:], np.s_[:, :-1]), (np.s_[1:], np.s_[:-1])
 _RIDGE = 1.25
 """Regularizer of the slope of planes that are fitted to few pixels, in squared steps of the half grid."""
 
@@ -29,12 +30,20 @@ class Affinities(NamedTuple):
 def find_affinities(colors: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndarray, "h w"]) -> Affinities:
     """Compute the affinities of neighbors from their colors, and weaken them across object outlines."""
     affinities, decay = [], np.full((1, 3), 1 / (3 * EDGE_LEVELS), np.float32)
-    for one, other in ((np.s_[:, 1:], np.s_[:, :-1]), (np.s_[1:], np.s_[:-1])):
+    for one, other in _NEIGHBORS:
         difference = cv2.absdiff(colors[one], colors[other]).astype(np.float32)
         affinity = np.exp(-2 / REACH_PX - cv2.transform(difference, decay))
         affinity[objects[one] != objects[other]] *= OUTLINE_AFFINITY
         affinities.append(affinity)
     return Affinities(*affinities)
+
+
+def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], least: float) -> Affinities:
+    """Raise the affinities within each object to at least `least`."""
+    inside = ((objects[one] == objects[other]) & (objects[one] > 0) for one, other in _NEIGHBORS)
+    return Affinities(
+        *(np.maximum(old, np.float32(least) * tied) for old, tied in zip(affinities, inside, strict=True))
+    )
 
 
 def fit_local_planes(values: Map, known: Region, px_per_unit: Map, affinities: Affinities) -> Map:

@@ -18,6 +18,7 @@ from semraft.scene.matching import (
     Positions,
     length,
     local_mean,
+    mean_difference,
     sample,
 )
 from semraft.scene.proposals import Candidates, Proposals
@@ -35,8 +36,8 @@ def to_cells(values: np.ndarray) -> np.ndarray:
     return np.asarray(cv2.resize(whole, (width, height), interpolation=cv2.INTER_AREA))
 
 
-def collect_evidence(proposals: Proposals) -> Float32[np.ndarray, "C h w"]:
-    """Return the `CHANNELS` maps of evidence, each scaled to about unit range."""
+def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"], list[Map]]:
+    """Return `CHANNELS` maps of about unit range, and the matching cost of each proposal on the half grid."""
     pair, geometry = proposals.pair, proposals.geometry
     gray = to_cells(pair.sources[..., 3])
     corners = np.s_[: 2 * gray.shape[0] : 2, : 2 * gray.shape[1] : 2]
@@ -46,11 +47,11 @@ def collect_evidence(proposals: Proposals) -> Float32[np.ndarray, "C h w"]:
     # Several proposals may be the same array, whose evidence is computed once.
     distinct = {id(dense): dense for dense in proposals.candidates}
     best_arrivals = np.ones_like(gray)
-    found = {}
+    found, costs = {}, {}
     for key, dense in distinct.items():
         targets = np.ascontiguousarray(dense[:, *corners])
         flow = targets - pixels
-        cost, brightness, inside = _compare_images(pair, dense)
+        costs[key], cost, brightness, inside = _compare_images(pair, dense)
         counts, smooth = np.zeros_like(gray), local_mean(cost, 3)
         scene_numba.count_arrivals(targets, smooth, CELL_PX, counts, best_arrivals)
         at = targets / CELL_PX - np.float32(0.5)
@@ -87,15 +88,19 @@ def collect_evidence(proposals: Proposals) -> Float32[np.ndarray, "C h w"]:
         pixels[1] * np.float32(2 / pair.size[0]) - 1,
         _log(np.minimum(pixels, np.float32(pair.size[::-1])[:, None, None] - pixels).min(axis=0)) / 2 - 2,
     ]
-    return np.stack(channels)
+    return np.stack(channels), [costs[id(dense)] for dense in proposals.candidates]
 
 
-def _compare_images(pair: ImagePair, targets: Positions) -> tuple[Map, Map, Map]:
-    """Return each cell's matching cost, its difference in gray levels, and its share inside image 2."""
-    difference = to_cells(cv2.absdiff(pair.sources, sample(pair.features[1], targets)))
-    inside = to_cells(pair.contains(targets))
-    cost = np.minimum((difference[..., 0] + difference[..., 1] + difference[..., 2]) / 3, 1)
-    return cost + (1 - inside) * (NEUTRAL_COST - cost), difference[..., 3] * inside, inside
+def _compare_images(pair: ImagePair, targets: Positions) -> tuple[Map, Map, Map, Map]:
+    """Return each point's cost, and each cell's cost, difference in gray levels, and share inside image 2."""
+    difference, is_inside = (
+        cv2.absdiff(pair.sources, sample(pair.features[1], targets)),
+        pair.contains(targets),
+    )
+    point_cost = np.where(is_inside, mean_difference(difference), np.float32(NEUTRAL_COST))
+    difference, inside = to_cells(difference), to_cells(is_inside)
+    cost = mean_difference(difference)
+    return point_cost, cost + (1 - inside) * (NEUTRAL_COST - cost), difference[..., 3] * inside, inside
 
 
 def _log(values: Map) -> Map:

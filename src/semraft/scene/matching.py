@@ -103,8 +103,13 @@ def contrast_features(gray: Map, blur_px: float, window_px: int) -> Features:
 
 
 def feature_distance(one: Features, other: Features) -> Map:
-    """Return the mean absolute difference of the three normalized features, limited to 1."""
-    return np.minimum(cv2.transform(cv2.absdiff(one, other), _COST_WEIGHTS), 1)
+    """Return the cost of matching two features, from 0 to 1."""
+    return mean_difference(cv2.absdiff(one, other))
+
+
+def mean_difference(differences: np.ndarray) -> Map:
+    """Average the absolute differences of the three normalized features, and limit the result to 1."""
+    return np.minimum(cv2.transform(differences, _COST_WEIGHTS), 1)
 
 
 def local_mean(values: Map, side: int) -> Map:

@@ -71,7 +71,7 @@ def _refine(
         hints.resized(size, small),
         options,
     )
-    selection = select(proposals, resize_flow(start, size) if flow is None else flow)
+    selection = select(proposals, resize_flow(start, size) if flow is None else flow, objects)
     refined = selection.flow
     if options.subpixel:  # A network's flow that the selector prefers has its own detail.
         # On a road, occlusions and reflections make further iterations useless.

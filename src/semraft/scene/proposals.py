@@ -5,7 +5,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.sample import Flow, Image
-from semraft.scene.affinities import add_local_offset
+from semraft.scene.affinities import Affinities, add_local_offset
 from semraft.scene.dense import opencv_flow
 from semraft.scene.matches import ObjectIds, find_matches
 from semraft.scene.matching import HALF, ImagePair, Positions, Region, local_mean, prepare_pair
@@ -43,6 +43,7 @@ class Proposals(NamedTuple):
     has_object_motion: Region
     hulls: Region
     """The convex hulls of the matches of discovered objects."""
+    affinities: Affinities
     is_road_known: bool
     """Whether the road comes from the hints."""
 
@@ -102,4 +103,6 @@ def propose(
         )
     candidates = Candidates(given, dis, static, road, affine, near)
     is_road_known = hints.road is not None and geometry.road is not None
-    return Proposals(pair, geometry, candidates, ids, matched, has_motion, hulls, is_road_known), flow
+    return Proposals(
+        pair, geometry, candidates, ids, matched, has_motion, hulls, matches.affinities, is_road_known
+    ), flow

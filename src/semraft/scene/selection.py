@@ -9,11 +9,18 @@ from jaxtyping import Float32
 
 from semraft.kernels.cpu import scene_numba
 from semraft.sample import Flow
+from semraft.scene.affinities import tie_objects
 from semraft.scene.evidence import COUNT, collect_evidence
-from semraft.scene.matching import Map
+from semraft.scene.matches import ObjectIds
+from semraft.scene.matching import Map, local_mean
 from semraft.scene.proposals import Proposals
 from semraft.scene.selector import CONFIDENCE, MOVING, load_selector
 from semraft.scene_types import scaling
+
+COST_WEIGHT = 8.0
+"""The selector sees cells of 4 x 4 pixels. A point's own matching cost, times this, decides their borders."""
+OBJECT_AFFINITY = 0.95
+"""The least affinity of neighbors in one labeled object, whose inside thereby decides for its rim."""
 
 
 class Selection(NamedTuple):
@@ -27,14 +34,21 @@ class Selection(NamedTuple):
     """The probability that a point moves independently."""
 
 
-def select(proposals: Proposals, given: Flow) -> Selection:
+def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Selection:
     """Choose a proposal for each pixel of the given flow, which may be larger than the pair."""
     pair = proposals.pair
-    evidence = torch.from_numpy(collect_evidence(proposals))[None]
+    evidence, costs = collect_evidence(proposals)
     with torch.inference_mode(), torch.autocast("cpu", enabled=False):
-        logits = load_selector()(evidence.contiguous(memory_format=torch.channels_last))[0]
+        logits = load_selector()(
+            torch.from_numpy(evidence)[None].contiguous(memory_format=torch.channels_last)
+        )[0]
         weights = _to_half_grid(logits[:COUNT].softmax(dim=0), pair.texture.shape)
         ratings = _to_half_grid(logits[[CONFIDENCE, MOVING]].sigmoid(), pair.texture.shape)
+    weights *= np.exp(-COST_WEIGHT * cv2.merge([local_mean(cost, 3) for cost in costs]))
+    weights /= (weights @ np.ones(COUNT, np.float32))[..., None]
+    scene_numba.spread_along_links(
+        weights, *tie_objects(proposals.affinities, proposals.objects, OBJECT_AFFINITY)
+    )
 
     to_pair = scaling(given.shape, pair.size).astype(np.float32)
     columns, rows = (
@@ -46,7 +60,10 @@ def select(proposals: Proposals, given: Flow) -> Selection:
     others = (np.stack(proposals.candidates[1:]) - pair.pixels) / to_pair.diagonal()[:2, None, None]
     flow, given_share = np.empty_like(given), np.empty(given.shape[:2], np.float32)
     interleaved = np.ascontiguousarray(others.transpose(2, 3, 0, 1))
-    scene_numba.blend_proposals(given, interleaved, weights, columns, rows, flow, given_share)
+    ids = np.zeros(given.shape[:2], np.int32) if objects is None else np.ascontiguousarray(objects)
+    scene_numba.blend_proposals(
+        given, interleaved, weights, columns, rows, ids, proposals.objects, flow, given_share
+    )
     return Selection(flow, given_share, *cv2.split(ratings))
 
 

@@ -222,11 +222,12 @@ def count_arrivals(targets, cost, cell_px, counts, lowest):
 
 @njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
 @no_type_check
-def blend_proposals(given, proposals, weights, columns, rows, out, given_share):
+def blend_proposals(given, proposals, weights, columns, rows, objects, grid_objects, out, given_share):
     """Write the weighted mean of each pixel's heaviest group of proposals within 1 px + 3 % of one of them.
 
     Proposal 0 is the flow `given` at full resolution, and the others (`h w K-1 2`) are on the half grid.
-    `weights` (`h w K`) are on the same grid. `columns` and `rows` are the pixels' positions on it.
+    `weights` (`h w K`) are on the same grid. `columns` and `rows` are the pixels' positions on it. A pixel
+    is interpolated only from the points of its own object, if there are any among the nearest four.
     """
     height, width, count = weights.shape
     zero, one, least = np.float32(0), np.float32(1), np.float32(0.04)
@@ -239,6 +240,12 @@ def blend_proposals(given, proposals, weights, columns, rows, out, given_share):
             right, across = left + np.uint32(1), columns[x] - np.float32(left)
             b, d = (one - down) * across, down * across
             a, c = one - down - b, down - d
+            own = objects[y, x]
+            same = a * (grid_objects[top, left] == own), b * (grid_objects[top, right] == own)
+            same_low = c * (grid_objects[low, left] == own), d * (grid_objects[low, right] == own)
+            share = same[0] + same[1] + same_low[0] + same_low[1]
+            if 0 < share < 0.999:
+                a, b, c, d = same[0] / share, same[1] / share, same_low[0] / share, same_low[1] / share
             w[0], u[0], v[0], used = zero, given[y, x, 0], given[y, x, 1], 1
             for k in range(count):
                 weight = a * weights[top, left, k] + b * weights[top, right, k]
@@ -255,13 +262,13 @@ def blend_proposals(given, proposals, weights, columns, rows, out, given_share):
             heaviest = zero
             for i in range(0 if w[0] else 1, used):
                 reach = one + np.float32(0.03) * (abs(u[i]) + abs(v[i]))
-                total, sum_u, sum_v, own = zero, zero, zero, zero
+                total, sum_u, sum_v, of_given = zero, zero, zero, zero
                 for k in range(used):
                     weight = w[k] if abs(u[k] - u[i]) + abs(v[k] - v[i]) < reach else zero
-                    total, own = total + weight, weight if k == 0 else own
+                    total, of_given = total + weight, weight if k == 0 else of_given
                     sum_u, sum_v = sum_u + weight * (u[k] - u[i]), sum_v + weight * (v[k] - v[i])
                 if total > heaviest:
-                    heaviest, given_share[y, x] = total, own / total
+                    heaviest, given_share[y, x] = total, of_given / total
                     out[y, x, 0], out[y, x, 1] = u[i] + sum_u / total, v[i] + sum_v / total
                 if total > 0.6:  # No other group can be heavier by much.
                     break
