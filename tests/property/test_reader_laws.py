@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 
 from tests.mutations import TARGETS, Target, altered, outcome
 
+pytestmark = pytest.mark.extended
+
 CHECKPOINTS = ("last.pt", "weights.pt")
 
 

@@ -13,6 +13,8 @@ from semraft.config import ModelConfig
 from semraft.models.weights import build_model, load_state, revert
 from tests.parity.torchvision_shim import raft_small
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def small(tmp_path_factory: pytest.TempPathFactory) -> Path:

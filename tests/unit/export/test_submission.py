@@ -20,7 +20,7 @@ from semraft.export.submission import wanted_files
 from semraft.inference.network import carried_forward
 from semraft.models.weights import build_model
 
-pytestmark = pytest.mark.filterwarnings("default:.*not the complete test set")
+pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("default:.*not the complete test set")]
 SIZE = (64, 72)
 FRAMES = {
     "kitti": [f"testing/image_2/00000{scene}_{frame}.png" for scene in (0, 7) for frame in (10, 11)],

@@ -19,6 +19,8 @@ from semraft.ops.warp import warp
 from semraft.sample import FlowBatch, Prediction, required
 from tests.helpers import collate
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def batch() -> FlowBatch:

@@ -172,6 +172,7 @@ def test_every_parameter_learns_from_one_refinement(arch: str) -> None:
     assert [name for name, parameter in model.named_parameters() if parameter.grad is None] == []
 
 
+@pytest.mark.extended
 @ALL_ARCHS
 def test_autocast_keeps_flow_in_float32(arch: str) -> None:
     torch.manual_seed(0)

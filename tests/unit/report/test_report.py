@@ -273,6 +273,7 @@ def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
     assert sizes[0] + 11 * (sizes[1] - sizes[0]) < 8e6, f"with one and two pairs: {sizes} bytes"
 
 
+@pytest.mark.extended
 def test_omitting_a_split_s_images_equals_saving_none(tmp_path: Path) -> None:
     runs, out = make_four(tmp_path), tmp_path / "report.html"
     write_report(runs, out)

@@ -73,6 +73,7 @@ def test_a_run_is_judged_by_its_last_training(tmp_path: Path) -> None:
     assert runner.states(tmp_path)[job.name]["state"] == "stopped"
 
 
+@pytest.mark.extended
 def test_cells_share_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     jobs = runner.prepare(STUDY, tmp_path)
     runner.run_jobs(jobs, "base", engine(2, ["4", "7"]))
@@ -113,6 +114,7 @@ def test_a_gpu_that_is_hidden_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
         assert runner.visible_gpus() == names
 
 
+@pytest.mark.extended
 def test_a_failed_job_is_reported_and_does_not_stop_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -254,6 +256,7 @@ def test_the_last_step_of_a_file_that_is_being_written(tmp_path: Path) -> None:
     assert last_step(job) == 5
 
 
+@pytest.mark.extended
 def test_the_first_seed_is_reported_before_the_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     reported: list[list[str]] = []
 

@@ -17,6 +17,8 @@ from semraft.distributed import OutOfTime
 from semraft.training import loop
 from tests.unit.training.test_loop import CONFIG, last, validated_at
 
+pytestmark = pytest.mark.extended
+
 PLANNED = replace(
     CONFIG,
     optim=replace(CONFIG.optim, steps=3, ema=0.9),
@@ -41,7 +43,6 @@ def extend_in_sittings(run: Path, minutes: float) -> None:
             return
 
 
-@pytest.mark.extended
 def test_a_run_is_the_same_whenever_it_was_extended(tmp_path: Path) -> None:
     planned, finished, stopped = (tmp_path / name for name in ("planned", "finished", "stopped"))
     loop.train(extended(PLANNED), planned)

@@ -24,6 +24,8 @@ from tests.unit.training import test_loop
 from tests.unit.training.monitor import test_monitor
 from tests.unit.training.monitor.test_monitor import CONFIG, run, state, state_of
 
+pytestmark = pytest.mark.extended
+
 __all__ = ["run", "state"]
 
 Wish = Literal["go-on", "stop", "lower-rate", "drop-term"]

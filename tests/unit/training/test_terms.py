@@ -14,6 +14,8 @@ from semraft.losses.objective import MEASURED_STEPS, Objective, objective
 from semraft.training import loop, step
 from tests.unit.training.test_loop import CONFIG, last
 
+pytestmark = pytest.mark.extended
+
 STEPS = MEASURED_STEPS + 2
 
 
@@ -28,7 +30,6 @@ def lines(path: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
-@pytest.mark.extended
 @pytest.mark.usefixtures("as_command")
 def test_a_share_is_measured_recorded_and_survives_a_resume(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
@@ -66,7 +67,6 @@ def test_a_share_is_measured_recorded_and_survives_a_resume(
     assert all(torch.equal(value, resumed[name]) for name, value in expected.items())
 
 
-@pytest.mark.extended
 def test_a_share_of_nothing_stops_the_run(tmp_path: Path) -> None:
     config = config_of("label-warp:share=0.3", steps=STEPS)
     untrusted = replace(config, loss=replace(config.loss, max_flow_px=1e-9))

@@ -24,6 +24,8 @@ from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import DamagedFile, FlowDataset, FlowSample, Pair, Window
 from semraft.training.run_data import fingerprint
 
+pytestmark = pytest.mark.extended
+
 LAYOUTS = ("viper", "virtual-kitti", "kitti")
 CONFIG = DataConfig(crop=(64, 72), workers=0, augment=AugmentConfig(eraser_size_px=(3, 9)))
 

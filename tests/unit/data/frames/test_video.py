@@ -48,6 +48,7 @@ def read(path, cut=Cut()):  # noqa: B008
     return found, {int(p.name[-6:]): (number_of(p.image1), number_of(p.image2)) for p in found.pairs}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", INTACT)
 def test_an_intact_video_gives_every_pair(tmp_path, monkeypatch, name):
     write_clip(tmp_path / name, FRAMES, **INTACT[name])

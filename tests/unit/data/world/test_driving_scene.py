@@ -206,6 +206,7 @@ class RayCaster:
         return self.camera.focal_px * np.array([x, y]) / z + self.centre, float(z)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("index", "split", "direction"),
     [(0, "train", "forward"), (6, "train", "backward"), (2, "val", "forward"), (14, "val", "backward")],

@@ -22,6 +22,8 @@ from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import initial_state
 from tests.helpers import collate
 
+pytestmark = pytest.mark.extended
+
 STEP = 2
 
 
@@ -137,7 +139,6 @@ def test_an_overflow_moves_no_weight_and_leaves_its_line(batch: FlowBatch, tmp_p
     assert json.loads((tmp_path / "verdict.json").read_text())["causes"][0]["name"] == "half-overflow"
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("fault", ["label-resize", "learning-rate"])
 def test_a_training_has_its_fault(fault: Fault, tmp_path: Path) -> None:
     config = config_of(fault)

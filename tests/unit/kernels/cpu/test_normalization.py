@@ -134,6 +134,7 @@ def _copy(source, target):
     close(target, bits)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("copy", [_copy, _copy.py_func], ids=["compiled", "python"])
 def test_conversions_are_torchs(copy: Callable[[np.ndarray, np.ndarray], None]) -> None:
     every = torch.arange(2**16, dtype=torch.int32).to(torch.uint16).view(torch.bfloat16).view(256, 256)

@@ -22,6 +22,8 @@ from semraft.training.monitor.data_checks import (
 )
 from tests.helpers import collate
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def batch() -> FlowBatch:

@@ -34,6 +34,8 @@ from semraft.training.state import TrainingState, initial_state
 from semraft.training.step import training_step
 from tests.helpers import collate
 
+pytestmark = pytest.mark.extended
+
 LOSS = LossConfig(terms=(parse_term("semantic-v1:0.5"), parse_term("signed-distance:3,where=things")))
 CPU = torch.device("cpu")
 LOSSES = {
@@ -207,7 +209,6 @@ def one_pair() -> FlowBatch:
     return collate([open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=1))[0]])
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", LOSSES.values())
 def test_every_recipe_has_gradient_statistics(name: str, one_pair: FlowBatch, tmp_path: Path) -> None:
     recipe = RECIPES[name].config
