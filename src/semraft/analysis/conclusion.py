@@ -164,6 +164,7 @@ def _result(by_metric: dict[str, dict[str, Any]], metric: str) -> dict[str, Any]
         note = f" The {metric_label(metric)} is not available for this set, so the overall EPE decides."
     return {
         **{name: entry[name] for name in ("variant", "against", "split", "metric", "state", "reason")},
+        "difference": entry["difference"],
         "text": sentence(entry) + note,
         "evidence": _describe_evidence(entry) + note,
         "elsewhere": _describe_side_effects(by_metric, entry["metric"]),

@@ -22,7 +22,7 @@ def explain_results(results: Sequence[dict[str, Any]], counted: Counted, base: s
         seed = min(counted[name].keys() & counted[reference].keys())
         same_seed = {other: group[seed] for other, group in counted.items() if seed in group}
         run, other = same_seed[name], same_seed[reference]
-        result |= {"differs": f"{name} {describe_difference(run, other)}.", "control": None, "labels": ""}
+        result |= {"differs": f"It {describe_difference(run, other)}.", "control": None, "labels": ""}
         if not changes_labels(run, other):
             continue
         result["control"] = control = find_control(run, other, {reference: other} | same_seed)
@@ -35,16 +35,16 @@ def explain_results(results: Sequence[dict[str, Any]], counted: Counted, base: s
             pairs = [(own, counted[control][k]) for k, own in counted[name].items() if k in counted[control]]
             for entry in compare_variant(name, control, split, pairs, [result["metric"]]):
                 tested.setdefault(split, []).append((result, entry))
-    gains = {(result["variant"], result["split"]) for result in results if result["state"] == "better"}
+    gains = {(r["variant"], r["split"]): r["difference"] for r in results if r["state"] == "better"}
     for split, found in tested.items():
         judged([entry for _, entry in found])
         for result, entry in found:
-            result["labels"] = describe_control(entry, (entry["against"], split) in gains)
+            result["labels"] = describe_control(entry, gains.get((entry["against"], split)))
     return [entry for found in tested.values() for _, entry in found]
 
 
 def describe_difference(run: Run, reference: Run) -> str:
-    """Describe the settings in which a run differs from its reference, as in "adds census (no labels)"."""
+    """Describe the settings in which a run differs from its reference, as in "has optim.steps 600"."""
     own, other = _terms(run), _terms(reference)
     parts = []
     for verb, source, names in (
@@ -52,7 +52,8 @@ def describe_difference(run: Run, reference: Run) -> str:
         ("drops", reference, [name for name in other if name not in own]),
     ):
         if names:
-            parts.append(f"{verb} {list_words([name + _use_of_labels(source, name) for name in names])}")
+            terms = list_words([name + _use_of_labels(source, name) for name in names])
+            parts.append(f"{verb} the loss {'terms' if len(names) > 1 else 'term'} {terms}")
     changed = [(own[name], other[name]) for name in own if own[name] != other.get(name, own[name])]
     parts += [f"has {short_setting(new)} instead of {short_setting(old)}" for new, old in changed]
     fields = differences([run, reference])
@@ -85,16 +86,20 @@ def find_control(run: Run, reference: Run, candidates: Mapping[str, Run]) -> str
     return None
 
 
-def describe_control(comparison: dict[str, Any], control_gains: bool) -> str:
-    """State what a variant's comparison with its control shows about labels, or "" if nothing was tested."""
+def describe_control(comparison: dict[str, Any], control_gain: float | None) -> str:
+    """State what a variant's comparison with its control shows about labels, or "" if nothing was tested.
+
+    `control_gain` is the control's difference from its own reference, if it is significantly better.
+    """
     variant, control, state = (comparison[name] for name in ("variant", "against", "state"))
     if not comparison["interval"]:
         return ""
     relation = f"is {state} than" if state != "undecided" else "shows no significant difference from"
     claim = {"better": "The labels help", "worse": "The labels do harm"}.get(
-        state, "The labels show no effect"
+        state, "No effect of the labels is shown"
     )
-    if control_gains and state != "better":
+    is_minor = state == "worse" or abs(comparison["difference"]) < abs(control_gain or 0)
+    if control_gain and state != "better" and is_minor:
         claim = f"The control {control} explains the gain, not the labels"
     change = describe_change(comparison)
     return f"{claim}: {variant} {relation} {control}, which differs only in the labels ({change})."
@@ -120,7 +125,7 @@ def _label_options(term: Mapping[str, Any]) -> dict[str, Any]:
 
 def _use_of_labels(run: Run, name: str) -> str:
     if _is_label_term(run, name):
-        return " (a loss on labels)"
+        return " (uses labels)"
     return " (labels only select its pixels)" if _label_options(_terms(run)[name]) else " (no labels)"
 
 

@@ -195,9 +195,13 @@ def _complete_answer(numbers: dict[str, Any]) -> None:
     # With one seed and scores on the training pairs, the question is whether the variants fit those pairs.
     has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())
     found["checks_fit"] = has_one_seed and any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
-    comparing = [] if found["checks_fit"] else [found["answer"], *found["labels"]]
-    found["sentences"] = [*(comparing if len(numbers["variants"]) > 1 else []), *found["initial"]]
-    found["answer"] = " ".join([*comparing, *found["initial"]])
+    comparing = [] if found["checks_fit"] else [found["answer"]]
+    found["sentences"] = [
+        *(comparing if len(numbers["variants"]) > 1 else []),
+        *found["initial"],
+        *found["labels"],
+    ]
+    found["answer"] = " ".join([*comparing, *found["initial"], *found["labels"]])
     found["text"] = " ".join([*([r["text"] for r in found["results"]] or [found["text"]]), *found["initial"]])
 
 

@@ -46,6 +46,7 @@ def shown_results(numbers: dict[str, Any]) -> list[dict[str, Any]]:
 def _format_result(result: dict[str, Any]) -> str:
     outcome = OUTCOMES[result["reason"] or result["state"]]
     title = f"{result['variant']} against {result['against']} on {result['split']}: {outcome}"
+    title += " (ends worse than it began)" if result["from_initial"] == "worse" else ""
     parts = ("differs", "evidence", "elsewhere", "labels")
     return "\n".join([title, *(_wrap(result[part], "  ") for part in parts if result[part])])
 

@@ -84,7 +84,7 @@ def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
     assert [(entry["variant"], entry["against"]) for entry in summary["controls"]] == [("both", "census")]
     for shown in (text, header):
         assert claim in shown
-        assert re.search(r"both adds census \(no labels\) and signed-distance", shown)
+        assert re.search(r"adds .* census \(no labels\) and signed-distance", shown)
 
 
 def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from benchmarks import answer
 from benchmarks.results.answer import add_results, runs_of
-from benchmarks.results.answer_tables import RESULTS, change, main_table, pooled_change
+from benchmarks.results.answer_tables import PLOT, RESULTS, change, plot, pooled_change, short_table
 from benchmarks.results.late import course, late_change
 
 from semraft.analysis.runs import load_run
@@ -75,4 +75,5 @@ def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
 
 
 def test_the_documents_have_the_numbers_of_the_results_file() -> None:
-    assert main_table() in (RESULTS.parents[1] / "answer.md").read_text(encoding="utf-8")
+    assert plot() == PLOT.read_text()
+    assert short_table() in (RESULTS.parents[1] / "answer.md").read_text(encoding="utf-8")
