@@ -141,6 +141,7 @@ def test_light_modules_do_not_import_torch(module: str) -> None:
     assert run_python(f"import sys, {module}; print('torch' in sys.modules)").strip() == "False"
 
 
+@pytest.mark.extended
 def test_optional_packages_are_not_imported() -> None:
     """Each of these packages takes a second to import and may not be installed."""
     modules = "semraft.cli.main, semraft.models.raft, semraft.training.loop"

@@ -187,6 +187,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
             assert len(curves[f"{run.partition('-')[0]} mean of 2"]["spread"]) == 2
 
 
+@pytest.mark.extended
 def test_commands_on_two_frames(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """ONNX exports take longer, so they have separate tests."""
     monkeypatch.chdir(tmp_path)
