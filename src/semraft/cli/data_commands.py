@@ -22,22 +22,33 @@ Patterns = Annotated[tuple[str, ...], tyro.conf.arg(metavar="PATTERN ...")]
 def synthesize(
     root: Positional[Path],
     /,
-    layout: Literal["viper", "virtual-kitti", "kitti"],
+    layout: Literal["viper", "virtual-kitti", "kitti", "video"],
     train: int = 100,
     val: int = 20,
     size: tuple[int, int] = (288, 960),
     seed: int = 0,
+    frames: int = 50,
 ) -> None:
-    """Generate synthetic driving data with exact ground truth, in the layout of a public dataset.
+    """Generate synthetic driving data with exact ground truth, in the layout of a public dataset, or a video.
 
     Args:
-        root: A new or empty folder to write to.
-        layout: The dataset whose folders, file names and encodings are used.
+        root: A new or empty folder to write to, or a new file for a video.
+        layout: The dataset whose folders, file names and encodings are used. "video" writes one drive of
+            a dashcam, without ground truth.
         train: Number of training pairs.
         val: Number of validation pairs.
         size: Height and width of the frames in pixels.
         seed: Random seed of the synthetic scenes.
+        frames: Number of frames of a video.
     """
+    if layout == "video":
+        from semraft.data.synthetic.world.drive import write_video
+        from semraft.sequence.overlay import ENCODER_OPTIONS, choose_codec
+
+        codec = choose_codec(root)
+        write_video(root, codec, ENCODER_OPTIONS[codec], frames=frames, size=size, seed=seed)
+        print(f"video: {root}")
+        return
     from semraft.data.synthetic.world.export import synthesize as write
 
     write(root, layout, train=train, val=val, size=size, seed=seed)

@@ -1,9 +1,11 @@
 """Tests of the drives of many frames."""
 
+import av
 import cv2
 import numpy as np
 import pytest
 
+from semraft.cli import main
 from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
 
 SIZE = (96, 160)
@@ -43,3 +45,21 @@ def test_the_time_to_collision_of_a_static_point_is_its_depth_over_the_speed():
     point = np.zeros(SIZE, bool)
     point[-1, 80] = True
     assert pair.time_to_collision_s(point) == pytest.approx(1 / pair.inverse_depth[-1, 80] / 12, rel=0.05)
+
+
+@pytest.mark.parametrize("name", ["drive.mp4", "new/drive.avi"])
+def test_the_command_writes_a_video_once(tmp_path, name):
+    command = [
+        "data",
+        "synthesize",
+        str(tmp_path / name),
+        "--layout=video",
+        "--frames=3",
+        "--size",
+        "64",
+        "96",
+    ]
+    assert main.run(command) == 0
+    with av.open(str(tmp_path / name)) as video:
+        assert [(frame.height, frame.width) for frame in video.decode(video=0)] == [(64, 96)] * 3
+    assert main.run(command) != 0

@@ -5,7 +5,9 @@ import random
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import pairwise
+from pathlib import Path
 
+import av
 import numpy as np
 from jaxtyping import Float32, Float64
 
@@ -20,6 +22,7 @@ from semraft.data.synthetic.world.textures import Split, texture_bank
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
+from semraft.storage.atomic import atomic_write
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -164,6 +167,34 @@ def drive(
             depth_ratio=depth_ratio,
             footage=footage,
         )
+
+
+def write_video(
+    path: Path, codec: str, options: dict[str, str], *, frames: int, size: tuple[int, int], seed: int
+) -> None:
+    """Write a drive through town, filmed over the hood, with the given encoder of FFmpeg.
+
+    Raises:
+        ValueError: The file exists, there are fewer than 2 frames, or a side is odd or below 64 px.
+    """
+    if path.exists():
+        raise ValueError(f"{path} exists and will not be overwritten: choose a new file")
+    if frames < 2 or min(size) < 64 or size[0] % 2 or size[1] % 2:
+        raise ValueError(
+            "a video needs at least 2 frames with even sides of at least 64 px, "
+            f"got {frames} of {size[0]} x {size[1]}"
+        )
+    footage = Footage(dashcam=Dashcam(hood=True, text=True), gloss=0.1)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    kind = path.suffix.lower()[1:]
+    with atomic_write(path) as file, av.open(file, "w", kind) as video:
+        stream = video.add_stream(codec, round(footage.frames_per_s), dict(options))
+        assert isinstance(stream, av.VideoStream)
+        stream.height, stream.width = size
+        stream.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
+        for pair in drive(seed, 0, size, "val", frames=frames + 1, footage=footage):
+            video.mux(stream.encode(av.VideoFrame.from_ndarray(pair.sample.image1, format="rgb24")))
+        video.mux(stream.encode(None))
 
 
 def _annotate(

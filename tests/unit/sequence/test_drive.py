@@ -1,0 +1,140 @@
+"""Tests of what a drive learns from its frames, on synthetic drives with exact ground truth."""
+
+from dataclasses import replace
+from functools import cache
+from itertools import pairwise
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
+from semraft.scene_types import CameraMotion, Scene
+from semraft.sequence.drive import Drive, learn_mounting
+from semraft.sequence.preceding import use_preceding
+from semraft.sequence.road import road_homography
+
+SIZE = (180, 320)
+PIXELS = np.indices(SIZE, np.float32)[::-1].transpose(1, 2, 0).copy()
+DASHCAM = Dashcam(hood=True, reflections=0.15, text=True, bars=True, quality=70)
+FOOTAGE = {
+    "flat": Footage(flat_asphalt=True, dashcam=DASHCAM),
+    "turning": Footage(motion=Motion(speed=8.0, turn_rate=0.25)),
+    "rear": Footage(motion=Motion(yaw_deg=180.0), condition="night"),
+    "standing": Footage(motion=Motion(speed=0.0), dashcam=DASHCAM),
+}
+
+
+@cache
+def film(kind):
+    pairs = list(drive(1, 4, SIZE, "val", frames=18 if kind == "flat" else 7, footage=FOOTAGE[kind]))
+    return pairs, [pairs[0].sample.image1, *(pair.sample.image2 for pair in pairs)]
+
+
+def observe(frames, learner=None):
+    learner = learner or Drive()
+    return [learner.observe(*images) for images in pairwise(frames)]
+
+
+def road_error(step, pair):
+    """Return the median error of the road's flow, as a fraction of its length."""
+    flow = cv2.perspectiveTransform(PIXELS, road_homography(step.hints.road)) - PIXELS
+    road = pair.sample.labels1 == 0
+    truth = pair.sample.flow[road]
+    return np.median(np.linalg.norm(flow[road] - truth, axis=1) / np.linalg.norm(truth, axis=1))
+
+
+@pytest.mark.parametrize("kind", ["flat", "turning", "rear"])
+def test_the_road_gets_its_motion(kind):
+    pairs, frames = film(kind)
+    for step, pair in list(zip(observe(frames), pairs, strict=True))[-3:]:
+        assert road_error(step, pair) < 0.15
+
+
+def test_the_hood_the_text_and_the_bars_are_fixed_and_the_reflections_are_not():
+    pairs, frames = film("flat")
+    found, truth = observe(frames)[-1].hints.fixed, pairs[0].fixed
+    assert found[truth].mean() > 0.97
+    assert found[~truth].mean() < 0.05
+
+
+def test_a_camera_without_fixed_parts_gets_none():
+    assert observe(film("turning")[1])[-1].hints.fixed is None
+
+
+def test_a_standing_camera_learns_nothing_from_traffic():
+    for step in observe(film("standing")[1]):
+        assert (step.hints.road, step.hints.fixed, step.is_cut) == (None, None, False)
+
+
+def test_a_warm_up_serves_the_first_pair():
+    pairs, frames = film("flat")
+    (step,) = observe(frames[:2], Drive(state=learn_mounting(pairwise(frames))))
+    assert road_error(step, pairs[0]) < 0.15
+    assert step.hints.fixed[pairs[0].fixed].mean() > 0.97
+
+
+def test_dropped_and_repeated_frames_change_only_their_own_pair():
+    frames = film("flat")[1]
+    *_, before, repeated, single, double, after = observe([*frames[:12], *frames[11:13], *frames[14:16]])
+    assert repeated.is_repeated
+    assert repeated.hints.road is None
+    speeds = np.array([np.linalg.norm(step.hints.road.plane) for step in (before, single, double, after)])
+    assert speeds / speeds[0] == pytest.approx([1, 1, 2, 1], rel=0.15)
+
+
+def test_a_cut_to_another_camera_forgets_the_mounting():
+    *_, before, cut, after = observe([*film("flat")[1][:9], *film("turning")[1][:2]])
+    assert [step.is_cut for step in (before, cut, after)] == [False, True, False]
+    assert before.hints.fixed is not None
+    assert after.hints.fixed is None
+
+
+def test_a_drive_continues_exactly_from_its_state():
+    frames, first = film("flat")[1], Drive()
+    observe(frames[:6], first)
+    state = first.state
+    expected, found = (observe(frames[5:9], learner)[-1].hints for learner in (first, Drive(state=state)))
+    np.testing.assert_array_equal(found.road.plane, expected.road.plane)
+    np.testing.assert_array_equal(found.fixed, expected.fixed)
+
+
+@pytest.mark.parametrize("size", [(8, 8), (50, 700), (64, 64), (300, 49)])
+@pytest.mark.parametrize("contrast", [0, 255])
+def test_blank_and_random_frames_give_only_the_given_hints(size, contrast):
+    frames = np.random.default_rng(0).integers(0, contrast + 1, (4, *size, 3), np.uint8)
+    for fixed in (np.eye(*size, dtype=bool), np.ones(size, bool)):
+        hints = observe(frames, Drive(fixed))[-1].hints
+        assert hints.road is None
+        np.testing.assert_array_equal(hints.fixed, fixed)
+
+
+def true_scene(pair):
+    distance = np.linalg.norm(pair.translation_m)
+    return Scene(
+        flow=pair.sample.flow,
+        confidence=np.where(pair.sample.occluded1, np.float32(0.2), np.float32(0.9)),
+        moving=pair.sample.moving1,
+        status="driving",
+        reason="",
+        has_road=True,
+        camera=CameraMotion(pair.intrinsics, pair.rotation, pair.translation_m / distance),
+        inverse_depth=pair.inverse_depth * np.float32(distance),
+        static_flow=pair.sample.flow,
+    )
+
+
+def test_the_preceding_pair_gives_the_flow_of_pixels_without_a_match():
+    before, pair = film("turning")[0][2:4]
+    truth, lost = true_scene(pair), pair.sample.occluded1 & ~pair.sample.moving1
+    depth = np.where(lost, truth.inverse_depth / 2, truth.inverse_depth)
+    rays = np.dstack([PIXELS, np.ones(SIZE)]) @ (pair.rotation @ np.linalg.inv(pair.intrinsics)).T
+    ends = (rays + depth[..., None] * truth.camera.translation) @ pair.intrinsics.T
+    flow = np.where(lost[..., None], ends[..., :2] / ends[..., 2:] - PIXELS, truth.flow).astype(np.float32)
+    scene = replace(truth, flow=flow, static_flow=flow, inverse_depth=depth)
+    images = pair.sample.image1, pair.sample.image2
+    corrected = use_preceding(true_scene(before), scene, *images)
+    old, new = (np.linalg.norm(one.flow - truth.flow, axis=2) for one in (scene, corrected))
+    assert new[lost].mean() < 0.2 * old[lost].mean()
+    assert new[~lost].mean() < 0.05
+    assert use_preceding(replace(scene, inverse_depth=None), scene, *images) is scene
