@@ -1,5 +1,6 @@
 """The options, the hints and the result of the scene estimation."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Literal
 
@@ -112,20 +113,23 @@ class Hints:
     """The pixels that are fixed to the camera. They get zero flow and have no vote."""
     road: RoadMotion | None = None
     """The road as fitted to a sequence. It replaces the search for the road in the pair."""
+    veiled: Bool[np.ndarray, "_ _"] | None = None
+    """The pixels of that road that show mainly reflections. Unless labeled, they get the road's flow."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""
         shift = np.array([[1.0, 0, -columns.start], [0, 1, -rows.start], [0, 0, 1]])
-        return self._warped(shift, None if self.fixed is None else self.fixed[rows, columns])
+        return self._warped(shift, lambda mask: mask[rows, columns])
 
     def resized(self, old: tuple[int, ...], new: tuple[int, ...]) -> "Hints":
         """Return the hints for images that are resized from one height and width to another."""
-        return self._warped(scaling(old, new), None if self.fixed is None else resize_mask(self.fixed, new))
+        return self._warped(scaling(old, new), lambda mask: resize_mask(mask, new))
 
-    def _warped(self, pixel_map: Matrix, fixed: Bool[np.ndarray, "_ _"] | None) -> "Hints":
+    def _warped(self, pixel_map: Matrix, warp: Callable[[np.ndarray], np.ndarray]) -> "Hints":
         return Hints(
             intrinsics=None if self.intrinsics is None else pixel_map @ self.intrinsics,
-            fixed=fixed,
+            fixed=None if self.fixed is None else warp(self.fixed),
+            veiled=None if self.veiled is None else warp(self.veiled),
             road=self.road and replace(self.road, camera=self.road.camera.warped(pixel_map)),
         )
 

@@ -9,8 +9,16 @@ import numpy as np
 
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.sample import Image
-from semraft.scene_types import Hints, Matrix, RoadMotion, SceneOptions, resize, resize_mask, scaling
-from semraft.sequence.mounting import Exposure, Region, add_agreement, expose, find_fixed
+from semraft.scene_types import Hints, Matrix, SceneOptions, resize
+from semraft.sequence.mounting import (
+    Exposure,
+    Mounting,
+    Region,
+    add_agreement,
+    expose,
+    find_mounting,
+    find_veiled_road,
+)
 from semraft.sequence.odometry import Gray, Odometry, Tracks, fit_odometry, speed_ratio, track_corners
 from semraft.sequence.road import NO_EVIDENCE, RoadEvidence, fit_road
 
@@ -39,7 +47,7 @@ class Step(NamedTuple):
 class DriveState:
     """All that a `Drive` remembers, at its working size. The arrays are never modified."""
 
-    fixed: Region
+    mounting: Mounting
     exposure: Exposure | None = None
     odometry: Odometry | None = None
     road: RoadEvidence = NO_EVIDENCE
@@ -73,27 +81,26 @@ class Drive:
             return Step(self._given, is_repeated=np.array_equal(image1, image2))
         grays = [resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in (image1, image2)]
         given = self._given.resized(full, size)
-        blank = DriveState(fixed=np.zeros(size, bool))
-        state = blank if self.state is None or self.state.fixed.shape != size else self.state
+        blank = DriveState(mounting=Mounting(np.zeros(size, bool), np.zeros(size, np.float32)))
+        state = blank if self.state is None or self.state.mounting.fixed.shape != size else self.state
         if not follows:
             state = _after_gap(state, grays[0]) or blank
-        ignored = state.fixed if given.fixed is None else state.fixed | given.fixed
+        ignored = state.mounting.fixed if given.fixed is None else state.mounting.fixed | given.fixed
         is_repeated = cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= 2
         tracks = track_corners(grays[0], grays[1], ignored)
         is_cut = len(tracks.starts) <= CUT_FRAC * tracks.tried and is_scene_change(image1, image2)
-        road = None
+        hints = Hints()
         if is_cut:
             state = _after_gap(state, grays[1]) or blank
         elif not is_repeated:
             intrinsics = _assumed_intrinsics(size) if given.intrinsics is None else given.intrinsics
-            state, road = _learn(state, grays, tracks, intrinsics, ignored)
+            state, hints = _learn(state, grays, tracks, intrinsics, ignored)
         self.state = state
-        fixed = self._given.fixed
-        if state.fixed.any():
-            found = resize_mask(state.fixed, full)
-            fixed = found if fixed is None else found | fixed
-        road = road and replace(road, camera=road.camera.warped(scaling(size, full)))
-        return Step(replace(self._given, fixed=fixed, road=road), is_cut, is_repeated)
+        fixed = state.mounting.fixed
+        hints = replace(hints, fixed=fixed if fixed.any() else None).resized(size, full)
+        if self._given.fixed is not None:
+            hints = replace(hints, fixed=self._given.fixed | (False if hints.fixed is None else hints.fixed))
+        return Step(replace(hints, intrinsics=self._given.intrinsics), is_cut, is_repeated)
 
 
 def learn_mounting(
@@ -105,11 +112,11 @@ def learn_mounting(
         if drive.observe(image1, image2).is_cut:
             break
         state = drive.state
-    if state is None or state.odometry is None or state.exposure is None:
-        return state
+    if state is None or state.odometry is None or state.exposure is None or state.exposure.frames < 3:
+        return None
     return replace(
         state,
-        fixed=find_fixed(state.exposure, state.odometry.camera) if state.exposure.frames > 2 else state.fixed,
+        mounting=find_mounting(state.exposure, state.odometry.camera),
         odometry=replace(state.odometry, points=np.zeros((0, 2)), nearness=np.zeros(0)),
         road=state.road.rescaled(1 / state.pace, keep=0.5),
     )
@@ -117,23 +124,24 @@ def learn_mounting(
 
 def _learn(
     state: DriveState, grays: list[Gray], tracks: Tracks, intrinsics: Matrix, ignored: Region
-) -> tuple[DriveState, RoadMotion | None]:
+) -> tuple[DriveState, Hints]:
     """Update the state with a pair. A camera that does not drive teaches nothing about its mounting."""
     odometry = fit_odometry(tracks, ignored.shape, intrinsics, state.odometry, state.road.weight > 3)
     if odometry is None:
-        return replace(state, road=state.road.rescaled(1, keep=0.8)), None
+        return replace(state, road=state.road.rescaled(1.0, keep=0.8)), Hints()
     ratio = speed_ratio(state.odometry, odometry, tracks) if state.odometry else 1.0
     exposure = expose(state.exposure or expose(None, grays[0]), grays[1])
-    first, second = (cv2.GaussianBlur(gray - exposure.gray, (5, 5), 1) for gray in grays)
+    first, second = (cv2.GaussianBlur(gray - exposure.recent, (5, 5), 1) for gray in grays)
     hidden = np.where(ignored, np.float32(np.nan), np.float32(0))
     road, evidence = fit_road((first + hidden, second + hidden), odometry, state.road.rescaled(ratio))
     if road is not None:
-        exposure = replace(exposure, agreement=add_agreement(exposure, (first, second), road))
-    fixed = state.fixed
+        exposure = replace(exposure, agreement=add_agreement(exposure, grays, road))
+    mounting = state.mounting
     if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
-        fixed = find_fixed(exposure, odometry.camera)
+        mounting = find_mounting(exposure, odometry.camera)
     pace = float(np.clip(state.pace * ratio, 0.01, 100))
-    return DriveState(fixed=fixed, exposure=exposure, odometry=odometry, road=evidence, pace=pace), road
+    state = DriveState(mounting=mounting, exposure=exposure, odometry=odometry, road=evidence, pace=pace)
+    return state, Hints(road=road, veiled=road and find_veiled_road(mounting, first, road))
 
 
 def _assumed_intrinsics(size: tuple[int, int]) -> Matrix:
@@ -144,9 +152,11 @@ def _assumed_intrinsics(size: tuple[int, int]) -> Matrix:
 
 def _after_gap(state: DriveState, gray: Gray) -> DriveState | None:
     """Forget the speed, or return None if the fixed parts are no longer in their place."""
-    if state.exposure is None or not state.fixed.any():
+    if state.exposure is None or not state.mounting.fixed.any():
         return None
-    old, new = (cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.fixed] for image in (state.exposure.gray, gray))
+    old, new = (
+        cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.mounting.fixed] for image in (state.exposure.gray, gray)
+    )
     similarity = old @ new / (np.linalg.norm(old) * np.linalg.norm(new) + 1)
-    road = replace(state.road.rescaled(1, keep=0), pairs=0)
+    road = replace(NO_EVIDENCE, tilts=state.road.tilts)
     return replace(state, road=road, odometry=None) if similarity > 0.5 else None

@@ -6,6 +6,7 @@ by their outlines.
 """
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import cv2
 import numpy as np
@@ -17,7 +18,7 @@ from semraft.sequence.road import Map, road_homography
 
 Region = Bool[np.ndarray, "_ _"]
 
-MEMORY_FRAMES = 75
+MEMORY_FRAMES, RECENT_FRAMES = 75, 5
 """The means cover about this many frames of driving."""
 EDGE_NOISE = 0.7
 """The gradient in gray levels per pixel below which an edge is too faint to count as persistent."""
@@ -30,10 +31,18 @@ HOOD_FRAC = 0.45
 """The hood lies within this fraction of the image's height."""
 ROAD_AGREEMENT = 0.04
 """The agreement of pixels in which the road shows clearly."""
+SALIENCE = 2.0
+"""The hood's outline must exceed the persistent edges above it by about this factor."""
+MAX_TRANSMISSION = 0.3
+"""An outline is a reflection's if this fraction of the road's agreement continues below it."""
+WINDOW_PX, MIN_REFLECTION = 21, 0.1
+"""Reflections count where their mean squared gradient in a window of this side is above this value."""
+MIN_VEILED_DIP = 0.05
+"""Reflections veil the road from this angle below the horizon on, in radians."""
 DARK_LEVEL, DARK_SPREAD = 45, 4.0
 """The largest mean and standard deviation of the gray level of a bar or a matte part."""
-TEXT_GRADIENT = 8.0
-"""Text has at least this gradient in two directions."""
+TEXT_GRADIENT, TEXT_CONTRAST = 8.0, 60
+"""Text has at least this gradient in two directions, and this range of gray levels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +50,8 @@ class Exposure:
     """The running means over the frames in which the camera drove, like a photograph with a long exposure."""
 
     gray: Map
+    recent: Map
+    """The mean of the last few frames, which follows reflections as the light changes."""
     squares: Map
     gradients: Map
     """The mean squared length of the gradient."""
@@ -54,16 +65,18 @@ def expose(before: Exposure | None, gray: Gray) -> Exposure:
     image = gray.astype(np.float32)
     x, y = _gradient(image)
     if before is None:
-        return Exposure(image, image * image, x * x + y * y, np.zeros_like(image), 1)
+        return Exposure(image, image, image * image, x * x + y * y, np.zeros_like(image), 1)
     frames = before.frames + 1
     pairs = ((before.gray, image), (before.squares, image * image), (before.gradients, x * x + y * y))
     mean, squares, gradients = (_blend(old, new, frames) for old, new in pairs)
-    return Exposure(mean, squares, gradients, before.agreement, frames)
+    recent = _blend(before.recent, image, min(frames, RECENT_FRAMES))
+    return Exposure(mean, recent, squares, gradients, before.agreement, frames)
 
 
-def add_agreement(exposure: Exposure, changes: tuple[Map, Map], road: RoadMotion) -> Map:
-    """Return the mean agreement with the road's motion, including a pair of images minus the mean image."""
-    near, far = (np.clip((image - cv2.blur(image, (9, 9))) / np.float32(4), -1, 1) for image in changes)
+def add_agreement(exposure: Exposure, grays: list[Gray], road: RoadMotion) -> Map:
+    """Return the mean agreement with the road's motion, including that of a new pair."""
+    changes = (gray - exposure.gray for gray in grays)
+    near, far = (np.clip((cv2.blur(image, (3, 3)) - cv2.blur(image, (9, 9))) / 4, -1, 1) for image in changes)
     homography = road_homography(road)
     if (
         road.camera.translation[2] < 0
@@ -83,8 +96,17 @@ def _gradient(image: Map) -> tuple[Map, Map]:
     return cv2.Sobel(image, cv2.CV_32F, 1, 0, scale=1 / 8), cv2.Sobel(image, cv2.CV_32F, 0, 1, scale=1 / 8)
 
 
-def find_fixed(exposure: Exposure, camera: CameraMotion) -> Region:
-    """Find the opaque parts that are fixed to the camera."""
+class Mounting(NamedTuple):
+    """What the mean image shows in front of the street."""
+
+    fixed: Region
+    """The opaque parts."""
+    reflection: Map
+    """The local mean of the squared gradient of reflections in the windshield, or 0 where there are none."""
+
+
+def find_mounting(exposure: Exposure, camera: CameraMotion) -> Mounting:
+    """Find the opaque parts that are fixed to the camera, and the reflections."""
     x, y = _gradient(exposure.gray)
     kept = x * x + y * y
     persistence = kept / (exposure.gradients + np.float32(EDGE_NOISE**2))
@@ -99,13 +121,43 @@ def find_fixed(exposure: Exposure, camera: CameraMotion) -> Region:
     fixed = _find_dark_parts(exposure, (persistence > needed) & (across | (np.abs(x) < 0.02 * np.abs(y))))
     if exposure.frames >= MIN_FRAMES or exposure.agreement.any():
         level = cv2.blur(kept * (across & (np.abs(y) > 0.5 * np.abs(x))), (7, 1))
-        level /= needed * (cv2.blur(exposure.gradients, (7, 1)) + np.float32(EDGE_NOISE**2))
-        # Of two persistent edges, the one with more contrast is the likelier outline.
-        fixed |= _find_hood(np.minimum(level, 1.2) * (0.8 + np.log1p(kept) / 8), exposure.agreement)
+        edges = np.minimum(level / needed / (cv2.blur(exposure.gradients, (7, 1)) + EDGE_NOISE**2), 1.4)
+        # An outline stands out from what is above it. In a textured reflection, any path finds edges.
+        above = np.roll(cv2.blur(np.minimum(level * edges, 4 * EDGE_NOISE**2 + level), (21, 11)), 9, axis=0)
+        edges *= level / (level + SALIENCE * above + EDGE_NOISE**2)
+        # The road's agreement 5 rows above and below each pixel, along the flow.
+        road = cv2.blur(np.clip(exposure.agreement / ROAD_AGREEMENT, -1, 1), (5, 3))
+        slant = np.clip(along_x * along_y / (along_y**2 + 1), -3, 3)
+        upper, lower = (
+            cv2.remap(
+                road, columns + rise * slant, rows + rise, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE
+            )
+            for rise in (-5, 5)
+        )
+        fixed |= _find_hood(edges, np.maximum(upper, 0), lower)
+    reflection = np.zeros_like(kept)
     if exposure.frames >= MIN_FRAMES:
         # Distant things near the focus of expansion hardly move either.
-        fixed |= _find_text(x, y, (persistence > 0.75) & (parallax > 0.2 * camera.intrinsics[0, 0]))
-    return _dilate(fixed, 3, 3)
+        is_clear = (parallax > 0.2 * camera.intrinsics[0, 0]) & ~_dilate(fixed, 5, 5)
+        contrast = cv2.morphologyEx(exposure.gray, cv2.MORPH_GRADIENT, np.ones((5, 5), np.uint8))
+        fixed |= _find_text(x, y, (persistence > 0.75) & is_clear & (contrast > TEXT_CONTRAST))
+        lasting = across & (persistence > 2 * needed) & ~_dilate(fixed, 9, 9)
+        reflection = cv2.blur(kept * lasting, (WINDOW_PX, WINDOW_PX))
+    return Mounting(_dilate(fixed, 3, 3), reflection)
+
+
+def find_veiled_road(mounting: Mounting, change: Map, road: RoadMotion) -> Region | None:
+    """Find the road that shows less than the reflections do, given image 1 minus the mean image."""
+    veiled = mounting.reflection > MIN_REFLECTION
+    if not veiled.any():
+        return None
+    x, y = _gradient(change)
+    veiled &= cv2.blur(x * x + y * y, (WINDOW_PX, WINDOW_PX)) < 0.5 + mounting.reflection
+    # A car that keeps its distance persists as well, but near the horizon.
+    slope = np.linalg.solve(road.camera.intrinsics.T, road.plane / np.linalg.norm(road.plane))
+    rows, columns = np.indices(veiled.shape, sparse=True)
+    veiled &= slope[0] * columns > MIN_VEILED_DIP - slope[1] * rows - slope[2]
+    return veiled if veiled.mean() > 0.005 else None
 
 
 def _dilate(region: Region, height: int, width: int) -> Region:
@@ -135,36 +187,34 @@ def _find_text(x: Map, y: Map, persistent: Region) -> Region:
     return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 16)[parts])
 
 
-def _find_hood(edges: Map, agreement: Map) -> Region:
-    """Find what lies below the long persistent edges at the bottom, unless the road shows through there.
+def _find_hood(edges: Map, road_above: Map, road_below: Map) -> Region:
+    """Find what lies below the long persistent edges at the bottom, unless the road shows through them.
 
-    `edges` is above 1 where an edge is persistent enough.
+    `edges` is about 1 on an outline. Reflections in paint agree with the road as often as they disagree.
     """
     height, width = edges.shape
     top = height - int(HOOD_FRAC * height)
-    edges = edges[top:, ::2].copy()
+    edges, road_above, road_below = (values[top:, ::2].copy() for values in (edges, road_above, road_below))
     edges[-4:] = 0  # Encoders leave lines along the border.
-    road = np.clip(agreement[top:, ::2] / np.float32(ROAD_AGREEMENT), -1, 1)
-    # Reflections in paint agree with the road as often as they disagree, so they cancel in a mean.
-    band = cv2.blur(np.pad(road, ((0, 16), (0, 0)), "edge"), (15, 13))
-    road_above, road_below = np.roll(band, 8, axis=0)[: len(road)], band[9:][: len(road)]
-    rows, columns = np.arange(len(road))[:, None], np.arange(road.shape[1])
-    floor = np.full(len(columns), len(road))
+    through = road_above * road_below
+    penalty = 2 * np.maximum(cv2.blur(through, (7, 3)) - 0.1, 0)
+    rows, columns = np.arange(len(edges))[:, None], np.arange(edges.shape[1])
+    floor = np.full(len(columns), len(edges))
     for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
-        gains = 0.5 * edges - 0.3 - np.maximum(road_below - 0.15, 0)
-        path = _trace(np.where(rows >= floor - 1, np.float32(0), gains))
-        on_edge = _dilate(edges > 0.7, 3, 3)[path, columns]
+        path = _trace(np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty))
+        on_edge = _dilate(edges > 0.5, 3, 3)[path, columns]
         changes = np.flatnonzero(np.diff(np.r_[False, path < floor - 1, False]))
         for start, stop in zip(changes[::2], changes[1::2], strict=True):
-            line = path[start:stop], columns[start:stop]
+            line, seen = (path[start:stop], columns[start:stop]), on_edge[start:stop].mean()
             is_long = stop - start > (0.1 if start == 0 or stop == len(path) else 0.3) * len(path)
-            is_opaque = road_below[line].mean() < 0.03 + 0.3 * road_above[line].mean()
+            is_opaque = through[line].sum() < 0.3 + MAX_TRANSMISSION * np.square(road_above[line]).sum()
             # A chain of reflections has gaps and corners.
-            seen = on_edge[start:stop].mean()
-            is_main = floor[start:stop].min() == len(road) or stop - start > 0.6 * len(path)
-            is_outline = (is_main and seen > 0.92) or (seen > 0.6 and _is_arc(path[start:stop], len(path)))
+            is_main = floor[start:stop].min() == len(edges) or stop - start > 0.6 * len(path)
+            is_outline = (is_main and seen > 1 - 0.12 * (stop - start) / len(path)) or (
+                seen > 0.6 and _is_arc(line[0], len(path))
+            )
             if is_long and is_outline and is_opaque:
-                floor[start:stop] = path[start:stop]
+                floor[start:stop] = line[0]
         edges[np.abs(rows - path) <= 2] = 0
     return np.asarray(np.arange(height)[:, None] >= top + np.repeat(floor, 2)[:width])
 
@@ -181,7 +231,7 @@ def _trace(gains: Map) -> np.ndarray:
     height, width = gains.shape
     totals = np.full((width, height + 4), -np.inf, np.float32)
     totals[0, 2:-2] = gains[:, 0]
-    costs = np.array([0.5, 0.15, 0, 0.15, 0.5], np.float32)
+    costs = np.array([0.9, 0.3, 0, 0.3, 0.9], np.float32)
     choices = np.lib.stride_tricks.sliding_window_view(totals, height, axis=1)
     for column in range(1, width):
         totals[column, 2:-2] = gains[:, column] + (choices[column - 1] - costs[:, None]).max(axis=0)

@@ -6,7 +6,7 @@ speed, so one correlation tests all speeds. The correlations are summed over the
 speed through those in which the asphalt shows nothing.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import cv2
 import numpy as np
@@ -27,6 +27,8 @@ MEMORY = 0.8
 """The weight that the sum of the correlations keeps from one pair to the next."""
 TILT_EVERY = 8
 """All tilts are tried in one of this many pairs, and in the first pairs."""
+LOYALTY = 2.5
+"""The factor on a peak at the last speed, which outweighs the side of a passing truck."""
 MIN_FORWARD_COSINE = 0.8
 """A side camera sees little road and much traffic and paint, so its road is left to the fit of each pair."""
 MIN_CORRELATION, MIN_PROMINENCE = 0.03, 1.6
@@ -42,11 +44,13 @@ class RoadEvidence:
     weight: float = 0.0
     """The sum of the weights of the pairs in `speeds`."""
     pairs: int = 0
+    speed: float = 0.0
+    """The last speed that stood out, or 0."""
 
     def rescaled(self, ratio: float, keep: float = 1.0) -> "RoadEvidence":
         """Return the evidence for a pair that is `ratio` times as fast, weighted by `keep`."""
         speeds = keep * np.interp(SPEEDS / ratio, SPEEDS, self.speeds, right=0)
-        return RoadEvidence(speeds, self.tilts, keep * self.weight, self.pairs)
+        return RoadEvidence(speeds, self.tilts, keep * self.weight, self.pairs, ratio * self.speed)
 
 
 NO_EVIDENCE = RoadEvidence(np.zeros_like(SPEEDS), np.zeros_like(TILTS))
@@ -67,22 +71,26 @@ def fit_road(
     slowest = max(0.05, 0.7 * float(np.quantile(odometry.nearness, 0.75)) if len(odometry.nearness) else 0)
     possible = slowest < SPEEDS
     if before.pairs < TILT_EVERY // 2 or before.pairs % TILT_EVERY == 0:
-        peaks = [(_correlate(changes, camera, tilt) * possible).max() for tilt in TILTS]
-        tilts = 0.9 * tilts + np.square(peaks)
+        heights = [(_correlate(changes, camera, tilt) * possible).max() for tilt in TILTS]
+        tilts = 0.9 * tilts + np.square(heights)
     # One line of dashes fits any tilt, but cameras are mounted nearly level.
     tilt = _peak((tilts + 1e-6) * np.exp(-50 * TILTS**2), TILTS)
     speeds = MEMORY * np.convolve(before.speeds, (0.15, 0.7, 0.15), "same") + _correlate(
         changes, camera, tilt
     )
-    evidence = RoadEvidence(speeds, tilts, MEMORY * before.weight + 1, before.pairs + 1)
+    evidence = RoadEvidence(speeds, tilts, MEMORY * before.weight + 1, before.pairs + 1, before.speed)
     is_peak = np.r_[False, (speeds[1:-1] > speeds[:-2]) & (speeds[1:-1] >= speeds[2:]), False] & possible
-    best = int((speeds * is_peak).argmax())
-    rivals = is_peak & (np.abs(SPEEDS - SPEEDS[best]) > 0.1 + 0.15 * SPEEDS[best])
-    needed = max(MIN_CORRELATION * evidence.weight**0.5, MIN_PROMINENCE * (speeds * rivals).max())
-    if not is_peak[best] or speeds[best] < needed:
+    peaks = speeds * is_peak * np.where(_is_near(before.speed) & (before.pairs > 3), LOYALTY, 1)
+    best = int(peaks.argmax())
+    rival = peaks[~_is_near(SPEEDS[best])].max()
+    if peaks[best] < max(MIN_CORRELATION * evidence.weight**0.5, MIN_PROMINENCE * rival):
         return None, evidence
     speed = _peak(speeds[best - 1 : best + 2], SPEEDS[best - 1 : best + 2])
-    return RoadMotion(camera, speed * _ground_axes(camera, tilt)[:, 2]), evidence
+    return RoadMotion(camera, speed * _ground_axes(camera, tilt)[:, 2]), replace(evidence, speed=speed)
+
+
+def _is_near(speed: float) -> np.ndarray:
+    return np.asarray(np.abs(SPEEDS - speed) < 0.05 + 0.2 * speed)
 
 
 def road_homography(road: RoadMotion) -> Matrix:
