@@ -134,6 +134,8 @@ def find_mounting(exposure: Exposure, camera: CameraMotion) -> Mounting:
             )
             for rise in (-5, 5)
         )
+        if exposure.frames < MIN_FRAMES:  # A few frames show too little road to rule out a tall reflection.
+            edges[: int((1 - HOOD_FRAC / 2) * len(edges))] = 0
         fixed |= _find_hood(edges, np.maximum(upper, 0), lower)
     reflection = np.zeros_like(kept)
     if exposure.frames >= MIN_FRAMES:

@@ -158,4 +158,8 @@ def _correlate(changes: tuple[Map, Map], camera: CameraMotion, tilt: float) -> V
     shifts = cv2.idft(product, flags=cv2.DFT_ROWS | cv2.DFT_SCALE | cv2.DFT_REAL_OUTPUT)[0]
     # A plane gives a sharp peak, and an upright surface a broad one.
     shifts -= np.convolve(np.r_[shifts[-12:], shifts, shifts[:12]], np.hanning(25) / 12, "valid")
-    return np.asarray(np.interp(SPEEDS / STEP, np.arange(padded), shifts) / energy**0.5)
+    ahead, back = (
+        np.interp(SPEEDS / STEP, np.arange(padded), row) for row in (shifts, np.roll(shifts[::-1], 1))
+    )
+    # What is left of a reflection correlates equally in both directions, and so does a slow road.
+    return np.asarray((ahead - np.clip(5 * SPEEDS - 1, 0, 1) * back) / energy**0.5)

@@ -27,7 +27,8 @@ FOOTAGE = {
 
 @cache
 def film(kind):
-    pairs = list(drive(1, 4, SIZE, "val", frames=18 if kind == "flat" else 7, footage=FOOTAGE[kind]))
+    street, frames = (1, 18) if kind == "flat" else (4, 7)
+    pairs = list(drive(1, street, SIZE, "val", frames=frames, footage=FOOTAGE[kind]))
     return pairs, [pairs[0].sample.image1, *(pair.sample.image2 for pair in pairs)]
 
 

@@ -1,0 +1,164 @@
+"""Score real drives as sequences and as independent pairs, for docs/scene-geometry.md.
+
+    python -m benchmarks.results.drives --data FOLDER [--fast] [--whole-clip]
+
+FOLDER holds `cameras`. The pairs go through the steps of `semraft predict`, with its warm-up. Without
+`--whole-clip`, only the second before the highway's ground truth is read.
+"""
+
+import argparse
+import io
+import os
+import random
+import time
+from collections.abc import Container, Iterator, Sequence
+from itertools import islice, pairwise
+from pathlib import Path
+
+os.environ.setdefault("OMP_NUM_THREADS", "1")
+
+import av
+import cv2
+import numpy as np
+import torch
+from benchmarks.results.real_pairs import ddad_pairs, highway_pairs
+from benchmarks.results.scene_geometry import print_header, print_row
+
+import semraft
+from semraft import runtime
+from semraft.data.files.pictures import read_image
+from semraft.data.frames import FramePair
+from semraft.data.synthetic.world.dashcam import Dashcam, draw_cockpit
+from semraft.sample import FlowSample, Image, Mask
+from semraft.scene_types import Scene, resize_mask
+from semraft.sequence.drive import WARM_UP_PAIRS, learn_mounting
+from semraft.sequence.options import StreamOptions
+from semraft.sequence.steps import Steps
+
+
+def solve(frames: Sequence[Image], wanted: Container[int], options: StreamOptions) -> Iterator[Scene]:
+    """Yield the scenes of the wanted pairs. Of the others, only those that precede one are refined."""
+    network = semraft.load()
+    steps = Steps(network, options, options.resolve(network, ""))
+    if steps.uses_sequence:
+        steps.drive_state = learn_mounting(islice(pairwise(frames), WARM_UP_PAIRS))
+    for number, (image1, image2) in enumerate(pairwise(frames)):
+        task = steps.prepare(FramePair(name=str(number), name2=str(number + 1), image1=image1, image2=image2))
+        if number in wanted:
+            yield steps.solve(task).scene
+        elif number + 1 in wanted and steps.uses_sequence:
+            steps.solve(task)
+        else:
+            task.scene.set_result(None)
+
+
+def behind_a_windshield(frames: Sequence[Image]) -> tuple[list[Image], Mask]:
+    """Add reflections, text, bars and a glossy hood, compress with H.264, and also return the opaque parts."""
+    dashcam = Dashcam(hood=True, reflections=0.35, text=True, bars=True)
+    cockpit, file = draw_cockpit(random.Random(21), dashcam, frames[0].shape[:2]), io.BytesIO()
+    with av.open(file, "w", "mp4") as video:
+        stream = video.add_stream("libx264", 25, {"crf": "26", "preset": "veryfast"})
+        stream.height, stream.width = frames[0].shape[:2]
+        for frame in frames:
+            image = cockpit.record(cockpit.cover(frame.astype(np.float32)).clip(0, 255).astype(np.uint8))
+            video.mux(stream.encode(av.VideoFrame.from_ndarray(image, format="rgb24")))
+        video.mux(stream.encode(None))
+    return decode(io.BytesIO(file.getvalue())), cockpit.fixed
+
+
+def decode(file: str | io.BytesIO) -> list[Image]:
+    with av.open(file) as video:
+        return [frame.to_ndarray(format="rgb24") for frame in video.decode(video=0)]
+
+
+def mean_length(flow: np.ndarray, where: Mask) -> float:
+    return float(np.linalg.norm(flow[where], axis=1).mean())
+
+
+def read_mask(path: Path, size: tuple[int, ...]) -> Mask:
+    return resize_mask(read_image(path)[..., 0] > 0, size) if path.exists() else np.zeros(size, bool)
+
+
+def score_highway(clip: list[Image], truths: list[FlowSample], options: StreamOptions) -> dict[str, str]:
+    first = int(truths[0].scene)
+    frames = clip[first - WARM_UP_PAIRS : first + len(truths) + 1]
+    covered, fixed = behind_a_windshield(frames)
+    plain, veiled = (
+        list(solve(images, range(WARM_UP_PAIRS, len(frames)), options)) for images in (frames, covered)
+    )
+
+    def road_error(scenes: list[Scene], visible: Mask | bool) -> str:
+        pairs = zip(scenes, truths, strict=True)
+        return f"{np.mean([mean_length(scene.flow - one.flow, one.valid & visible) for scene, one in pairs]):.1f}"
+
+    return {
+        "highway, EPE on the road (px)": road_error(plain, True),
+        "the same behind a windshield (px)": road_error(veiled, ~fixed),
+        "flow on its opaque parts (px)": f"{np.mean([mean_length(one.flow, fixed) for one in veiled]):.2f}",
+    }
+
+
+def score_whole_clip(clip: list[Image], truth: FlowSample, options: StreamOptions) -> dict[str, str]:
+    """Compare every pair with one pair's ground truth, since the speed is nearly constant, and time them."""
+    dis, errors, seconds = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM), [], np.zeros(2)
+    grays = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (truth.image1, truth.image2)]
+    start = time.process_time()
+    for scene in solve(clip, range(len(clip)), options):
+        solved = time.process_time()
+        dis.calc(*grays, None)
+        seconds += solved - start, time.process_time() - solved
+        errors.append(
+            mean_length(scene.flow - truth.flow, truth.valid) / mean_length(truth.flow, truth.valid)
+        )
+        start = time.process_time()
+    return {
+        "highway, pairs within 25 % of that road (%)": f"{100 * np.mean(np.array(errors) < 0.25):.0f}",
+        "CPU time per pair, in units of DIS": f"{seconds[0] / seconds[1]:.1f}",
+    }
+
+
+def score_cameras(data: Path, options: StreamOptions) -> dict[str, str]:
+    folder = data / "cameras" / "bdd_day"
+    frames = [read_image(path) for path in sorted(folder.glob("*.jpg"))]
+    hood = read_mask(folder / "ego.png", frames[0].shape[:2])
+    on_hood = np.mean([mean_length(scene.flow, hood) for scene in solve(frames, range(len(frames)), options)])
+    samples, outliers, marked, found = list(ddad_pairs(data)), [], [], 0.0
+    for first, second in zip(samples[::2], samples[1::2], strict=True):
+        (scene,) = solve([first.image1, second.image1, second.image2], {1}, options)
+        folder, size = data / "cameras" / second.scene, second.valid.shape
+        if "standing" in second.scene:
+            found = 100 * scene.moving[read_mask(max(folder.glob("moving/*.png")), size)].mean()
+        else:
+            outliers.append(semraft.evaluate_flow(scene.flow, second.flow, second.valid)["fl"])
+            marked.append(100 * scene.moving[~read_mask(folder / "ego.png", size)].mean())
+    return {
+        "flow on the hood of BDD100K (px)": f"{on_hood:.1f}",
+        "six driving DDAD cameras, second pair, Fl (%)": f"{np.mean(outliers):.1f}",
+        "marked as moving in the worst of them (%)": f"{max(marked):.1f}",
+        "crossing cars marked, standing camera (%)": f"{found:.0f}",
+    }
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--data", type=Path, required=True)
+    parser.add_argument("--fast", action="store_true", help="score the fast pipeline")
+    parser.add_argument(
+        "--whole-clip", action="store_true", help="also score and time every pair of the highway"
+    )
+    arguments = parser.parse_args()
+    torch.set_num_threads(1), cv2.setNumThreads(1), runtime.keep_freed_memory()
+    clip = decode(str(next(arguments.data.glob("cameras/udacity_highway/*.mp4"))))
+    truths, columns = list(highway_pairs(arguments.data)), []
+    for independent in (False, True):
+        options = StreamOptions(fast=arguments.fast, independent=independent)
+        columns.append(score_highway(clip, truths, options) | score_cameras(arguments.data, options))
+        if arguments.whole_clip:
+            columns[-1] |= score_whole_clip(clip, truths[1], options)
+    print_header("", "sequence", "independent pairs")
+    for name in columns[0]:
+        print_row(name, *(column[name] for column in columns))
+
+
+if __name__ == "__main__":
+    main()
