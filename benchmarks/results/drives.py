@@ -53,7 +53,7 @@ def solve(frames: Sequence[Image], wanted: Container[int], options: StreamOption
 
 
 def behind_a_windshield(frames: Sequence[Image]) -> tuple[list[Image], Mask]:
-    """Add reflections, text, bars and a glossy hood, compress with H.264, and also return the opaque parts."""
+    """Add reflections, text, bars and a glossy hood, compress with H.264, and return the opaque parts."""
     dashcam = Dashcam(hood=True, reflections=0.35, text=True, bars=True)
     cockpit, file = draw_cockpit(random.Random(21), dashcam, frames[0].shape[:2]), io.BytesIO()
     with av.open(file, "w", "mp4") as video:
@@ -89,7 +89,8 @@ def score_highway(clip: list[Image], truths: list[FlowSample], options: StreamOp
 
     def road_error(scenes: list[Scene], visible: Mask | bool) -> str:
         pairs = zip(scenes, truths, strict=True)
-        return f"{np.mean([mean_length(scene.flow - one.flow, one.valid & visible) for scene, one in pairs]):.1f}"
+        errors = [mean_length(scene.flow - one.flow, one.valid & visible) for scene, one in pairs]
+        return f"{np.mean(errors):.1f}"
 
     return {
         "highway, EPE on the road (px)": road_error(plain, True),

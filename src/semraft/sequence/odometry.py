@@ -159,7 +159,9 @@ def speed_ratio(before: Odometry, now: Odometry, tracks: Tracks) -> float:
     starts = tracks.starts[_nearest(now.points, tracks.ends)[0]]
     partners, distances = _nearest(starts, before.points)
     ratios = (now.nearness / before.nearness[partners])[distances < 3]
-    return float(np.clip(np.median(ratios), 0.2, 5)) if len(ratios) >= 6 else 1.0
+    ratio = float(np.clip(np.median(ratios), 0.2, 5)) if len(ratios) >= 6 else 1.0
+    # No vehicle changes its speed by half within a frame, so such a step is a whole number of frames.
+    return float(round(ratio) if ratio > 1.5 else 1 / round(1 / ratio) if ratio < 1 / 1.5 else ratio)
 
 
 def _nearest(points: Points, others: Points) -> tuple[np.ndarray, Values]:

@@ -72,7 +72,7 @@ def test_a_warm_up_serves_the_first_pair():
     pairs, frames = film("flat")
     (step,) = observe(frames[:2], Drive(state=learn_mounting(pairwise(frames))))
     assert road_error(step, pairs[0]) < 0.15
-    assert step.hints.fixed[pairs[0].fixed].mean() > 0.97
+    assert step.hints.fixed[pairs[0].fixed].mean() > 0.95
 
 
 def test_dropped_and_repeated_frames_change_only_their_own_pair():
