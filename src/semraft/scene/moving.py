@@ -54,11 +54,14 @@ def _is_off_the_road(
     """Return whether an object would float above the road or sink into it if it were static."""
     rows, columns = box
     foot = mask & (np.arange(len(mask)) >= 0.75 * len(mask))[:, None]
-    below = np.s_[rows.stop + 1 : rows.stop + 3, columns]
-    if objects[below].size == 0 or (objects[below] > 0).mean() > 0.5 or not foot.any():
-        return False  # The image border or another object hides its contact with the road.
     expected = float(np.median(road[rows.stop - 1, columns]))
-    if abs(np.median(parallax[below] - road[below])) > FOOT_FRAC * expected:
-        return False  # Something other than the road is below it.
-    difference = abs(float(np.median(parallax[box][foot])) - expected)
-    return difference > FOOT_FRAC * expected + MOVING_PX / 2 / float(np.median(px_per_unit[box][foot]))
+    if not foot.any() or expected <= 0:
+        return False
+    excess = float(np.median(parallax[box][foot])) - expected
+    if abs(excess) < FOOT_FRAC * expected + MOVING_PX / 2 / float(np.median(px_per_unit[box][foot])):
+        return False
+    # A static object also seems to float if the image border or something else hides its lowest part.
+    below = np.s_[rows.stop + 1 : rows.stop + 3, columns]
+    is_hidden = objects[below].size == 0 or (objects[below] > 0).mean() > 0.5
+    is_hidden = is_hidden or np.median(parallax[below] - road[below]) > FOOT_FRAC * expected
+    return excess < 0 or not is_hidden
