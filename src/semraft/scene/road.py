@@ -4,7 +4,17 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from semraft.scene.camera import Camera
-from semraft.scene.matching import ImagePair, Map, Positions, Region, length, transform
+from semraft.scene.matching import (
+    NEUTRAL_COST,
+    ImagePair,
+    Map,
+    Positions,
+    Region,
+    feature_distance,
+    length,
+    sample,
+    transform,
+)
 
 LOWER_FRAC = 0.4
 """The lower fraction of the image in which the road plane is estimated."""
@@ -20,6 +30,8 @@ CAMBER_FRAC = 0.02
 """Allowed deviation of the road from a plane, as a fraction of its parallax. 1 px is added to it."""
 MAX_ROLL = 0.2
 """The largest slope of the horizon in the image."""
+MAX_MARKS_FRAC = 0.05
+"""If more of the lanes has strong texture, the matches find the road, and the marks are mostly traffic."""
 _MIN_POINTS, _MAX_POINTS, _HYPOTHESES = 50, 1500, 200
 
 
@@ -65,6 +77,32 @@ def find_road(pair: ImagePair, camera: Camera, matches: Positions, voters: Regio
     road: Map = transform(plane[None], pair.pixels)[0]
     is_road = np.median((values * scale)[on_plane]) > MIN_ROAD_PX
     return road if is_road and _below_frac(pair, camera, matches, voters, road) < MAX_BELOW_FRAC else None
+
+
+def verify_road(pair: ImagePair, camera: Camera, road: Map, marks: Region) -> Map:
+    """Replace a road by a level plane if that matches clearly more of the `marks`, such as ends of dashes.
+
+    On flat asphalt, most matches lie on the verge and on lines along which the flow cannot be measured.
+    """
+    height, width = pair.size
+    x, y, z = camera.epipole
+    if not (0 < x * z < width * z * z and 0 < y * z < (1 - LOWER_FRAC / 2) * height * z * z):
+        return road  # The camera does not look along the road, so the epipole does not give the horizon.
+    level = (pair.pixels[1] - y / z) / (height - y / z)
+    lanes = np.abs(pair.pixels[0] - x / z) < 4 * (pair.pixels[1] - y / z)
+    some = np.flatnonzero(marks & lanes & (level > 0.1))
+    if not _MIN_POINTS <= len(some) < MAX_MARKS_FRAC * lanes.sum():
+        return road
+    some = some[:: 1 + len(some) // 600]
+    factors = np.geomspace(1, 4, 48, dtype=np.float32) * road[-1].mean()
+    parallax = np.vstack([road.ravel()[some].clip(0), factors[:, None] * level.ravel()[some]])
+    targets = camera._replace(at_infinity=camera.at_infinity.reshape(3, 1, -1)[..., some]).targets(parallax)
+    sources = np.tile(pair.sources.reshape(-1, 4)[some], (len(parallax), 1, 1))
+    cost = feature_distance(sources, sample(pair.features[1], targets))
+    support = ((NEUTRAL_COST - cost).clip(0) * pair.contains(targets)).sum(axis=1)
+    best = support[1:].argmax()
+    is_better = support[1 + best] > max(1.2 * support[0], 1.5 * np.median(support))
+    return np.asarray(factors[best] * level) if is_better else road
 
 
 def _below_frac(pair: ImagePair, camera: Camera, matches: Positions, voters: Region, road: Map) -> float:

@@ -8,7 +8,7 @@ from semraft.scene.camera import Camera
 from semraft.scene.matches import Matches
 from semraft.scene.matching import ImagePair, Map, Positions, Region, length, local_mean
 from semraft.scene.plane_sweep import sweep
-from semraft.scene.road import find_road, static_matches
+from semraft.scene.road import find_road, static_matches, verify_road
 from semraft.scene.two_view import TwoView
 
 BELOW_ROAD_FRAC = 0.05
@@ -23,9 +23,10 @@ LEAVING_FRAC = 0.7
 No match can confirm such flow, and a plane that is extrapolated to the border can tilt away to any depth.
 """
 MIN_KNOWN_POINTS = 50
-FLAT_SLOPE, MEASURED_SLOPE = 0.4, 0.7
+FLAT_SLOPE, MEASURED_SLOPE, MARK_SLOPE = 0.4, 0.7, 3.0
 """Gradients along the epipolar lines, in gray levels per pixel. Below the first, a region is flat, and
-compression makes it match at zero flow. Above the second, a match is evidence for lower ground."""
+compression makes it match at zero flow. Above the second, a match is evidence for lower ground. Above
+the third, a point can confirm the road by itself."""
 
 
 def solve_static_scene(
@@ -55,6 +56,8 @@ def solve_static_scene(
     measured = known & background & (length(targets - pair.pixels) > 1)
     if search_road and (better := find_road(pair, camera, targets, measured & matches.textured)) is not None:
         road = better
+    if search_road and road is not None:
+        road = verify_road(pair, camera, road, background & matches.usable & (slope > MARK_SLOPE))
 
     floor = np.full_like(given, -1e3)
     if road is not None:
