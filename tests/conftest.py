@@ -18,6 +18,15 @@ from tests.progress import Progress
 settings.register_profile("repeatable", derandomize=True)
 settings.load_profile("repeatable")
 
+TRAINS = re.compile(r"/(training|experiments|studies|e2e)/|::test_train_")
+"""Matches the ids of the tests that train through the library."""
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Let fixtures of a wider scope than `notices_of_training` train too."""
+    if TRAINS.search(item.nodeid):
+        item.add_marker(pytest.mark.filterwarnings("ignore::semraft.SemraftWarning"))
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update-golden", action="store_true", help="rewrite the golden files")
@@ -74,7 +83,7 @@ def notices_of_training(request: pytest.FixtureRequest) -> Iterator[None]:
     from semraft.notices import SemraftWarning
 
     with warnings.catch_warnings():
-        if re.search(r"/(training|experiments|studies|e2e)/|::test_train_", request.node.nodeid):
+        if TRAINS.search(request.node.nodeid):
             warnings.simplefilter("always", SemraftWarning)
             warnings.showwarning = show_warning
         yield

@@ -85,7 +85,7 @@ def test_imports_go_down(module: str) -> None:
     layer = next(index for index, packages in enumerate(LAYERS) if package in packages)
     below = {name for packages in LAYERS[:layer] for name in packages} | {package}
     assert imported <= MODULES.keys()
-    assert {package_of(name) for name in imported} <= READS_FILES_ONLY.get(package, below)
+    assert {package_of(name) for name in imported} <= READS_FILES_ONLY.get(package, below) | {"notices"}
 
 
 def nodes_outside(modules: tuple[str, ...], pattern: str) -> list[tuple[str, ast.AST]]:

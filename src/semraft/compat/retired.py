@@ -39,10 +39,10 @@ def classes_of_colors(paths: Sequence[Path]) -> ClassGuess:
 
 
 def write_prediction(
-    out: Path, pair: FramePair, found: Estimate, formats: Sequence[str], own: set[str]
+    out: Path, pair: FramePair, found: Estimate, formats: Sequence[str], own: set[str], objects: Any = None
 ) -> None:
     """Call `write_files`, which may overwrite only the files in `own`."""
-    write_files(PairOutput(pair, found), formats, OutputFolder(out, own).claim)
+    write_files(PairOutput(pair, found, objects), formats, OutputFolder(out, own).claim)
 
 
 def predict_pairs(
@@ -52,17 +52,24 @@ def predict_pairs(
     formats: Sequence[str],
     overlay: Overlay | None,
     follows: bool,
+    *,
+    objects: Any = None,
+    expects_geometry: bool = False,
 ) -> int:
     """Predict each pair alone, write its files and its frame of the overlay, and count the pairs."""
     written, own, starts = 0, set[str]() if out is None else written_before(out), dict[int, Flow]()
     for written, pair in enumerate(found.pairs, start=1):  # noqa: B007
-        start = {"start": starts[id(pair.image1)]} if id(pair.image1) in starts else {}
+        given = {"start": starts[id(pair.image1)]} if id(pair.image1) in starts else {}
+        if objects is not None:
+            given["objects"] = objects.objects_of(pair.name, pair.image1)
         estimate = predict(
-            pair.image1, pair.image2, keep="last", backward=bool(BOTH_WAYS & set(formats)), **start
+            pair.image1, pair.image2, keep="last", backward=bool(BOTH_WAYS & set(formats)), **given
         )
+        if expects_geometry and estimate.moving1 is None:
+            found.notices.append(f"{pair.name} shows no rigid scene, so its flow is not refined")
         starts = {id(pair.image2): carried_forward(estimate.flows[-1])} if follows else {}
         if out is not None:
-            write_prediction(out, pair, estimate, formats, own)
+            write_prediction(out, pair, estimate, formats, own, given.get("objects"))
         if overlay is not None:
             overlay.write(pair.image1, estimate.flows[-1])
     return written
