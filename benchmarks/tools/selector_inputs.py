@@ -168,6 +168,34 @@ def _stronger(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) ->
     return stronger
 
 
+def _faulty(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) -> np.ndarray:
+    """Add a fault of another kind to a strong flow. A flow that is exact elsewhere may still miss an object."""
+    size, flow = sample.valid.shape, scale_error(flow, sample, float(rng.choice([0, rng.uniform(0, 0.25)])))
+    kind = rng.choice(["objects", "patches", "noise", "gain", "blur"], p=[0.5, 0.12, 0.18, 0.12, 0.08])
+    if kind == "objects":
+        ids = np.where(sample.moving1 | np.isin(sample.labels1, THINGS), sample.instances1, 0)
+        ids = np.unique(ids, return_inverse=True)[1].reshape(size)
+        missed = (ids > 0) & (rng.random(ids.max() + 1) < 0.6)[ids]
+        missed = ndimage.binary_dilation(missed, iterations=int(rng.integers(1, 6)))
+        nearest = ndimage.distance_transform_edt(missed, return_distances=False, return_indices=True)
+        around = cv2.GaussianBlur(flow[*nearest], (0, 0), rng.uniform(0.3, 8))
+        wrong = [around, around * rng.uniform(1, 2.5), flow * rng.uniform(0, 0.7), flow + rng.normal(0, 8, 2)]
+        flow = np.where(missed[..., None], wrong[rng.choice(4, p=[0.45, 0.2, 0.2, 0.15])], flow)
+    elif kind == "patches":
+        flow = flow + (smooth_noise(rng, size, 6) > rng.uniform(0.6, 1.3)) * 10 * smooth_noise(
+            rng, size, 2, 2
+        )
+    elif kind == "noise":
+        flow = flow + rng.uniform(0.5, 4) * smooth_noise(
+            rng, size, size[0] // int(rng.choice([1, 1, 4, 16])), 2
+        )
+    elif kind == "gain":
+        flow = flow * rng.uniform(0.6, 1.25) if rng.random() < 0.6 else flow + rng.normal(0, 3, 2)
+    else:
+        flow = cv2.GaussianBlur(flow, (0, 0), rng.uniform(3, 15))
+    return np.ascontiguousarray(flow, np.float32)
+
+
 def _labels(sample: FlowSample, rng: np.random.Generator) -> np.ndarray | None:
     """Return no labels, or the objects as from a detector: incomplete, with rough outlines or as boxes."""
     if rng.random() < 0.5:
@@ -201,8 +229,8 @@ def _hints(pair: DrivePair | None, rng: np.random.Generator) -> Hints:
 
 
 def inputs(sample: FlowSample, pair: DrivePair | None, flow: np.ndarray, index: int) -> Iterator[Input]:
-    """Yield three inputs of a scene: the network's flow, a stronger one, and DIS or another stronger one."""
+    """Yield four inputs: the network's flow, a stronger one, DIS or another stronger one, and a faulty one."""
     rng = np.random.default_rng([SEED, index, 2])
-    third = None if index % 2 else _stronger(flow, sample, rng)
-    for given in (flow, _stronger(flow, sample, rng), third):
+    third = None if index % 3 else _stronger(flow, sample, rng)
+    for given in (flow, _stronger(flow, sample, rng), third, _faulty(flow, sample, rng)):
         yield Input(sample, given, _labels(sample, rng), _hints(pair, rng))

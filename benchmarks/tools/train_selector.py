@@ -1,8 +1,8 @@
 """Train the selector of the scene estimation on synthetic scenes, on one core.
 
-    python -m benchmarks.tools.train_selector [--out FILE] [--scenes 540] [--steps 6500]
+    python -m benchmarks.tools.train_selector [--out FILE] [--scenes 470] [--steps 6200]
 
-By default it overwrites the included weights. It needs about 5 GB of memory. Run it after every change to the
+By default it overwrites the included weights. It needs about 6 GB of memory. Run it after every change to the
 proposals or to the evidence.
 """
 
@@ -139,10 +139,10 @@ def print_outliers(selector: Selector, examples: list[Example]) -> None:
         outliers, valid = example.outliers.float(), example.weights[0] > 0
         maps = outliers[0], outliers.gather(0, choice)[0], outliers.amin(dim=0)
         rates.append([100 * float(one[valid].mean()) for one in maps])
-    for name, first in (("network", 0), ("stronger", 1)):
+    for name, first in (("network", 0), ("stronger", 1), ("faulty", 3)):
         print(
             "{}: Fl {:.1f} % given, {:.1f} % selected, {:.1f} % best".format(
-                name, *np.mean(rates[first::3], axis=0)
+                name, *np.mean(rates[first::4], axis=0)
             )
         )
 
@@ -155,8 +155,8 @@ def save(selector: Selector, path: Path) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--out", type=Path, default=WEIGHTS)
-    parser.add_argument("--scenes", type=int, default=540)
-    parser.add_argument("--steps", type=int, default=6500)
+    parser.add_argument("--scenes", type=int, default=470)
+    parser.add_argument("--steps", type=int, default=6200)
     options = parser.parse_args()
     torch.set_num_threads(1)
     cv2.setNumThreads(1)

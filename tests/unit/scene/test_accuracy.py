@@ -130,7 +130,7 @@ def test_a_label_acts_only_near_its_object():
 def test_moving_objects_are_marked_and_nothing_else(motion, car_m, labeled):
     scene = street(motion, car_m)
     moving = semraft.estimate_scene(*scene[:2], degraded(scene), scene.objects if labeled else None).moving
-    assert moving[scene.objects == 1].mean() == pytest.approx(any(car_m), abs=0.15)
+    assert moving[scene.objects == 1].mean() == pytest.approx(float(any(car_m)), abs=0.15)
     assert moving[scene.objects != 1].mean() < 0.01
 
 
