@@ -141,7 +141,7 @@ def _learn(
         mounting = find_mounting(exposure, odometry.camera)
     pace = float(np.clip(state.pace * ratio, 0.01, 100))
     state = DriveState(mounting=mounting, exposure=exposure, odometry=odometry, road=evidence, pace=pace)
-    return state, Hints(road=road, veiled=road and find_veiled_road(mounting, first, road))
+    return state, Hints(road=road, veiled=None if road is None else find_veiled_road(mounting, first, road))
 
 
 def _assumed_intrinsics(size: tuple[int, int]) -> Matrix:

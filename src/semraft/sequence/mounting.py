@@ -157,7 +157,7 @@ def find_veiled_road(mounting: Mounting, change: Map, road: RoadMotion) -> Regio
     veiled &= cv2.blur(x * x + y * y, (WINDOW_PX, WINDOW_PX)) < 0.5 + mounting.reflection
     # A car that keeps its distance persists as well, but near the horizon.
     slope = np.linalg.solve(road.camera.intrinsics.T, road.plane / np.linalg.norm(road.plane))
-    rows, columns = np.indices(veiled.shape, sparse=True)
+    rows, columns = np.arange(len(veiled))[:, None], np.arange(veiled.shape[1])
     veiled &= slope[0] * columns > MIN_VEILED_DIP - slope[1] * rows - slope[2]
     return veiled if veiled.mean() > 0.005 else None
 

@@ -60,10 +60,10 @@ def track_corners(gray1: Gray, gray2: Gray, ignored: Bool[np.ndarray, "_ _"]) ->
     strength = cv2.cornerMinEigenVal(gray1, 5)
     strength[cv2.dilate(ignored.view(np.uint8), np.ones((11, 11), np.uint8)) > 0] = 0
     rows, columns = ((side - 8) // CELL_PX for side in gray1.shape)
-    cells = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX].reshape(
+    squares = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX].reshape(
         rows, CELL_PX, columns, CELL_PX
     )
-    cells = cells.transpose(0, 2, 1, 3).reshape(rows, columns, -1)
+    cells = squares.transpose(0, 2, 1, 3).reshape(rows, columns, -1)
     best = cells.max(axis=2)
     row, column = np.nonzero(best > max(2e-5, np.quantile(best, 0.35)))
     y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)

@@ -67,6 +67,8 @@ def fit_road(
     camera, tilts = odometry.camera, before.tilts
     if abs(camera.translation[2]) < MIN_FORWARD_COSINE:
         return None, before
+    if before.pairs == 0:  # Two images minus their own mean correlate equally in both directions.
+        return None, replace(before, pairs=1)
     # Hardly anything static is nearer to the line of travel than the road. Slower peaks are other traffic.
     slowest = max(0.05, 0.7 * float(np.quantile(odometry.nearness, 0.75)) if len(odometry.nearness) else 0)
     possible = slowest < SPEEDS
