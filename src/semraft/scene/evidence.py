@@ -86,7 +86,9 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
         ones * (geometry.status == "driving"),
         ones * (geometry.status == "standing"),
         pixels[1] * np.float32(2 / pair.size[0]) - 1,
-        _log(np.minimum(pixels, np.float32(pair.size[::-1])[:, None, None] - pixels).min(axis=0)) / 2 - 2,
+        _log(np.minimum(pixels, np.array(pair.size[::-1], np.float32)[:, None, None] - pixels).min(axis=0))
+        / 2
+        - 2,
     ]
     return np.stack(channels), [costs[id(dense)] for dense in proposals.candidates]
 
@@ -105,4 +107,4 @@ def _compare_images(pair: ImagePair, targets: Positions) -> tuple[Map, Map, Map,
 
 def _log(values: Map) -> Map:
     """Compress values of at least 0. `np.log1p` takes three times as long."""
-    return np.log(values + 1)
+    return np.asarray(np.log(values + 1))

@@ -113,7 +113,7 @@ def align(motion: Motion, points: Points, scales: Sequence[tuple[Features, Featu
             targets = coefficients.astype(np.float32) @ terms
             brightness, slope_x, slope_y, _ = sample(features2, targets[:, None])[0].T
             jacobian = np.vstack([slope_x * terms, slope_y * terms]) / SLOPE_GAIN
-            residual, inside = wanted - brightness, in_frame(*targets, features2.shape[:2])
+            residual, inside = wanted - brightness, in_frame(targets[0], targets[1], features2.shape[:2])
             weighted = jacobian * (inside / (1 + (residual / 0.3) ** 2))
             normal = (weighted @ jacobian.T).astype(np.float64)
             damping = (1e-3 * np.trace(normal) / len(normal) + 1e-6) * np.eye(len(normal))

@@ -29,14 +29,11 @@ def refine_scene(
     """Refine a finite flow, or DIS if it is None. `semraft.estimate_scene` checks the arguments."""
     size = image1.shape[:2]
     box = find_picture(image1, image2)
-    if image1[box].shape[:2] != size:
-        parts = [
-            None if array is None else np.ascontiguousarray(array[box])
-            for array in (image1, image2, flow, objects)
-        ]
-        scene = _with_bars(_refine(*parts, options, hints.cropped(*box)), box, size)
-    else:
-        scene = _refine(image1, image2, flow, objects, options, hints)
+    first, second = (np.ascontiguousarray(image[box]) for image in (image1, image2))
+    flow, objects = (None if array is None else np.ascontiguousarray(array[box]) for array in (flow, objects))
+    scene = _refine(first, second, flow, objects, options, hints.cropped(*box))
+    if first.shape[:2] != size:
+        scene = _with_bars(scene, box, size)
     if hints.fixed is not None:
         for values in (scene.flow, scene.static_flow, scene.moving, scene.inverse_depth):
             if values is not None:

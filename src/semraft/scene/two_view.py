@@ -96,7 +96,9 @@ def _fit_drive(
     if len(points[0]) < MIN_POINTS:
         return None, 0.0
     first, second = (np.linalg.solve(intrinsics, np.c_[xy, np.ones(len(xy))].T) for xy in points)
-    homography, translation, inlier_frac = fit_motion(first, second, intrinsics, known and known.camera)
+    homography, translation, inlier_frac = fit_motion(
+        first, second, intrinsics, known.camera if known else None
+    )
     found = TwoView(
         "driving",
         f"{inlier_frac:.0%} of the matches fit the camera's motion",

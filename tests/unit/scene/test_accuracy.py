@@ -46,7 +46,17 @@ def test_a_better_input_gives_a_better_result_and_none_is_harmed():
         flows = [scale_error(flow, one, kept) for flow, one in zip(poor_flows(), samples(), strict=True)]
         results.append(mean_scores(refine_all(flows)))
         assert (results[-1] < mean_scores(flows) * (0.8 if kept == 1 else 1) + (0.15, 0.5)).all()
-    assert (np.diff(results, axis=0) < 0).all()
+    assert (np.diff(results, axis=0)[:, 0] < -0.1).all()
+
+
+@pytest.mark.parametrize("fault", ["noise", "missed-objects"])
+def test_faults_of_an_otherwise_exact_flow_are_repaired(fault, rng):
+    flows = []
+    for flow, one in zip(poor_flows(), samples(), strict=True):
+        exact = scale_error(flow, one, 0)
+        noisy = exact + rng.normal(0, 2.5, exact.shape).astype(np.float32)
+        flows.append(noisy if fault == "noise" else np.where(one.moving1[..., None], exact + 6, exact))
+    assert mean_scores(refine_all(flows, labeled=True))[1] < 0.35 * mean_scores(flows)[1]
 
 
 def test_labels_lower_the_error():
@@ -90,7 +100,7 @@ def stage_case(stage):
     if stage == "static_scene":
         return scene, degraded(scene), None, everywhere, {"road": False}
     scene = street("standing")
-    others = {"static_scene": False, "subpixel": False} if stage == "dis" else {"static_scene": False}
+    others = {"static_scene": False} | ({"subpixel": False} if stage == "dis" else {"max_pixels": 64 * 154})
     return scene, scene.flow + 0.8 if stage == "dis" else None, None, everywhere, others
 
 
@@ -145,6 +155,7 @@ def test_a_flat_sky_with_wrong_flow_neither_votes_nor_moves():
     assert found.moving[:45].mean() < 0.01
 
 
+@pytest.mark.extended
 @needs_real_data
 def test_real_kitti_pairs_gain_and_their_ground_truth_is_kept():
     scores = []
