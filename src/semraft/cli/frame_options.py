@@ -38,25 +38,15 @@ Fast = Annotated[
 ObjectFlags = Annotated[ObjectReading, arg(name="")]
 
 
-def model_or_none(name: str | None) -> str | None:
-    """Convert the value of `--mask-model` to the argument of `Labeler`."""
-    return None if name == "none" else name
-
-
-def require_detection(objects: str, model: str, mask_model: str | None) -> None:
-    """Raise a ValueError if a labeling model is named but would not be used."""
+def object_options(
+    objects: str, reading: ObjectReading, label_table: IdTable | None, model: str, mask_model: str | None
+) -> ObjectOptions:
+    """Combine the options that belong to `--objects`, and raise a ValueError if one would not be used."""
     if objects != "detect" and (model, mask_model) != (DETECTOR, MASK_MODEL):
         raise ValueError(
             "--model and --mask-model name the models of --objects detect, not the weights of the flow "
             "network: add --objects detect, or omit them"
         )
-
-
-def object_options(
-    objects: str, reading: ObjectReading, label_table: IdTable | None, model: str, mask_model: str | None
-) -> ObjectOptions:
-    """Combine the options that belong to `--objects`, and raise a ValueError if one would not be used."""
-    require_detection(objects, model, mask_model)
     for name, default in vars(ObjectReading()).items():
         if not objects and getattr(reading, name) != default:
             raise ValueError(f"--{name.replace('_', '-')} has no effect without --objects")

@@ -17,8 +17,6 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.inference.output_folder": "semraft.storage.output_folder",
     "semraft.classical": "semraft.inference.classical",
     "semraft.inference.labeling": "semraft.objects.labeling",
-    "semraft.inference.label_files": "semraft.objects.label_files",
-    "semraft.inference.object_sources": "semraft.objects.object_sources",
     "semraft.products": "semraft.export",
     "semraft.cli.product_commands": "semraft.cli.export_commands",
     "semraft.frames": "semraft.data.frames",
@@ -152,6 +150,10 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.inference.api": {"load": "semraft.inference.loading:load"},
     "semraft.inference.classical": {"fused": "fuse_with_classical"},
     "semraft.inference.finishing": {"finished": "semraft.compat.retired:finished"},
+    "semraft.inference.object_sources": {
+        "INSTANCES_FOLDER": "semraft.objects.file_source:INSTANCES_FOLDER",
+        "objects_of_sample": "semraft.objects.sources:objects_of_sample",
+    },
     "semraft.kernels.cpu.winograd": {"mirrored": "flip_kernel"},
     "semraft.losses.reduction": {
         "Item": "semraft.distributed:Item",
