@@ -18,7 +18,7 @@ from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, VIPER_CLASSES, read
 from semraft.notices import option, warn
 from semraft.objects.detections import MAX_OBJECTS
 from semraft.objects.instances import Instances, number_parts, number_values, split_into_parts
-from semraft.objects.masks import COLOR, read_pixels, to_values
+from semraft.objects.masks import COLOR, fill_from_nearest, read_pixels, to_values
 from semraft.ops.classes import THINGS
 from semraft.sample import SourceClass
 
@@ -26,6 +26,8 @@ MIN_BACKGROUND_FRAC = 0.5
 MIN_BORDER_FRAC = 0.75
 """Another value than 0 is the background only if it fills this fraction of the border."""
 MIN_PART_PIXELS = 100
+OUTLINE_FRAC = 0.01
+"""Half the width of the widest void outline, as a fraction of the image."""
 MOTS_IGNORE = 10000
 """The value of regions to ignore in MOTS, which stores 1000 * class + track id."""
 _MOTS = {1: "car", 2: "pedestrian"}
@@ -48,6 +50,9 @@ class Encoding(NamedTuple):
 
     def decode(self, values: np.ndarray) -> Instances:
         """Return the objects of an image."""
+        # A void outline straddles the true edge, so its inner half belongs to the object.
+        outlines = [value for value in self.void if value != MOTS_IGNORE]
+        values = fill_from_nearest(values, np.isin(values, outlines), OUTLINE_FRAC * max(values.shape) + 2)
         shown = values == 0 if self.background is None else ~np.isin(values, (self.background, *self.void))
         if self.is_mask:
             return Instances(number_parts(shown))

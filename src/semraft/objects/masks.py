@@ -67,6 +67,8 @@ def to_values(pixels: np.ndarray) -> tuple[np.ndarray, bool]:
     if (pixels.ndim == 3 or top in range(64, 256) or top in range(60000, 65536)) and _is_soft(values):
         levels = pixels if pixels.ndim == 3 or top < 256 else values >> 8
         return _sharpen(np.atleast_3d(levels).clip(0).astype(np.uint8)), True
+    if 1 < top < 64 and values.min() == 0 and _has_ramps(values.astype(np.uint8)):
+        return _without_seams(values, top + 1), True
     return values, False
 
 
@@ -94,6 +96,13 @@ def _is_soft(values: np.ndarray) -> bool:
     areas, inner = (np.bincount(part, minlength=len(found) + 1) for part in (ids.ravel(), ids[~on_edge]))
     is_thin = (areas > 0) & (inner <= 0.1 * areas)
     return bool(is_thin.sum() >= 2 and areas[is_thin].sum() >= MIN_BLENDED_FRAC * on_edge.sum())
+
+
+def _has_ramps(ids: np.ndarray) -> bool:
+    """Return whether interpolation has surrounded objects with the numbers between theirs and 0."""
+    lowest, highest = (change(ids, _SQUARE, iterations=2) for change in (cv2.erode, cv2.dilate))
+    is_ramp, on_edge = (lowest < ids) & (ids < highest), (lowest < highest) & (ids > 0)
+    return bool(np.mean(ids == 0) > 0.5 and is_ramp.sum() > MIN_BLENDED_FRAC * on_edge.sum())
 
 
 def _sharpen(image: np.ndarray) -> np.ndarray:
@@ -126,13 +135,19 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
 
 def _without_seams(nearest: np.ndarray, count: int) -> np.ndarray:
     """Remove the thin seams in which the blend of two colors resembles a third."""
-    from scipy import ndimage
-
     is_seam = np.ones(nearest.shape, bool)
     for at in range(count):
         is_seam &= (
             cv2.morphologyEx((nearest == at).view(np.uint8), cv2.MORPH_OPEN, _SQUARE, iterations=2) == 0
         )
-    return np.asarray(
-        nearest[*ndimage.distance_transform_edt(is_seam, return_distances=False, return_indices=True)]
-    )
+    return fill_from_nearest(nearest, is_seam)
+
+
+def fill_from_nearest(values: np.ndarray, holes: np.ndarray, reach_px: float = np.inf) -> np.ndarray:
+    """Give each pixel of the holes the value of the nearest other pixel, if that is within reach."""
+    from scipy import ndimage
+
+    if holes.all() or not holes.any():
+        return values
+    distances, nearest = ndimage.distance_transform_edt(holes, return_indices=True)
+    return np.where(distances <= reach_px, values[*nearest], values)

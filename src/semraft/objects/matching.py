@@ -183,6 +183,7 @@ def _match_numbers(
         rf"(?<![^/]){re.escape(prefix)}(?![^\W_]{'' if prefix[-1:].isdigit() else '(?<![0-9])'})(?=[^/]*$)"
     )
     rests = {name: own.sub("", name) for name in names if prefix and own.search(name)}
+    rests = {name: rest for name, rest in rests.items() if _DIGITS.search(os.path.basename(rest))}
     pieces = {
         name: _DIGITS.split(rest) for name, rest in (rests or dict(zip(names, names, strict=True))).items()
     }
@@ -218,7 +219,9 @@ def _match_numbers(
         widths = {len(parts[at]) for parts in pieces.values() if parts[at][0] == "0"}
         first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
     frames = sorted(sequence.frames)
-    numbers = _label_numbers(frames, set(by_number), first, start, has_names=bool(sequence.digits))
+    # The rows of a table may count from 1 although the images count from 0.
+    has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
+    numbers = _label_numbers(frames, set(by_number), first, start, has_names)
     found = {
         sequence.frames[frame]: by_number.get(number, [])
         for frame, number in zip(frames, numbers, strict=True)
@@ -249,7 +252,7 @@ def _label_numbers(
         labels: The numbers that the labels have.
         first: The number that their format gives to the first frame.
         start: The same, as the user has stated it.
-        has_names: Whether the frames are images, whose names hold their numbers.
+        has_names: Whether the labels may repeat the numbers in the names of the frames.
     """
     is_dense = frames[-1] - frames[0] < 2 * len(frames)
     places = [frame - frames[0] for frame in frames] if is_dense else list(range(len(frames)))

@@ -15,7 +15,7 @@ COLORS = np.uint8([[0, 0, 0], [30, 200, 40], [220, 60, 200]])
 NOISE = np.random.default_rng(0).integers(0, 256, (*SIZE, 3), np.uint8)
 STREET = np.repeat(np.uint8([23, 11, 7]), [28, 26, 42])[:, None]
 CITYSCAPES = np.where(CARS, np.uint8(26), STREET)
-OUTLINE = (CARS == 0) & (cv2.dilate(CARS, np.ones((5, 5))) > 0)
+OUTLINE = cv2.morphologyEx(CARS, cv2.MORPH_GRADIENT, np.ones((5, 5))) > 0
 
 
 def soft(image):
@@ -71,6 +71,8 @@ BLURRED = {
     "probabilities": cv2.GaussianBlur(WHITE, (0, 0), 3) // 10 * 9 + 5,
     "soft mask in 16 bits": soft(WHITE * np.uint16(257)),
     "soft gray levels": soft(np.uint8([0, 120, 240])[CARS]),
+    "interpolated numbers": soft(CARS),
+    "interpolated class number": soft(WHITE // 255 * 26),
     "soft colors": soft(COLORS[CARS]),
     "jpeg mask": jpeg(WHITE),
     "jpeg colors": jpeg(COLORS[CARS]),
@@ -79,7 +81,7 @@ BLURRED = {
 
 @pytest.mark.parametrize("kind", [*EXACT, *BLURRED])
 def test_every_kind_of_image_gives_the_two_cars(kind, tmp_path):
-    assert_two_cars(read(tmp_path, (EXACT | BLURRED)[kind]), 1.0 if kind in EXACT else 0.8)
+    assert_two_cars(read(tmp_path, (EXACT | BLURRED)[kind]), 0.99 if kind in EXACT else 0.8)
 
 
 @pytest.mark.parametrize("name", ["mask.jpg", "mask.bmp", "mask.webp"])
@@ -97,7 +99,7 @@ def test_other_file_formats(name, tmp_path):
 )
 def test_palettes(ids, palette, tmp_path):
     write_palette(tmp_path / "mask.png", ids, palette)
-    assert_two_cars(open_for_video(tmp_path / "mask.png").instances(0, FRAME))
+    assert_two_cars(open_for_video(tmp_path / "mask.png").instances(0, FRAME), 0.99)
 
 
 def test_classes_and_track_ids_are_kept(tmp_path):

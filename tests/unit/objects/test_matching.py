@@ -34,6 +34,7 @@ def of_images(frames, names, **kind):
         ("2024_0501_120059_F.MP4", "2024_0501_120059_F_{:06d}", range(4), 0),
         ("2024_0501_120059_F.MP4", "labels/2024_0501_120059_F_{}", range(1, 5), 1),
         ("3.mp4", "3_{}", range(1, 6), 1),
+        ("3.mp4", "{}", range(5), 0),
         ("clip.mp4", "frame{:04d}", range(1, 6), 1),
         ("clip.mp4", "cam1_{}_mask_v2", range(5), 0),
         ("clip.mp4", "clip_{:06d}", range(1, 4), 0),
