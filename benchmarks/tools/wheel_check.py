@@ -68,7 +68,7 @@ def check(python: str, wheel: Path) -> str:
                 run(str(programs / program), *arguments)
         run(str(programs / "python"), "-c", first_block("python"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
-        written = ", ".join(sorted(path.name for path in Path(place, "flow").iterdir()))
+        written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))
         return f"| {versions} | {written} | {EXTRAS.replace(',', ', ')} |"
 
 

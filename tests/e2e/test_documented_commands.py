@@ -56,7 +56,7 @@ def done_on_less(command: list[str]) -> list[str]:
     words = [found for word in words for found in (sorted(glob.glob(word)) if "*" in word else [word])]
     words = [re.sub(r"step-\d+", "step-000002", word) for word in words]
     if "synthesize" in words:
-        words += ["--size", "96", "160"]
+        words += ["--size", "96", "160", "--frames", "4"]
     return words + ([] if "--resume" in words else MORE_OF.get(words[0], []))
 
 
