@@ -103,8 +103,8 @@ def _convert(objects: Any, size: Size, name: str) -> Instances:
             or not 0 <= objects.ids.min() <= objects.ids.max() <= objects.ids.size
         ):
             raise ValueError("`ids` must be an integer array (H, W) that numbers the objects from 1")
-        fields = objects.classes, objects.scores, objects.track_ids
-        if any(field is not None and len(field) < objects.count for field in fields):
+        details = objects.classes, objects.scores, objects.track_ids
+        if any(field is not None and len(field) < objects.count for field in details):
             raise ValueError(
                 f"`classes`, `scores` and `track_ids` need an entry for each of {objects.count} objects"
             )

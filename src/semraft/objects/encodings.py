@@ -79,8 +79,8 @@ def recognize_values(
         return Encoding(f"a mask ({stated})", 0 if stated == "mask" else None, is_mask=True)
     counts: Counter[int] = Counter()
     each = [np.unique(image, return_counts=True) for image in images]
-    for found, pixels in each:
-        counts.update(dict(zip(found.tolist(), pixels.tolist(), strict=True)))
+    for found, sizes in each:
+        counts.update(dict(zip(found.tolist(), sizes.tolist(), strict=True)))
     background, notes = 0, ["soft edges made sharp"] * is_soft
     ((commonest, pixels),) = counts.most_common(1)
     if commonest and (commonest in _WHITE or commonest >= COLOR or len(counts) == 2) and stated == "auto":

@@ -36,7 +36,7 @@ def read_pixels(path: Path) -> np.ndarray:
     samples = read_samples(path)
     if samples.shape[2] == 3 and holds_ids(path):
         # The indices of a palette are ids, unless an optimizer has made them from colors.
-        indices, is_black = read_ids(path), ~samples.any(axis=2)
+        indices, is_black = read_ids(path), samples.max(axis=2) == 0
         if is_black.all() or (np.ptp(samples, axis=2).any() and is_black[indices == 0].all()):
             return indices
     return samples

@@ -157,7 +157,7 @@ def _sequences(frames: InputFrames) -> list[_Sequence]:
     for path in paths:
         pieces = _DIGITS.split(path.stem)
         series[path.parent, *pieces[::2]].append((pieces, path))
-    found: dict[tuple[Path, str, str], _Sequence] = {}
+    found: dict[tuple[Path | str, str, str], _Sequence] = {}
     for (folder, *texts), members in series.items():
         columns = range(1, 2 * len(texts) - 1, 2)
         varying = [at for at in columns if any(pieces[at] != members[0][0][at] for pieces, _ in members)]

@@ -87,8 +87,8 @@ def read_text_file(path: Path, stated: str = "auto", names: Sequence[str] = ()) 
             )
         return DetectionFile("", {None: []})
     titles, start = [line for _, line in start[: rows[0]]], start[rows[0] :]
-    split, frames, number = _splitter(start[0][1]), defaultdict(list), start[0][0]
-    found: dict[int | str | None, list[Detection]] = frames
+    split, number = _splitter(start[0][1]), start[0][0]
+    found: dict[int | str | None, list[Detection]] = defaultdict(list)
     try:
         _require_known_titles(titles, len(split(start[0][1])))
         first = [split(line) for _, line in start if _is_row(line)]

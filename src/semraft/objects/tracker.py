@@ -59,7 +59,7 @@ class Tracker:
 
     def reset(self) -> None:
         """Forget the objects, as after a cut. Their ids are not used again."""
-        self.gray = np.zeros((0, 0), np.uint8)
+        self.gray: np.ndarray = np.zeros((0, 0), np.uint8)
         self.tracks: list[_Track] = []
         self.carried = 0
         """The number of frames since the last detections."""

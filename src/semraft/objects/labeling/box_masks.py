@@ -15,7 +15,7 @@ from semraft.sample import Image, Mask
 
 CONTEXT_FRAC = 0.04
 """The model sees this fraction of the image's width above and below the boxes."""
-_MEAN, _STD = np.float32([123.675, 116.28, 103.53]), np.float32([58.395, 57.12, 57.375])
+_MEAN, _STD = np.array([[123.675, 116.28, 103.53], [58.395, 57.12, 57.375]], np.float32)
 """The statistics of ImageNet, by which SAM 2 normalizes its input."""
 
 
