@@ -17,12 +17,13 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.inference.classical import opencv_flow
 from semraft.notices import option, warn
 from semraft.objects import InputFrames
-from semraft.scene_types import Hints
+from semraft.scene.pipeline import reduced_size
+from semraft.scene_types import resize
 from semraft.sequence.options import JobOptions
 from semraft.sequence.overlay import choose_scale, is_overlay
 
-SCALE_PAIRS = 7
-"""The number of pairs, spread over the input, from which the overlay's scale is chosen."""
+SCALE_PAIRS, SCALE_PIXELS = 7, 130_000
+"""The overlay's scale is chosen from this many pairs, spread over the input and reduced to this size."""
 
 
 class Clip:
@@ -106,12 +107,17 @@ class Clip:
             return Fraction(1)
         return video.pixel_aspect if size == video.size else 1 / video.pixel_aspect  # They may be rotated.
 
-    def estimate_scale(self, hints: Hints) -> float:
-        """Choose the overlay's scale from the classical flow of some pairs, and the road of the first."""
+    def estimate_scale(self) -> float:
+        """Choose the overlay's scale from the classical flow of some pairs."""
         places = np.unique(np.linspace(0, self.found.count - 1, SCALE_PAIRS).astype(int)).tolist()
         pairs = (pair for at in places for pair in pairs_at(self.found, self.cut, at))
-        images = ((pair.image1, pair.image2) for pair in pairs)
-        return choose_scale(opencv_flow(*two) for two in images if not is_scene_change(*two))
+        flows = []
+        for pair in pairs:
+            if not is_scene_change(pair.image1, pair.image2):
+                small = reduced_size(pair.image1.shape, SCALE_PIXELS)
+                flow = opencv_flow(resize(pair.image1, small), resize(pair.image2, small))
+                flows.append(flow * np.float32(pair.image1.shape[1] / small[1]))
+        return choose_scale(flows)
 
 
 def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:

@@ -19,7 +19,7 @@ from semraft.data.frames.reading import MAX_NAMED_PAIRS, describe_scene_changes
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, logger, option, warn
-from semraft.objects import ObjectSource, open_objects
+from semraft.objects import Instances, ObjectSource, open_objects
 from semraft.sample import Estimate
 from semraft.sequence.clips import Clip
 from semraft.sequence.drive import WARM_UP_PAIRS, learn_mounting
@@ -35,7 +35,7 @@ from semraft.sequence.resume import (
     digest_files,
     digest_network,
 )
-from semraft.sequence.steps import Steps, Task
+from semraft.sequence.steps import Steps, Task, discover
 from semraft.sequence.tables import TABLES, PairFacts
 from semraft.sequence.workers import choose_workers, map_in_order
 from semraft.storage.atomic import errors_with_path
@@ -67,6 +67,7 @@ class _Solved(NamedTuple):
     files: dict[str, Path]
     """The name of each file in the output folder, and its place in the workspace."""
     picture: bytes
+    regions: Instances | None
     undone: Undone | None
 
 
@@ -183,6 +184,11 @@ class Job:
             0 if is_serial else options.workers or choose_workers(self.network, self._size[0] * self._size[1])
         )
         inform(_describe(self.settings, steps.uses_sequence and found.count > 1, workers))
+        if options.overlay is not None:
+            state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.estimate_scale())
+            self._parts = workspace.enter_context(
+                OverlayParts(self._create_overlay(state), workspace.path, state)
+            )
         backward = bool(formats_that_need("backward") & set(options.formats))
 
         def solve(numbered: tuple[int, Task]) -> _Solved:
@@ -201,10 +207,11 @@ class Job:
                 write_files(PairOutput(task.pair, estimate, ids), options.formats, stage)
             flow, moving = estimate.flows[-1], None if task.step.is_cut else estimate.moving1
             picture = self._parts.draw(task.pair.image1, flow, moving) if self._parts is not None else b""
-            return _Solved(task, estimate, files, picture, undone)
+            regions = discover(task, estimate) if "objects" in options.formats else None
+            return _Solved(task, estimate, files, picture, regions, undone)
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
-        tasks = enumerate(self._prepare(islice(pairs, done, None), steps, workspace), done)
+        tasks = enumerate(self._prepare(islice(pairs, done, None), steps), done)
         is_silent = not logger.isEnabledFor(logging.INFO)
         with (
             closing(map_in_order(solve, tasks, workers, self.network)) as results,
@@ -215,45 +222,34 @@ class Job:
                 bar.update()
         self._finish(workspace)
 
-    def _prepare(self, pairs: Iterator[FramePair], steps: Steps, workspace: Workspace) -> Iterator[Task]:
+    def _prepare(self, pairs: Iterator[FramePair], steps: Steps) -> Iterator[Task]:
         """Yield the task of each pair. Before a new sequence, learn the mounting from its first pairs."""
-        clip, state = self.clip, self.progress.overlay
-        self._sequence = self.progress.sequence
-        if state is not None:
-            self._open_overlay(state, workspace)
+        clip, current = self.clip, self.progress.sequence
         for pair in pairs:
             sequence = clip.sequence_of(pair)
-            if steps.uses_sequence and sequence.start != self._sequence:
-                self._sequence, steps.drive_state = sequence.start, None
+            if steps.uses_sequence and sequence.start != current:
+                current, steps.drive_state = sequence.start, None
                 if len(sequence) > 1:
                     hints = steps.hints_for(pair.image1.shape)
                     images = ((one.image1, one.image2) for one in clip.consecutive(pair, WARM_UP_PAIRS))
                     steps.drive_state = learn_mounting(images, hints.fixed, hints.intrinsics)
-            task = steps.prepare(pair, is_alone=len(sequence) == 1)
-            if self.options.overlay is not None and self._parts is None:
-                scale = self.options.overlay_scale or clip.estimate_scale(task.step.hints)
-                self._open_overlay(OverlayState(scale), workspace)
-            yield task
+            yield steps.prepare(pair, is_alone=len(sequence) == 1)
 
     def _create_overlay(self, state: OverlayState) -> Overlay:
         assert self.options.overlay is not None
         rate = self.clip.frames_per_s or FOLDER_FRAMES_PER_S
         return Overlay(self.options.overlay, rate, state.fastest_px, self.clip.pixel_aspect(self._size))
 
-    def _open_overlay(self, state: OverlayState, workspace: Workspace) -> None:
-        parts = OverlayParts(self._create_overlay(state), workspace.path, state)
-        self._parts = workspace.enter_context(parts)
-
     def _publish(self, solved: _Solved, steps: Steps, workspace: Workspace) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        (task, found, files, picture, undone), progress, folder = solved, self.progress, self._folder
+        (task, found, files, picture, regions, undone), progress, folder = solved, self.progress, self._folder
         if undone:
             warn(
                 f"{task.pair.name}: iteration {undone.best} matches frame 2 better than iteration "
                 f"{len(found.flows)} (error {undone.best_residual:.1f} against {undone.last_residual:.1f} "
                 f"gray levels): try {option('num_updates')} {undone.best}"
             )
-        motions = steps.conclude(task, found, self.clip.frames_per_s, "objects" in self.options.formats)
+        motions = steps.conclude(task, found, regions, self.clip.frames_per_s)
         table_bytes = {}
         if not progress.done:  # Earlier results stay in place until one pair has succeeded.
             workspace.remove_superseded()

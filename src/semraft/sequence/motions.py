@@ -12,6 +12,13 @@ MAX_SAMPLED_SIDE = 64
 """An object is sampled on a grid with at most about this many points per side."""
 MIN_GROWTH_PX = 0.1
 """An object approaches if its height grows by at least this many pixels. Less is within the flow's noise."""
+DOUBTFUL_FRAC = 0.25
+"""This fraction of an object, with the lowest confidence, has no say in its growth."""
+HISTORY_PAIRS = 5
+"""An object's growth is the median of the estimates of this many pairs."""
+
+Growths = dict[int, tuple[float, ...]]
+"""For each id, the growth that the latest pairs predict for the next pair at a constant speed."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -41,10 +48,10 @@ class ObjectMotion:
 
 
 def measure_objects(
-    objects: Instances, scene: Scene, frames_per_s: float | None, is_labeled: bool = True
-) -> list[ObjectMotion]:
-    """Return the motion of each object of the scene's first frame."""
-    motions = []
+    objects: Instances, scene: Scene, frames_per_s: float | None, earlier: Growths, is_labeled: bool = True
+) -> tuple[list[ObjectMotion], Growths]:
+    """Return the motion of each object of the scene's first frame, and the next value of `earlier`."""
+    motions, later = [], {}
     for at, (left, top, right, bottom) in enumerate(objects.boxes.tolist()):
         mask = objects.ids[top:bottom, left:right] == at + 1
         step = max(min(mask.shape) // MAX_SAMPLED_SIDE, 1)
@@ -54,11 +61,16 @@ def measure_objects(
             continue
         flow = scene.flow[grid]
         is_moving = bool(scene.moving[grid][inside].mean() > 0.5)
-        growth = _growth(flow[..., 1], inside) / step
+        number = at + 1 if objects.track_ids is None else int(objects.track_ids[at])
+        confidence, sampled = scene.confidence[grid], mask[::step, ::step]
+        trusted = sampled & (confidence >= np.quantile(confidence[sampled], DOUBTFUL_FRAC, method="lower"))
+        growths = (*earlier.get(number, ()), _growth(flow[..., 1], trusted) / step)[-HISTORY_PAIRS:]
+        later[number] = tuple(one / max(1 - one, 0.2) for one in growths)
+        growth = float(np.median(growths))
         frames = 1 + 1 / growth if growth * (bottom - top) >= MIN_GROWTH_PX else None
         motions.append(
             ObjectMotion(
-                id=at + 1 if objects.track_ids is None else int(objects.track_ids[at]),
+                id=number,
                 is_labeled=is_labeled,
                 class_name=objects.classes[at] if objects.classes else "",
                 box=(left, top, right, bottom),
@@ -72,7 +84,7 @@ def measure_objects(
                 time_to_collision_s=frames / frames_per_s if frames and frames_per_s else None,
             )
         )
-    return motions
+    return motions, later
 
 
 def _interior(mask: np.ndarray) -> np.ndarray:

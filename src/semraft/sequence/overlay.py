@@ -90,7 +90,9 @@ class Overlay:
     def picture(self, frame: Image, flow: Flow, moving: Mask | None = None) -> Image:
         """Blend the grayscale frame with the flow colors, outline what moves, and draw the legend."""
         gray = cv2.cvtColor(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
-        colors = flow_to_color(flow, max_px=self.fastest_px)
+        # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
+        speed = np.maximum(cv2.magnitude(*cv2.split(flow)), self.fastest_px) * 1.0001
+        colors = flow_to_color(flow / cv2.merge([speed, speed]), max_px=1.0)
         image = cv2.addWeighted(colors, FLOW_FRAC, gray, 1 - FLOW_FRAC, 0).astype(np.uint8)
         short_side = min(frame.shape[:2])
         line_px = max(round(short_side / 400), 1)

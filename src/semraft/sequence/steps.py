@@ -21,7 +21,7 @@ from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracke
 from semraft.sample import Estimate, Mask
 from semraft.scene_types import Hints, Scene, resize_mask
 from semraft.sequence.drive import Drive, DriveState, Step
-from semraft.sequence.motions import ObjectMotion, measure_objects
+from semraft.sequence.motions import Growths, ObjectMotion, measure_objects
 from semraft.sequence.options import StreamOptions
 from semraft.sequence.preceding import use_preceding
 
@@ -38,6 +38,7 @@ class StepsState:
     drive: DriveState | None = None
     labeled: dict[str, np.ndarray] = field(default_factory=Tracker().state)
     discovered: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
+    growths: Growths = field(default_factory=dict)
     scene: Scene | None = None
     """The scene of the pair alone, without the help of its preceding pair."""
     start: np.ndarray | None = None
@@ -162,26 +163,33 @@ class Steps:
         return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)
 
     def conclude(
-        self, task: Task, found: Estimate, frames_per_s: float | None, measures: bool
+        self, task: Task, found: Estimate, regions: Instances | None, frames_per_s: float | None
     ) -> list[ObjectMotion]:
-        """Advance `state`. With `measures`, return the motions of the labeled and the discovered objects."""
-        motions = []
-        if measures and found.scene is not None:
+        """Advance `state`. Given the result of `discover`, return the motions of all objects."""
+        motions, growths = list[ObjectMotion](), Growths()
+        earlier = self.state.growths if task.follows and self.uses_sequence else {}
+        if regions is not None and found.scene is not None:
             if not task.follows:
                 self._discovered.reset()
-            regions = self._discovered.update(
-                task.pair.image1, moving_regions(found.scene.moving, task.objects)
-            )
+            regions = self._discovered.update(task.pair.image1, regions)
             for objects in (task.objects, regions):
                 if objects is not None and not task.step.is_cut:
-                    motions += measure_objects(objects, found.scene, frames_per_s, objects is not regions)
+                    is_labeled = objects is not regions
+                    some, later = measure_objects(objects, found.scene, frames_per_s, earlier, is_labeled)
+                    motions, growths = motions + some, growths | later
         self.state = replace(
             task.state,
             discovered=self._discovered.state(),
+            growths=growths,
             scene=task.scene.result() if self.uses_sequence else None,
             start=carried_forward(found.flows[-1]) if self.options.start == "previous" else None,
         )
         return motions
+
+
+def discover(task: Task, found: Estimate) -> Instances | None:
+    """Return the moving regions that no label covers. Like `solve`, this may run in any thread."""
+    return found.scene and moving_regions(found.scene.moving, task.objects)
 
 
 def _fit_mask(mask: Mask, size: tuple[int, ...]) -> Mask:

@@ -18,7 +18,7 @@ from semraft.sample import Image
 from semraft.scene_types import Scene
 from semraft.sequence.motions import ObjectMotion
 from semraft.sequence.options import PathName, StreamOptions, read_fixed_mask
-from semraft.sequence.steps import Steps
+from semraft.sequence.steps import Steps, discover
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -150,7 +150,7 @@ class Stream:
             FramePair(str(number), before[0], image, str(number + 1), number), before[1]
         )
         found = self._steps.solve(task)
-        motions = self._steps.conclude(task, found, self._steps.options.frames_per_s, measures=True)
+        motions = self._steps.conclude(task, found, discover(task, found), self._steps.options.frames_per_s)
         scene = found.scene
         was_rejected, self._was_rejected = self._was_rejected, scene is not None and scene.is_rejected
         if scene is not None and scene.is_rejected and not was_rejected:
