@@ -192,7 +192,7 @@ def discover(task: Task, found: Estimate) -> Instances | None:
     return found.scene and moving_regions(found.scene.moving, task.objects)
 
 
-def _fit_mask(mask: Mask, size: tuple[int, ...]) -> Mask:
+def _fit_mask(mask: Mask, size: tuple[int, ...]) -> np.ndarray:
     """Scale a mask to the frames, if it has their proportions."""
     if abs(mask.shape[0] * size[1] / (mask.shape[1] * size[0]) - 1) > 0.02:
         raise ValueError(
