@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Callable, Mapping
-from dataclasses import fields
+from dataclasses import fields, is_dataclass
 
 from semraft.cli.plugin_option import PLUGIN_COMMANDS
 
@@ -46,9 +46,10 @@ def words_of(command: str, function: Callable[..., object]) -> list[str]:
         if command == "study run":
             names, own = [*STUDIES], [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]
         return [*names, *(f"--{name}" for name in own + [option.name for option in options_of(RunConfig())])]
-    parameters = inspect.signature(function).parameters.values()
-    return [
-        f"--{parameter.name.replace('_', '-')}"
-        for parameter in parameters
-        if parameter.kind is not inspect.Parameter.POSITIONAL_ONLY
-    ]
+    names = []
+    for parameter in inspect.signature(function).parameters.values():
+        if is_dataclass(parameter.default):  # Each of its fields is an option.
+            names += [field.name for field in fields(parameter.default)]
+        elif parameter.kind is not inspect.Parameter.POSITIONAL_ONLY:
+            names.append(parameter.name)
+    return [f"--{name.replace('_', '-')}" for name in names]

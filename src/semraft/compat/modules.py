@@ -5,7 +5,7 @@ seen under both names. Nothing is imported until an old path or name is requeste
 """
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable
 from functools import cache, partial
 from importlib import import_module
 from importlib.abc import InspectLoader, Loader, MetaPathFinder
@@ -78,7 +78,7 @@ class MovedModuleFinder(MetaPathFinder, Loader):
     """Import hook that resolves old module paths, and gives modules their old names."""
 
     def find_spec(
-        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+        self, fullname: str, path: Iterable[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Return a spec for an old path, or for a module that has old names."""
         if not fullname.startswith("semraft."):

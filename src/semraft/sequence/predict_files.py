@@ -102,11 +102,11 @@ def predict_files(
 
     Examples:
         >>> import cv2
-        >>> sample = semraft.open_dataset("world", split="val", size=(64, 96))[0]
+        >>> sample = semraft.open_dataset("world", split="val", size=(160, 320))[0]
         >>> cv2.imwrite("1.png", sample.image1) and cv2.imwrite("2.png", sample.image2)
         True
         >>> model = semraft.load()
-        >>> semraft.predict_files(model, ["1.png", "2.png"], "flow", formats=["flo"], finish="none").written
+        >>> semraft.predict_files(model, ["1.png", "2.png"], "flow", formats=["flo"]).written
         1
     """
     options = JobOptions(
