@@ -106,8 +106,8 @@ class Job:
         key = self._identify()
         self._folder = None if options.out is None else JobFolder(options.out, key)
         with Workspace(home, key) as self.workspace:
-            self.progress = self._resume(self.workspace)
-            if self.progress.report is None:
+            self.progress = saved = self._resume(self.workspace)
+            if saved.report is None:
                 try:
                     self._predict(chain([first], clip.found.pairs), self.workspace)
                 finally:

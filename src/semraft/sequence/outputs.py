@@ -69,7 +69,8 @@ class PairOutput:
     @property
     def confidence(self) -> np.ndarray | None:
         """The confidence as gray levels from 0 to 255."""
-        return self.found.scene and cv2.convertScaleAbs(self.found.scene.confidence, alpha=255)
+        scene = self.found.scene
+        return None if scene is None else cv2.convertScaleAbs(scene.confidence, alpha=255)
 
 
 def _write_kitti(path: Path, output: PairOutput) -> None:

@@ -155,7 +155,7 @@ class Steps:
             task.scene.set_result(None)  # The next task must not wait forever.
             raise
         task.scene.set_result(found.scene)
-        preceding = task.preceding and task.preceding.result()
+        preceding = None if task.preceding is None else task.preceding.result()
         if found.scene is None or preceding is None:
             return found
         scene = use_preceding(preceding, found.scene, image1, image2)
@@ -189,7 +189,7 @@ class Steps:
 
 def discover(task: Task, found: Estimate) -> Instances | None:
     """Return the moving regions that no label covers. Like `solve`, this may run in any thread."""
-    return found.scene and moving_regions(found.scene.moving, task.objects)
+    return None if found.scene is None else moving_regions(found.scene.moving, task.objects)
 
 
 def _fit_mask(mask: Mask, size: tuple[int, ...]) -> np.ndarray:

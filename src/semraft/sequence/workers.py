@@ -9,13 +9,14 @@ from typing import TypeVar
 
 import cv2
 import torch
-from threadpoolctl import threadpool_limits
+from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
 from semraft.inference.finishing import is_reentrant
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.runtime import own_cores
 
-Given, Result = TypeVar("Given"), TypeVar("Result")
+Given = TypeVar("Given")
+Result = TypeVar("Result")
 
 BYTES_PER_PIXEL = 1000
 """The memory that a worker needs for each pixel of a frame, with a margin."""
