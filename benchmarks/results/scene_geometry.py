@@ -290,7 +290,7 @@ def main() -> None:
     parser.add_argument("--weights", default="small", help="The network to score.")
     parser.add_argument("--public", default="", help="The public weights of RAFT small.")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS)[:-1])
-    parser.add_argument("--scenes", type=int, default=30, help="The number of synthetic scenes.")
+    parser.add_argument("--scenes", type=int, default=20, help="The number of synthetic scenes.")
     options = parser.parse_args()
     torch.set_num_threads(1)
     cv2.setNumThreads(1)

@@ -12,6 +12,8 @@ MOVING_PX, MOVING_FRAC = 1.0, 0.03
 """Minimum distance of moving flow from any static flow: a constant, plus a fraction of the flow's length."""
 FOOT_FRAC = 0.2
 """Maximum relative difference between the parallax of a static object and of the road below it."""
+MIN_PROBABILITY = {"standing": 0.35, "driving": 0.7}
+"""A driving camera needs more support, because its wrong flow and a wrong road also look like motion."""
 _MIN_REGION = 3
 
 
@@ -27,7 +29,7 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     lowest = 0 if road is None else (1 - FOOT_FRAC) * road.clip(0)
     tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - proposals.pair.pixels)
     deviates = length(targets - camera.targets(np.maximum(parallax, lowest))) > tolerance_px
-    unlabeled = deviates & (probability > 0.5) & (objects == 0)
+    unlabeled = deviates & (probability > MIN_PROBABILITY[proposals.geometry.status]) & (objects == 0)
     moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
     for box, mask in object_masks(objects):
         moves = deviates[box][mask].mean() > 0.5
