@@ -60,7 +60,7 @@ demo: install
 weights: setup
 	$(BIN)/python -m benchmarks.tools.pretrain --out $(WEIGHTS) --milestone-minutes 15
 
-# Pre-train on a GPU for eight minutes, resuming from the file CARRY if it exists (docs/how-to/gpu.md).
+# Pre-train on a GPU for eight minutes, resuming from the file CARRY if it exists.
 weights-gpu:
 	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.tools.pretrain --chain gpu --out $(WEIGHTS) --minutes 8 --carry $(CARRY)
 

@@ -207,7 +207,7 @@ def test_commands_on_two_frames(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     models = save_tiny_models(tmp_path / "models")
     commands = [
         command
-        for page in ("predict.md", "objects.md", "export.md")
+        for page in ("predict.md", "video.md", "objects.md", "export.md")
         for command in commands_of(DOCS / "how-to" / page)
         if command[0] != "export"
     ]

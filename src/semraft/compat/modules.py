@@ -89,7 +89,9 @@ class MovedModuleFinder(MetaPathFinder, Loader):
         if fullname not in _old_names():
             return None
         finders = (finder for finder in sys.meta_path if not isinstance(finder, MovedModuleFinder))
-        specs = (finder.find_spec(fullname, path, target) for finder in finders)
+        specs = (
+            finder.find_spec(fullname, None if path is None else list(path), target) for finder in finders
+        )
         spec = next(filter(None, specs), None) or ModuleSpec(fullname, None, is_package=True)
         spec.loader = _OldNamesLoader(spec.loader)
         return spec

@@ -93,7 +93,7 @@ def _refine(
     scene = Scene(
         flow=refined,
         confidence=_to_full_grid(selection.confidence, small),
-        moving=_to_full_grid(moving.astype(np.float32), small) > 0.5,
+        moving=_to_full_grid((moving & (proposals.objects == 0)).astype(np.float32), small) > 0.5,
         status=geometry.status,
         reason=geometry.reason,
         has_road=geometry.road is not None,
@@ -101,7 +101,11 @@ def _refine(
         inverse_depth=_to_full_grid(parallax, small) if geometry.status == "driving" else None,
         static_flow=_to_full_grid(cv2.merge(tuple(static)), small) if geometry.motion else refined.copy(),
     )
-    return scene.resized(size)
+    scene = scene.resized(size)
+    if objects is not None:  # A labeled object keeps its exact outline.
+        is_moving = np.bincount(proposals.objects[moving], minlength=objects.max() + 1) > 0
+        np.copyto(scene.moving, is_moving[objects], where=objects > 0)
+    return scene
 
 
 def _to_full_grid(values: Map | Flow, size: tuple[int, int]) -> np.ndarray:

@@ -17,6 +17,11 @@ from semraft.scene.proposals import Proposals
 from semraft.scene.selector import CONFIDENCE, MOVING, load_selector
 from semraft.scene_types import scaling
 
+ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
+"""Added to the logits of the proposals if there is a road. These values were chosen on real pairs.
+
+Synthetic cars are boxes, on which a rigid body gains less than on real cars.
+"""
 COST_WEIGHT = 8.0
 """The selector sees cells of 4 x 4 pixels. A point's own matching cost, times this, decides their borders."""
 OBJECT_AFFINITY = 0.95
@@ -42,7 +47,8 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
         logits = load_selector()(
             torch.from_numpy(evidence)[None].contiguous(memory_format=torch.channels_last)
         )[0]
-        weights = _to_half_grid(logits[:COUNT].softmax(dim=0), pair.texture.shape)
+        prior = logits.new_tensor(ROAD_PRIOR)[:, None, None] * (proposals.geometry.road is not None)
+        weights = _to_half_grid((logits[:COUNT] + prior).softmax(dim=0), pair.texture.shape)
         ratings = _to_half_grid(logits[[CONFIDENCE, MOVING]].sigmoid(), pair.texture.shape)
     weights *= np.exp(-COST_WEIGHT * cv2.merge([local_mean(cost, 3) for cost in costs]))
     weights /= (weights @ np.ones(COUNT, np.float32))[..., None]

@@ -176,7 +176,7 @@ def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) 
             assert float(plain) == pytest.approx(value, abs=0.5000001 * 10**-decimals)
     sentences = page.locator(".verdict").all_inner_texts()
     for said, sentence in zip(numbers["verdict"]["variants"], sentences, strict=True):
-        assert said["evidence"] in " ".join(sentence.split())
+        assert said["evidence"].lower() in " ".join(sentence.lower().split())
     assert page.evaluate("JSON.parse(document.getElementById('summary').textContent)") == numbers
 
 

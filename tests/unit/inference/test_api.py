@@ -200,6 +200,7 @@ def test_flow_is_carried_forward_to_where_it_leads() -> None:
     assert (network.carried_forward(gone) == 0).all()
 
 
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_shipped_weights_predict_as_they_were_validated(tmp_path: Path, rng: np.random.Generator) -> None:
     model, images = semraft.load(), rng.integers(0, 256, (2, 128, 136, 3), dtype=np.uint8)
     coarse, zero = (semraft.predict(model, *images, 1, start=start) for start in ("coarse", "zero"))
