@@ -50,6 +50,7 @@ def test_a_flow_is_shown_as_a_picture() -> None:
     assert flow[..., 0]._repr_png_() is None
 
 
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_the_notebook(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     rng = np.random.default_rng(0)
@@ -80,7 +81,7 @@ def test_completion(tmp_path: Path) -> None:
     assert set(GROUPS) <= set(completed(script, ""))
     assert completed(script, "data", "ch") == ["check"]
     assert completed(script, "data", "check", "--list") == ["--list-bad"]
-    assert completed(script, "predict", "a.png", "--ov") == ["--overlay"]
+    assert completed(script, "predict", "a.png", "--ov") == ["--overlay", "--overlay-scale"]
     assert "world-base" in completed(script, "train", "world-")
     assert "--model.weights" in completed(script, "train", "world-base", "--model.")
     assert completed(script, "train", "--resume", "run", "--ext") == ["--extend"]

@@ -278,7 +278,7 @@ def test_every_experiment_is_a_command_that_works(
 
     for name, result in (
         ("training.loop.train", None),
-        ("evaluation.evaluate_command.score", []),
+        ("evaluation.evaluate_command.score", {}),
         ("evaluation.evaluate_command.table", ""),
         ("data.open_dataset", None),
         ("data.checks.check.check_dataset", SimpleNamespace(sound=True, bad_ids=())),

@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 import pytest
-from benchmarks import long_runs
+from benchmarks.results import long_runs
 from scipy import stats
 
 from semraft.config import ModelConfig, OptimConfig, RunConfig, with_terms

@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from benchmarks import answer
+from benchmarks.results import answer
 from benchmarks.results.answer import add_results, runs_of
 from benchmarks.results.answer_tables import PLOT, RESULTS, change, plot, pooled_change, short_table
 from benchmarks.results.late import course, late_change

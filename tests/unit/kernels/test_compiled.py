@@ -48,7 +48,8 @@ def test_code_is_not_loaded_from_a_folder_that_others_can_write(
     (tmp_path / f"semraft-{os.getuid()}").chmod(0o777)
     with monkeypatch.context() as patch:
         _nothing_is_writable(patch, tmp_path)
-        compiled.require_cache()
+        with pytest.warns(UserWarning, match="NUMBA_CACHE_DIR"):
+            compiled.require_cache()
         folder = Path(os.environ["NUMBA_CACHE_DIR"])
     numba.config.reload_config()
     assert folder.name != f"semraft-{os.getuid()}"

@@ -125,7 +125,8 @@ def test_the_cache_of_triton_moves_if_the_home_cannot_be_written(
     assert os.environ["TRITON_CACHE_DIR"] == ""
     (tmp_path / "file").touch()  # Permissions would not stop root.
     monkeypatch.setenv("TRITON_HOME", str(tmp_path / "file"))
-    compiled.require_triton_cache()
+    with pytest.warns(UserWarning, match="TRITON_CACHE_DIR"):
+        compiled.require_triton_cache()
     assert Path(os.environ["TRITON_CACHE_DIR"]).parent.parent == tmp_path
 
 

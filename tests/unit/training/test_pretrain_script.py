@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import torch
-from benchmarks import pretrain
+from benchmarks.tools import pretrain
 from benchmarks.tools.pretrain import MILESTONE, next_command, pack, read_card, unpack, write_milestone
 
 from semraft.config import to_json

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from benchmarks import fault_data, faults
+from benchmarks.results import fault_data, faults
 
 from semraft.config import WorldConfig
 from semraft.data import open_dataset

@@ -159,7 +159,9 @@ def test_mask2former_loads_without_the_last_norm_and_separates_the_objects_of_a_
     logits[..., 8:12, 2:8] = logits[..., 8:12, 14:20] = 20
 
     def two_cars_in_one_mask(module, inputs, outputs):
-        outputs.masks_queries_logits = logits
+        # Every pixel goes to some query, so a second one has to take the background.
+        outputs.masks_queries_logits = torch.cat([logits, -logits], dim=1)
+        outputs.class_queries_logits = 50 * torch.eye(2, 3)[None]
 
     labeler.pretrained.model.register_forward_hook(two_cars_in_one_mask)
     found = labeler.run(street().image1)[0]
