@@ -107,7 +107,7 @@ def overlay(frame: int) -> None:
     """Run the commands of the README, and draw one frame of the video that goes in and of the overlay."""
     with tempfile.TemporaryDirectory() as folder:
         clip, out = f"{folder}/drive.mp4", f"{folder}/flow.mp4"
-        run(["data", "synthesize", clip, "--layout", "video"])
+        run(["data", "synthesize", clip, "--layout", "video", "--seed", "11"])
         run(["predict", clip, "--overlay", out, "--fast"])
         tiles = {}
         for caption, path in (("drive.mp4 (synthetic)", clip), ("flow.mp4: the flow, and what moves", out)):
@@ -136,7 +136,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--report", type=Path)
     options = parser.parse_args()
-    stages(0)
+    stages(2)
     failure(0)
     overlay(10)
     if options.report:

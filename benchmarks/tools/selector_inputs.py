@@ -169,7 +169,7 @@ def _stronger(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) ->
 
 
 def _faulty(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) -> np.ndarray:
-    """Add a fault of another kind to a strong flow. A flow that is exact elsewhere may still miss an object."""
+    """Add a fault of another kind to a strong flow, which may be exact and still miss an object."""
     size, flow = sample.valid.shape, scale_error(flow, sample, float(rng.choice([0, rng.uniform(0, 0.25)])))
     kind = rng.choice(["objects", "patches", "noise", "gain", "blur"], p=[0.5, 0.12, 0.18, 0.12, 0.08])
     if kind == "objects":
@@ -229,7 +229,7 @@ def _hints(pair: DrivePair | None, rng: np.random.Generator) -> Hints:
 
 
 def inputs(sample: FlowSample, pair: DrivePair | None, flow: np.ndarray, index: int) -> Iterator[Input]:
-    """Yield four inputs: the network's flow, a stronger one, DIS or another stronger one, and a faulty one."""
+    """Yield four inputs: the network's flow, a stronger one, DIS or a stronger one, and a faulty one."""
     rng = np.random.default_rng([SEED, index, 2])
     third = None if index % 3 else _stronger(flow, sample, rng)
     for given in (flow, _stronger(flow, sample, rng), third, _faulty(flow, sample, rng)):

@@ -12,9 +12,9 @@ MOVING_PX, MOVING_FRAC = 1.0, 0.03
 """Minimum distance of moving flow from any static flow: a constant, plus a fraction of the flow's length."""
 FOOT_FRAC = 0.2
 """Maximum relative difference between the parallax of a static object and of the road below it."""
-MIN_PROBABILITY = {"standing": 0.35, "driving": 0.7}
+MIN_PROBABILITY = {"standing": 0.35, "driving": 0.8}
 """A driving camera needs more support, because its wrong flow and a wrong road also look like motion."""
-_MIN_REGION = 3
+_MIN_REGION, _MAX_GAP = 3, 7
 
 
 def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> Region:
@@ -30,6 +30,7 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - proposals.pair.pixels)
     deviates = length(targets - camera.targets(np.maximum(parallax, lowest))) > tolerance_px
     unlabeled = deviates & (probability > MIN_PROBABILITY[proposals.geometry.status]) & (objects == 0)
+    unlabeled = ~dilate(~dilate(unlabeled, _MAX_GAP), _MAX_GAP)  # Windows and poles leave gaps in a car.
     moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
     for box, mask in object_masks(objects):
         moves = deviates[box][mask].mean() > 0.5

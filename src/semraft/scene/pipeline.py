@@ -93,7 +93,7 @@ def _refine(
     scene = Scene(
         flow=refined,
         confidence=_to_full_grid(selection.confidence, small),
-        moving=_to_full_grid((moving & (proposals.objects == 0)).astype(np.float32), small) > 0.5,
+        moving=_to_full_grid((moving & (proposals.objects == 0)).astype(np.float32), small) > 0.4,
         status=geometry.status,
         reason=geometry.reason,
         has_road=geometry.road is not None,

@@ -13,7 +13,7 @@ from semraft.scene.affinities import tie_objects
 from semraft.scene.evidence import COUNT, collect_evidence
 from semraft.scene.matches import ObjectIds
 from semraft.scene.matching import Map, local_mean
-from semraft.scene.proposals import Proposals
+from semraft.scene.proposals import Candidates, Proposals
 from semraft.scene.selector import CONFIDENCE, MOVING, load_selector
 from semraft.scene_types import scaling
 
@@ -22,6 +22,8 @@ ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
 
 Synthetic cars are boxes, on which a rigid body gains less than on real cars.
 """
+KNOWN_ROAD_PRIOR = 2.5
+"""Added to the logit of a road from a sequence, which knows more than one pair's matches show."""
 COST_WEIGHT = 8.0
 """The selector sees cells of 4 x 4 pixels. A point's own matching cost, times this, decides their borders."""
 OBJECT_AFFINITY = 0.95
@@ -48,6 +50,7 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
             torch.from_numpy(evidence)[None].contiguous(memory_format=torch.channels_last)
         )[0]
         prior = logits.new_tensor(ROAD_PRIOR)[:, None, None] * (proposals.geometry.road is not None)
+        prior[Candidates._fields.index("road")] += KNOWN_ROAD_PRIOR * proposals.is_road_known
         weights = _to_half_grid((logits[:COUNT] + prior).softmax(dim=0), pair.texture.shape)
         ratings = _to_half_grid(logits[[CONFIDENCE, MOVING]].sigmoid(), pair.texture.shape)
     weights *= np.exp(-COST_WEIGHT * cv2.merge([local_mean(cost, 3) for cost in costs]))
