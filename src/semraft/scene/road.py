@@ -101,7 +101,8 @@ def verify_road(pair: ImagePair, camera: Camera, road: Map, marks: Region) -> Ma
     cost = feature_distance(sources, sample(pair.features[1], targets))
     support = ((NEUTRAL_COST - cost).clip(0) * pair.contains(targets)).sum(axis=1)
     best = support[1:].argmax()
-    is_better = support[1 + best] > max(1.2 * support[0], 1.5 * np.median(support))
+    # An oncoming car also gives a peak, so a road that has support of its own is kept.
+    is_better = support[0] < 1.1 * np.median(support) < 0.7 * support[1 + best]
     return np.asarray(factors[best] * level) if is_better else road
 
 
