@@ -138,7 +138,7 @@ def main() -> None:
     options = parser.parse_args()
     stages(2)
     failure(0)
-    overlay(10)
+    overlay(0)
     if options.report:
         first_screen(options.report)
 

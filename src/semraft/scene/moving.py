@@ -30,7 +30,8 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - proposals.pair.pixels)
     deviates = length(targets - camera.targets(np.maximum(parallax, lowest))) > tolerance_px
     unlabeled = deviates & (probability > MIN_PROBABILITY[proposals.geometry.status]) & (objects == 0)
-    unlabeled = ~dilate(~dilate(unlabeled, _MAX_GAP), _MAX_GAP)  # Windows and poles leave gaps in a car.
+    if proposals.geometry.status == "standing":  # Windows and poles leave gaps in a crossing car.
+        unlabeled = ~dilate(~dilate(unlabeled, _MAX_GAP), _MAX_GAP)
     moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
     for box, mask in object_masks(objects):
         moves = deviates[box][mask].mean() > 0.5

@@ -20,7 +20,7 @@ from semraft.scene_types import scaling
 ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
 """Added to the logits of the proposals if there is a road. These values were chosen on real pairs.
 
-Synthetic cars are boxes, on which a rigid body gains less than on real cars.
+The geometry fails more often on the synthetic scenes than on real streets, so the selector underrates it.
 """
 KNOWN_ROAD_PRIOR = 2.5
 """Added to the logit of a road from a sequence, which knows more than one pair's matches show."""
