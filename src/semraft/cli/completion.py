@@ -42,7 +42,8 @@ def words_of(command: str, function: Callable[..., object]) -> list[str]:
         from semraft.config.recipes import RECIPES
         from semraft.experiments.catalog import STUDIES
 
-        names, own = [*RECIPES], ["resume", "extend", "peak", "from", "profile", "json", "max-minutes"]
+        names = [*RECIPES]
+        own = ["resume", "extend", "peak", "from", "profile", "json", "max-minutes", "validate-only"]
         if command == "study run":
             names, own = [*STUDIES], [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]
         return [*names, *(f"--{name}" for name in own + [option.name for option in options_of(RunConfig())])]
