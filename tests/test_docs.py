@@ -170,7 +170,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     }
     (tag_filter,) = re.findall(r"`(\^.*\$)`", text)
     board = EventMultiplexer().AddRunsFromDirectory("curves").Reload()
-    named = re.findall(r"^\| `(\S+)` \|.* split `(\w+)`: `(\w+)` \|$", text, re.MULTILINE)
+    named = re.findall(r"^\| `(\S+)` \| `(\w+)`: `(\w+)` \|$", text, re.MULTILINE)
     assert sorted(board.Runs()) == [Path(run).name for run in runs]
     for run in board.Runs():
         tags = board.Runs()[run]["scalars"]
