@@ -35,7 +35,7 @@ class SceneOptions:
     object_motion: bool = True
     """Propose an affine motion for each object."""
     near_objects: bool = True
-    """Also propose the motion of a rigid body with a curved surface for each large object."""
+    """Also propose the motion of a rigid body with a curved surface for each large labeled object."""
     unlabeled_objects: bool = True
     """Search for moving objects that have no label."""
     subpixel: bool = True

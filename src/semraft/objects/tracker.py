@@ -10,7 +10,7 @@ import numpy as np
 from semraft.objects.instances import Instances, box_overlaps, number_parts
 from semraft.objects.matching import FrameKey
 from semraft.objects.sources import ObjectSource
-from semraft.sample import Image, Mask
+from semraft.sample import Flow, Image, Mask
 
 FIRST_DISCOVERED_ID = 1_000_001
 """The first track id of moving regions that no label covers, which keeps them apart from labeled objects."""
@@ -69,13 +69,14 @@ class Tracker:
         is_key = self.gray.shape != image.shape[:2] or self.carried + 1 >= source.every
         return self.update(image, source.instances(frame, image) if is_key else None)
 
-    def update(self, image: Image, detections: Instances | None) -> Instances:
+    def update(self, image: Image, detections: Instances | None, flow: Flow | None = None) -> Instances:
         """Return the objects of the next frame with their track ids.
 
         Args:
             image: The frame.
             detections: Its objects, whose own track ids are kept. With None, the objects of the preceding
                 frame are carried along the flow.
+            flow: The flow from the preceding frame to this one. Without it, the tracker computes its own.
         """
         gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
         if gray.shape != self.gray.shape:
@@ -84,8 +85,8 @@ class Tracker:
         if given is not None and (np.asarray(given) >= 0).all():
             self.tracks = []
         if self.tracks:
-            flow = _coarse_flow(self.gray, gray)
-            moved = (_move(track, self.gray, gray, flow) for track in self.tracks)
+            flow = _coarse_flow(self.gray, gray) if flow is None else flow
+            moved = (_move(track, gray.shape, flow) for track in self.tracks)
             self.tracks = [track for track in moved if track is not None]
         self.gray, self.carried = gray, self.carried + 1 if detections is None else 0
         return self._paint() if detections is None else self._assign(detections.select())
@@ -151,11 +152,14 @@ class Tracker:
 def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
     """Return the connected parts of a mask of moving pixels that lie mostly outside the labeled objects."""
     parts = number_parts(moving)
-    sizes = np.bincount(parts.ravel())
+    numbers = parts[moving]
+    sizes = np.bincount(numbers, minlength=1)
     if labeled is not None:
-        parts[labeled.ids > 0] = 0
-    own = np.bincount(parts.ravel(), minlength=len(sizes))
-    return Instances(parts).select(((2 * own > sizes) & (own >= MIN_REGION_FRAC * moving.size))[1:])
+        numbers[labeled.ids[moving] > 0] = 0
+    own = np.bincount(numbers, minlength=len(sizes))
+    is_kept = (2 * own > sizes) & (own >= MIN_REGION_FRAC * moving.size) & (sizes > 0)
+    parts[moving] = (np.cumsum(is_kept) * is_kept)[numbers]
+    return Instances(parts)
 
 
 def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
@@ -168,12 +172,12 @@ def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
     return np.asarray(dis.calc(small1, small2, _NOTHING) * np.divide(gray1.shape[::-1], size), np.float32)
 
 
-def _move(track: _Track, gray1: np.ndarray, gray2: np.ndarray, flow: np.ndarray) -> _Track | None:
+def _move(track: _Track, shape: tuple[int, ...], flow: Flow) -> _Track | None:
     """Move a track by the motion that fits the flow of its pixels. Return None if it left the frame."""
     steps = np.maximum(np.array(track.mask.shape) // _GRID, 1)
     grid = track.mask[steps[0] // 2 :: steps[0], steps[1] // 2 :: steps[1]]
     starts = (np.argwhere(grid) * steps + steps // 2)[:, ::-1] @ track.motion[:, :2].T + track.motion[:, 2]
-    size = np.array(gray1.shape[::-1])
+    size = np.array(shape[::-1])
     starts = np.ascontiguousarray(starts[((starts >= 0) & (starts <= size - 1)).all(axis=1)], np.float32)
     if not len(starts):
         return None
@@ -183,7 +187,7 @@ def _move(track: _Track, gray1: np.ndarray, gray2: np.ndarray, flow: np.ndarray)
     if len(starts) >= _MIN_POINTS:
         tolerance_px = 1 + 0.02 * max(track.mask.shape)
         # The side of a near vehicle stretches, but a small object has too little flow for six parameters.
-        is_large = min(track.mask.shape) > gray1.shape[1] / 10 and len(starts) > 3 * _MIN_POINTS
+        is_large = min(track.mask.shape) > shape[1] / 10 and len(starts) > 3 * _MIN_POINTS
         fit = cv2.estimateAffine2D if is_large else cv2.estimateAffinePartial2D
         fitted, _ = fit(starts, ends, ransacReprojThreshold=tolerance_px)
         if fitted is not None and (abs(np.linalg.svd(fitted[:, :2], compute_uv=False) - 1.1) < 0.45).all():

@@ -57,7 +57,7 @@ def fit_local_planes(values: Map, known: Region, px_per_unit: Map, affinities: A
     """
     weights = known.astype(np.float32)
     moments, fit = np.empty((*values.shape, 9)), np.empty_like(values)
-    for _ in range(3):
+    for _ in range(2):
         scene_numba.weighted_moments(values, weights, moments)
         scene_numba.spread_along_links(moments, *affinities)
         scene_numba.planes_of_moments(moments, _RIDGE, fit)

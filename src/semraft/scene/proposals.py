@@ -27,7 +27,7 @@ class Candidates(NamedTuple):
     affine: Positions
     """The affine motions of labeled and of discovered objects."""
     near: Positions
-    """The same, but with large objects as rigid bodies."""
+    """The same, but with large labeled objects as rigid bodies."""
 
 
 class Proposals(NamedTuple):
@@ -92,15 +92,13 @@ def propose(
         explained = static
         if has_motion.any():
             explained = np.where(local_mean(pair.cost(near) - pair.cost(static), 9) < 0, near, static)
-        free = ~has_motion & ~fixed
-        found, bodies, around, hulls = find_unlabeled_objects(
-            pair, geometry, explained, free, options.near_objects
-        )
-        affine, near, has_motion = (
+        found, around, hulls = find_unlabeled_objects(pair, geometry, explained, ~has_motion & ~fixed)
+        has_bodies, affine, has_motion = (
+            has_motion.any(),
             np.where(around, found, affine),
-            np.where(around, bodies, near),
             has_motion | around,
         )
+        near = np.where(around, found, near) if has_bodies else affine
     candidates = Candidates(given, dis, static, road, affine, near)
     is_road_known = hints.road is not None and geometry.road is not None
     return Proposals(

@@ -27,13 +27,12 @@ from semraft.scene.matching import (
     transform,
 )
 from semraft.scene.object_motion import MAX_SEARCH_PX, Affine, Points, align, fit_affine, to_motion
-from semraft.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 from semraft.scene.two_view import TwoView
 
 MIN_PATCH_CORRELATION = 0.7
 MIN_MATCHES = 6
 """Minimum number of consistent matches for a motion proposal."""
-MAX_PROPOSALS, MAX_BODIES = 12, 2
+MAX_PROPOSALS = 12
 AGREE_PX, MAX_STRAIN = 3.0, 0.2
 """Maximum flow difference between matches of one object: a constant, plus a fraction of their distance."""
 NEIGHBOR_PX = 80
@@ -45,8 +44,8 @@ _PATCH, _CORNERS, _CANDIDATES = 9, 800, 6000
 
 
 def find_unlabeled_objects(
-    pair: ImagePair, geometry: TwoView, explained: Positions, free: Region, near_objects: bool
-) -> tuple[Positions, Positions, Region, Region]:
+    pair: ImagePair, geometry: TwoView, explained: Positions, free: Region
+) -> tuple[Positions, Region, Region]:
     """Propose affine motions where the scene has no match.
 
     Args:
@@ -54,11 +53,10 @@ def find_unlabeled_objects(
         geometry: The camera's motion and the road.
         explained: The targets of the static scene and of the labeled objects.
         free: The points that may belong to an unlabeled object.
-        near_objects: Whether to fit rigid bodies to the first large objects.
 
     Returns:
-        The targets under affine motions and as rigid bodies, the surroundings of the objects in which these
-        are set, and the convex hulls of the objects' matches.
+        The targets, the surroundings of the objects in which these are set, and the convex hulls of the
+        objects' matches.
     """
     unexplained1 = local_mean(pair.cost(explained), 5) > NEUTRAL_COST + 1e-3
     x, y = (explained[:, ~unexplained1 & pair.contains(explained)] / 2).astype(np.int32)
@@ -72,25 +70,18 @@ def find_unlabeled_objects(
         # This may be no street, and repeated patterns match too, so only crossing traffic is proposed.
         is_new &= (np.abs(own[1]) < np.abs(own[0]) / 4) & (length(own) > _PATCH)
     targets, cost, hulls = explained.copy(), np.full(free.shape, np.inf, np.float32), np.zeros_like(free)
-    near, bodies = explained.copy(), 0
     for affine, points in _propose_motions(starts[:, is_new], ends[:, is_new]):
         around = (points[..., None] + np.mgrid[-4:5:2, -4:5:2].reshape(2, 1, -1)).reshape(2, -1)
         around = around.astype(np.float32)
         box, hull = _surroundings(points / 2, free.shape)
         motion = align(to_motion(affine, around), around, [pair.features])
-        body = proposed = motion.targets(pair.pixels[:, *box])
-        if near_objects and bodies < MAX_BODIES and hull.sum() >= NEAR_POINTS:
-            bodies += 1
-            body = fit_rigid_body(
-                pair, geometry.camera, box, dilate(hull, 9) & free[box], motion.as_quadratic()
-            )
+        proposed = motion.targets(pair.pixels[:, *box])
         own_cost = local_mean(pair.cost(proposed, box) - np.float32(HULL_BONUS) * hull, 15)
         taken = (own_cost < cost[box]) & free[box]
         np.copyto(targets[:, *box], proposed, where=taken)
-        np.copyto(near[:, *box], body, where=taken)
         np.copyto(cost[box], own_cost, where=taken)
         np.copyto(hulls[box], hull, where=taken)
-    return targets, near, np.isfinite(cost), hulls
+    return targets, np.isfinite(cost), hulls
 
 
 def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[Points, Points]:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from fractions import Fraction
+from functools import lru_cache
 from pathlib import Path
 from types import TracebackType
 
@@ -14,7 +15,7 @@ from av.container import OutputContainer
 
 from semraft.data.files.pictures import decode, encode
 from semraft.objects import moving_regions
-from semraft.ops.color import color_wheel_legend, flow_to_color
+from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
 from semraft.storage.atomic import atomic_path
 
@@ -38,6 +39,9 @@ PART_FRAMES = 30
 """The number of frames in each part of an `OverlayParts`."""
 SCALE_QUANTILE = 0.7
 """The quantile of the sampled pairs that sets the scale. It is below the top, where cuts and jumps are."""
+WHEEL_RADIUS = 256
+"""The colors are looked up in a color wheel of this radius, which is faster than computing them."""
+_wheel = lru_cache(maxsize=4)(color_wheel_legend)
 
 
 class Overlay:
@@ -91,8 +95,10 @@ class Overlay:
         """Blend the grayscale frame with the flow colors, outline what moves, and draw the legend."""
         gray = cv2.cvtColor(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
         # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
-        speed = np.maximum(cv2.magnitude(*cv2.split(flow)), self.fastest_px) * 1.0001
-        colors = flow_to_color(flow / cv2.merge([speed, speed]), max_px=1.0)
+        x, y = cv2.split(flow)
+        scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(self.fastest_px))
+        places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
+        colors = cv2.remap(_wheel(2 * WHEEL_RADIUS + 1), *places, cv2.INTER_NEAREST)
         image = cv2.addWeighted(colors, FLOW_FRAC, gray, 1 - FLOW_FRAC, 0).astype(np.uint8)
         short_side = min(frame.shape[:2])
         line_px = max(round(short_side / 400), 1)
@@ -101,7 +107,7 @@ class Overlay:
             outlines, _ = cv2.findContours(regions, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
             cv2.drawContours(image, outlines, -1, (0, 0, 0), 2 * line_px, cv2.LINE_AA)
         side = short_side // 5
-        image[-side:, -side:] = color_wheel_legend(side)
+        image[-side:, -side:] = _wheel(side)
         text, corner = f"{self.fastest_px:.1f} px", (6 * line_px, 16 * line_px)
         cv2.putText(
             image, text, corner, cv2.FONT_HERSHEY_SIMPLEX, line_px / 2, (0, 0, 0), line_px, cv2.LINE_AA
