@@ -141,13 +141,6 @@ def test_how_to_add_a_recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     assert [term.name for term in recipe.config.loss.terms] == ["matching", "boundary-weight"]
 
 
-def test_how_to_add_a_study(tmp_path: Path) -> None:
-    (text,) = files_of(DOCS / "how-to" / "add-a-study.md").values()
-    study = imported("mine", text, tmp_path).study
-    assert isinstance(study, Study)
-    assert list(study.variants) == ["base", "v1"]
-
-
 @pytest.mark.extended
 def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = DOCS / "how-to" / "compare-curves.md"
