@@ -6,7 +6,7 @@ import re
 import shlex
 from collections.abc import Callable
 from functools import wraps
-from itertools import takewhile
+from itertools import product, takewhile
 from pathlib import Path
 from types import ModuleType
 
@@ -46,7 +46,7 @@ TWO_STEPS = (
     "--data.crop 64 64 --data.workers 0 --model.arch tiny --optim.steps 2 --optim.batch 1 --num-updates 1 "
     "--validation-updates 1 --validate-every 1 --log-every 1 --saved-pairs 0"
 )
-"""The options that replace the data and weights in the page about curves."""
+"""The options of the runs that the page about curves compares."""
 STANDS_FOR = {
     "$@": "world-base",
     "$TOY": "--optim.steps=12",
@@ -145,30 +145,27 @@ def test_how_to_add_a_recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = DOCS / "how-to" / "compare-curves.md"
     text = page.read_text()
-    shorter = tmp_path / "page.md"
-    shorter.write_text(
-        text.replace("--data.root viper=/data/viper,kitti=/data/kitti --model.weights raft-things", TWO_STEPS)
-    )
     monkeypatch.chdir(tmp_path)
     kitti = ["--layout", "kitti", "--train", "1", "--val", "1", "--size", "64", "96"]
     assert main.run(["data", "synthesize", "kitti", *kitti]) == 0
-    *trainings, report = commands_of(shorter)
-    assert [main.run(command) for command in trainings] == [0] * 4
-    runs = sorted(str(run) for run in Path("curves").iterdir())
-    assert main.run([part for word in report for part in (runs if word == "curves/*" else [word])]) == 0
+    for recipe, seed in product(("viper-baseline", "viper-semantic-v1"), ("0", "42")):
+        assert main.run(["train", recipe, "--seed", seed, *TWO_STEPS.split()]) == 0
+    runs = sorted(str(run) for run in Path("runs").iterdir())
+    (report,) = commands_of(page)
+    assert main.run(report) == 0
 
     figures = [tag for name, tag in Page(Path("curves.html").read_text()).tags if name == "figure"]
     drawn = {
         str(tag["aria-label"]): json.loads(str(tag["data-chart"])) for tag in figures if "data-chart" in tag
     }
     (tag_filter,) = re.findall(r"`(\^.*\$)`", text)
-    board = EventMultiplexer().AddRunsFromDirectory("curves").Reload()
+    board = EventMultiplexer().AddRunsFromDirectory("runs").Reload()
     named = re.findall(r"^\| `(\S+)` \| `(\w+)`: `(\w+)` \|$", text, re.MULTILINE)
     assert sorted(board.Runs()) == [Path(run).name for run in runs]
     for run in board.Runs():
         tags = board.Runs()[run]["scalars"]
         assert {tag for tag in tags if re.search(tag_filter, tag)} == {name for name, _, _ in named}
-        lines = [json.loads(line) for line in Path("curves", run, "metrics.jsonl").read_text().splitlines()]
+        lines = [json.loads(line) for line in Path("runs", run, "metrics.jsonl").read_text().splitlines()]
         for name, split, metric in named:
             logged = {line["step"]: line[metric] for line in lines if line["split"] == split}
             assert {event.step: event.value for event in board.Scalars(run, name)} == pytest.approx(logged)
@@ -177,7 +174,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
             assert curves[run.replace("-seed", " seed ")]["y"] == pytest.approx(
                 list(logged.values()), rel=1e-4
             )
-            assert len(curves[f"{run.partition('-')[0]} mean of 2"]["spread"]) == 2
+            assert len(curves[f"{run.partition('-seed')[0]} mean of 2"]["spread"]) == 2
 
 
 @pytest.mark.extended
