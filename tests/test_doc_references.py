@@ -52,6 +52,15 @@ def test_links_lead_to_a_file_and_a_heading(page: Path) -> None:
         assert not anchor or anchor in anchors_of(target), f"{path}#{anchor}"
 
 
+@pytest.mark.parametrize("page", sorted(ROOT.glob("docs/**/*.md")), ids=lambda page: page.name)
+def test_a_page_renders_on_the_site(page: Path) -> None:
+    """The strict build accepts a link that leaves docs/, and shows a fence with other options as prose."""
+    for fence in re.findall(r"^```.*$", page.read_text(), re.MULTILINE):
+        assert re.fullmatch(r'```(\w+( title="\S+")?)?', fence), fence
+    for path in re.findall(r"\]\((?!https?://)([^)#\s]+)", prose_of(page)):
+        assert (page.parent / path).resolve().is_relative_to((ROOT / "docs").resolve()), path
+
+
 @each_page
 def test_files_and_make_targets_in_backticks_exist(page: Path) -> None:
     targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)

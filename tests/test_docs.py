@@ -68,8 +68,9 @@ STANDS_FOR = {
 
 
 def files_of(page: Path) -> dict[str, str]:
-    """Return the files that a page asks the reader to write, from blocks marked ```python file=NAME."""
-    return dict(re.findall(r"^```python file=(\S+)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL))
+    """Return the files that a page asks the reader to write, from blocks marked ```python title="NAME"."""
+    block = r'^```python title="(\S+)"\n(.*?)^```$'
+    return dict(re.findall(block, page.read_text(), re.MULTILINE | re.DOTALL))
 
 
 def commands_in(line: str) -> list[list[str]]:
