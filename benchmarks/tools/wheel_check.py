@@ -5,6 +5,7 @@
 The environment has no development tools and cannot import this checkout. The check needs a package index.
 """
 
+import os
 import shlex
 import subprocess
 import sys
@@ -49,11 +50,12 @@ def build(place: Path) -> Path:
 
 def check(python: str, wheel: Path) -> str:
     """Install the wheel, run the quick start, and return a table row with the versions and output files."""
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with tempfile.TemporaryDirectory() as place:
 
         def run(*command: str) -> str:
             return subprocess.run(
-                command, cwd=place, check=True, stdout=subprocess.PIPE, text=True
+                command, cwd=place, env=environment, check=True, stdout=subprocess.PIPE, text=True
             ).stdout.strip()
 
         run(python, "-m", "venv", "env")
