@@ -7,18 +7,12 @@ import numpy as np
 
 from semraft.objects import Instances
 from semraft.scene_types import Scene
+from semraft.sequence.approach import Approach, update_approach
 
 MAX_SAMPLED_SIDE = 64
 """An object is sampled on a grid with at most about this many points per side."""
-MIN_GROWTH_PX = 0.1
-"""An object approaches if its height grows by at least this many pixels. Less is within the flow's noise."""
-DOUBTFUL_FRAC = 0.25
-"""This fraction of an object, with the lowest confidence, has no say in its growth."""
-HISTORY_PAIRS = 5
-"""An object's growth is the median of the estimates of this many pairs."""
-
-Growths = dict[int, tuple[float, ...]]
-"""For each id, the growth that the latest pairs predict for the next pair at a constant speed."""
+Approaches = dict[int, Approach]
+"""What the pairs so far tell about the approach of each id."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -48,10 +42,10 @@ class ObjectMotion:
 
 
 def measure_objects(
-    objects: Instances, scene: Scene, frames_per_s: float | None, earlier: Growths, is_labeled: bool = True
-) -> tuple[list[ObjectMotion], Growths]:
+    objects: Instances, scene: Scene, frames_per_s: float | None, earlier: Approaches, is_labeled: bool = True
+) -> tuple[list[ObjectMotion], Approaches]:
     """Return the motion of each object of the scene's first frame, and the next value of `earlier`."""
-    motions, later = [], {}
+    motions, later, (height, width) = [], {}, objects.ids.shape
     for at, (left, top, right, bottom) in enumerate(objects.boxes.tolist()):
         mask = objects.ids[top:bottom, left:right] == at + 1
         step = max(min(mask.shape) // MAX_SAMPLED_SIDE, 1)
@@ -62,12 +56,11 @@ def measure_objects(
         flow = scene.flow[grid]
         is_moving = bool(scene.moving[grid][inside].mean() > 0.5)
         number = at + 1 if objects.track_ids is None else int(objects.track_ids[at])
-        confidence, sampled = scene.confidence[grid], mask[::step, ::step]
-        trusted = sampled & (confidence >= np.quantile(confidence[sampled], DOUBTFUL_FRAC, method="lower"))
-        growths = (*earlier.get(number, ()), _growth(flow[..., 1], trusted) / step)[-HISTORY_PAIRS:]
-        later[number] = tuple(one / max(1 - one, 0.2) for one in growths)
-        growth = float(np.median(growths))
-        frames = 1 + 1 / growth if growth * (bottom - top) >= MIN_GROWTH_PX else None
+        # The outline of a discovered object follows the flow, and the border cuts that of an object at it.
+        is_whole = is_labeled and min(left, top) > 0 and right < width and bottom < height
+        later[number], frames = update_approach(
+            earlier.get(number, Approach()), flow[..., 1], mask, step, is_whole
+        )
         motions.append(
             ObjectMotion(
                 id=number,
@@ -96,14 +89,3 @@ def _interior(mask: np.ndarray) -> np.ndarray:
 def _median(vectors: np.ndarray) -> tuple[float, float]:
     x, y = np.median(vectors, axis=0).tolist()
     return x, y
-
-
-def _growth(down: np.ndarray, inside: np.ndarray) -> float:
-    """Return the median slope of the vertical flow along the columns, which is depth1 / depth2 - 1.
-
-    The depth of an upright surface is constant along a column. Along a row, the slope would also depend on
-    the angle from which a vehicle's side is seen.
-    """
-    rows = max(int(np.median(inside.sum(axis=0)[inside.any(axis=0)])) // 2, 1)
-    both = inside[rows:] & inside[:-rows]
-    return float(np.median((down[rows:] - down[:-rows])[both])) / rows if both.any() else 0.0

@@ -21,8 +21,9 @@ from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracke
 from semraft.sample import Estimate, Mask
 from semraft.scene_types import Hints, Scene, resize_mask
 from semraft.sequence.drive import Drive, DriveState, Step
-from semraft.sequence.motions import Growths, ObjectMotion, measure_objects
+from semraft.sequence.motions import Approaches, ObjectMotion, measure_objects
 from semraft.sequence.options import StreamOptions
+from semraft.sequence.persistence import confirm_moving
 from semraft.sequence.preceding import use_preceding
 
 LARGE_PIXELS = 4_000_000
@@ -38,7 +39,7 @@ class StepsState:
     drive: DriveState | None = None
     labeled: dict[str, np.ndarray] = field(default_factory=Tracker().state)
     discovered: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
-    growths: Growths = field(default_factory=dict)
+    approaches: Approaches = field(default_factory=dict)
     scene: Scene | None = None
     """The scene of the pair alone, without the help of its preceding pair."""
     start: np.ndarray | None = None
@@ -140,13 +141,14 @@ class Steps:
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
         image1, image2 = task.pair.image1, task.pair.image2
+        ids = None if task.objects is None else task.objects.ids
         try:
             found = estimate_pair(
                 self.network,
                 image1,
                 image2,
                 task.settings,
-                objects=None if task.objects is None else task.objects.ids,
+                objects=ids,
                 hints=task.step.hints,
                 keep="all" if keeps_all else "last",
                 backward=backward,
@@ -158,7 +160,7 @@ class Steps:
         preceding = None if task.preceding is None else task.preceding.result()
         if found.scene is None or preceding is None:
             return found
-        scene = use_preceding(preceding, found.scene, image1, image2)
+        scene = confirm_moving(preceding, use_preceding(preceding, found.scene, image1, image2), ids)
         moving = None if found.moving1 is None else scene.moving
         return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)
 
@@ -166,8 +168,8 @@ class Steps:
         self, task: Task, found: Estimate, regions: Instances | None, frames_per_s: float | None
     ) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
-        motions, growths = list[ObjectMotion](), Growths()
-        earlier = self.state.growths if task.follows and self.uses_sequence else {}
+        motions, approaches = list[ObjectMotion](), Approaches()
+        earlier = self.state.approaches if task.follows and self.uses_sequence else {}
         if regions is not None and found.scene is not None:
             if not task.follows:
                 self._discovered.reset()
@@ -178,11 +180,11 @@ class Steps:
                 if objects is not None and not task.step.is_cut:
                     is_labeled = objects is not regions
                     some, later = measure_objects(objects, found.scene, frames_per_s, earlier, is_labeled)
-                    motions, growths = motions + some, growths | later
+                    motions, approaches = motions + some, approaches | later
         self.state = replace(
             task.state,
             discovered=self._discovered.state(),
-            growths=growths,
+            approaches=approaches,
             scene=task.scene.result() if self.uses_sequence else None,
             start=carried_forward(found.flows[-1]) if self.options.start == "previous" else None,
         )

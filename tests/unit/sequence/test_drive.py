@@ -11,6 +11,7 @@ import pytest
 from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
 from semraft.scene_types import CameraMotion, Scene
 from semraft.sequence.drive import Drive, learn_mounting
+from semraft.sequence.persistence import confirm_moving
 from semraft.sequence.preceding import use_preceding
 from semraft.sequence.road import road_homography
 
@@ -139,3 +140,14 @@ def test_the_preceding_pair_gives_the_flow_of_pixels_without_a_match():
     assert new[lost].mean() < 0.2 * old[lost].mean()
     assert new[~lost].mean() < 0.05
     assert use_preceding(replace(scene, inverse_depth=None), scene, *images) is scene
+
+
+def test_a_region_is_moving_only_if_it_also_moved_in_the_preceding_pair():
+    scene = true_scene(film("turning")[0][2])
+    before, car, fence, labeled = np.zeros((4, *SIZE), bool)
+    before[90:120, 20:60] = car[90:120, 70:115] = fence[90:120, 20:60] = labeled[20:40, 200:240] = True
+    previous = replace(scene, moving=before, flow=np.full_like(scene.flow, (50, 0)))
+    scene = replace(scene, moving=car | fence | labeled)
+    found = confirm_moving(previous, scene, labeled.astype(np.int32))
+    np.testing.assert_array_equal(found.moving, car | labeled)
+    assert confirm_moving(replace(previous, camera=None), scene, None) is scene

@@ -79,10 +79,7 @@ def test_the_motion_of_an_object_with_a_rough_label(depth_ratio, frames):
         static_flow=static,
     )
     objects = Instances(ids, ("car",), track_ids=np.array([7]))
-    (found,), growths = measure_objects(objects, scene, 10.0, {})
+    (found,), _ = measure_objects(objects, scene, 10.0, {})
     assert (found.id, found.class_name, found.box, found.is_moving) == (7, "car", (8, 18, 33, 43), True)
     assert (*found.flow, *found.relative_flow) == pytest.approx((3, 0, 5, 0), abs=1e-4)
     assert found.time_to_collision_s == (frames and pytest.approx(frames / 10, rel=1e-3))
-    # One pair whose flow has failed is outvoted by the two before it, which predict one frame less.
-    (found,), _ = measure_objects(objects, replace(scene, flow=0 * flow), 10.0, {7: 2 * growths[7]})
-    assert found.time_to_collision_frames == (frames and pytest.approx(frames - 1, rel=1e-3))

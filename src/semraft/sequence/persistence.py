@@ -1,0 +1,52 @@
+"""The moving pixels of a pair, checked against the preceding pair.
+
+Traffic moves in both pairs, whereas a false match on a fence or in foliage seldom recurs in the same place.
+"""
+
+from dataclasses import replace
+
+import numpy as np
+
+from semraft.objects.instances import number_parts
+from semraft.ops.bounds import in_frame
+from semraft.scene.matches import ObjectIds
+from semraft.scene.matching import Region, dilate
+from semraft.scene_types import Scene, resize_mask
+
+GRID_PIXELS = 40_000
+"""The mask is carried on a grid of about this size."""
+MIN_CONFIRMED_FRAC = 0.1
+"""The fraction of a moving region that must have moved in the preceding pair."""
+
+
+def confirm_moving(previous: Scene, scene: Scene, objects: ObjectIds | None) -> Scene:
+    """Unmark the moving regions that were static in the preceding pair.
+
+    A new object is therefore marked from its second pair on. Labeled objects are left as they are.
+
+    Args:
+        previous: The scene of the preceding pair, without this check.
+    """
+    size = scene.moving.shape
+    if previous.is_rejected or scene.is_rejected or previous.moving.shape != size:
+        return scene
+    unlabeled = scene.moving if objects is None else scene.moving & (objects == 0)
+    if not unlabeled.any():
+        return scene
+    parts, moving = number_parts(unlabeled)[unlabeled], scene.moving.copy()
+    confirmed = np.bincount(parts, _carry_forward(previous)[unlabeled])
+    moving[unlabeled] = (confirmed >= MIN_CONFIRMED_FRAC * np.bincount(parts))[parts]
+    return replace(scene, moving=moving)
+
+
+def _carry_forward(scene: Scene) -> Region:
+    """Return the pixels of image 2 on which the moving pixels land."""
+    step = max(round((scene.moving.size / GRID_PIXELS) ** 0.5), 1)
+    grid = np.s_[step // 2 :: step, step // 2 :: step]
+    rows, columns = np.nonzero(scene.moving[grid])
+    x, y = np.rint(scene.flow[grid][rows, columns].T / step + (columns, rows)).astype(int)
+    landed = np.zeros(scene.moving[grid].shape, bool)
+    inside = in_frame(x, y, landed.shape)
+    landed[y[inside], x[inside]] = True
+    # An approaching object grows, which leaves gaps between the points.
+    return resize_mask(~dilate(~dilate(landed, 3), 3), scene.moving.shape)
