@@ -10,6 +10,7 @@ import numpy as np
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.sample import Image
 from semraft.scene_types import Hints, Matrix, SceneOptions, resize
+from semraft.sequence.lanes import assume_odometry, find_marks
 from semraft.sequence.mounting import (
     Exposure,
     Mounting,
@@ -20,7 +21,7 @@ from semraft.sequence.mounting import (
     find_veiled_road,
 )
 from semraft.sequence.odometry import Gray, Odometry, Tracks, fit_odometry, speed_ratio, track_corners
-from semraft.sequence.road import NO_EVIDENCE, RoadEvidence, fit_road
+from semraft.sequence.road import MEMORY, NO_EVIDENCE, RoadEvidence, fit_road
 
 WARM_UP_PAIRS = 30
 """The number of pairs from which `learn_mounting` learns enough."""
@@ -53,6 +54,8 @@ class DriveState:
     road: RoadEvidence = NO_EVIDENCE
     pace: float = 1.0
     """The speed of the last pair relative to that of the first."""
+    driving: float = 0.0
+    """The number of pairs in which the camera drove, with less weight on earlier ones."""
 
 
 class Drive:
@@ -81,7 +84,7 @@ class Drive:
             return Step(self._given, is_repeated=np.array_equal(image1, image2))
         grays = [resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in (image1, image2)]
         given = self._given.resized(full, size)
-        blank = DriveState(mounting=Mounting(np.zeros(size, bool), np.zeros(size, np.float32)))
+        blank = DriveState(mounting=Mounting(np.zeros(size, bool), *np.zeros((2, *size), np.float32)))
         state = blank if self.state is None or self.state.mounting.fixed.shape != size else self.state
         if not follows:
             state = _after_gap(state, grays[0]) or blank
@@ -116,9 +119,10 @@ def learn_mounting(
         return None
     return replace(
         state,
-        mounting=find_mounting(state.exposure, state.odometry.camera),
+        mounting=find_mounting(state.exposure, state.odometry.camera, state.mounting),
         odometry=replace(state.odometry, points=np.zeros((0, 2)), nearness=np.zeros(0)),
         road=state.road.rescaled(1 / state.pace, keep=0.5),
+        driving=state.driving / 2,
     )
 
 
@@ -126,22 +130,37 @@ def _learn(
     state: DriveState, grays: list[Gray], tracks: Tracks, intrinsics: Matrix, ignored: Region
 ) -> tuple[DriveState, Hints]:
     """Update the state with a pair. A camera that does not drive teaches nothing about its mounting."""
-    odometry = fit_odometry(tracks, ignored.shape, intrinsics, state.odometry, state.road.weight > 3)
-    if odometry is None:
-        return replace(state, road=state.road.rescaled(1.0, keep=0.8)), Hints()
-    ratio = speed_ratio(state.odometry, odometry, tracks) if state.odometry else 1.0
+    odometry = fit_odometry(tracks, ignored.shape, intrinsics, state.odometry, state.driving > 3)
     exposure = expose(state.exposure or expose(None, grays[0]), grays[1])
-    first, second = (cv2.GaussianBlur(gray - exposure.recent, (5, 5), 1) for gray in grays)
-    hidden = np.where(ignored, np.float32(np.nan), np.float32(0))
-    road, evidence = fit_road((first + hidden, second + hidden), odometry, state.road.rescaled(ratio))
+    changes = [cv2.GaussianBlur(gray - exposure.recent, (5, 5), 1) for gray in grays]
+    hidden, ratio = np.where(ignored, np.float32(np.nan), np.float32(0)), 1.0
+    if odometry is not None:
+        ratio = speed_ratio(state.odometry, odometry, tracks) if state.odometry else 1.0
+        road, evidence = fit_road([one + hidden for one in changes], odometry, state.road.rescaled(ratio))
+    else:
+        road, evidence = None, state.road.rescaled(1.0, keep=MEMORY)
+        if (odometry := assume_odometry(tracks, grays, intrinsics, state.odometry)) is not None:
+            marks = [find_marks(gray) + hidden for gray in grays]
+            road, evidence = fit_road(marks, odometry, state.road, is_assumed=True)
+        if odometry is None or road is None:
+            return replace(state, road=evidence, driving=MEMORY * state.driving), Hints()
     if road is not None:
         exposure = replace(exposure, agreement=add_agreement(exposure, grays, road))
     mounting = state.mounting
     if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
-        mounting = find_mounting(exposure, odometry.camera)
+        mounting = find_mounting(exposure, odometry.camera, mounting)
     pace = float(np.clip(state.pace * ratio, 0.01, 100))
-    state = DriveState(mounting=mounting, exposure=exposure, odometry=odometry, road=evidence, pace=pace)
-    return state, Hints(road=road, veiled=None if road is None else find_veiled_road(mounting, first, road))
+    state = DriveState(
+        mounting=mounting,
+        exposure=exposure,
+        odometry=odometry,
+        road=evidence,
+        pace=pace,
+        driving=MEMORY * state.driving + 1,
+    )
+    return state, Hints(
+        road=road, veiled=None if road is None else find_veiled_road(mounting, changes[0], road)
+    )
 
 
 def _assumed_intrinsics(size: tuple[int, int]) -> Matrix:
@@ -159,4 +178,4 @@ def _after_gap(state: DriveState, gray: Gray) -> DriveState | None:
     )
     similarity = old @ new / (np.linalg.norm(old) * np.linalg.norm(new) + 1)
     road = replace(NO_EVIDENCE, tilts=state.road.tilts)
-    return replace(state, road=road, odometry=None) if similarity > 0.5 else None
+    return replace(state, road=road, odometry=None, driving=0.0) if similarity > 0.5 else None

@@ -27,6 +27,8 @@ MIN_PERSISTENCE, CHANCE = 0.25, 1.4
 `CHANCE` / n."""
 MIN_FRAMES = 10
 """Text is searched for after this many frames, and so is a hood if no road shows where the hood ends."""
+KEPT_SEARCHES = 4
+"""A fixed part is forgotten when this many searches in a row have missed it."""
 HOOD_FRAC = 0.45
 """The hood lies within this fraction of the image's height."""
 ROAD_AGREEMENT = 0.04
@@ -41,6 +43,10 @@ MIN_VEILED_DIP = 0.05
 """Reflections veil the road from this angle below the horizon on, in radians."""
 DARK_LEVEL, DARK_SPREAD = 45, 4.0
 """The largest mean and standard deviation of the gray level of a bar or a matte part."""
+DARK_GRADIENT = 1.5
+"""The least gradient of its outline, which is steeper than the glow of a town in the sky."""
+CLEAR_VIEW = 0.2
+"""Within this angle of the heading in radians, distant things hardly move, and nothing is taken as fixed."""
 TEXT_GRADIENT, TEXT_CONTRAST = 8.0, 60
 """Text has at least this gradient in two directions, and this range of gray levels."""
 
@@ -103,9 +109,11 @@ class Mounting(NamedTuple):
     """The opaque parts."""
     reflection: Map
     """The local mean of the squared gradient of reflections in the windshield, or 0 where there are none."""
+    support: Map
+    """A score that is 1 where the last search found a part, and fades with each search that does not."""
 
 
-def find_mounting(exposure: Exposure, camera: CameraMotion) -> Mounting:
+def find_mounting(exposure: Exposure, camera: CameraMotion, before: Mounting) -> Mounting:
     """Find the opaque parts that are fixed to the camera, and the reflections."""
     x, y = _gradient(exposure.gray)
     kept = x * x + y * y
@@ -118,7 +126,9 @@ def find_mounting(exposure: Exposure, camera: CameraMotion) -> Mounting:
     along_x, along_y = focus[0] - focus[2] * columns, focus[1] - focus[2] * rows
     parallax = np.hypot(along_x, along_y)
     across = np.abs(x * along_x + y * along_y) > 0.25 * np.sqrt(kept) * parallax
-    fixed = _find_dark_parts(exposure, (persistence > needed) & (across | (np.abs(x) < 0.02 * np.abs(y))))
+    outlines = (persistence > needed) & (kept > DARK_GRADIENT**2) & (across | (np.abs(x) < 0.02 * np.abs(y)))
+    is_ahead = parallax < CLEAR_VIEW * camera.intrinsics[0, 0]
+    fixed = _find_dark_parts(exposure, outlines, is_ahead)
     if exposure.frames >= MIN_FRAMES or exposure.agreement.any():
         level = cv2.blur(kept * (across & (np.abs(y) > 0.5 * np.abs(x))), (7, 1))
         edges = np.minimum(level / needed / (cv2.blur(exposure.gradients, (7, 1)) + EDGE_NOISE**2), 1.4)
@@ -139,13 +149,16 @@ def find_mounting(exposure: Exposure, camera: CameraMotion) -> Mounting:
         fixed |= _find_hood(edges, np.maximum(upper, 0), lower)
     reflection = np.zeros_like(kept)
     if exposure.frames >= MIN_FRAMES:
-        # Distant things near the focus of expansion hardly move either.
-        is_clear = (parallax > 0.2 * camera.intrinsics[0, 0]) & ~_dilate(fixed, 5, 5)
+        is_clear = ~is_ahead & ~_dilate(fixed, 5, 5)
         contrast = cv2.morphologyEx(exposure.gray, cv2.MORPH_GRADIENT, np.ones((5, 5), np.uint8))
         fixed |= _find_text(x, y, (persistence > 0.75) & is_clear & (contrast > TEXT_CONTRAST))
         lasting = across & (persistence > 2 * needed) & ~_dilate(fixed, 9, 9)
         reflection = cv2.blur(kept * lasting, (WINDOW_PX, WINDOW_PX))
-    return Mounting(_dilate(fixed, 3, 3), reflection)
+    # A hood's outline vanishes for a while if the paint mirrors something of the road's brightness.
+    support = np.maximum(
+        fixed * np.float32(exposure.frames >= MIN_FRAMES), before.support - 1 / KEPT_SEARCHES
+    )
+    return Mounting(_dilate(fixed | (support > 0), 3, 3), reflection, support)
 
 
 def find_veiled_road(mounting: Mounting, change: Map, road: RoadMotion) -> Region | None:
@@ -166,8 +179,11 @@ def _dilate(region: Region, height: int, width: int) -> Region:
     return np.asarray(cv2.dilate(region.view(np.uint8), np.ones((height, width), np.uint8)) > 0)
 
 
-def _find_dark_parts(exposure: Exposure, edges: Region) -> Region:
-    """Find the dark and constant regions at the image's border whose outline is a persistent edge."""
+def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Region:
+    """Find the dark and constant regions at the image's border whose outline is a persistent edge.
+
+    A region that reaches the pixels ahead is the night sky.
+    """
     level = min(DARK_LEVEL, 0.4 * float(exposure.gray.mean()))  # At night, most of the image is dark.
     dark = (exposure.gray < level) & (exposure.squares - exposure.gray**2 < DARK_SPREAD**2)
     dark = _dilate(~_dilate(~dark, 3, 3), 3, 3)
@@ -176,7 +192,9 @@ def _find_dark_parts(exposure: Exposure, edges: Region) -> Region:
     length = np.bincount(parts[outline], minlength=count)
     sharp = np.bincount(parts[outline & _dilate(edges, 5, 5)], minlength=count)
     at_border = np.bincount(np.r_[parts[0], parts[-1], parts[:, 0], parts[:, -1]], minlength=count)
-    return np.asarray(((sharp > 0.75 * length) & (at_border > 0.3 * length) & (length > 30))[parts])
+    is_fixed = (sharp > 0.75 * length) & (at_border > 0.3 * length) & (length > 30)
+    is_fixed[parts[is_ahead]] = False
+    return np.asarray(is_fixed[parts])
 
 
 def _find_text(x: Map, y: Map, persistent: Region) -> Region:

@@ -15,6 +15,8 @@ Values = Float[np.ndarray, " _"]
 
 CELL_PX = 16
 """One corner is tracked in each square of this side, so that foliage does not outvote the rest."""
+FAINT_CORNER, DISTINCT_CORNER = 2e-5, 3e-4
+"""The strengths from which a corner is tracked, and from which it can show that the camera stands."""
 STILL_PX, CLEAR_PX = 0.15, 0.4
 """The motion below which a track may be fixed to the camera, and the parallax above which it is not noise."""
 LINE_PX = 0.3
@@ -31,6 +33,8 @@ class Tracks(NamedTuple):
 
     starts: Points
     ends: Points
+    is_distinct: Bool[np.ndarray, " _"]
+    """Which corners have so much contrast that compression cannot have frozen them."""
     tried: int
 
     @property
@@ -65,15 +69,15 @@ def track_corners(gray1: Gray, gray2: Gray, ignored: Bool[np.ndarray, "_ _"]) ->
     )
     cells = squares.transpose(0, 2, 1, 3).reshape(rows, columns, -1)
     best = cells.max(axis=2)
-    row, column = np.nonzero(best > max(2e-5, np.quantile(best, 0.35)))
+    row, column = np.nonzero(best > max(FAINT_CORNER, np.quantile(best, 0.35)))
     y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)
     starts = np.stack([4 + column * CELL_PX + x, 4 + row * CELL_PX + y], axis=1).astype(np.float32)
     if not len(starts):
-        return Tracks(starts, starts, 0)
+        return Tracks(starts, starts, np.zeros(0, bool), 0)
     ends, found = _follow(gray1, gray2, starts)
     back, found_back = _follow(gray2, gray1, ends)
     keep = found & found_back & (np.linalg.norm(back - starts, axis=1) < 0.5)
-    return Tracks(starts[keep], ends[keep], len(starts))
+    return Tracks(starts[keep], ends[keep], best[row, column][keep] > DISTINCT_CORNER, len(starts))
 
 
 def _follow(gray1: Gray, gray2: Gray, points: Points) -> tuple[Points, Bool[np.ndarray, " _"]]:
@@ -137,9 +141,8 @@ def _drives(
     `shows` selects the moving tracks that have clear parallax under that translation, and `rays` are theirs.
     """
     regions = ((tracks.starts // (size[1] / 10, size[0] / 6)) @ (1, 10)).astype(int)
-    votes = np.bincount(regions[tracks.moves][shows], minlength=60) - np.bincount(
-        regions[~tracks.moves], minlength=60
-    )
+    still = regions[~tracks.moves]
+    votes = np.bincount(regions[tracks.moves][shows], minlength=60) - np.bincount(still, minlength=60)
     if (votes > 0).sum() >= MIN_DRIVING_FRAC * (votes != 0).sum():
         return True
     if translation[2] > -0.8:
@@ -149,7 +152,7 @@ def _drives(
     above = (y < -0.03).sum()
     if was_driving:
         return bool(above >= MIN_TRACKS // 2)
-    return bool(min((x < -0.1).sum(), (x > 0.1).sum()) >= 4 and above > max(10, 0.12 * (~tracks.moves).sum()))
+    return bool(min((x < -0.1).sum(), (x > 0.1).sum()) >= 4 and above > max(10, 0.12 * len(still)))
 
 
 def speed_ratio(before: Odometry, now: Odometry, tracks: Tracks) -> float:

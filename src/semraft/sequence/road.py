@@ -6,6 +6,7 @@ speed, so one correlation tests all speeds. The correlations are summed over the
 speed through those in which the asphalt shows nothing.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 import cv2
@@ -29,10 +30,16 @@ TILT_EVERY = 8
 """All tilts are tried in one of this many pairs, and in the first pairs."""
 LOYALTY = 2.5
 """The factor on a peak at the last speed, which outweighs the side of a passing truck."""
+LANES, OWN_LANE = (1.8, 4), (1.6, 12)
+"""The distance to the side in camera heights at which the road's weight is halved, and its steepness."""
+COAST_PAIRS = 12
+"""The last speed is kept for this many pairs in which none stands out, unless the drive is only assumed."""
 MIN_FORWARD_COSINE = 0.8
 """A side camera sees little road and much traffic and paint, so its road is left to the fit of each pair."""
 MIN_CORRELATION, MIN_PROMINENCE = 0.03, 1.6
 """A road needs this mean correlation, and this multiple of the correlation of any other peak."""
+ASSUMED_CORRELATION = 0.1
+"""The mean correlation that a road needs to prove by itself that the camera drives."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,23 +53,27 @@ class RoadEvidence:
     pairs: int = 0
     speed: float = 0.0
     """The last speed that stood out, or 0."""
+    misses: int = 0
+    """The number of pairs since then."""
 
     def rescaled(self, ratio: float, keep: float = 1.0) -> "RoadEvidence":
         """Return the evidence for a pair that is `ratio` times as fast, weighted by `keep`."""
         speeds = keep * np.interp(SPEEDS / ratio, SPEEDS, self.speeds, right=0)
-        return RoadEvidence(speeds, self.tilts, keep * self.weight, self.pairs, ratio * self.speed)
+        return replace(self, speeds=speeds, weight=keep * self.weight, speed=ratio * self.speed)
 
 
 NO_EVIDENCE = RoadEvidence(np.zeros_like(SPEEDS), np.zeros_like(TILTS))
 
 
 def fit_road(
-    changes: tuple[Map, Map], odometry: Odometry, before: RoadEvidence
+    changes: Sequence[Map], odometry: Odometry, before: RoadEvidence, is_assumed: bool = False
 ) -> tuple[RoadMotion | None, RoadEvidence]:
     """Add a pair to the evidence, and return the road if one speed stands out.
 
     Args:
         changes: Both images minus the mean image of the drive, and NaN where they are fixed to the camera.
+        is_assumed: No tracks show that the camera drives. Then only its own lane counts, because traffic that
+            passes a standing camera also looks like a moving road.
     """
     camera, tilts = odometry.camera, before.tilts
     if abs(camera.translation[2]) < MIN_FORWARD_COSINE:
@@ -72,23 +83,28 @@ def fit_road(
     # Hardly anything static is nearer to the line of travel than the road. Slower peaks are other traffic.
     slowest = max(0.05, 0.7 * float(np.quantile(odometry.nearness, 0.75)) if len(odometry.nearness) else 0)
     possible = slowest < SPEEDS
-    if before.pairs < TILT_EVERY // 2 or before.pairs % TILT_EVERY == 0:
-        heights = [(_correlate(changes, camera, tilt) * possible).max() for tilt in TILTS]
+    lane = OWN_LANE if is_assumed else LANES
+    if not is_assumed and (before.pairs < TILT_EVERY // 2 or before.pairs % TILT_EVERY == 0):
+        heights = [(_correlate(changes, camera, tilt, lane) * possible).max() for tilt in TILTS]
         tilts = 0.9 * tilts + np.square(heights)
     # One line of dashes fits any tilt, but cameras are mounted nearly level.
     tilt = _peak((tilts + 1e-6) * np.exp(-50 * TILTS**2), TILTS)
     speeds = MEMORY * np.convolve(before.speeds, (0.15, 0.7, 0.15), "same") + _correlate(
-        changes, camera, tilt
+        changes, camera, tilt, lane
     )
     evidence = RoadEvidence(speeds, tilts, MEMORY * before.weight + 1, before.pairs + 1, before.speed)
     is_peak = np.r_[False, (speeds[1:-1] > speeds[:-2]) & (speeds[1:-1] >= speeds[2:]), False] & possible
     peaks = speeds * is_peak * np.where(_is_near(before.speed) & (before.pairs > 3), LOYALTY, 1)
     best = int(peaks.argmax())
     rival = peaks[~_is_near(SPEEDS[best])].max()
-    if peaks[best] < max(MIN_CORRELATION * evidence.weight**0.5, MIN_PROMINENCE * rival):
-        return None, evidence
-    speed = _peak(speeds[best - 1 : best + 2], SPEEDS[best - 1 : best + 2])
-    return RoadMotion(camera, speed * _ground_axes(camera, tilt)[:, 2]), replace(evidence, speed=speed)
+    least = ASSUMED_CORRELATION if is_assumed else MIN_CORRELATION
+    if peaks[best] >= max(least * evidence.weight**0.5, MIN_PROMINENCE * rival):
+        evidence = replace(evidence, speed=_peak(speeds[best - 1 : best + 2], SPEEDS[best - 1 : best + 2]))
+    else:
+        evidence = replace(evidence, misses=before.misses + 1)
+        if is_assumed or not evidence.speed or evidence.misses > COAST_PAIRS:
+            return None, evidence
+    return RoadMotion(camera, evidence.speed * _ground_axes(camera, tilt)[:, 2]), evidence
 
 
 def _is_near(speed: float) -> np.ndarray:
@@ -119,7 +135,7 @@ def _ground_axes(camera: CameraMotion, tilt: float) -> Matrix:
     return np.stack([ahead, np.cross(down, ahead), down], axis=1)
 
 
-def _correlate(changes: tuple[Map, Map], camera: CameraMotion, tilt: float) -> Values:
+def _correlate(changes: Sequence[Map], camera: CameraMotion, tilt: float, lane: tuple[float, int]) -> Values:
     """Correlate the nearest part of the road in both images, for each of `SPEEDS`."""
     axes = _ground_axes(camera, tilt)
     rows, columns = np.nonzero(np.isfinite(changes[0][::8, ::8]))
@@ -136,7 +152,7 @@ def _correlate(changes: tuple[Map, Map], camera: CameraMotion, tilt: float) -> V
     lines = np.arange(LATERAL_SAMPLES)
     # Other lanes hold traffic, so the lane of the camera counts most.
     aside = np.abs(low[1] + lines * extent[1] / LATERAL_SAMPLES) - np.abs(near[1]).min()
-    weights = (1 / (1 + (aside[:, None] / 1.8) ** 4)).astype(np.float32)
+    weights = (1 / (1 + (aside[:, None] / lane[0]) ** lane[1])).astype(np.float32)
     spectra, energy = [], 1.0
     for image, points in zip(changes, (grid, camera.rotation @ grid), strict=True):
         above = cv2.warpPerspective(
