@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool, Float, Float32
+from jaxtyping import Bool, Float, Float32, UInt8
 
 from semraft.ops.bounds import in_frame
 from semraft.sample import Image
@@ -47,6 +47,8 @@ class ImagePair(NamedTuple):
     """The position of each point of the half grid."""
     texture: Map
     """The standard deviation of the gray levels around each point of the half grid."""
+    is_open: UInt8[np.ndarray, "_ _"] | None = None
+    """0 on the pixels that are fixed to the camera. They hide a match just as the image's border does."""
 
     @property
     def size(self) -> tuple[int, int]:
@@ -54,8 +56,12 @@ class ImagePair(NamedTuple):
         return self.image1.shape[0], self.image1.shape[1]
 
     def contains(self, targets: Float[np.ndarray, "2 ..."]) -> np.ndarray:
-        """Return True for the positions that lie inside the images."""
-        return in_frame(targets[0], targets[1], self.size)
+        """Return True for the positions that lie inside the images, and not on a fixed part."""
+        inside = in_frame(targets[0], targets[1], self.size)
+        if self.is_open is not None:
+            x, y = (np.atleast_2d(axis).astype(np.float32, copy=False) for axis in targets)
+            inside &= cv2.remap(self.is_open, x, y, cv2.INTER_NEAREST).reshape(inside.shape) > 0
+        return inside
 
     def cost(self, targets: Positions, box: Box = EVERYWHERE) -> Map:
         """Compute the cost (0 to 1) of matching each point in `box` of the half grid with its target."""
@@ -68,15 +74,18 @@ class ImagePair(NamedTuple):
         return np.ascontiguousarray(self.pixels + flow[HALF].transpose(2, 0, 1))
 
 
-def prepare_pair(image1: Image, image2: Image) -> ImagePair:
-    """Compute the features of two RGB images."""
+def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None) -> ImagePair:
+    """Compute the features of two RGB images, of which `fixed` marks the opaque parts of the vehicle."""
     gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32) for image in (image1, image2))
     features = contrast_features(gray1, 0.8, 9), contrast_features(gray2, 0.8, 9)
     sources = to_half_grid(features[0])
     gray = np.ascontiguousarray(sources[..., 3])
     texture = np.sqrt(np.abs(local_mean(gray * gray, 5) - local_mean(gray, 5) ** 2))
     pixels = 2 * np.indices(gray.shape, np.float32)[::-1]
-    return ImagePair(image1, (gray1, gray2), features, sources, np.ascontiguousarray(pixels), texture)
+    is_open = None if fixed is None else (~fixed).view(np.uint8)
+    return ImagePair(
+        image1, (gray1, gray2), features, sources, np.ascontiguousarray(pixels), texture, is_open
+    )
 
 
 def to_half_grid(image: np.ndarray) -> np.ndarray:

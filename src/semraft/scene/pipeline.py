@@ -60,10 +60,6 @@ def _refine(
     small = reduced_size(size, options.max_pixels)
     if flow is not None:  # No match lies farther away than this, and the limit keeps all products finite.
         flow = np.ascontiguousarray(flow.clip(-4 * max(size), 4 * max(size)), np.float32)
-    veiled = hints.veiled if options.road else None
-    if veiled is not None:  # Like a fixed part, a reflection has no vote.
-        veiled = veiled if objects is None else veiled & (objects == 0)
-        hints = replace(hints, fixed=veiled if hints.fixed is None else veiled | hints.fixed)
     proposals, start = propose(
         resize(image1, small),
         resize(image2, small),
@@ -81,7 +77,8 @@ def _refine(
         refined += change if flow is None else change * cv2.merge([1 - selection.given_share] * 2)
 
     pair, geometry = proposals.pair, proposals.geometry
-    if veiled is not None:
+    if hints.veiled is not None and options.road:
+        veiled = hints.veiled if objects is None else hints.veiled & (objects == 0)
         road = _to_full_grid(cv2.merge(tuple(proposals.candidates.road - pair.pixels)), small)
         cv2.copyTo(resize_flow(road, size), veiled.astype(np.uint8), refined)
     targets = pair.targets_of(resize_flow(refined, small))

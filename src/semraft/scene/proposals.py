@@ -57,7 +57,7 @@ def propose(
     options: SceneOptions,
 ) -> tuple[Proposals, Flow]:
     """Compute all proposals, and return them with the given flow, which is DIS if `flow` is None."""
-    pair = prepare_pair(image1, image2)
+    pair = prepare_pair(image1, image2, hints.fixed)
     if flow is None:
         flow = opencv_flow(image1, image2)
         given = dis = pair.targets_of(flow)
@@ -67,6 +67,8 @@ def propose(
     nowhere = np.zeros(pair.texture.shape, bool)
     fixed = nowhere if hints.fixed is None else hints.fixed[HALF]
     ids = np.zeros(fixed.shape, np.int32) if objects is None else np.where(fixed, np.int32(0), objects[HALF])
+    if hints.veiled is not None and options.road:  # Like a fixed part, a reflection has no vote.
+        fixed = fixed | (hints.veiled[HALF] & (ids == 0))
     ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
 
     matches = find_matches(pair, given, dis, ids, fixed, options.min_texture)

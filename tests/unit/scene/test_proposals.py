@@ -6,7 +6,7 @@ import pytest
 from semraft.kernels.cpu import scene_numba
 from semraft.scene import CameraMotion, Hints, RoadMotion, SceneOptions
 from semraft.scene.affinities import find_affinities, fit_local_planes
-from semraft.scene.matching import HALF, dilate, length, prepare_pair
+from semraft.scene.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
 from semraft.scene.object_motion import search_affine
 from semraft.scene.proposals import propose
 from tests.unit.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, street
@@ -88,3 +88,15 @@ def test_blending_averages_only_the_proposals_near_the_likeliest():
     )
     np.testing.assert_allclose(flow[1], [[10.125, 10]] * 2 + [[40, 10]] * 2, rtol=1e-6)
     np.testing.assert_allclose(share[1], [0.75, 0.75, 0, 0], atol=1e-6)
+
+
+def test_a_match_behind_the_hood_costs_as_much_as_one_outside_the_image():
+    scene = street()
+    hood = np.zeros(scene.image1.shape[:2], bool)
+    hood[-20:] = True
+    plain, covered = (prepare_pair(scene.image1, scene.image2, fixed) for fixed in (None, hood))
+    hidden = scene.targets[1] > len(hood) - 20
+    assert (covered.cost(scene.targets)[hidden] == np.float32(NEUTRAL_COST)).all()
+    assert plain.cost(scene.targets)[hidden & plain.contains(scene.targets)].mean() < 0.8 * NEUTRAL_COST
+    above = scene.targets[1] < len(hood) - 21
+    np.testing.assert_array_equal(covered.cost(scene.targets)[above], plain.cost(scene.targets)[above])

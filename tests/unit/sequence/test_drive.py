@@ -11,9 +11,10 @@ import pytest
 from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
 from semraft.scene_types import CameraMotion, Scene
 from semraft.sequence.drive import Drive, learn_mounting
+from semraft.sequence.mounting import KEPT_SEARCHES, find_mounting
 from semraft.sequence.persistence import confirm_moving
 from semraft.sequence.preceding import use_preceding
-from semraft.sequence.road import road_homography
+from semraft.sequence.road import COAST_PAIRS, fit_road, road_homography
 
 SIZE = (180, 320)
 PIXELS = np.indices(SIZE, np.float32)[::-1].transpose(1, 2, 0).copy()
@@ -67,6 +68,48 @@ def test_a_camera_without_fixed_parts_gets_none():
 def test_a_standing_camera_learns_nothing_from_traffic():
     for step in observe(film("standing")[1]):
         assert (step.hints.road, step.hints.fixed, step.is_cut) == (None, None, False)
+
+
+def dark_road(travelled, truck_x=None):
+    """Draw a dashed and a solid line in the headlights. Lengths are in camera heights."""
+    x, y = (PIXELS - (170, 80)).transpose(2, 0, 1)
+    aside, ahead = x / y.clip(0.5), 190 / y.clip(0.5)
+    marks = (np.abs(aside - 1.3) < 0.06) | ((np.abs(aside + 1.2) < 0.06) & ((ahead + travelled) % 4 < 1.5))
+    gray = 4 + np.exp(-ahead / 6) * (y > 0) * (40 + 150 * marks)
+    if truck_x is not None:
+        gray[60:130, truck_x : truck_x + 90] = 60
+    return cv2.cvtColor(cv2.GaussianBlur(gray, (0, 0), 0.8).astype(np.uint8), cv2.COLOR_GRAY2RGB)
+
+
+def test_the_marks_of_a_dark_road_show_that_the_camera_drives():
+    hints = observe([dark_road(0.4 * frame) for frame in range(13)])[-1].hints
+    assert np.linalg.norm(hints.road.plane) == pytest.approx(0.4, rel=0.1)
+    assert hints.road.camera.focus_of_expansion == pytest.approx((170, 80), abs=4)
+    assert hints.fixed is None
+
+
+def test_traffic_on_a_dark_road_does_not_make_a_standing_camera_drive():
+    steps = observe([dark_road(0, truck_x=200 - 12 * frame) for frame in range(12)])
+    assert [step.hints.road for step in steps] == 11 * [None]
+
+
+def test_the_speed_is_kept_while_the_road_shows_nothing_but_not_forever():
+    learner = Drive()
+    observe(film("turning")[1], learner)
+    evidence, roads = learner.state.road.rescaled(1.0, keep=0.0), []
+    for _ in range(COAST_PAIRS + 1):
+        road, evidence = fit_road(np.zeros((2, *SIZE), np.float32), learner.state.odometry, evidence)
+        roads.append(road and np.linalg.norm(road.plane))
+    assert roads == [*COAST_PAIRS * [pytest.approx(learner.state.road.speed)], None]
+
+
+def test_a_hood_outlasts_a_few_searches_that_miss_it():
+    state = learn_mounting(pairwise(film("flat")[1]))
+    blank, mounting, found = replace(state.exposure, gray=0 * state.exposure.gray + 99), state.mounting, []
+    for _ in range(KEPT_SEARCHES):
+        mounting = find_mounting(blank, state.odometry.camera, mounting)
+        found.append(bool(mounting.fixed[-20, 160]))
+    assert found == [*(KEPT_SEARCHES - 1) * [True], False]
 
 
 def test_a_warm_up_serves_the_first_pair():
