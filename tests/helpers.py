@@ -23,10 +23,11 @@ from semraft.training.step_result import StepResult
 PATIENCE_S = 900
 """The timeout after which a process counts as hung. None needs a tenth of it, even on a busy machine."""
 
-REAL_DATA = Path(os.environ.get("SEMRAFT_REAL_DATA", Path(__file__).parents[2] / "shared" / "data"))
+REAL_DATA = Path(os.environ.get("SEMRAFT_REAL_DATA") or os.devnull)
+"""The folder of the real frames. Without the variable, it is a path that holds no files."""
 
 needs_real_data = pytest.mark.skipif(
-    not REAL_DATA.is_dir(), reason=f"no real frames at {REAL_DATA} (set SEMRAFT_REAL_DATA)"
+    not REAL_DATA.is_dir(), reason="needs real frames: set SEMRAFT_REAL_DATA to their folder"
 )
 
 

@@ -19,7 +19,7 @@ from semraft.objects.labeling import pretrained
 from semraft.objects.labeling.box_masks import _embed_with_sam2, _embed_without_padding
 from semraft.objects.labeling.class_names import class_lookup
 from semraft.objects.labeling.labeler import Labeler
-from tests.helpers import PATIENCE_S, REAL_DATA
+from tests.helpers import PATIENCE_S, REAL_DATA, needs_real_data
 from tests.unit.objects.labeling.tiny_models import save_published_families, save_tiny_models
 from tests.unit.scene.street import street
 
@@ -219,7 +219,7 @@ def test_without_a_network_one_line_says_what_to_do(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not REAL_DATA.exists(), reason="needs real frames")
+@needs_real_data
 def test_the_default_models_find_the_cars_of_a_real_frame():
     sample = semraft.open_dataset("kitti", REAL_DATA / "kitti2015_pairs", "val")[5]
     found, cars = Labeler()(sample.image1).classes == 10, sample.labels1 == 10
