@@ -76,7 +76,7 @@ class Options:
     ruined: int = 20
     """Number of wide runs whose configured learning rate is 100 to 10 000 times too high."""
     longer: int = 10
-    """Number of healthy runs from scratch that are long enough to be held to the zero-flow error."""
+    """Number of healthy runs from scratch that are long enough to be compared with zero flow."""
     first: int = 0
     """Number of the first run of each kind. Thresholds are set on runs from 1000 on."""
     earlier: Path | None = None
@@ -106,7 +106,7 @@ def drawn(number: int, draws: str, fault: Fault) -> RunConfig:
         loss=replace(base.loss, gamma=float(rng.choice([0.8, 0.85])), terms=tuple(map(parse_term, terms))),
         optim=replace(base.optim, steps=steps, batch=batch, learning_rate=rate),
         num_updates=2 if large else int(rng.integers(2, 5)),
-        precision="float32",  # `auto` is another on another processor.
+        precision="float32",  # `auto` depends on the processor.
         health_every=0 if draws == "judging" else 30,
         altered=() if fault == "none" else (planted(fault, int(steps * rng.uniform(0.4, 0.7))),),
         saved_pairs=1,
@@ -150,7 +150,7 @@ def drawn_wide(
     rng = np.random.default_rng([number, 99, ("none", *FAULTS).index(fault)])
     layout: Layout = rng.choice(SHOWN_IN.get(fault, LAYOUTS))
     large = fault == "batch-norm" or (fault == "none" and number % 20 == 19)
-    # Ten times as slow on processors that have no such arithmetic.
+    # Ten times as slow on processors without native bfloat16.
     in_bfloat16 = number % 20 == 7 and not large and fault not in SLOW
     crop = CROPS[int(rng.choice(len(CROPS), p=CROP_CHANCES))]
     if large or in_bfloat16 or fault in SLOW:
@@ -168,7 +168,7 @@ def drawn_wide(
     if fault in SLOW:
         steps, fewest, most = SLOW[fault]
         batch = min(max(batch, fewest), most)
-    # A term needs some steps until the flow is the one that it prefers.
+    # A term needs some steps to pull the flow toward its minimum.
     of_term = fault in NAMED
     planted_frac = (0.2, 0.4) if of_term else (0.4, 0.7)
     base = ALTERED_RECIPES["fault-learning-rate"].config
@@ -190,7 +190,7 @@ def drawn_wide(
         data=replace(
             base.data,
             train=name,
-            validation=("world",) if layout == "kitti" else (name,),  # KITTI is always validated whole.
+            validation=("world",) if layout == "kitti" else (name,),  # KITTI is always validated on all pairs.
             root=root,
             crop=crop,
             truth="static"
@@ -214,7 +214,7 @@ def drawn_wide(
         validation_updates=2 if large else int(rng.integers(3, 7)),
         validate_every=max(steps // 4, 1),
         checkpoint_every=steps,
-        # By default short runs of two terms would have one line with gradients.
+        # By default, a short run with two terms would log its gradients only once.
         health_every=10 if of_term else 20,
         precision="bfloat16" if in_bfloat16 else "float32",
         altered=() if fault == "none" else (planted(fault, int(steps * rng.uniform(*planted_frac))),),

@@ -104,7 +104,7 @@ def failure(index: int) -> None:
 
 
 def overlay(frame: int) -> None:
-    """Run the commands of the README, and draw one frame of the video that goes in and of the overlay."""
+    """Run the commands of the README, and draw one frame of the input video and of the overlay."""
     with tempfile.TemporaryDirectory() as folder:
         clip, out = f"{folder}/drive.mp4", f"{folder}/flow.mp4"
         run(["data", "synthesize", clip, "--layout", "video", "--seed", "11"])

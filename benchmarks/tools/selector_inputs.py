@@ -216,7 +216,7 @@ def _labels(sample: FlowSample, rng: np.random.Generator) -> np.ndarray | None:
 
 
 def _hints(pair: DrivePair | None, rng: np.random.Generator) -> Hints:
-    """Return no hints, or those that a sequence gives, with small errors."""
+    """Return no hints, or the hints of a sequence with small errors."""
     if pair is None or rng.random() < 0.6:
         return Hints()
     distance_m, road = float(np.linalg.norm(pair.translation_m)), None

@@ -41,7 +41,7 @@ def split_retired_options(options: Sequence[str]) -> tuple[list[str], dict[str, 
 
 
 def apply_retired_options(config: RunConfig, retired: Mapping[str, str]) -> RunConfig:
-    """Return the configuration with retired options, including those of `semantic-v1`, as alterations.
+    """Return the configuration with the retired options of the run and of `semantic-v1` as alterations.
 
     Raises:
         ValueError: A retired option has a value that it never accepted.

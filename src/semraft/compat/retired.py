@@ -1,4 +1,4 @@
-"""Functions and constants of earlier releases that semraft no longer uses. See `compat.table`."""
+"""Functions and constants that exist only for programs of earlier releases. See `compat.table`."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path

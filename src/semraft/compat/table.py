@@ -222,8 +222,8 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.training.session": {"MOST_IDLE_STEPS": "MAX_IDLE_STEPS"},
     "semraft.training.state": {"numbered": "checkpoint_name"},
 }
-"""Maps a module to the names that it used to have, and each name to its replacement.
+"""Maps a module to its names in earlier releases, and each name to its replacement.
 
 A replacement is a name in the same module, `module:name`, or a module. Code without a replacement is kept in
-`compat.retired`. The key may be an old path of the module, or the path of a module that no longer exists.
+`compat.retired`. The key may be an old path of the module, or a path that exists only through this table.
 """

@@ -1,4 +1,4 @@
-"""Conversion of what Python programs pass as `objects`.
+"""Conversion of the argument `objects` to `Instances`.
 
 The results of supervision, Ultralytics, torchvision and transformers are recognized by their attributes and
 keys, so that none of these libraries is imported.
@@ -33,7 +33,7 @@ from semraft.objects.masks import to_values
 from semraft.objects.matching import InputFrames
 
 AnyObjects = Any
-"""What `to_instances` takes. Detection objects are recognized by their attributes, so no type covers them."""
+"""The input of `to_instances`. It is `Any` because detection objects are recognized by their attributes."""
 
 
 def to_instances(objects: AnyObjects, size: Size, name: str = "objects") -> Instances:
@@ -48,7 +48,7 @@ def to_instances(objects: AnyObjects, size: Size, name: str = "objects") -> Inst
         name: The name of the argument, for messages.
 
     Raises:
-        ValueError: The objects are of no such kind, or do not fit the frame.
+        ValueError: The objects have an unsupported type, or do not fit the frame.
     """
     if isinstance(objects, str | os.PathLike):
         if not Path(objects).is_file():
@@ -151,7 +151,7 @@ def _fields(found: Any, size: Size) -> dict[str, Any] | None:
     masks = found if hasattr(found, "xy") else getattr(found, "masks", None)
     if not hasattr(boxes, "xyxy") and not hasattr(masks, "xy"):
         return None
-    # Ultralytics' Results, Boxes or Masks. Its masks are padded like the network's input, its polygons not.
+    # Ultralytics' Results, Boxes or Masks. Only its masks are padded like the network's input.
     classes, names = getattr(boxes, "cls", None), getattr(found, "names", None)
     is_padded = masks is not None and tuple(masks.data.shape[1:]) != size[:2] and hasattr(masks, "xy")
     return {

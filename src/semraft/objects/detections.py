@@ -1,4 +1,4 @@
-"""Objects that are given one by one, as boxes, polygons or masks, and how they become one image of ids."""
+"""Detections (boxes, polygons or masks), and their conversion to one image of object ids."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -18,7 +18,7 @@ MAX_COORDINATE = 1e6
 DUPLICATE_OVERLAP = 0.9
 """Boxes with a larger intersection over union show one object, which a detector gave two classes."""
 MIN_VISIBLE_FRAC = 0.4
-"""An object of which nearer objects leave less is drawn over them: it was detected, so it is visible."""
+"""An object with a smaller visible fraction is drawn on top, because it was detected and so is visible."""
 RELATIVE = (1, 1)
 """The canvas of coordinates that are fractions of the frame."""
 Box = tuple[float, float, float, float]
@@ -33,7 +33,7 @@ class Detection(NamedTuple):
     score: float | None = None
     track: int = -1
     outline: list[np.ndarray] | Callable[[], Mask] | None = None
-    """Polygons (K, 2), a function that gives a mask of the whole frame, or None if the box is all."""
+    """Polygons (K, 2), a function that returns a mask of the whole frame, or None for a plain box."""
     canvas: tuple[int, int] | None = None
     """The height and width of the image that the coordinates refer to. Default: the frame."""
 
@@ -67,7 +67,7 @@ def require_same_aspect(own: Size, size: Size) -> None:
     """Raise a ValueError if labels of the size `own` cannot be scaled to a frame."""
     if not has_same_aspect(own, size):
         raise ValueError(
-            f"is {own[1]}x{own[0]} (width x height), but the frame is {size[1]}x{size[0]}, which is another "
+            f"is {own[1]}x{own[0]} (width x height), but the frame is {size[1]}x{size[0]}, which is a different "
             "aspect ratio: undo the cropping, padding or stretching of the labels"
         )
 
@@ -82,7 +82,7 @@ def resize_labels(labels: np.ndarray, size: Size) -> np.ndarray:
 
 
 def is_wanted(name: str, classes: Sequence[str] = ()) -> bool:
-    """Return whether a class is one of those that the user chose, or by default whether it is an object."""
+    """Return whether a class is in `classes`, or, if `classes` is empty, whether it is not scenery."""
     return name.casefold() in map(str.casefold, classes) if classes else not is_scenery(name)
 
 
@@ -96,7 +96,7 @@ def paint(detections: Sequence[Detection], size: Size) -> Instances:
     """Draw detections into one image. Objects that keep no pixel are left out.
 
     Raises:
-        ValueError: There are too many objects, or their canvas has another aspect ratio than the frame.
+        ValueError: There are too many objects, or their canvas and the frame differ in aspect ratio.
     """
     if len(detections) > MAX_OBJECTS:
         raise ValueError(f"has {len(detections)} objects in one frame, but the limit is {MAX_OBJECTS}")

@@ -1,4 +1,4 @@
-"""What the values of label images mean: a mask, object numbers, classes, or the code of a dataset."""
+"""Recognition of the encoding of label images: a mask, object numbers, classes, or a dataset's format."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -24,7 +24,7 @@ from semraft.sample import SourceClass
 
 MIN_BACKGROUND_FRAC = 0.5
 MIN_BORDER_FRAC = 0.75
-"""Another value than 0 is the background only if it fills this fraction of the border."""
+"""A value other than 0 is the background only if it fills this fraction of the border."""
 MIN_PART_PIXELS = 100
 OUTLINE_FRAC = 0.01
 """Half the width of the widest void outline, as a fraction of the image."""
@@ -38,7 +38,7 @@ _BDD_INSTANCES = ("pedestrian", "rider", "car", "truck", "bus", "train", "motorc
 
 
 class Encoding(NamedTuple):
-    """How the values of an image of unknown origin become objects."""
+    """A rule that converts the values of a label image to objects."""
 
     description: str
     background: int | None = 0
@@ -67,12 +67,12 @@ class Encoding(NamedTuple):
 def recognize_values(
     images: Sequence[np.ndarray], is_soft: bool, name: str, stated: str = "auto"
 ) -> Encoding:
-    """Decide from some integer images how they show objects.
+    """Infer from a sample of integer images how they encode objects.
 
     Args:
         images: The images, from `to_values`.
         is_soft: Whether their edges were soft. Their values are then not exact enough to be ids.
-        name: What they are called in a notice.
+        name: The name of the images in warnings.
         stated: The format that the user has stated.
     """
     if stated in ("mask", "inverted-mask"):
@@ -106,7 +106,7 @@ def recognize_values(
             description=f"one {noun} for each class, split into its parts", are_classes=True
         )
     elif noun == "number" and not is_soft:
-        # Tools that number the objects of each frame anew leave no gaps.
+        # Tools that restart the numbering in each frame leave no gaps.
         used = [set(found.tolist()) & values for found, _ in each]
         encoding = encoding._replace(are_tracks=any(len(own) < max(own, default=0) for own in used))
     return encoding._replace(description=encoding.description + (f" ({', '.join(notes)})" if notes else ""))
@@ -134,7 +134,7 @@ def _void_values(values: set[int]) -> tuple[int, ...]:
 
 
 def _look_like_classes(images: Sequence[np.ndarray], encoding: Encoding) -> bool:
-    """Return whether values often have parts that lie further apart than those of a partly hidden object."""
+    """Return whether values often cover regions that are too far apart to be one partly hidden object."""
     found = [objects for objects in map(encoding.decode, images) if 0 < objects.count <= MAX_OBJECTS]
     return bool(found) and sum(map(_has_distant_parts, found)) >= len(found) / 4
 
@@ -153,7 +153,7 @@ def _has_distant_parts(objects: Instances) -> bool:
 
 
 def choose_reader(files: Sequence[Path], options: ObjectOptions) -> tuple[Callable[[Path], Instances], str]:
-    """Decide from some label images how they encode objects. Return a reader and a description of it.
+    """Infer the encoding from a sample of label images, and return a reader and its description.
 
     Raises:
         ValueError: The images are photographs, or hold classes of an unknown table.
@@ -188,7 +188,7 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions) -> tuple[Callab
 def _dataset_reader(
     files: Sequence[Path], images: Sequence[np.ndarray], options: ObjectOptions
 ) -> tuple[Callable[[Path], Instances], str] | None:
-    """Return the reader of a public dataset's instances or classes, if the images are of one."""
+    """Return the reader of a public dataset's instances or classes, or None if no dataset matches."""
     values, table = np.unique(np.concatenate([np.unique(image) for image in images])), options.label_table
     zeros, top = np.mean([np.mean(image == 0) for image in images]), values.max()
     cityscapes = partial(_coded, names=_thing_names(CITYSCAPES_CLASSES))

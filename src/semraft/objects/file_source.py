@@ -1,4 +1,4 @@
-"""The objects of an input from the user's files, which are all matched and checked before any work."""
+"""Objects from the user's files. All files are matched and checked before the first prediction."""
 
 import hashlib
 import re
@@ -125,7 +125,7 @@ class DetectionFiles:
         self.held: dict[str, list[Detection]] = {}
         """The detections of files that hold many frames. Other files are read again when they are needed."""
         self.counts: dict[str, tuple[int, int]] = {}
-        """The number of detections under each name, and of those that the options keep."""
+        """The number of detections under each name, before and after filtering by score and class."""
         are_rows, first_number = False, None
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
@@ -247,7 +247,7 @@ class FileSource:
         if len(missing) > (len(labels) if names.are_rows else 0):
             warn(
                 f"{path} has no labels for {len(missing)} of {len(frames.used)} frames, such as frame "
-                f"{missing[0]}: they are taken to have no objects"
+                f"{missing[0]}: they are assumed to have no objects"
             )
         return labels, how
 
@@ -336,7 +336,7 @@ def _check_objects(found: Sequence[Instances], source: str) -> str:
     share = np.mean([np.mean(objects.ids > 0) for objects in found] or 0)
     if not count:
         flags = ", ".join(map(option, ("label_table", "object_classes", "min_score")))
-        warn(f"{source}: found no object, so the flow is as without labels. Check the files, and {flags}")
+        warn(f"{source}: found no object, so the flow is refined without labels. Check the files, and {flags}")
     elif share > 0.5 or count > 100:
         warn(
             f"{source}: {count:.0f} objects cover {share:.0%} of a frame, which is unusual for traffic. "

@@ -128,7 +128,7 @@ def _annotation(entry: _Annotation) -> Detection:
     if shape and any(shape):
         parts = [np.array(part, float) for part in (shape if isinstance(shape[0], list) else [shape])]
         if any(part.ndim != 1 or len(part) % 2 for part in parts):
-            raise ValueError("a polygon must be a list of x and y in turn")
+            raise ValueError("a polygon must be a list of alternating x and y")
         if polygons := [part.reshape(-1, 2) for part in parts if len(part) >= 6]:
             return Detection(box_around(np.vstack(polygons)), outline=polygons)
     if len(entry.bbox or ()) != 4 or entry.bbox is None:

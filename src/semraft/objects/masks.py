@@ -1,4 +1,4 @@
-"""The pixels of a mask as tools save it, reduced to one exact value for each region."""
+"""Reading of mask images, and their reduction to one exact value per region."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from semraft.objects.instances import number_values
 from semraft.storage.npz import ANY_SHAPE, read_npy
 
 COLOR = 1 << 24
-"""Is added to a packed RGB color. Gray pixels keep their level, in whatever kind of image they are."""
+"""The offset that marks a packed RGB color. Gray pixels keep their level, also in color images."""
 LEVEL_TOLERANCE = 40
 """In a soft or compressed image, colors that differ by less than this in each channel are the same."""
 MAX_LEVELS = 128
@@ -46,7 +46,7 @@ def to_values(pixels: np.ndarray) -> tuple[np.ndarray, bool]:
     """Return an integer image (H, W), and whether the edges were soft and have been made sharp.
 
     Raises:
-        ValueError: The array is no image of numbers, or it is a photograph.
+        ValueError: The array is not a numeric image, or it is a photograph.
     """
     if pixels.ndim == 3 and pixels.shape[2] == 1:
         pixels = pixels[..., 0]

@@ -18,7 +18,7 @@ from semraft.objects.label_files import LabelFiles
 
 _DIGITS = re.compile(r"(\d+)")
 _EXPORT_MARKS = re.compile(r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])[0-9a-f]{8}-(?![0-9a-f]{8})")
-"""What Roboflow, Label Studio and other tools add to the name of a frame."""
+"""Matches the tags that Roboflow, Label Studio and other tools add to the name of a frame."""
 FrameKey = int | Path
 """The number of a frame in its video, or the path of its image."""
 
@@ -30,7 +30,7 @@ class InputFrames:
     all: Sequence[FrameKey]
     """Every frame, in order."""
     used: Sequence[FrameKey]
-    """The frames whose objects will be asked for."""
+    """The frames whose objects are needed."""
     size: Size | None
     """The height and width of one of the frames, if known."""
     video: Path | None = None
@@ -58,13 +58,13 @@ class LabelNames(NamedTuple):
     are_rows: bool = False
     """Whether they are the frames of tables, so that each name ends in a frame number."""
     first_number: int | None = None
-    """The number that their format gives to the first frame, if it has a rule."""
+    """The number of the first frame, if their format defines it."""
     are_exact: bool = False
     """Whether semraft wrote them, so that they have exactly the names of their frames."""
 
 
 class Match(NamedTuple):
-    """The labels of each frame that has some, and a description of how they were found."""
+    """The labels of each labeled frame, and a description of how they were matched."""
 
     labels: dict[FrameKey, list[str]]
     how: str
@@ -74,7 +74,7 @@ class _Sequence(NamedTuple):
     folders: list[str]
     """The folders of the frames, and for a video its name."""
     prefix: str
-    """What precedes the frame number in a frame's name."""
+    """The text before the number in a frame's name."""
     frames: dict[int, FrameKey]
     digits: set[str]
     """The frame numbers as they are written in the names of images."""
@@ -128,7 +128,7 @@ def _path_of(frames: InputFrames, frame: FrameKey) -> str:
 
 
 def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[str]]:
-    """Give the files in a folder that is named after a frame that name, and remove what exporters add."""
+    """Group the labels by frame name, without export tags. A folder named after a frame is one group."""
     folders, stems = (
         {part for path in paths for part in path.split(os.sep)[at]} for at in (slice(-1), slice(-1, None))
     )

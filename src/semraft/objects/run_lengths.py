@@ -32,7 +32,7 @@ def run_length_detection(height: int, width: int, counts: str | list[int]) -> De
 
 
 def _runs(counts: str | list[int]) -> np.ndarray:
-    """Return the lengths of the runs of background and object in turn, which go down the columns."""
+    """Return the alternating run lengths of background and object, in column-major order."""
     if isinstance(counts, list) or not _COMPRESSED.fullmatch(counts):
         return np.array(counts if isinstance(counts, list) else [], np.int64)
     codes = np.frombuffer(counts.encode(), np.uint8).astype(np.int64) - 48

@@ -26,13 +26,13 @@ class ObjectSource(Protocol):
     fingerprint: str
     """A text that changes whenever the objects may change."""
     every: int
-    """A `Tracker` asks for the objects of only every so many frames."""
+    """The interval, in frames, at which a `Tracker` requests objects."""
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of a frame."""
 
     def finish(self) -> None:
-        """Report what is known only after the last frame."""
+        """Report statistics after the last frame."""
 
 
 class ModelSource:
@@ -67,7 +67,7 @@ class ModelSource:
             )
         elif self.frames:
             warn(
-                f"{self.labeler.description} found no object in {self.frames} frames, so the flow is as "
+                f"{self.labeler.description} found no object in {self.frames} frames, so the flow is refined "
                 f"without objects. If there are some, lower {option('min_score')} ({self.labeler.min_score})"
             )
         self.frames, self.objects, self.share = 0, 0, 0.0

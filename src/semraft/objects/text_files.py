@@ -45,7 +45,7 @@ class DetectionFile(NamedTuple):
     frames: dict[int | str | None, list[Detection]]
     """The detections by frame number or image name. The key of a file that holds one frame is None."""
     first_number: int | None = None
-    """The number that the format gives to the first frame, if it has a rule."""
+    """The number of the first frame, if the format defines it."""
 
 
 def read_user_text(path: Path) -> str:
@@ -112,7 +112,7 @@ def _is_row(line: str) -> bool:
 
 
 def _splitter(line: str) -> Callable[[str], list[str]]:
-    """Return a function that splits lines like this one. Without commas between cells, they are decimal."""
+    """Return a function that splits lines like this one. Commas within a cell are decimal separators."""
     words = line.split(maxsplit=6)
     is_spaced = len(words) >= 5 and line.count("\t") < 4
     if is_spaced and not re.search(r'[;|"]|, | ,|,\S*,', " ".join(words[:4]) + " "):
@@ -132,7 +132,7 @@ def _splitter(line: str) -> Callable[[str], list[str]]:
 
 
 def _header(line: str) -> dict[str, int]:
-    """Return the index of each known column, or nothing if the line does not name those of a box."""
+    """Return the index of each known column, or an empty dict if the line lacks the columns of a box."""
     titles = [keyword(cell.strip("<>")) for cell in _splitter(line.lstrip("# "))(line.lstrip("# "))]
     present = {
         name: [titles.index(word) for word in words.split() if word in titles]
@@ -213,7 +213,7 @@ def _as_long(row: list[str], first: list[str]) -> list[str]:
 def _whole(text: str, what: str, least: int) -> int:
     number = float(text)
     if not (least <= number < 2**53 and number.is_integer()):
-        raise ValueError(f"the {what} is {text}: expected a whole number from {least} on")
+        raise ValueError(f"the {what} is {text}: expected an integer of at least {least}")
     return int(number)
 
 

@@ -104,14 +104,14 @@ def load_pretrained(name: str, device: torch.device) -> Pretrained:
 
 def _cached_folder(name: str) -> str | None:
     """Return the folder of a model in the Hub's cache. Given the name, the library would ask the server."""
-    with suppress(ValueError):  # It is no valid name.
+    with suppress(ValueError):  # The name is not valid.
         file = import_module("huggingface_hub").try_to_load_from_cache(name, "config.json")
         return str(Path(file).parent) if isinstance(file, str) else None
     return None
 
 
 def _announce_download(name: str) -> None:
-    """Ask the Hub for the model once, because the library retries each file for minutes without a word."""
+    """Ask the Hub for the model once, because the library silently retries each file for minutes."""
     hub = import_module("huggingface_hub")
     try:
         address = hub.hf_hub_url(name, "config.json")
