@@ -128,7 +128,6 @@ def verdict(
 
     Args:
         comparisons: The comparisons of a summary, with their states.
-        base: The name of the base variant.
         are_paired: Whether any variant shares a counted seed with its reference.
         metric: The deciding metric.
 

@@ -155,7 +155,6 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
     Most commands repeat the run in a neighboring folder with one setting changed.
 
     Args:
-        run: The run directory.
         term: The loss term that the cause refers to.
     """
     config, data, rate = record.config, record.config.data, record.config.optim.learning_rate

@@ -77,7 +77,6 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
     """Diagnose a finished or unfinished run from its files.
 
     Args:
-        run: The run directory.
         against: A healthy run to compare with.
 
     Raises:

@@ -23,7 +23,6 @@ def training_overlap(weights: str, dataset: FlowDataset, root: Path | None = Non
 
     Args:
         weights: The name or the file of the weights, or a run directory.
-        dataset: The dataset that is scored.
         root: The dataset's folder. If None, only the training data of public weights is checked.
     """
     if dataset.split != "train" and dataset.name not in SINGLE_SPLIT:

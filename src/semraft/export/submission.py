@@ -68,7 +68,6 @@ def write_submission(
 
     Args:
         benchmark: The benchmark. `kitti` stands for `kitti-2012` if `root` holds KITTI 2012.
-        model: The network.
         root: The folder of the dataset, with the test frames.
         out: The .zip file or the folder to write.
         num_updates: Number of flow update iterations. Default: the number stored with the weights; if they

@@ -69,14 +69,9 @@ def resolve_settings(
     """Check the options of a prediction, and replace "as-validated" by the values stored with the weights.
 
     Args:
-        model: The network.
         num_updates: The number of iterations, or None for the stored number.
         precision: The name of a precision, "auto" or "as-validated".
-        start: The initial flow.
-        finish: The post-processing.
-        fast: See `Settings.fast`.
         needs_geometry: The name of another option that was given and that implies the finish "rigid".
-        max_side: See `Settings.max_side`.
 
     Raises:
         ValueError: An option has an unknown value, or contradicts `finish`.

@@ -84,8 +84,6 @@ def match_frames(frames: InputFrames, labels: LabelNames, start: int | None = No
     """Find the labels of each frame. A frame has several if each object has its own file.
 
     Args:
-        frames: The frames.
-        labels: The names of the labels.
         start: The number that the labels give to the first frame, if the user has stated it.
 
     Raises:

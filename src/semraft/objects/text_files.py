@@ -66,7 +66,6 @@ def read_text_file(path: Path, stated: str = "auto", names: Sequence[str] = ()) 
     """Read a text file of detections.
 
     Args:
-        path: The file.
         stated: Its format, or "auto" to recognize it from the first rows.
         names: The names of YOLO's classes.
 

@@ -25,7 +25,6 @@ def lock_file(file: IO[Any] | int, *, wait: bool, per_process: bool = False) -> 
     """Lock an open file until it is closed.
 
     Args:
-        file: The file or its descriptor.
         wait: Wait for the current holder instead of raising an error.
         per_process: Take a POSIX record lock, which child processes do not inherit. By default the lock
             belongs to the open file: it is inherited, and it also excludes other threads.

@@ -149,7 +149,6 @@ def run_job(
     """Start or resume a job and wait until it ends.
 
     Args:
-        job: The job to run.
         environment: Environment variables to add for the training process.
         directory: The working directory, against which relative paths in the configuration are resolved.
         launcher: A command to put in front of the training command, such as torchrun or srun.

@@ -17,8 +17,6 @@ def make_optimizer(
     On a GPU the optimizer is fused: one kernel updates all weights, and the step counters are on the device.
 
     Args:
-        model: The network.
-        config: The optimizer's settings.
         extra: Additional parameters, which get no weight decay.
     """
     trained = [parameter for parameter in model.parameters() if parameter.requires_grad]

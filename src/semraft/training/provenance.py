@@ -39,7 +39,6 @@ def fingerprints(
     Args:
         config: The run's configuration.
         weights: The network's state before the first step.
-        datasets: The training datasets.
         shares: The weight of each dataset in the mixture.
         draw_seed: Seed of the sample order and the augmentation.
 

@@ -49,7 +49,6 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
     """Measure the errors of one pair for the alignment test.
 
     Args:
-        sample: The pair.
         png_flow: Whether the flow was read from a 16-bit PNG, whose two encodings are easily confused.
         neighbours: The adjacent pairs, whose flow and frames are tried too if they have the same size.
     """

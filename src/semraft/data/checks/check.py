@@ -127,7 +127,6 @@ def check_dataset(
     """Read the pairs of a dataset, collect their statistics, and test the alignment of some of them.
 
     Args:
-        dataset: The dataset to check.
         alignment_pairs: Number of evenly spaced pairs for the alignment test.
         read_pairs: Number of evenly spaced pairs to read. Default: all pairs.
         progress: A wrapper such as tqdm. It is called as `progress(results, total=n)` and yields the results.

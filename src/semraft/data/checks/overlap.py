@@ -33,8 +33,6 @@ def split_overlaps(
     dataset, because the splits of public datasets are known to be disjoint.
 
     Args:
-        training: The training datasets.
-        validation: The validation dataset.
         indices: The validation pairs that are used.
     """
     training = [dataset for dataset in training if dataset.pairs and dataset.pairs[0].files]

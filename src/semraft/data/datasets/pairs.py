@@ -120,7 +120,6 @@ def read_frames(
     A pair without a flow file has no valid pixel.
 
     Args:
-        pair: The pair.
         choose: A function that selects the window, given the size of the frame.
         encoding: The encoding of the flow file, if its format does not determine it.
         fields: Readers for further fields. Each is used only if the pair has a file for it.
@@ -169,8 +168,6 @@ def make_dataset(
     Each missing or empty file is recorded as a `Problem`.
 
     Args:
-        name: The name of the dataset.
-        split: The name of the split.
         candidates: The pairs with the files that they require. The roles of the files are fields of
             `FlowSample`.
         listing: The listing that provides the file sizes.

@@ -40,7 +40,6 @@ def read_classes(path: Path, label_files: Sequence[Path] = ()) -> AnyTable:
     """Read a `classes.csv`. If it equals the table of Cityscapes or VIPER, return the name of that table.
 
     Args:
-        path: The file to read.
         label_files: A sample of the label files. If the table has both ids and colors, they decide which of
             the two is used. By default the ids are used.
 
