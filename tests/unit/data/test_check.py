@@ -165,6 +165,18 @@ def test_labels_of_the_wrong_frame() -> None:
     assert not report.sound
 
 
+@pytest.mark.parametrize(
+    ("seed", "pairs"),
+    [(13, 2), (4, 1)],
+    ids=["the other scene has fewer boundaries", "rounding outweighs the motion"],
+)
+def test_sound_labels_of_a_few_small_frames(tmp_path: Path, seed: int, pairs: int) -> None:
+    synthesize(tmp_path, "viper", train=1, val=pairs, size=(64, 96), seed=seed)
+    report = check_dataset(viper.index(tmp_path, "val"))
+    assert report.alignment.labels_verdict in ("aligned", "undecided")
+    assert report.sound
+
+
 def write_textured_kitti(training: Path, encoding: str) -> None:
     for kind in ("image_2", "flow_occ"):
         (training / kind).mkdir(parents=True)

@@ -50,6 +50,11 @@ MAX_LABEL_RATIO = 1.1
 mismatch."""
 LABELS_BETTER_RATIO = 0.7
 """Ratio of mismatched pixels below which an alternative interpretation of the labels counts as better."""
+MIN_LABEL_DEVIATIONS = 3.0
+"""Minimum difference between two counts of mismatched labels, in standard deviations of Poisson counts.
+
+Rounding to whole pixels mismatches some labels at every boundary, which dominates in a few small frames.
+"""
 MIN_OCCLUDED_FRAC = 0.005
 """Minimum fraction of occluded pixels inside the frame for the occlusion mask to be checked."""
 MIN_OCCLUDED_RATIO = 0.5
@@ -121,7 +126,7 @@ def judge(sums: Sums) -> Alignment | None:
     verdict, reason = _verdict(readings, sums, moving_frac, in_frame_frac)
     compared, differing = _named(sums, "labels "), _named(sums, "differ ")
     differ = {name: differing[name] / count for name, count in compared.items() if count}
-    labels_verdict, labels_reason = _labels_verdict(differ, moving_frac)
+    labels_verdict, labels_reason = _labels_verdict(differ, sums, moving_frac)
     occlusion_verdict, occlusion_reason = _occlusion_verdict(sums)
     return Alignment(
         pairs=int(sums["pairs"]),
@@ -227,21 +232,37 @@ def _verdict(
     return "undecided", f"error {own[COLOR]:.2f}, with zero or flipped flow {baseline[COLOR]:.2f}"
 
 
-def _labels_verdict(differ: dict[str, float], moving_frac: float) -> tuple[Verdict | None, str]:
+def _labels_verdict(differ: dict[str, float], sums: Sums, moving_frac: float) -> tuple[Verdict | None, str]:
     """Check that the labels agree better along the flow than with zero flow or another interpretation."""
     if AS_READ not in differ or ZERO_FLOW not in differ:
         return None, ""
     own, zero = differ[AS_READ], differ[ZERO_FLOW]
     if moving_frac < MIN_MOVING_FRAC:
         return "undecided", "too little motion"
-    best = min(differ.values())
-    if best < LABELS_BETTER_RATIO * own:
-        better = [name for name, share in differ.items() if LABELS_BETTER_RATIO * share <= best]
+
+    def is_significant(other: float) -> bool:
+        return bool(own - other > MIN_LABEL_DEVIATIONS * np.sqrt((own + other) / sums[f"labels {AS_READ}"]))
+
+    candidates = {name: share for name, share in differ.items() if _follow_flow(name, sums)}
+    best = min(candidates.values())
+    if best < LABELS_BETTER_RATIO * own and is_significant(best):
+        better = [name for name, share in candidates.items() if LABELS_BETTER_RATIO * share <= best]
         return "not aligned", f"better: {' or '.join(better)} ({best:.2%} differ, {own:.2%} {AS_READ})"
-    if own > MAX_LABEL_RATIO * zero:
+    if own > MAX_LABEL_RATIO * zero and is_significant(zero):
         return "not aligned", f"{own:.2%} of the pixels differ along the flow, {zero:.2%} with zero flow"
     reason = f"{own:.2%} of the pixels differ, {zero:.2%} with zero flow"
     return ("aligned" if own < MAX_ERROR_RATIO * zero else "undecided"), reason
+
+
+def _follow_flow(name: str, sums: Sums) -> bool:
+    """Return False for the labels of another pair if the flow helps them no more than the labels as read.
+
+    The labels of a scene with fewer boundaries differ in fewer pixels along any flow.
+    """
+    if (unwarped := sums.get(f"unwarped {name}")) is None:
+        return True
+    other, own, zero = (sums[f"differ {reading}"] for reading in (name, AS_READ, ZERO_FLOW))
+    return bool(other * zero < LABELS_BETTER_RATIO * own * unwarped)
 
 
 def _occlusion_verdict(sums: Sums) -> tuple[Verdict | None, str]:

@@ -23,6 +23,7 @@ Sums = dict[str, Any]
 
 For each way to read the flow, `reading NAME` is the error on the moving pixels. For each way to read the
 labels, `labels NAME` counts the compared pixels and `differ NAME` counts the pixels whose labels differ.
+`unwarped NAME` counts the same with zero flow, for the labels of another pair.
 """
 Neighbours = Mapping[str, FlowSample]
 """The pairs `before` and `after` a pair in its dataset, where they exist."""
@@ -160,11 +161,13 @@ def _label_differences(sample: FlowSample, seen: Mask, beside: Neighbours) -> Su
         return {}
     counts: Sums = {}
 
-    def compare(name: str, target: Labels | None, source: Labels | None, flow: Flow) -> None:
+    def count(target: Labels | None, source: Labels | None, flow: Flow) -> tuple[int, int]:
         moved, _ = _warp(required(source), flow, cv2.INTER_NEAREST)
         known = seen & (target != IGNORE_LABEL) & (moved != IGNORE_LABEL)
-        counts[f"labels {name}"] = int(known.sum())
-        counts[f"differ {name}"] = int((known & (moved != target)).sum())
+        return int(known.sum()), int((known & (moved != target)).sum())
+
+    def compare(name: str, target: Labels | None, source: Labels | None, flow: Flow) -> None:
+        counts[f"labels {name}"], counts[f"differ {name}"] = count(target, source, flow)
 
     still = np.zeros_like(sample.flow)
     compare(AS_READ, sample.labels1, sample.labels2, sample.flow)
@@ -175,6 +178,7 @@ def _label_differences(sample: FlowSample, seen: Mask, beside: Neighbours) -> Su
         if other.labels1 is None or other.labels2 is None:
             other = sample
         compare(f"labels of the pair {place}", other.labels1, other.labels2, sample.flow)
+        counts[f"unwarped labels of the pair {place}"] = count(other.labels1, other.labels2, still)[1]
         for number, labels in ((1, other.labels1), (2, other.labels2)):
             name = f"labels of frame 2 from frame {number} of the pair {place}"
             compare(name, sample.labels1, sample.labels2 if other is sample else labels, sample.flow)
