@@ -350,9 +350,13 @@ def test_the_parts_of_a_study_file_reach_its_runs_on_ray(call, cluster):  # noqa
 
 @pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:The .grad attribute")
-def test_compiled_code_allows_a_backward_pass_for_each_term(call):
-    compiled = 'wave = torch.compile(lambda x: x.sin().cos(), backend="aot_eager")\n'
-    step = "self.decoder(wave(features) if self.training else features)"
+@pytest.mark.parametrize("plain_calls", [0, 4], ids=["in the trial", "in the first step"])
+def test_compiled_code_allows_a_backward_pass_for_each_term(call, plain_calls):
+    """torch decides in a graph's first backward pass whether to allow several. The trial makes four calls."""
+    # The product is saved for the backward pass, which may reuse its memory. A sine would be recomputed.
+    compiled = 'wave = torch.compile(lambda x: (x @ x.mT).sin(), backend="aot_eager")\n'
+    compiled += "calls = iter(range(1000))\n"
+    step = f"self.decoder(wave(features) if self.training and next(calls) >= {plain_calls} else features)"
     Path("mine.py").write_text(PLUGIN.replace("self.decoder(features)", step) + compiled)
     call(f"{TRAIN} --optim.steps 2 --output run")
     assert json.loads(Path("run/health.jsonl").read_text().splitlines()[-1])["share_pct_length"] > 0
