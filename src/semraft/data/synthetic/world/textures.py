@@ -7,7 +7,7 @@ mid-tones, which a scene multiplies by its tints.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Literal
 
 import cv2
@@ -91,7 +91,7 @@ def texture_bank(split: Split) -> TextureBank:
     detail = _to_bytes(
         0.5 + 1.5 * (fine - cv2.GaussianBlur(fine, (0, 0), 2.5, borderType=cv2.BORDER_REFLECT))
     )
-    means = np.array([texture.mean((0, 1)) for texture in textures], np.float32)
+    means = np.array([cv2.mean(texture)[:3] for texture in textures], np.float32)
     return TextureBank(atlas=atlas, detail=_all_levels(detail), origins=origins, means=means, kinds=kinds)
 
 
@@ -131,23 +131,23 @@ def noise(rng: np.random.Generator, split: Split, cells: int, stretch: int = 1) 
             total += weight * smooth[2 * up_y : 2 * up_y + SIDE, 2 * up_x : 2 * up_x + SIDE]
             weight, cells = weight * 0.68, cells * 2
     else:
-        frequency_y, frequency_x = np.meshgrid(
-            np.fft.fftfreq(SIDE, 1 / SIDE), np.fft.rfftfreq(SIDE, 1 / SIDE), indexing="ij"
-        )
-        radius = np.hypot(frequency_y * stretch, frequency_x)
-        amplitude = np.where(radius >= cells / 2, (radius + 1.0) ** -1.45, 0.0)
         white = np.fft.rfft2(rng.standard_normal((SIDE, SIDE)))
-        total = np.fft.irfft2(white * amplitude, (SIDE, SIDE)).astype(np.float32)
+        total = np.fft.irfft2(white * _amplitude(cells, stretch), (SIDE, SIDE)).astype(np.float32)
     return np.asarray(0.5 + 0.2 * (total - total.mean()) / total.std(), np.float32)
+
+
+@cache
+def _amplitude(cells: int, stretch: int) -> Float64[np.ndarray, "256 129"]:
+    """Return the amplitude spectrum of the validation world's noise."""
+    radius = np.hypot(np.fft.fftfreq(SIDE, 1 / SIDE)[:, None] * stretch, np.fft.rfftfreq(SIDE, 1 / SIDE))
+    return np.where(radius >= cells / 2, (radius + 1.0) ** -1.45, 0.0)
 
 
 def _ramp(tile: Float32[np.ndarray, "256 256"], dark: Color, light: Color) -> Texture:
     """Map a gray tile to a gradient between two colors."""
-    return np.asarray(
-        np.asarray(dark, np.float32)
-        + tile[..., None] * (np.asarray(light, np.float32) - np.asarray(dark, np.float32)),
-        np.float32,
-    )
+    # NumPy is several times slower when it broadcasts over a last axis of three.
+    channels = zip(*(np.full(3, color, np.float32) for color in (dark, light)), strict=True)
+    return np.dstack([start + tile * (end - start) for start, end in channels])
 
 
 def _fill(texture: Texture, box: Box, color: Color, keep: Number = 0.15) -> None:
