@@ -39,6 +39,7 @@ def sample_address(
     return dataset, int(_pair_order(seed, dataset, epoch, lengths[dataset])[position])
 
 
+@lru_cache(maxsize=64)
 def block_shares(weights: tuple[float, ...]) -> tuple[int, ...]:
     """Divide the samples of a block among the datasets by the largest remainder method.
 

@@ -21,6 +21,16 @@ COMMON = (
     *("report.css", "vendor/uPlot.min.css", "charts.css"),
 )
 """The scripts and styles of every page: tooltips, and charts drawn with uPlot 1.6.32."""
+_HERE = Path(__file__).parent
+# One environment serves all pages, so that each template is compiled once.
+_TEMPLATES = jinja2.Environment(
+    loader=jinja2.FileSystemLoader(_HERE),
+    autoescape=True,
+    undefined=jinja2.StrictUndefined,
+    trim_blocks=True,
+    lstrip_blocks=True,
+)
+_TEMPLATES.globals.update(definition=definition, format_value=format_value)
 
 
 def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> None:
@@ -28,20 +38,11 @@ def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Seque
 
     `template` and the scripts (.js) and styles (.css) in `extra` are names of files in this package.
     """
-    here = Path(__file__).parent
-    files = {name: (here / name).read_text(encoding="utf-8") for name in ("vendor/LICENSE", *COMMON, *extra)}
+    files = {name: (_HERE / name).read_text(encoding="utf-8") for name in ("vendor/LICENSE", *COMMON, *extra)}
     scripts = [text for name, text in files.items() if name.endswith(".js")]
     # uPlot's license requires its notice in every copy.
     script = "\n".join([f"/*\n{files['vendor/LICENSE']}*/", *scripts])
-    environment = jinja2.Environment(
-        loader=jinja2.FileSystemLoader(here),
-        autoescape=True,
-        undefined=jinja2.StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
-    environment.globals.update(definition=definition, format_value=format_value)
-    page = environment.get_template(template).render(
+    page = _TEMPLATES.get_template(template).render(
         values,
         script=Markup(script),
         script_hash=base64.b64encode(hashlib.sha256(script.encode()).digest()).decode(),
