@@ -63,9 +63,9 @@ def assert_same(run: Path, undisturbed: Path) -> None:
 
 
 def leaves(tree: Any) -> Any:
-    """Return a checkpoint with its tensors converted to lists."""
+    """Return a checkpoint with each tensor replaced by its type, shape and bytes."""
     if isinstance(tree, torch.Tensor):
-        return tree.tolist()
+        return tree.dtype, tree.shape, tree.numpy().tobytes()
     if isinstance(tree, dict):
         return {name: leaves(value) for name, value in tree.items()}
     return [leaves(value) for value in tree] if isinstance(tree, list) else tree
