@@ -12,6 +12,7 @@ import semraft
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.studies.study import load_stored_study
+from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.history import RELEASES, SECOND, THIRD, has_commit, run_at_commit
 from tests.releases.write_files import (
     PLAIN_FLOW,
@@ -86,7 +87,9 @@ def test_runs_are_diagnosed_and_reported():
     assert "viper-semantic-v1" in Path("report.html").read_text()
 
 
-def test_a_study_finishes_its_stopped_run_and_repeats_none():
+def test_a_study_finishes_its_stopped_run_and_repeats_none(monkeypatch):
+    run_jobs_in_this_process(monkeypatch)
+
     def states():
         return [row["state"] for row in json.loads(run("study status study --json"))["study"].values()]
 
