@@ -4,6 +4,7 @@
 """
 
 import functools
+import gc
 import io
 import os
 import signal
@@ -139,6 +140,7 @@ def use_old_source() -> None:
 def main() -> None:
     """Write everything that `test_old_files.py` reads."""
     use_old_source()
+    gc.set_threshold(100_000)  # As in tests/__init__.py, which a script does not import.
     run(f"train world-semantic-v1 {WORLD} --output finished")
     run_and_stop(f"train world-semantic-v1 {WORLD} --output stopped")
     np.save("flow.npy", semraft.predict(semraft.load("finished/checkpoints/last.pt"), *made_up_images(), 1))
