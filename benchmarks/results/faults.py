@@ -190,7 +190,7 @@ def drawn_wide(
         data=replace(
             base.data,
             train=name,
-            validation=("world",) if layout == "kitti" else (name,),  # KITTI is always validated on all pairs.
+            validation=("world",) if layout == "kitti" else (name,),  # KITTI is always validated in full.
             root=root,
             crop=crop,
             truth="static"

@@ -67,8 +67,8 @@ def require_same_aspect(own: Size, size: Size) -> None:
     """Raise a ValueError if labels of the size `own` cannot be scaled to a frame."""
     if not has_same_aspect(own, size):
         raise ValueError(
-            f"is {own[1]}x{own[0]} (width x height), but the frame is {size[1]}x{size[0]}, which is a different "
-            "aspect ratio: undo the cropping, padding or stretching of the labels"
+            f"is {own[1]}x{own[0]} (width x height), but the frame is {size[1]}x{size[0]}, which has a "
+            "different aspect ratio: undo the cropping, padding or stretching of the labels"
         )
 
 

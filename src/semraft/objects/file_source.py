@@ -336,7 +336,9 @@ def _check_objects(found: Sequence[Instances], source: str) -> str:
     share = np.mean([np.mean(objects.ids > 0) for objects in found] or 0)
     if not count:
         flags = ", ".join(map(option, ("label_table", "object_classes", "min_score")))
-        warn(f"{source}: found no object, so the flow is refined without labels. Check the files, and {flags}")
+        warn(
+            f"{source}: found no object, so the flow is refined without labels. Check the files, and {flags}"
+        )
     elif share > 0.5 or count > 100:
         warn(
             f"{source}: {count:.0f} objects cover {share:.0%} of a frame, which is unusual for traffic. "
