@@ -87,7 +87,9 @@ def _over_scenes(
         return
     scenes, (totals, weights), parts = found
     variant, base = (Sums(totals[side::2], weights[side::2]) for side in (0, 1))
-    draws = statistics.scene_draws(len(scenes))
+    # Too few scenes get no interval, so the bootstrap would be wasted on them.
+    has_interval = len(scenes) >= statistics.MIN_SCENES
+    draws = statistics.scene_draws(len(scenes), statistics.DRAWS if has_interval else 1)
     interval = statistics.difference_over_scenes(variant, base, parts, draws)
     crossed = statistics.crossed_interval(variant, base, parts)
     best, rest = statistics.without_best_scene(variant, base, parts)
