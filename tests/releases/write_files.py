@@ -132,7 +132,9 @@ def write_labels_and_flow() -> None:
 def use_old_source() -> None:
     """Check that the earlier commit was imported, and avoid compiling the kernels that it can do without."""
     assert Path(semraft.__file__).is_relative_to(os.environ["PYTHONPATH"]), f"imported {semraft.__file__}"
-    if not IS_FIRST_COMMIT:
+    if IS_FIRST_COMMIT:
+        import_module("semraft.models.encoder")._is_ours = lambda _: False
+    else:
         compiled = import_module("semraft.kernels.compiled")
         compiled.has_cpu_kernel = functools.wraps(compiled.has_cpu_kernel)(lambda *_, **__: False)
 
