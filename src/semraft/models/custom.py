@@ -11,7 +11,7 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 from torch.optim.swa_utils import AveragedModel
 
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, check_call
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.notices import option
 from semraft.sample import Prediction
@@ -67,13 +67,7 @@ class CustomNetwork(FlowNetwork):
             ValueError: The images differ in shape, `num_updates` is below 1, or an initial flow is given.
             PluginError: The module raised an exception or returned something other than flows.
         """
-        if image1.shape != image2.shape:
-            raise ValueError(
-                f"image1 and image2 differ in shape: {tuple(image1.shape)} and {tuple(image2.shape)}; "
-                "resize or crop them to one size"
-            )
-        if num_updates < 1:
-            raise ValueError(f"num_updates is {num_updates}: expected 1 or more")
+        check_call(image1, image2, num_updates)
         if flow_init is not None:
             raise ValueError(
                 f"network {self.arch!r} does not accept an initial flow: use {option('start', 'zero')}"

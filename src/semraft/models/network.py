@@ -90,6 +90,17 @@ class FlowNetwork(nn.Module):
         return self
 
 
+def check_call(image1: Tensor, image2: Tensor, num_updates: int) -> None:
+    """Raise a ValueError for arguments that no network accepts."""
+    if image1.shape != image2.shape:
+        raise ValueError(
+            f"image1 and image2 differ in shape: {tuple(image1.shape)} and {tuple(image2.shape)}; "
+            "resize or crop them to one size"
+        )
+    if num_updates < 1:
+        raise ValueError(f"num_updates is {num_updates}, but at least one iteration is needed")
+
+
 def reference_tensor(model: nn.Module) -> Tensor:
     """Return a tensor with the device and floating-point type of a network, which may have no parameters."""
     tensors = chain(model.parameters(), model.buffers())

@@ -16,7 +16,7 @@ from semraft.models.correlation import in_full_precision, make_lookup
 from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock, pad_to_multiple
 from semraft.models.heads import OcclusionHead, SegmentationDecoder, heads_of, make_head
 from semraft.models.memory import RecomputeMode, choose_recompute, maybe_checkpoint
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, check_call
 from semraft.models.update import (
     Kernels,
     MaskHead,
@@ -306,18 +306,12 @@ def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Te
         if not isinstance(image, Tensor) or image.ndim != 4 or image.shape[1] != 3:
             found = f"{type(image).__name__} of shape {tuple(getattr(image, 'shape', ()))}"
             raise ValueError(f"{name}: expected a tensor (B, 3, H, W), got {found}")
+    check_call(image1, image2, num_updates)
     height, width = image1.shape[-2:]
-    if image1.shape != image2.shape:
-        raise ValueError(
-            f"image1 and image2 differ in shape: {tuple(image1.shape)} and {tuple(image2.shape)}; "
-            "resize or crop them to one size"
-        )
     if min(height, width) < MIN_SIZE_PX:
         raise ValueError(
             f"images are {height} x {width} px, but the minimum is {MIN_SIZE_PX} x {MIN_SIZE_PX}: resize them"
         )
-    if num_updates < 1:
-        raise ValueError(f"num_updates is {num_updates}, but at least one iteration is needed")
     cells = (image1.shape[0], 2, -(-height // STRIDE), -(-width // STRIDE))
     if flow_init is not None and flow_init.shape != cells:
         raise ValueError(
