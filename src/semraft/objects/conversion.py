@@ -36,7 +36,7 @@ AnyObjects = Any
 """The input of `to_instances`. It is `Any` because detection objects are recognized by their attributes."""
 
 
-def to_instances(objects: AnyObjects, size: Size, name: str = "objects") -> Instances:
+def to_instances(objects: AnyObjects, size: Size) -> Instances:
     """Convert the objects of one frame.
 
     Args:
@@ -45,7 +45,6 @@ def to_instances(objects: AnyObjects, size: Size, name: str = "objects") -> Inst
             class; the path of a label file; or a result of supervision, Ultralytics or torchvision. Arrays
             may be tensors or lists, and images may have another resolution of the same aspect ratio.
         size: The height and width of the frame.
-        name: The name of the argument, for messages.
 
     Raises:
         ValueError: The objects have an unsupported type, or do not fit the frame.
@@ -53,18 +52,18 @@ def to_instances(objects: AnyObjects, size: Size, name: str = "objects") -> Inst
     if isinstance(objects, str | os.PathLike):
         if not Path(objects).is_file():
             hint = "pass semraft.label(image1) to detect them" if objects == "detect" else "pass a label file"
-            raise ValueError(f"{name}: {objects} is not a file; {hint}")
+            raise ValueError(f"objects: {objects} is not a file; {hint}")
         source = FileSource(Path(objects), InputFrames([0], [0], size), ObjectOptions())
         return source.instances(0, np.empty(size[:2], np.uint8))
     try:
-        found = _convert(objects, size, name)
+        found = _convert(objects, size)
         return (
             found
             if found.ids.shape == size[:2]
             else replace(found, ids=resize_labels(found.ids, size)).select()
         )
     except ValueError as error:
-        raise ValueError(f"{name}: {error}") from error
+        raise ValueError(f"objects: {error}") from error
 
 
 def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[Instances | None]:
@@ -95,7 +94,7 @@ def _array(value: Any) -> np.ndarray:
     return np.asarray(value)
 
 
-def _convert(objects: Any, size: Size, name: str) -> Instances:
+def _convert(objects: Any, size: Size) -> Instances:
     if isinstance(objects, Instances):
         if (
             objects.ids.ndim != 2
@@ -130,7 +129,7 @@ def _convert(objects: Any, size: Size, name: str) -> Instances:
     if array.ndim > 2 and array.shape[-1] > 4:
         return _from_fields(size, masks=array)
     values, is_soft = to_values(array)
-    encoding = recognize_values([values], is_soft, name)
+    encoding = recognize_values([values], is_soft, "objects")
     # One image does not show whether its numbers are the same in the next frame.
     return encoding._replace(are_tracks=False).decode(values)
 
