@@ -4,6 +4,7 @@
 """
 
 import functools
+import gc
 import io
 import os
 import signal
@@ -131,7 +132,9 @@ def write_labels_and_flow() -> None:
 def use_old_source() -> None:
     """Check that the earlier commit was imported, and avoid compiling the kernels that it can do without."""
     assert Path(semraft.__file__).is_relative_to(os.environ["PYTHONPATH"]), f"imported {semraft.__file__}"
-    if not IS_FIRST_COMMIT:
+    if IS_FIRST_COMMIT:
+        import_module("semraft.models.encoder")._is_ours = lambda _: False
+    else:
         compiled = import_module("semraft.kernels.compiled")
         compiled.has_cpu_kernel = functools.wraps(compiled.has_cpu_kernel)(lambda *_, **__: False)
 
@@ -139,6 +142,7 @@ def use_old_source() -> None:
 def main() -> None:
     """Write everything that `test_old_files.py` reads."""
     use_old_source()
+    gc.set_threshold(100_000)  # As in tests/__init__.py, which a script does not import.
     run(f"train world-semantic-v1 {WORLD} --output finished")
     run_and_stop(f"train world-semantic-v1 {WORLD} --output stopped")
     np.save("flow.npy", semraft.predict(semraft.load("finished/checkpoints/last.pt"), *made_up_images(), 1))

@@ -1,4 +1,4 @@
-"""Conversion of what Python programs pass as `objects`.
+"""Conversion of the argument `objects` to `Instances`.
 
 The results of supervision, Ultralytics, torchvision and transformers are recognized by their attributes and
 keys, so that none of these libraries is imported.
@@ -33,10 +33,10 @@ from semraft.objects.masks import to_values
 from semraft.objects.matching import InputFrames
 
 AnyObjects = Any
-"""What `to_instances` takes. Detection objects are recognized by their attributes, so no type covers them."""
+"""The input of `to_instances`. It is `Any` because detection objects are recognized by their attributes."""
 
 
-def to_instances(objects: AnyObjects, size: Size, name: str = "objects") -> Instances:
+def to_instances(objects: AnyObjects, size: Size) -> Instances:
     """Convert the objects of one frame.
 
     Args:
@@ -45,26 +45,25 @@ def to_instances(objects: AnyObjects, size: Size, name: str = "objects") -> Inst
             class; the path of a label file; or a result of supervision, Ultralytics or torchvision. Arrays
             may be tensors or lists, and images may have another resolution of the same aspect ratio.
         size: The height and width of the frame.
-        name: The name of the argument, for messages.
 
     Raises:
-        ValueError: The objects are of no such kind, or do not fit the frame.
+        ValueError: The objects have an unsupported type, or do not fit the frame.
     """
     if isinstance(objects, str | os.PathLike):
         if not Path(objects).is_file():
             hint = "pass semraft.label(image1) to detect them" if objects == "detect" else "pass a label file"
-            raise ValueError(f"{name}: {objects} is not a file; {hint}")
+            raise ValueError(f"objects: {objects} is not a file; {hint}")
         source = FileSource(Path(objects), InputFrames([0], [0], size), ObjectOptions())
         return source.instances(0, np.empty(size[:2], np.uint8))
     try:
-        found = _convert(objects, size, name)
+        found = _convert(objects, size)
         return (
             found
             if found.ids.shape == size[:2]
             else replace(found, ids=resize_labels(found.ids, size)).select()
         )
     except ValueError as error:
-        raise ValueError(f"{name}: {error}") from error
+        raise ValueError(f"objects: {error}") from error
 
 
 def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[Instances | None]:
@@ -95,7 +94,7 @@ def _array(value: Any) -> np.ndarray:
     return np.asarray(value)
 
 
-def _convert(objects: Any, size: Size, name: str) -> Instances:
+def _convert(objects: Any, size: Size) -> Instances:
     if isinstance(objects, Instances):
         if (
             objects.ids.ndim != 2
@@ -130,7 +129,7 @@ def _convert(objects: Any, size: Size, name: str) -> Instances:
     if array.ndim > 2 and array.shape[-1] > 4:
         return _from_fields(size, masks=array)
     values, is_soft = to_values(array)
-    encoding = recognize_values([values], is_soft, name)
+    encoding = recognize_values([values], is_soft, "objects")
     # One image does not show whether its numbers are the same in the next frame.
     return encoding._replace(are_tracks=False).decode(values)
 
@@ -151,7 +150,7 @@ def _fields(found: Any, size: Size) -> dict[str, Any] | None:
     masks = found if hasattr(found, "xy") else getattr(found, "masks", None)
     if not hasattr(boxes, "xyxy") and not hasattr(masks, "xy"):
         return None
-    # Ultralytics' Results, Boxes or Masks. Its masks are padded like the network's input, its polygons not.
+    # Ultralytics' Results, Boxes or Masks. Only its masks are padded like the network's input.
     classes, names = getattr(boxes, "cls", None), getattr(found, "names", None)
     is_padded = masks is not None and tuple(masks.data.shape[1:]) != size[:2] and hasattr(masks, "xy")
     return {
