@@ -18,7 +18,7 @@ CARRY ?= pretrained-gpu.pt
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
 GPU_CHECK ?=
 
-.PHONY: setup install demo weights weights-gpu test test-extended test-both test-all test-slurm test-processors soak benchmark gpu-check docs lint type fmt golden clean
+.PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-processors soak benchmark gpu-check docs lint type fmt golden clean
 
 # Install semraft with the development tools.
 setup: $(VENV)/.ready $(VENV)/.compiled
@@ -70,10 +70,6 @@ test: setup
 # The tests that start several processes, a browser or an old release, or that take several seconds each.
 test-extended: setup
 	$(PYTEST) -m 'extended and not slow'
-
-# Both tiers in one session, which collects the tests and fills the caches of each worker only once.
-test-both: setup
-	$(PYTEST) -m 'not slow'
 
 test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev,ray]'
