@@ -152,8 +152,8 @@ class DataConfig:
     """The data folder, or one folder per dataset: `viper=/data/viper,kitti=/data/kitti2015`."""
     split: str = ""
     """Hold out training pairs and validate on them instead of the dataset's validation split. Give a fraction
-    of the scenes (`0.2`), or a file with one pair id or scene per line. The value applies to all training
-    datasets, or per dataset: `kitti=0.2,viper=held-out.txt`."""
+    of the pairs (`0.2`), which is held out in whole scenes, or a file with one pair id or scene per line. The
+    value applies to all training datasets, or per dataset: `kitti=0.2,viper=held-out.txt`."""
     label_table: str = ""
     """Label table of the label files: `label-ids` or `train-ids` (Cityscapes), `viper-ids`, `carla-0.9.13`,
     `carla-0.9.14`, `synthia`, `synthia-seqs`, `bdd100k`, `bdd100k-panoptic` or `common-ids`. Give one table

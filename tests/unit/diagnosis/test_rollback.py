@@ -35,6 +35,18 @@ def test_only_validated_causes_are_acted_on(names: tuple[str, ...], steps: int, 
     assert (found and found.name) == expected
 
 
+def test_a_cause_that_is_only_reported_does_not_hide_a_loss_that_is_not_finite() -> None:
+    config = replace(CONFIG, optim=replace(CONFIG.optim, steps=1000))
+    causes, symptoms = (
+        (wrong(10, name="term-biased"),),
+        (wrong(20, name="spike"), wrong(30, name="non-finite")),
+    )
+    assert (
+        acted_on(config, Verdict(state="diverged", first_step=10, causes=causes, symptoms=symptoms))
+        == symptoms[1]
+    )
+
+
 @pytest.mark.parametrize(
     ("wish", "term", "dropped", "rate_frac"),
     [
