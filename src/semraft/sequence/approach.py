@@ -9,11 +9,13 @@ from dataclasses import dataclass
 
 import numpy as np
 
-FLOW_NOISE_PX, SIZE_NOISE_PX = 0.7, 0.1
+FLOW_NOISE_PX, SIZE_NOISE_PX = 0.5, 0.1
 """The errors that are expected of the flow's growth over an object's height, and of a label's size."""
 FLOW_MEMORY = 0.3
 """The weight that the rate from the flow keeps from one pair to the next."""
-HISTORY_FRAMES = 8
+HISTORY_FRAMES = 16
+MIN_HEIGHT_PX = 16
+"""A lower object gets no time, because an error of one pixel in its label would look like an approach."""
 MIN_GROWTH_PX = 0.1
 """An object approaches if its height grows by at least this many pixels. Less is within the noise."""
 
@@ -48,7 +50,7 @@ def update_approach(
     sizes = (*before.sizes, size)[-HISTORY_FRAMES:]
     size_rate, size_weight = _fit_sizes(np.array(sizes))
     both = (weight * rate + size_weight * size_rate) / (weight + size_weight)
-    frames = 1 / both if both * len(mask) >= MIN_GROWTH_PX else None
+    frames = 1 / both if len(mask) >= MIN_HEIGHT_PX and both * len(mask) >= MIN_GROWTH_PX else None
     return Approach(rate / max(1 - rate, 0.2), FLOW_MEMORY * weight, sizes), frames
 
 

@@ -164,14 +164,14 @@ class Job:
             parts = (part_path(workspace.path, number, overlay) for number in range(progress.overlay.parts))
             lost += [path for path in parts if not path.exists()]
         if path := next(filter(None, lost), None):
-            inform(f"{self.clip.name}: starting anew, because {path} was removed or changed")
+            inform(f"{self.clip.name}: starting again, because {path} was removed or changed")
             return Progress()
-        anew = f"{option('restart')} predicts them again"
+        hint = f"{option('restart')} predicts them again"
         if progress.report is not None:
-            inform(f"{self.clip.name}: all {progress.done} pairs are already done ({anew})")
+            inform(f"{self.clip.name}: all {progress.done} pairs are already done ({hint})")
         else:
             inform(
-                f"{self.clip.name}: resuming after {progress.done} of {self.clip.found.count} pairs ({anew})"
+                f"{self.clip.name}: resuming after {progress.done} of {self.clip.found.count} pairs ({hint})"
             )
         return progress
 

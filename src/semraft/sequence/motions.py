@@ -11,6 +11,11 @@ from semraft.sequence.approach import Approach, update_approach
 
 MAX_SAMPLED_SIDE = 64
 """An object is sampled on a grid with at most about this many points per side."""
+BORDER_FRAC = 0.01
+"""A label within this fraction of the width from the image's border may be cut by that border."""
+MAX_COVERED_FRAC = 0.15
+"""An object is partly hidden if nearer objects fill more than this fraction of its box."""
+
 Approaches = dict[int, Approach]
 """What the pairs so far tell about the approach of each id."""
 
@@ -45,7 +50,7 @@ def measure_objects(
     objects: Instances, scene: Scene, frames_per_s: float | None, earlier: Approaches, is_labeled: bool = True
 ) -> tuple[list[ObjectMotion], Approaches]:
     """Return the motion of each object of the scene's first frame, and the next value of `earlier`."""
-    motions, later, (height, width) = [], {}, objects.ids.shape
+    motions, later = [], {}
     for at, (left, top, right, bottom) in enumerate(objects.boxes.tolist()):
         mask = objects.ids[top:bottom, left:right] == at + 1
         step = max(min(mask.shape) // MAX_SAMPLED_SIDE, 1)
@@ -56,8 +61,7 @@ def measure_objects(
         flow = scene.flow[grid]
         is_moving = bool(scene.moving[grid][inside].mean() > 0.5)
         number = at + 1 if objects.track_ids is None else int(objects.track_ids[at])
-        # The outline of a discovered object follows the flow, and the border cuts that of an object at it.
-        is_whole = is_labeled and min(left, top) > 0 and right < width and bottom < height
+        is_whole = is_labeled and _is_whole(objects, at)  # The outline of a discovered object is too rough.
         later[number], frames = update_approach(
             earlier.get(number, Approach()), flow[..., 1], mask, step, is_whole
         )
@@ -78,6 +82,16 @@ def measure_objects(
             )
         )
     return motions, later
+
+
+def _is_whole(objects: Instances, at: int) -> bool:
+    """Return whether neither the image's border nor a nearer object hides a part of an object."""
+    (left, top, right, bottom), (height, width) = objects.boxes[at], objects.ids.shape
+    is_nearer = np.r_[False, objects.boxes[:, 3] > bottom]
+    covered = is_nearer[objects.ids[top:bottom, left:right]].mean()
+    return bool(
+        min(left, top, width - right, height - bottom) > BORDER_FRAC * width and covered <= MAX_COVERED_FRAC
+    )
 
 
 def _interior(mask: np.ndarray) -> np.ndarray:

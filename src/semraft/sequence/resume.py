@@ -97,7 +97,7 @@ class Workspace(ExitStack):
         except FileNotFoundError:
             return Progress()
         except (ValueError, TypeError) as error:
-            inform(f"starting anew, because {self._file} is corrupt: {error}")
+            inform(f"starting again, because {self._file} is corrupt: {error}")
             return Progress()
 
     def save(self, progress: Progress, only_if_due: bool = False) -> None:

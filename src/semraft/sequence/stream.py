@@ -139,7 +139,7 @@ class Stream:
             raise ValueError(f"objects requires finish 'rigid', but got {self._steps.settings.finish!r}")
         instances = None if objects is None else to_instances(objects, image.shape)
         if self._latest is not None and self._latest[0].shape != image.shape:
-            warn(f"frame {self._frames} has another size than the frame before it: the stream starts anew")
+            warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
             self.reset()
         self._steps.hints_for(image.shape)
         before, self._latest = self._latest, (image, instances)

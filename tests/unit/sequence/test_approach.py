@@ -25,5 +25,10 @@ def test_the_flow_outweighs_a_label_that_jitters():
     assert follow(flow_gain=1, jitter=0.15) == pytest.approx(23, rel=0.05)
 
 
+def test_a_distant_object_gets_no_time():
+    down = np.indices((12, 20))[0] / 10
+    assert update_approach(Approach(), down, np.ones(down.shape, bool), 1, True)[1] is None
+
+
 def test_the_time_runs_on_after_the_border_has_cut_the_label():
     assert follow(flow_gain=0.5, whole=range(6)) == pytest.approx(23, rel=0.1)

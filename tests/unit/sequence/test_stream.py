@@ -82,3 +82,9 @@ def test_the_motion_of_an_object_with_a_rough_label(depth_ratio, frames):
     assert (found.id, found.class_name, found.box, found.is_moving) == (7, "car", (8, 18, 33, 43), True)
     assert (*found.flow, *found.relative_flow) == pytest.approx((3, 0, 5, 0), abs=1e-4)
     assert found.time_to_collision_s == (frames and pytest.approx(frames / 10, rel=1e-3))
+    # A label's size counts only if nothing hides a part of it.
+    for nearer, is_measured in ((np.s_[45:55, 5:35], True), (np.s_[30:55, 20:35], False)):
+        both = ids.copy()
+        both[nearer] = 2
+        assert bool(measure_objects(Instances(both), scene, 10.0, {})[1][1].sizes[-1]) == is_measured
+    assert measure_objects(Instances(np.roll(ids, -8, axis=1)), scene, 10.0, {})[1][1].sizes == (0,)

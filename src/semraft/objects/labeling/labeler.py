@@ -1,6 +1,6 @@
 """Class and instance labels of an image, from a detection or segmentation model."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
@@ -16,13 +16,15 @@ from semraft.objects.labeling.box_masks import masks_of_boxes
 from semraft.objects.labeling.class_names import class_lookup, common_class
 from semraft.objects.labeling.pretrained import load_pretrained
 from semraft.ops.classes import THINGS
-from semraft.sample import IGNORE_LABEL, Image, Labels
+from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
 
 MIN_SCORE = 0.7
 """The default minimum score of DETR and YOLOS, whose softmax gives most true objects more than 0.9."""
 MIN_SIGMOID_SCORE = 0.4
 """The default of detectors that score each class on its own, such as RT-DETR and D-FINE. Their authors use
 0.3 to 0.5."""
+MAX_COVERED_FRAC = 0.6
+"""A mask is a duplicate if the masks with higher scores cover this fraction of it."""
 
 
 class ImageLabels(NamedTuple):
@@ -127,9 +129,7 @@ class Labeler:
         if self.sam is None or not boxes:
             return boxes
         masks = masks_of_boxes(self.sam, image, np.array([one.box for one in boxes]))
-        return [
-            one._replace(outline=partial(np.asarray, mask)) for one, mask in zip(boxes, masks, strict=True)
-        ]
+        return without_duplicates(zip(boxes, masks, strict=True))
 
     def _segments(self, segments: np.ndarray, class_of: dict[int, int]) -> tuple[Instances, Labels]:
         """Convert an image of segments, given the model's class of each."""
@@ -144,6 +144,18 @@ class Labeler:
                 ids[mask] = parts[mask] + len(names)
                 names += [self.names[key]] * int(parts.max())
         return Instances(ids, tuple(names)), classes
+
+
+def without_duplicates(found: Iterable[tuple[Detection, Mask]]) -> list[Detection]:
+    """Give each detection its mask, unless detections with higher scores already cover most of that mask.
+
+    A detector often finds a distant car several times, with boxes that differ more than their masks do.
+    """
+    kept, covered = {}, np.False_
+    for at, (one, mask) in sorted(enumerate(found), key=lambda item: -(item[1][0].score or 0)):
+        if np.count_nonzero(mask & covered) < MAX_COVERED_FRAC * np.count_nonzero(mask):
+            kept[at], covered = one._replace(outline=partial(np.asarray, mask)), mask | covered
+    return [kept[at] for at in sorted(kept)]
 
 
 shared_labeler = lru_cache(maxsize=1)(Labeler)

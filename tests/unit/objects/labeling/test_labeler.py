@@ -15,10 +15,11 @@ import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, write_image
 from semraft.objects import InputFrames, ObjectOptions, open_objects
+from semraft.objects.detections import Detection
 from semraft.objects.labeling import pretrained
 from semraft.objects.labeling.box_masks import _embed_with_sam2, _embed_without_padding
 from semraft.objects.labeling.class_names import class_lookup
-from semraft.objects.labeling.labeler import Labeler
+from semraft.objects.labeling.labeler import Labeler, without_duplicates
 from tests.helpers import PATIENCE_S, REAL_DATA, needs_real_data
 from tests.unit.objects.labeling.tiny_models import save_published_families, save_tiny_models
 from tests.unit.scene.street import street
@@ -62,6 +63,15 @@ def test_a_detector_fills_its_boxes_or_asks_the_mask_model(models):
     masked = Labeler(str(models / "detector"), str(models / "sam"))(street().image1)
     assert not np.array_equal(masked.instances, instances)
     np.testing.assert_array_equal(masked.classes == 10, masked.instances == 1)
+
+
+def test_a_car_that_is_detected_twice_keeps_its_best_mask():
+    weak, best, beside = np.zeros((3, 20, 40), bool)
+    weak[4:12, 9:20] = best[5:12, 10:20] = beside[5:12, 17:30] = True
+    found = [Detection((0, 0, 1, 1), "car", score) for score in (0.7, 0.9, 0.8)]
+    kept = without_duplicates(zip(found, (weak, best, beside), strict=True))
+    assert [one.score for one in kept] == [0.9, 0.8]
+    np.testing.assert_array_equal(kept[0].outline(), best)
 
 
 def test_the_embedding_of_a_square_image_is_that_of_the_library(models, generator):
