@@ -2,11 +2,12 @@
 
     python -m benchmarks.timing.video_job cores VIDEO [--pairs 100]
     python -m benchmarks.timing.video_job length VIDEO [--pairs 20]
-    python -m benchmarks.timing.video_job serial VIDEO [--pairs 30]
+    python -m benchmarks.timing.video_job dis VIDEO [--pairs 100]
 
 `cores` compares the wall time on one and on two cores, and needs an idle Linux machine. `length` compares the
-CPU time per pair and the peak memory with those of a clip that is ten times as long. `serial` reports the
-share of the CPU time that the main thread takes, which more cores cannot reduce.
+CPU time per pair and the peak memory with those of a clip that is ten times as long. `dis` takes turns with
+OpenCV's DIS, and also reports the main thread's share of the CPU time, which more cores cannot reduce. Every
+job writes the flow, both tables and the overlay.
 """
 
 import argparse
@@ -69,13 +70,17 @@ def compare_lengths(video: Path, pairs: int = 20) -> None:
         print(f"{count} pairs: {pair_s:.3f} s per pair, {cost.memory_mb:.0f} MB")
 
 
-def measure_serial_share(video: Path, pairs: int = 30) -> None:
-    """Print the CPU time per pair, and the main thread's share of it."""
-    import semraft
-    from semraft.data.frames import Cut
+def compare_with_dis(video: Path, pairs: int = 100) -> None:
+    """Print the CPU time per pair in units of DIS, and the main thread's share of it, for three rounds."""
+    import cv2
 
-    model = semraft.load()
-    for count in (2, pairs):  # The first run loads the kernels.
+    import semraft
+    from semraft.data.frames import Cut, frame_pairs
+    from semraft.scene.dense import opencv_flow
+
+    model, frames = semraft.load(), list(frame_pairs([video], Cut(0, pairs)).pairs)
+    cv2.setNumThreads(1)
+    for count in (2, pairs, pairs, pairs):  # The first run loads the kernels.
         with tempfile.TemporaryDirectory() as out:
             all_s, main_s = time.process_time(), time.thread_time()
             overlay = Path(out, "overlay.mp4")
@@ -83,12 +88,19 @@ def measure_serial_share(video: Path, pairs: int = 30) -> None:
                 model, video, out, formats=FORMATS, overlay=overlay, cut=Cut(0, count), fast=True
             )
             all_s, main_s = time.process_time() - all_s, time.thread_time() - main_s
-    print(f"{pairs} pairs: {all_s / pairs:.3f} s per pair, {main_s / all_s:.0%} of it in the main thread")
+        started_s = time.process_time()
+        for pair in frames[:count]:
+            opencv_flow(pair.image1, pair.image2)
+        ratio = all_s / (time.process_time() - started_s)
+        if count == pairs:
+            print(
+                f"{all_s / pairs:.3f} s per pair, {ratio:.1f} times DIS, {main_s / all_s:.0%} in the main thread"
+            )
 
 
 def main() -> None:
     """Run the measurement that the first argument names."""
-    measurements = {"cores": compare_cores, "length": compare_lengths, "serial": measure_serial_share}
+    measurements = {"cores": compare_cores, "length": compare_lengths, "dis": compare_with_dis}
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("measurement", choices=measurements)
     parser.add_argument("video", type=Path)
