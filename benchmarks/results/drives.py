@@ -12,7 +12,7 @@ import os
 import random
 import time
 from collections.abc import Container, Iterator, Sequence
-from itertools import islice, pairwise
+from itertools import pairwise
 from pathlib import Path
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
@@ -31,7 +31,7 @@ from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.dashcam import Dashcam, draw_cockpit
 from semraft.sample import FlowSample, Image, Mask
 from semraft.scene_types import Scene, resize_mask
-from semraft.sequence.drive import WARM_UP_PAIRS, learn_mounting
+from semraft.sequence.drive import WARM_UP_PAIRS
 from semraft.sequence.options import StreamOptions
 from semraft.sequence.steps import Steps
 
@@ -40,10 +40,11 @@ def solve(frames: Sequence[Image], wanted: Container[int], options: StreamOption
     """Yield the scenes of the wanted pairs. Of the others, only those that precede one are refined."""
     network = semraft.load()
     steps = Steps(network, options, options.resolve(network, ""))
+    pairs = [FramePair(str(at), *images, str(at + 1)) for at, images in enumerate(pairwise(frames))]
     if steps.uses_sequence:
-        steps.drive_state = learn_mounting(islice(pairwise(frames), WARM_UP_PAIRS))
-    for number, (image1, image2) in enumerate(pairwise(frames)):
-        task = steps.prepare(FramePair(name=str(number), name2=str(number + 1), image1=image1, image2=image2))
+        steps.warm_up(pairs, frames[0].shape)
+    for number, pair in enumerate(pairs):
+        task = steps.prepare(pair)
         if number in wanted:
             yield steps.solve(task).scene
         elif number + 1 in wanted and steps.uses_sequence:

@@ -4,7 +4,8 @@
 
 The script searches FOLDER for KITTI 2015 with its `semantic` and `instance` folders, Middlebury, Sintel,
 FlyingChairs and the folders of `cameras`. Scores are "EPE in pixels / Fl in percent", as means over pairs.
-The part `speed` needs the git history. `detected` runs only on request, because it downloads two models.
+The part `speed` needs the git history. `detected` and `headline`, the README's table, run only on request,
+because they download two models.
 """
 
 import argparse
@@ -42,6 +43,8 @@ from semraft.scene.dense import opencv_flow
 ROOT, RELEASE = Path(__file__).parents[2], "a4455f6"
 FIRST_SCENE = 5000
 """No setting was chosen on the synthetic scenes from this number on."""
+FIRST_UNSEEN = 9000
+"""The scenes from this number on serve only the README's table."""
 TIMER = """
 import sys, time, cv2, torch, semraft.runtime
 torch.set_num_threads(1), cv2.setNumThreads(1), semraft.runtime.keep_freed_memory()
@@ -193,6 +196,34 @@ def detected(options: argparse.Namespace) -> None:
     print_row(f"`{options.weights}`", *(cell(refined(start, samples, ids), samples) for ids in choices))
 
 
+def headline(options: argparse.Namespace) -> None:
+    """Score and time each way to predict, also on synthetic cameras that had no part in any choice."""
+    rendered = (selector_inputs.render(FIRST_UNSEEN + index, "val")[0] for index in range(30))
+    groups = [kitti_samples(options.data), list(ddad_pairs(options.data))]
+    groups.append([sample for sample in rendered if sample.dataset == "world"])
+
+    def detect(sample: FlowSample) -> np.ndarray:
+        start = network_flow(options.weights, sample)
+        return refined([start], [sample], [semraft.label(sample.image1)])[0]
+
+    methods = {
+        "DIS": lambda sample: opencv_flow(sample.image1, sample.image2),
+        "`--finish none`": lambda sample: last(run(options.weights, [sample], finish="none"))[0],
+        "`--fast`": lambda sample: last(run(options.weights, [sample], fast=True))[0],
+        "default": lambda sample: last(run(options.weights, [sample], finish="rigid"))[0],
+        "`--objects detect`": detect,
+    }
+    print_header("method", "KITTI", "DDAD", f"{len(groups[2])} synthetic", "CPU time on KITTI, s")
+    for name, method in methods.items():
+        cells, seconds = [], []
+        for samples in groups[::-1]:  # KITTI is last, so its time excludes the loading.
+            started_s = time.process_time()
+            flows = [method(sample) for sample in samples]
+            seconds.append((time.process_time() - started_s) / len(samples))
+            cells.insert(0, cell(flows, samples))
+        print_row(name, *cells, f"{seconds[-1]:.2f}")
+
+
 def other_scenes(options: argparse.Namespace) -> None:
     """Score other cameras, and scenes that are no drives."""
     groups = {"DDAD": list(ddad_pairs(options.data)), "highway, the road": list(highway_pairs(options.data))}
@@ -281,7 +312,14 @@ def speed(options: argparse.Namespace) -> None:
         print_row(name, "", f"{np.median(seconds):.2f}", "")
 
 
-PARTS = {"kitti": kitti, "other": other_scenes, "ablation": ablation, "speed": speed, "detected": detected}
+PARTS = {
+    "kitti": kitti,
+    "other": other_scenes,
+    "ablation": ablation,
+    "speed": speed,
+    "detected": detected,
+    "headline": headline,
+}
 
 
 def main() -> None:
@@ -289,7 +327,7 @@ def main() -> None:
     parser.add_argument("--data", type=Path, required=True)
     parser.add_argument("--weights", default="small", help="The network to score.")
     parser.add_argument("--public", default="", help="The public weights of RAFT small.")
-    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS)[:-1])
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS)[:-2])
     parser.add_argument("--scenes", type=int, default=20, help="The number of synthetic scenes.")
     options = parser.parse_args()
     torch.set_num_threads(1)

@@ -93,9 +93,7 @@ def compare_with_dis(video: Path, pairs: int = 100) -> None:
             opencv_flow(pair.image1, pair.image2)
         ratio = all_s / (time.process_time() - started_s)
         if count == pairs:
-            print(
-                f"{all_s / pairs:.3f} s per pair, {ratio:.1f} times DIS, {main_s / all_s:.0%} in the main thread"
-            )
+            print(f"{all_s / pairs:.3f} s per pair, {ratio:.1f} x DIS, main thread {main_s / all_s:.0%}")
 
 
 def main() -> None:

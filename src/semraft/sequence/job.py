@@ -22,7 +22,7 @@ from semraft.notices import inform, logger, option, warn
 from semraft.objects import Instances, ObjectSource, open_objects
 from semraft.sample import Estimate
 from semraft.sequence.clips import Clip
-from semraft.sequence.drive import WARM_UP_PAIRS, learn_mounting
+from semraft.sequence.drive import WARM_UP_PAIRS
 from semraft.sequence.options import JobOptions, StreamOptions
 from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
 from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState, part_path
@@ -228,11 +228,9 @@ class Job:
         for pair in pairs:
             sequence = clip.sequence_of(pair)
             if steps.uses_sequence and sequence.start != current:
-                current, steps.drive_state = sequence.start, None
-                if len(sequence) > 1:
-                    hints = steps.hints_for(pair.image1.shape)
-                    images = ((one.image1, one.image2) for one in clip.consecutive(pair, WARM_UP_PAIRS))
-                    steps.drive_state = learn_mounting(images, hints.fixed, hints.intrinsics)
+                current = sequence.start
+                ahead = clip.consecutive(pair, WARM_UP_PAIRS) if len(sequence) > 1 else ()
+                steps.warm_up(ahead, pair.image1.shape)
             yield steps.prepare(pair, is_alone=len(sequence) == 1)
 
     def _create_overlay(self, state: OverlayState) -> Overlay:

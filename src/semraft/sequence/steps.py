@@ -4,8 +4,10 @@
 may run for several pairs at once, so `prepare` may be several pairs ahead of `conclude`.
 """
 
+from collections.abc import Iterable
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
+from itertools import islice
 
 import numpy as np
 
@@ -20,7 +22,7 @@ from semraft.notices import option, warn
 from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracker, moving_regions
 from semraft.sample import Estimate, Mask
 from semraft.scene_types import Hints, Scene, resize_mask
-from semraft.sequence.drive import Drive, DriveState, Step
+from semraft.sequence.drive import WARM_UP_PAIRS, Drive, DriveState, Step, learn_mounting
 from semraft.sequence.motions import Approaches, ObjectMotion, measure_objects
 from semraft.sequence.options import StreamOptions
 from semraft.sequence.persistence import confirm_moving
@@ -91,7 +93,7 @@ class Steps:
         self._last: Future[Scene | None] = Future()
         self._last.set_result(state.scene)
         self._size: tuple[int, ...] = ()
-        self._hints = Hints()
+        self._hints, self._is_warm = Hints(), False
 
     def hints_for(self, size: tuple[int, ...]) -> Hints:
         """Return what the user has stated about frames of this height and width."""
@@ -105,6 +107,12 @@ class Steps:
                 )
         return self._hints
 
+    def warm_up(self, pairs: Iterable[FramePair], size: tuple[int, ...]) -> None:
+        """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
+        hints, images = self.hints_for(size), ((pair.image1, pair.image2) for pair in pairs)
+        self.drive_state = learn_mounting(islice(images, WARM_UP_PAIRS), hints.fixed, hints.intrinsics)
+        self._is_warm = True
+
     def prepare(self, pair: FramePair, objects: Instances | None = None, is_alone: bool = False) -> Task:
         """Learn from a pair's images, and find the objects of its first frame.
 
@@ -117,9 +125,11 @@ class Steps:
         hints = self.hints_for(pair.image1.shape)
         if self.uses_sequence and not is_alone:
             drive = Drive(hints.fixed, hints.intrinsics, self.drive_state)
-            step, self.drive_state = drive.observe(pair.image1, pair.image2, follows), drive.state
+            step = drive.observe(pair.image1, pair.image2, follows or self._is_warm)
+            self.drive_state = drive.state
         else:
             step = Step(hints, is_scene_change(pair.image1, pair.image2), False)
+        self._is_warm = False
         if not follows:
             self._labeled.reset()
         if objects is not None or (self.source is None and self._labeled.tracks):

@@ -22,6 +22,7 @@ from semraft.storage.output_folder import OutputFolder
 from semraft.storage.records import read_table
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
 from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
+from tests.unit.sequence.test_drive import film
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 
@@ -252,3 +253,16 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
     for kind in FORMATS.values():
         (tmp_path / f"f0{kind.ending}").write_bytes((tmp_path / "f0.png").read_bytes())
     assert [path.name for path in pictures_of(tmp_path)] == ["f0.png", "f1.png"]
+
+
+def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeypatch):
+    roads, estimate = [], steps.estimate_pair
+
+    def record(*arguments, hints, **options):
+        roads.append(hints.road)
+        return estimate(*arguments, hints=hints, **options)
+
+    monkeypatch.setattr(steps, "estimate_pair", record)
+    folder = write_folder(tmp_path / "frames", film("turning")[1])
+    semraft.predict_files(semraft.load(), folder, tmp_path / "out", fast=True, workers=1)
+    assert [road is not None for road in roads] == 6 * [True]
