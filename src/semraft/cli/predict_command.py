@@ -138,7 +138,10 @@ def predict(
         workers=workers,
         restart=restart,
     )
-    if overlay is not None:
+    # The overlay may lie in the output folder, which the job creates.
+    if overlay is not None and (
+        overlay.parent.exists() or out is None or overlay.parent.resolve() != out.resolve()
+    ):
         require_writable(overlay)
     if out is not None:
         require_output_folder(out)

@@ -266,3 +266,10 @@ def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeyp
     folder = write_folder(tmp_path / "frames", film("turning")[1])
     semraft.predict_files(semraft.load(), folder, tmp_path / "out", fast=True, workers=1)
     assert [road is not None for road in roads] == 6 * [True]
+
+
+def test_the_overlay_may_lie_in_the_new_output_folder(pan, tmp_path):
+    command = ["predict", str(pan), "--fast", "--frames", "0", "2", "--out", str(tmp_path / "new")]
+    assert run([*command, "--overlay", str(tmp_path / "other" / "flow.mp4")]) != 0
+    assert run([*command, "--overlay", str(tmp_path / "new" / "flow.mp4")]) == 0
+    assert "flow.mp4" in visible(tmp_path / "new")
