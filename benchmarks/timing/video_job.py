@@ -6,8 +6,8 @@
 
 `cores` compares the wall time on one and on two cores, and needs an idle Linux machine. `length` compares the
 CPU time per pair and the peak memory with those of a clip that is ten times as long. `dis` takes turns with
-OpenCV's DIS, and also reports the main thread's share of the CPU time, which more cores cannot reduce. Every
-job writes the flow, both tables and the overlay.
+OpenCV's DIS on one core, and reports the main thread's share of the time, which more cores cannot reduce.
+Every job writes the flow, both tables and the overlay.
 """
 
 import argparse
@@ -16,6 +16,8 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -30,9 +32,9 @@ class Cost(NamedTuple):
     memory_mb: float
 
 
-def measure(video: Path, pairs: int, cores: int) -> Cost:
+def measure(video: Path, pairs: int, cores: int, first_core: int = 0) -> Cost:
     """Predict the first pairs of a video in a new process that may use this many cores."""
-    allowed = sorted(os.sched_getaffinity(0))[:cores]
+    allowed = sorted(os.sched_getaffinity(0))[first_core : first_core + cores]
     environment = {name: value for name, value in os.environ.items() if "THREADS" not in name}
     with tempfile.TemporaryDirectory() as out, tempfile.TemporaryFile("w+") as log:
         command = [sys.executable, "-m", "semraft", "predict", str(video), "--fast", "--device", "cpu"]
@@ -54,10 +56,16 @@ def measure(video: Path, pairs: int, cores: int) -> Cost:
 
 
 def compare_cores(video: Path, pairs: int = 100) -> None:
-    """Print the wall time on one and on two cores."""
+    """Print the gain of a second core for three rounds, beside that of two separate jobs on one core each."""
     measure(video, 2, 1)  # The first run compiles the kernels.
-    one, two = (measure(video, pairs, cores).wall_s for cores in (1, 2))
-    print(f"{pairs} pairs: {one:.1f} s on one core, {two:.1f} s on two: {one / two:.2f} times as fast")
+    for _ in range(3):
+        one, two = (measure(video, pairs, cores) for cores in (1, 2))
+        with ThreadPoolExecutor(2) as pool:  # Cores that share a processor slow each other down.
+            apart_s = max(cost.wall_s for cost in pool.map(partial(measure, video, pairs, 1), (0, 1)))
+        print(
+            f"{one.wall_s:.1f} s on one core, {two.wall_s:.1f} s on two (CPU time {two.cpu_s:.1f} s): "
+            f"{one.wall_s / two.wall_s:.2f} x; two separate jobs: {2 * one.wall_s / apart_s:.2f} x"
+        )
 
 
 def compare_lengths(video: Path, pairs: int = 20) -> None:
@@ -80,6 +88,7 @@ def compare_with_dis(video: Path, pairs: int = 100) -> None:
 
     model, frames = semraft.load(), list(frame_pairs([video], Cut(0, pairs)).pairs)
     cv2.setNumThreads(1)
+    os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # A busy second core would slow only the job.
     for count in (2, pairs, pairs, pairs):  # The first run loads the kernels.
         with tempfile.TemporaryDirectory() as out:
             all_s, main_s = time.process_time(), time.thread_time()

@@ -38,7 +38,7 @@ TRIAL_TOLERANCE = 0.05
 
 KEPT_KERNELS = 128
 """Number of kernels that oneDNN caches. One frame size needs 15 to 30."""
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_M_TRIM_THRESHOLD, _M_TOP_PAD, _M_MMAP_THRESHOLD = -1, -2, -3
 """Parameters of mallopt(3), as defined in malloc.h."""
 _LARGEST_THRESHOLD = 32 << 20
 """The largest threshold in bytes that glibc accepts. Larger blocks should be returned to the system."""
@@ -54,6 +54,7 @@ def keep_freed_memory() -> None:
         library = ctypes.CDLL(None)
         library.mallopt(_M_MMAP_THRESHOLD, _LARGEST_THRESHOLD)
         library.mallopt(_M_TRIM_THRESHOLD, -1)
+        library.mallopt(_M_TOP_PAD, 2 * _LARGEST_THRESHOLD)  # Only this keeps the heaps of other threads.
 
 
 def bound_kernel_caches() -> None:

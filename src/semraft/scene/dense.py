@@ -38,11 +38,16 @@ def opencv_flow(
     return np.asarray(flow, dtype=np.float32)
 
 
-def dense_inverse_search(gray1: np.ndarray, gray2: np.ndarray, start: Flow | None = None) -> Flow:
-    """Compute the flow of two uint8 gray images with DIS."""
+def dense_inverse_search(
+    gray1: np.ndarray, gray2: np.ndarray, start: Flow | None = None, is_rough: bool = False
+) -> Flow:
+    """Compute the flow of two uint8 gray images with DIS. A rough flow has fewer patches and iterations."""
     # OpenCV's annotations do not allow None as the initial flow.
     first: Any = None if start is None else start.copy()
     search = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
+    if is_rough:
+        search.setPatchStride(4)
+        search.setVariationalRefinementIterations(3)
     return np.asarray(search.calc(gray1, gray2, first), np.float32)
 
 

@@ -6,7 +6,7 @@ import numpy as np
 
 from semraft.sample import Flow, Image
 from semraft.scene.affinities import Affinities, add_local_offset
-from semraft.scene.dense import opencv_flow
+from semraft.scene.dense import dense_inverse_search, opencv_flow
 from semraft.scene.matches import ObjectIds, find_matches
 from semraft.scene.matching import HALF, ImagePair, Positions, Region, local_mean, prepare_pair
 from semraft.scene.objects import move_objects
@@ -59,7 +59,9 @@ def propose(
     """Compute all proposals, and return them with the given flow, which is DIS if `flow` is None."""
     pair = prepare_pair(image1, image2, hints.fixed)
     if flow is None:
-        flow = opencv_flow(image1, image2)
+        # Where a sequence has given the road, the other proposals correct most of what DIS gets wrong.
+        grays = [gray.astype(np.uint8) for gray in pair.grays]
+        flow = dense_inverse_search(grays[0], grays[1], is_rough=hints.road is not None)
         given = dis = pair.targets_of(flow)
     else:
         given = pair.targets_of(flow)
