@@ -61,7 +61,7 @@ class ImagePair(NamedTuple):
         if self.is_open is not None:
             x, y = (np.atleast_2d(axis).astype(np.float32, copy=False) for axis in targets)
             inside &= cv2.remap(self.is_open, x, y, cv2.INTER_NEAREST).reshape(inside.shape) > 0
-        return inside
+        return np.asarray(inside)
 
     def cost(self, targets: Positions, box: Box = EVERYWHERE) -> Map:
         """Compute the cost (0 to 1) of matching each point in `box` of the half grid with its target."""

@@ -16,7 +16,7 @@ MIN_VOTES = 8.0
 LINE_ANGLE = 0.05
 """The error of an edge's direction, in radians."""
 MARK_PX, MARK_CONTRAST, MARK_GAIN = 21, 6, 2
-"""The largest width of a mark, and its least contrast in gray levels."""
+"""The largest width of a mark, its least contrast in gray levels, and the scale of the result."""
 HEADING_ERROR, HEADING_DRIFT = 0.03, 0.004
 """The error of one vanishing point, and the change of the heading in a pair, in radians."""
 
@@ -45,7 +45,7 @@ def assume_odometry(
 def find_marks(gray: Gray) -> Map:
     """Return the contrast of what is narrow and bright like a lane's marks, and unlike a hood or traffic."""
     ridges = cv2.morphologyEx(cv2.blur(gray, (3, 3)), cv2.MORPH_TOPHAT, np.ones((1, MARK_PX), np.uint8))
-    return np.maximum(ridges / np.float32(MARK_CONTRAST) - 1, 0) * np.float32(MARK_GAIN)
+    return np.asarray(np.maximum(ridges / np.float32(MARK_CONTRAST) - 1, 0) * np.float32(MARK_GAIN))
 
 
 def _find_vanishing_point(gray: Gray) -> tuple[float, float] | None:
