@@ -39,7 +39,7 @@ def opencv_flow(
 
 
 def dense_inverse_search(
-    gray1: np.ndarray, gray2: np.ndarray, start: Flow | None = None, is_rough: bool = False
+    gray1: np.ndarray, gray2: np.ndarray, start: Flow | None = None, *, is_rough: bool = False
 ) -> Flow:
     """Compute the flow of two uint8 gray images with DIS. A rough flow has fewer patches and iterations."""
     # OpenCV's annotations do not allow None as the initial flow.

@@ -138,11 +138,11 @@ def _learn(
         ratio = speed_ratio(state.odometry, odometry, tracks) if state.odometry else 1.0
         road, evidence = fit_road([one + hidden for one in changes], odometry, state.road.rescaled(ratio))
     else:
-        road, evidence = None, state.road.rescaled(1.0, keep=MEMORY)
+        road, evidence = None, replace(state.road.rescaled(1.0, keep=MEMORY), misses=state.road.misses + 1)
         if (odometry := assume_odometry(tracks, grays, intrinsics, state.odometry)) is not None:
             marks = [find_marks(gray) + hidden for gray in grays]
             road, evidence = fit_road(marks, odometry, state.road, is_assumed=True)
-        if odometry is None or road is None:
+        if road is None or odometry is None:
             return replace(state, road=evidence, driving=MEMORY * state.driving), Hints()
     if road is not None:
         exposure = replace(exposure, agreement=add_agreement(exposure, grays, road))

@@ -45,8 +45,9 @@ def _carry_forward(scene: Scene) -> Region:
     grid = np.s_[step // 2 :: step, step // 2 :: step]
     rows, columns = np.nonzero(scene.moving[grid])
     x, y = np.rint(scene.flow[grid][rows, columns].T / step + (columns, rows)).astype(int)
-    landed = np.zeros(scene.moving[grid].shape, bool)
-    inside = in_frame(x, y, landed.shape)
+    height, width = scene.moving[grid].shape
+    landed = np.zeros((height, width), bool)
+    inside = in_frame(x, y, (height, width))
     landed[y[inside], x[inside]] = True
     # An approaching object grows, which leaves gaps between the points.
     return resize_mask(~dilate(~dilate(landed, 3), 3), scene.moving.shape)

@@ -183,9 +183,8 @@ class Steps:
         if regions is not None and found.scene is not None:
             if not task.follows:
                 self._discovered.reset()
-            regions = self._discovered.update(
-                task.pair.image1, regions, self.state.scene and self.state.scene.flow
-            )
+            flow = None if self.state.scene is None else self.state.scene.flow
+            regions = self._discovered.update(task.pair.image1, regions, flow)
             for objects in (task.objects, regions):
                 if objects is not None and not task.step.is_cut:
                     is_labeled = objects is not regions

@@ -151,7 +151,7 @@ def without_duplicates(found: Iterable[tuple[Detection, Mask]]) -> list[Detectio
 
     A detector often finds a distant car several times, with boxes that differ more than their masks do.
     """
-    kept, covered = {}, np.False_
+    kept, covered = {}, np.zeros((1, 1), bool)
     for at, (one, mask) in sorted(enumerate(found), key=lambda item: -(item[1][0].score or 0)):
         if np.count_nonzero(mask & covered) < MAX_COVERED_FRAC * np.count_nonzero(mask):
             kept[at], covered = one._replace(outline=partial(np.asarray, mask)), mask | covered
