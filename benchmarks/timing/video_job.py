@@ -5,7 +5,7 @@
     python -m benchmarks.timing.video_job dis VIDEO [--pairs 100]
 
 `cores` compares the wall time on one and on two cores, and needs an idle Linux machine. `length` compares the
-CPU time per pair and the peak memory with those of a clip that is ten times as long. `dis` takes turns with
+CPU time per pair and the peak memory with a clip that is ten times as long. `dis` takes turns with
 OpenCV's DIS on one core, and reports the main thread's share of the time, which more cores cannot reduce.
 Every job writes the flow, both tables and the overlay.
 """
@@ -56,7 +56,7 @@ def measure(video: Path, pairs: int, cores: int, first_core: int = 0) -> Cost:
 
 
 def compare_cores(video: Path, pairs: int = 100) -> None:
-    """Print the gain of a second core for three rounds, beside that of two separate jobs on one core each."""
+    """Print the gain of a second core for three rounds, compared with two separate jobs on one core each."""
     measure(video, 2, 1)  # The first run compiles the kernels.
     for _ in range(3):
         one, two = (measure(video, pairs, cores) for cores in (1, 2))
