@@ -20,7 +20,7 @@ MODULES = {
 LAYERS = [
     ["extras", "notices"],
     ["storage"],
-    ["shipped", "scene_types"],
+    ["shipped", "geometry"],
     ["kernels", "sample", "distributed"],
     ["config"],
     ["ops", "runs"],
@@ -28,6 +28,7 @@ LAYERS = [
     ["runtime", "plugins"],
     ["objects", "scene"],
     ["inference", "diagnosis"],
+    ["drive"],
     ["sequence"],
     ["evaluation", "export"],
     ["training"],

@@ -29,9 +29,10 @@ from semraft import runtime
 from semraft.data.files.pictures import read_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.dashcam import Dashcam, draw_cockpit
+from semraft.drive.camera_state import WARM_UP_PAIRS
+from semraft.geometry.sizes import resize_mask
+from semraft.geometry.types import Scene
 from semraft.sample import FlowSample, Image, Mask
-from semraft.scene_types import Scene, resize_mask
-from semraft.sequence.drive import WARM_UP_PAIRS
 from semraft.sequence.options import StreamOptions
 from semraft.sequence.steps import Steps
 

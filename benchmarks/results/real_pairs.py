@@ -10,8 +10,8 @@ import numpy as np
 from semraft.data.datasets import kitti
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
+from semraft.geometry.sizes import resize
 from semraft.sample import FlowSample
-from semraft.scene_types import resize
 
 
 def real_pairs(folder: Path, wanted: Sequence[str]) -> list[FlowSample]:

@@ -15,9 +15,10 @@ from semraft.data.synthetic.shapes import shapes_dataset
 from semraft.data.synthetic.world import driving_scene
 from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK
 from semraft.data.synthetic.world.drive import DrivePair, draw_footage, drive
+from semraft.geometry.sizes import resize, resize_flow, resize_mask
+from semraft.geometry.types import CameraMotion, Hints, RoadMotion
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample
-from semraft.scene_types import CameraMotion, Hints, RoadMotion, resize, resize_flow, resize_mask
 
 SEED = 53
 WIDE, DASHCAM = (256, 832), (344, 608)

@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from jaxtyping import Bool, Float, Float32, Int32, Int64, UInt8
 
-from semraft.scene_types import Scene
+from semraft.geometry.types import Scene
 from semraft.storage.records import DamagedFile as DamagedFile
 
 Image = UInt8[np.ndarray, "H W 3"]

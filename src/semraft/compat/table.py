@@ -42,6 +42,8 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.data.requirements": "semraft.data.checks.requirements",
     "semraft.data.world": "semraft.data.synthetic.world",
     "semraft.data.shapes": "semraft.data.synthetic.shapes",
+    "semraft.scene_types": "semraft.geometry.types",
+    "semraft.sequence.motions": "semraft.drive.motions",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
     "semraft.cli.__main__": "semraft.__main__",

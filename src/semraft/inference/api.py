@@ -9,6 +9,7 @@ from numpy.typing import ArrayLike
 from torch import nn
 
 from semraft.config import Precision
+from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.conversions import (
     AnyImage,
     FlowArray,
@@ -25,7 +26,6 @@ from semraft.notices import warn
 from semraft.objects import AnyObjects, to_instances, to_instances_per_pair
 from semraft.sample import Estimate, Image
 from semraft.scene.pipeline import refine_scene
-from semraft.scene_types import Hints, Scene, SceneOptions
 
 
 def predict(

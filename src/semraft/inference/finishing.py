@@ -7,6 +7,8 @@ from typing import Any, Literal
 
 import numpy as np
 
+from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
+from semraft.geometry.types import Hints, Scene
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
 from semraft.inference.settings import Finish, Settings, TopPadding
@@ -15,8 +17,7 @@ from semraft.models.raft import RAFT
 from semraft.sample import Estimate, Flow, Image, Labels
 from semraft.scene.bars import find_picture
 from semraft.scene.matches import ObjectIds
-from semraft.scene.pipeline import reduced_size, refine_scene
-from semraft.scene_types import Hints, Scene, resize, resize_flow, resize_mask
+from semraft.scene.pipeline import refine_scene
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""

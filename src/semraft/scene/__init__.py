@@ -12,6 +12,6 @@ The stages work on the half grid, which is every second row and column. Position
 y in pixels of the image. A pixel's target is its position in image 2: the pixel plus its flow.
 """
 
-from semraft.scene_types import CameraMotion, Hints, RoadMotion, Scene, SceneOptions, Status
+from semraft.geometry.types import CameraMotion, Hints, RoadMotion, Scene, SceneOptions, Status
 
 __all__ = ["CameraMotion", "Hints", "RoadMotion", "Scene", "SceneOptions", "Status"]

@@ -5,8 +5,9 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float, Float32
 
+from semraft.geometry.sizes import Matrix
+from semraft.geometry.types import CameraMotion
 from semraft.scene.matching import Map, Positions, length, transform
-from semraft.scene_types import CameraMotion, Matrix
 
 Rays = Float[np.ndarray, "3 N"]
 

@@ -5,6 +5,8 @@ from dataclasses import replace
 import cv2
 import numpy as np
 
+from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
+from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.sample import Flow, Image
 from semraft.scene.bars import find_picture
 from semraft.scene.dense import refine_variationally
@@ -13,9 +15,6 @@ from semraft.scene.matching import Box, Map, Positions
 from semraft.scene.moving import find_moving, static_parallax
 from semraft.scene.proposals import propose
 from semraft.scene.selection import select
-from semraft.scene_types import Hints, Scene, SceneOptions, resize, resize_flow, resize_mask
-
-MIN_SIDE_PX = 64
 
 
 def refine_scene(
@@ -40,12 +39,6 @@ def refine_scene(
                 values[hints.fixed] = 0
         scene.confidence[hints.fixed] = 1
     return scene
-
-
-def reduced_size(size: tuple[int, ...], max_pixels: int) -> tuple[int, int]:
-    """Scale a height and width down to at most `max_pixels`, but no side below `MIN_SIDE_PX`."""
-    scale = min(1.0, max((max_pixels / (size[0] * size[1])) ** 0.5, MIN_SIDE_PX / min(size[:2])))
-    return round(size[0] * scale), round(size[1] * scale)
 
 
 def _refine(

@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.geometry.types import Hints, SceneOptions
 from semraft.sample import Flow, Image
 from semraft.scene.affinities import Affinities, add_local_offset
 from semraft.scene.dense import dense_inverse_search, opencv_flow
@@ -13,7 +14,6 @@ from semraft.scene.objects import move_objects
 from semraft.scene.static_scene import solve_static_scene
 from semraft.scene.two_view import TwoView, estimate_two_view
 from semraft.scene.unlabeled import find_unlabeled_objects
-from semraft.scene_types import Hints, SceneOptions
 
 
 class Candidates(NamedTuple):

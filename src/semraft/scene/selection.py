@@ -7,6 +7,7 @@ import numpy as np
 import torch
 from jaxtyping import Float32
 
+from semraft.geometry.sizes import scaling
 from semraft.kernels.cpu import scene_numba
 from semraft.sample import Flow
 from semraft.scene.affinities import tie_objects
@@ -15,7 +16,6 @@ from semraft.scene.matches import ObjectIds
 from semraft.scene.matching import Map, local_mean
 from semraft.scene.proposals import Candidates, Proposals
 from semraft.scene.selector import CONFIDENCE, MOVING, load_selector
-from semraft.scene_types import scaling
 
 ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
 """Added to the logits of the proposals if there is a road. These values were chosen on real pairs.

@@ -5,10 +5,12 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from semraft.geometry.lens import centered_intrinsics
+from semraft.geometry.sizes import Matrix
+from semraft.geometry.types import CameraMotion, Hints, RoadMotion, SceneOptions, Status
 from semraft.scene.camera import HYPOTHESES, Camera, fit_motion, nearest_rotation, to_camera
 from semraft.scene.matching import ImagePair, Map, Positions, Region, length, transform
 from semraft.scene.road import find_road
-from semraft.scene_types import CameraMotion, Hints, Matrix, RoadMotion, SceneOptions, Status
 
 MIN_POINTS, MAX_POINTS = 60, 2000
 PLANE_PX = 1.0
@@ -75,9 +77,7 @@ def _intrinsics(size: tuple[int, int], hints: Hints, options: SceneOptions) -> M
         return hints.intrinsics
     if hints.road is not None:
         return hints.road.camera.intrinsics
-    height, width = size
-    focal_px = width / 2 / np.tan(np.radians(options.field_of_view_deg) / 2)
-    return np.array([[focal_px, 0, (width - 1) / 2], [0, focal_px, (height - 1) / 2], [0, 0, 1]])
+    return centered_intrinsics(size, options.field_of_view_deg)
 
 
 def _sample_matches(pair: ImagePair, matches: Positions, use: Region) -> tuple[np.ndarray, np.ndarray]:

@@ -14,11 +14,10 @@ import numpy as np
 from semraft.data.frames import VIDEOS, FramePair, files_below
 from semraft.data.frames.reading import open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.geometry.sizes import reduced_size, resize
 from semraft.notices import option, warn
 from semraft.objects import InputFrames
 from semraft.scene.dense import opencv_flow
-from semraft.scene.pipeline import reduced_size
-from semraft.scene_types import resize
 from semraft.sequence.options import JobOptions
 from semraft.sequence.overlay import choose_scale, is_overlay
 

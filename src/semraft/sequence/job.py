@@ -16,13 +16,13 @@ import semraft
 from semraft.config.formats import FORMATS, formats_that_need
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.frames.reading import MAX_NAMED_PAIRS, describe_scene_changes
+from semraft.drive.camera_state import WARM_UP_PAIRS
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, logger, option, warn
 from semraft.objects import Instances, ObjectSource, open_objects
 from semraft.sample import Estimate
 from semraft.sequence.clips import Clip
-from semraft.sequence.drive import WARM_UP_PAIRS
 from semraft.sequence.options import JobOptions, StreamOptions
 from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
 from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState, part_path

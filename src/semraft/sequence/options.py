@@ -9,6 +9,7 @@ import numpy as np
 
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import WHOLE, Cut
+from semraft.geometry.lens import CAMERA_HEIGHT_M
 from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
@@ -37,9 +38,16 @@ class StreamOptions:
     objects: str = ""
     object_options: ObjectOptions = ObjectOptions()
     frames_per_s: float | None = None
+    camera_height: float | None = None
 
     def __post_init__(self) -> None:
         _require_positive("frames_per_s", self.frames_per_s)
+        _require_positive("camera_height", self.camera_height)
+
+    @property
+    def height_m(self) -> float:
+        """The camera's height above the road, as stated or as assumed."""
+        return self.camera_height or CAMERA_HEIGHT_M
 
     def resolve(self, network: FlowNetwork, needs_geometry: str = "") -> Settings:
         """Return the settings of each pair. `needs_geometry` names another option that implies "rigid"."""

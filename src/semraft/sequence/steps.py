@@ -7,12 +7,17 @@ may run for several pairs at once, so `prepare` may be several pairs ahead of `c
 from collections.abc import Iterable
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
-from itertools import islice
 
 import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.drive.camera_state import Drive, DriveState, Step, learn_mounting
+from semraft.drive.motions import Approaches, ObjectMotion, measure_objects
+from semraft.drive.persistence import confirm_moving
+from semraft.drive.preceding import use_preceding
+from semraft.geometry.sizes import resize_mask
+from semraft.geometry.types import Hints, Scene
 from semraft.inference.api import to_hints
 from semraft.inference.finishing import estimate_pair
 from semraft.inference.network import carried_forward
@@ -21,12 +26,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracker, moving_regions
 from semraft.sample import Estimate, Mask
-from semraft.scene_types import Hints, Scene, resize_mask
-from semraft.sequence.drive import WARM_UP_PAIRS, Drive, DriveState, Step, learn_mounting
-from semraft.sequence.motions import Approaches, ObjectMotion, measure_objects
 from semraft.sequence.options import StreamOptions
-from semraft.sequence.persistence import confirm_moving
-from semraft.sequence.preceding import use_preceding
 
 LARGE_PIXELS = 4_000_000
 """Frames with more pixels get a notice that names the option for the working size."""
@@ -109,8 +109,8 @@ class Steps:
 
     def warm_up(self, pairs: Iterable[FramePair], size: tuple[int, ...]) -> None:
         """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
-        hints, images = self.hints_for(size), ((pair.image1, pair.image2) for pair in pairs)
-        self.drive_state = learn_mounting(islice(images, WARM_UP_PAIRS), hints.fixed, hints.intrinsics)
+        hints = self.hints_for(size)
+        self.drive_state = learn_mounting(pairs, hints.fixed, hints.intrinsics, self.options.height_m)
         self._is_warm = True
 
     def prepare(self, pair: FramePair, objects: Instances | None = None, is_alone: bool = False) -> Task:
@@ -124,8 +124,8 @@ class Steps:
         follows, self._next_name = pair.name == self._next_name, pair.name2
         hints = self.hints_for(pair.image1.shape)
         if self.uses_sequence and not is_alone:
-            drive = Drive(hints.fixed, hints.intrinsics, self.drive_state)
-            step = drive.observe(pair.image1, pair.image2, follows or self._is_warm)
+            drive = Drive(hints.fixed, hints.intrinsics, self.drive_state, self.options.height_m)
+            step = drive.observe(pair.image1, pair.image2, follows or self._is_warm, pair.duration_s)
             self.drive_state = drive.state
         else:
             step = Step(hints, is_scene_change(pair.image1, pair.image2), False)

@@ -8,6 +8,8 @@ import numpy as np
 from torch import nn
 
 from semraft.data.frames import FramePair
+from semraft.drive.motions import ObjectMotion
+from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
@@ -15,8 +17,6 @@ from semraft.models.network import reference_tensor
 from semraft.notices import warn
 from semraft.objects import AnyObjects, Instances, ObjectOptions, open_objects, to_instances
 from semraft.sample import Image
-from semraft.scene_types import Scene
-from semraft.sequence.motions import ObjectMotion
 from semraft.sequence.options import PathName, StreamOptions, read_fixed_mask
 from semraft.sequence.steps import Steps, discover
 

@@ -7,9 +7,9 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.scene_types import Scene
-from semraft.sequence.drive import Step
-from semraft.sequence.motions import ObjectMotion
+from semraft.drive.camera_state import Step
+from semraft.drive.motions import ObjectMotion
+from semraft.geometry.types import Scene
 from semraft.storage.spreadsheet import format_csv
 
 Row = Sequence[str | float | None]

@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 
 import semraft
+from semraft.drive.motions import measure_objects
+from semraft.geometry.types import CameraMotion, Scene
 from semraft.notices import SemraftWarning
 from semraft.objects import Instances
-from semraft.scene_types import CameraMotion, Scene
-from semraft.sequence.motions import measure_objects
 from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs
 
 

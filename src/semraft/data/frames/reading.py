@@ -43,6 +43,10 @@ class FramePair:
     name2: str = ""
     source: int | Path = 0
     """The number of frame 1 in its video, or its file."""
+    time_s: float | None = None
+    """The time of frame 1 from the start of its input, if it is known."""
+    duration_s: float | None = None
+    """The positive time from frame 1 to frame 2, if it is known."""
 
 
 @dataclass(slots=True)

@@ -8,9 +8,10 @@ from dataclasses import replace
 import cv2
 import numpy as np
 
+from semraft.geometry.sizes import resize, resize_flow
+from semraft.geometry.types import CameraMotion, Scene
 from semraft.sample import Image, required
 from semraft.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
-from semraft.scene_types import CameraMotion, Scene, resize, resize_flow
 
 GRID_PIXELS = 40_000
 """The depth is carried on a grid of about this size."""

@@ -12,9 +12,9 @@ import cv2
 import numpy as np
 from jaxtyping import Bool
 
-from semraft.scene_types import CameraMotion, RoadMotion
-from semraft.sequence.odometry import Gray
-from semraft.sequence.road import Map, road_homography
+from semraft.drive.odometry import Gray
+from semraft.drive.road import Map, road_homography
+from semraft.geometry.types import CameraMotion, RoadMotion
 
 Region = Bool[np.ndarray, "_ _"]
 

@@ -2,16 +2,16 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import NamedTuple
 
 import cv2
 import numpy as np
 
+from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.sample import Image
-from semraft.scene_types import Hints, Matrix, SceneOptions, resize
-from semraft.sequence.lanes import assume_odometry, find_marks
-from semraft.sequence.mounting import (
+from semraft.drive.lanes import assume_odometry, find_marks
+from semraft.drive.mounting import (
     Exposure,
     Mounting,
     Region,
@@ -20,8 +20,13 @@ from semraft.sequence.mounting import (
     find_mounting,
     find_veiled_road,
 )
-from semraft.sequence.odometry import Gray, Odometry, Tracks, fit_odometry, speed_ratio, track_corners
-from semraft.sequence.road import MEMORY, NO_EVIDENCE, RoadEvidence, fit_road
+from semraft.drive.odometry import Gray, Odometry, Tracks, fit_odometry, speed_ratio, track_corners
+from semraft.drive.road import MEMORY, NO_EVIDENCE, RoadEvidence, fit_road
+from semraft.drive.travel import Travel
+from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
+from semraft.geometry.sizes import Matrix, resize
+from semraft.geometry.types import Hints
+from semraft.sample import Image
 
 WARM_UP_PAIRS = 30
 """The number of pairs from which `learn_mounting` learns enough."""
@@ -42,6 +47,7 @@ class Step(NamedTuple):
     """Whether the two images show different scenes."""
     is_repeated: bool = False
     """Whether image 2 is a copy of image 1."""
+    travel: Travel = Travel()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -70,12 +76,19 @@ class Drive:
     """
 
     def __init__(
-        self, fixed: Region | None = None, intrinsics: Matrix | None = None, state: DriveState | None = None
+        self,
+        fixed: Region | None = None,
+        intrinsics: Matrix | None = None,
+        state: DriveState | None = None,
+        height_m: float = CAMERA_HEIGHT_M,
     ) -> None:
+        self.height_m = height_m
         self._given = Hints(fixed=fixed, intrinsics=intrinsics)
         self.state = state
 
-    def observe(self, image1: Image, image2: Image, follows: bool = True) -> Step:
+    def observe(
+        self, image1: Image, image2: Image, follows: bool = True, duration_s: float | None = None
+    ) -> Step:
         """Learn from the next pair, and return its hints. Without `follows`, it comes after a gap."""
         full = image1.shape[:2]
         shrink = max((full[0] * full[1] / WORKING_PIXELS) ** 0.5, 1)
@@ -96,23 +109,32 @@ class Drive:
         if is_cut:
             state = _after_gap(state, grays[1]) or blank
         elif not is_repeated:
-            intrinsics = _assumed_intrinsics(size) if given.intrinsics is None else given.intrinsics
+            intrinsics = centered_intrinsics(size) if given.intrinsics is None else given.intrinsics
             state, hints = _learn(state, grays, tracks, intrinsics, ignored)
         self.state = state
         fixed = state.mounting.fixed
         hints = replace(hints, fixed=fixed if fixed.any() else None).resized(size, full)
         if self._given.fixed is not None:
             hints = replace(hints, fixed=self._given.fixed | (False if hints.fixed is None else hints.fixed))
-        return Step(replace(hints, intrinsics=self._given.intrinsics), is_cut, is_repeated)
+        travel = Travel(duration_s=duration_s)
+        if hints.road is not None:
+            distance_m = self.height_m * float(np.linalg.norm(hints.road.plane))
+            travel = replace(
+                travel, camera=hints.road.camera, distance_m=distance_m, distance_std_m=0.05 * distance_m
+            )
+        return Step(replace(hints, intrinsics=self._given.intrinsics), is_cut, is_repeated, travel)
 
 
 def learn_mounting(
-    pairs: Iterable[tuple[Image, Image]], fixed: Region | None = None, intrinsics: Matrix | None = None
+    pairs: Iterable[FramePair],
+    fixed: Region | None = None,
+    intrinsics: Matrix | None = None,
+    height_m: float = CAMERA_HEIGHT_M,
 ) -> DriveState | None:
     """Look ahead at the first pairs of a clip, up to a cut, and return the state to start the clip with."""
-    drive, state = Drive(fixed, intrinsics), None
-    for image1, image2 in pairs:
-        if drive.observe(image1, image2).is_cut:
+    drive, state = Drive(fixed, intrinsics, None, height_m), None
+    for pair in islice(pairs, WARM_UP_PAIRS):
+        if drive.observe(pair.image1, pair.image2, True, pair.duration_s).is_cut:
             break
         state = drive.state
     if state is None or state.odometry is None or state.exposure is None or state.exposure.frames < 3:
@@ -161,12 +183,6 @@ def _learn(
     return state, Hints(
         road=road, veiled=None if road is None else find_veiled_road(mounting, changes[0], road)
     )
-
-
-def _assumed_intrinsics(size: tuple[int, int]) -> Matrix:
-    height, width = size
-    focal_px = max(size) / 2 / np.tan(np.radians(SceneOptions().field_of_view_deg) / 2)
-    return np.array([[focal_px, 0, (width - 1) / 2], [0, focal_px, (height - 1) / 2], [0, 0, 1]])
 
 
 def _after_gap(state: DriveState, gray: Gray) -> DriveState | None:

@@ -8,13 +8,14 @@ import cv2
 import numpy as np
 import pytest
 
+from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
-from semraft.scene_types import CameraMotion, Scene
-from semraft.sequence.drive import Drive, learn_mounting
-from semraft.sequence.mounting import KEPT_SEARCHES, find_mounting
-from semraft.sequence.persistence import confirm_moving
-from semraft.sequence.preceding import use_preceding
-from semraft.sequence.road import COAST_PAIRS, fit_road, road_homography
+from semraft.drive.camera_state import Drive, learn_mounting
+from semraft.drive.mounting import KEPT_SEARCHES, find_mounting
+from semraft.drive.persistence import confirm_moving
+from semraft.drive.preceding import use_preceding
+from semraft.drive.road import COAST_PAIRS, fit_road, road_homography
+from semraft.geometry.types import CameraMotion, Scene
 
 SIZE = (180, 320)
 PIXELS = np.indices(SIZE, np.float32)[::-1].transpose(1, 2, 0).copy()
@@ -32,6 +33,10 @@ def film(kind):
     street, frames = (1, 18) if kind == "flat" else (4, 7)
     pairs = list(drive(1, street, SIZE, "val", frames=frames, footage=FOOTAGE[kind]))
     return pairs, [pairs[0].sample.image1, *(pair.sample.image2 for pair in pairs)]
+
+
+def to_pairs(frames):
+    return [FramePair("", *images) for images in pairwise(frames)]
 
 
 def observe(frames, learner=None):
@@ -104,7 +109,7 @@ def test_the_speed_is_kept_while_the_road_shows_nothing_but_not_forever():
 
 
 def test_a_hood_outlasts_a_few_searches_that_miss_it():
-    state = learn_mounting(pairwise(film("flat")[1]))
+    state = learn_mounting(to_pairs(film("flat")[1]))
     blank, mounting, found = replace(state.exposure, gray=0 * state.exposure.gray + 99), state.mounting, []
     for _ in range(KEPT_SEARCHES):
         mounting = find_mounting(blank, state.odometry.camera, mounting)
@@ -114,7 +119,7 @@ def test_a_hood_outlasts_a_few_searches_that_miss_it():
 
 def test_a_warm_up_serves_the_first_pair():
     pairs, frames = film("flat")
-    (step,) = observe(frames[:2], Drive(state=learn_mounting(pairwise(frames))))
+    (step,) = observe(frames[:2], Drive(state=learn_mounting(to_pairs(frames))))
     assert road_error(step, pairs[0]) < 0.15
     assert step.hints.fixed[pairs[0].fixed].mean() > 0.95
 

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 import cv2
 import numpy as np
 
+from semraft.drive.approach import Approach, update_approach
+from semraft.geometry.types import Scene
 from semraft.objects import Instances
-from semraft.scene_types import Scene
-from semraft.sequence.approach import Approach, update_approach
 
 MAX_SAMPLED_SIDE = 64
 """An object is sampled on a grid with at most about this many points per side."""
@@ -44,6 +44,10 @@ class ObjectMotion:
     """The time until the object reaches the camera's plane at the present speed, if it approaches."""
     time_to_collision_s: float | None
     """The same time in seconds, if the frame rate is known."""
+    distance_m: float | None = None
+    """The depth of the object's nearest side."""
+    speed_m_s: float | None = None
+    """The object's own speed over the ground."""
 
 
 def measure_objects(

@@ -3,9 +3,10 @@
 import cv2
 import numpy as np
 
-from semraft.scene_types import CameraMotion, Matrix
-from semraft.sequence.odometry import Gray, Odometry, Tracks
-from semraft.sequence.road import Map
+from semraft.drive.odometry import Gray, Odometry, Tracks
+from semraft.drive.road import Map
+from semraft.geometry.sizes import Matrix
+from semraft.geometry.types import CameraMotion
 
 MAX_STILL_REGIONS = 8
 """The camera stands if distinct corners are still in more than this many of 30 regions of the upper half."""

@@ -4,11 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Literal
 
-import cv2
 import numpy as np
 from jaxtyping import Bool, Float, Float32
 
-Matrix = Float[np.ndarray, "3 3"]
+from semraft.geometry.lens import FIELD_OF_VIEW_DEG
+from semraft.geometry.sizes import Matrix, resize, resize_flow, resize_mask, scaling
+
 Status = Literal["driving", "standing", "not rigid", "no texture"]
 """How two views are related.
 
@@ -48,7 +49,7 @@ class SceneOptions:
     """The fraction of the matches that must fit one camera motion if no road is found."""
     min_object_pixels: int = 150
     """Smaller objects are treated as background. The size is measured after the reduction to `max_pixels`."""
-    field_of_view_deg: float = 80.0
+    field_of_view_deg: float = FIELD_OF_VIEW_DEG
     """The horizontal field of view that is assumed if no intrinsics are given."""
 
     def __post_init__(self) -> None:
@@ -175,32 +176,3 @@ class Scene:
             inverse_depth=None if self.inverse_depth is None else resize(self.inverse_depth, size),
             static_flow=resize_flow(self.static_flow, size),
         )
-
-
-def scaling(old: tuple[int, ...], new: tuple[int, ...]) -> Matrix:
-    """Return the map of pixel centers when an image is resized from one height and width to another."""
-    x, y = new[1] / old[1], new[0] / old[0]
-    return np.array([[x, 0, (x - 1) / 2], [0, y, (y - 1) / 2], [0, 0, 1]])
-
-
-def resize(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
-    """Resize an image to a height and width, by averaging or by bilinear interpolation."""
-    if array.shape[:2] == size[:2]:
-        return array
-    method = cv2.INTER_AREA if size[1] < array.shape[1] else cv2.INTER_LINEAR
-    return np.asarray(cv2.resize(array, (size[1], size[0]), interpolation=method))
-
-
-def resize_flow(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ 2"]:
-    """Resize a flow to a height and width, and scale its vectors to the new pixels."""
-    if flow.shape[:2] == size[:2]:
-        return flow
-    return np.asarray(cv2.transform(resize(flow, size), scaling(flow.shape, size)[:2, :2]))
-
-
-def resize_mask(mask: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
-    """Resize a bool mask or an int32 map of ids to a height and width, without mixing values."""
-    if mask.shape == size[:2]:
-        return mask
-    values = mask.view(np.uint8) if mask.dtype == bool else mask
-    return cv2.resize(values, (size[1], size[0]), interpolation=cv2.INTER_NEAREST_EXACT).view(mask.dtype)

@@ -13,8 +13,9 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.scene_types import CameraMotion, Matrix, RoadMotion
-from semraft.sequence.odometry import Odometry, Values
+from semraft.drive.odometry import Odometry, Values
+from semraft.geometry.sizes import Matrix
+from semraft.geometry.types import CameraMotion, RoadMotion
 
 Map = Float32[np.ndarray, "_ _"]
 

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from semraft.sequence.approach import Approach, update_approach
+from semraft.drive.approach import Approach, update_approach
 
 
 def follow(flow_gain, jitter=0.0, whole=range(8)):

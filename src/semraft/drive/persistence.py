@@ -7,11 +7,12 @@ from dataclasses import replace
 
 import numpy as np
 
+from semraft.geometry.sizes import resize_mask
+from semraft.geometry.types import Scene
 from semraft.objects.instances import number_parts
 from semraft.ops.bounds import in_frame
 from semraft.scene.matches import ObjectIds
 from semraft.scene.matching import Region, dilate
-from semraft.scene_types import Scene, resize_mask
 
 GRID_PIXELS = 40_000
 """The mask is carried on a grid of about this size."""

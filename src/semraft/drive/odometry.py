@@ -7,7 +7,8 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float, UInt8
 
-from semraft.scene_types import CameraMotion, Matrix
+from semraft.geometry.sizes import Matrix
+from semraft.geometry.types import CameraMotion
 
 Gray = UInt8[np.ndarray, "_ _"]
 Points = Float[np.ndarray, "_ 2"]

@@ -1,0 +1,1 @@
+"""The types of scene geometry, the lens, and the sizes of images."""

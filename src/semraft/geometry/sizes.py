@@ -1,0 +1,44 @@
+"""The working sizes of images, and the resizing of images, flows and masks."""
+
+import cv2
+import numpy as np
+from jaxtyping import Float, Float32
+
+Matrix = Float[np.ndarray, "3 3"]
+
+MIN_SIDE_PX = 64
+
+
+def reduced_size(size: tuple[int, ...], max_pixels: float, min_side_px: int = MIN_SIDE_PX) -> tuple[int, int]:
+    """Scale a height and width down to at most `max_pixels`, but no side below `min_side_px`."""
+    scale = min(1.0, max((max_pixels / (size[0] * size[1])) ** 0.5, min_side_px / min(size[:2])))
+    return round(size[0] * scale), round(size[1] * scale)
+
+
+def scaling(old: tuple[int, ...], new: tuple[int, ...]) -> Matrix:
+    """Return the map of pixel centers when an image is resized from one height and width to another."""
+    x, y = new[1] / old[1], new[0] / old[0]
+    return np.array([[x, 0, (x - 1) / 2], [0, y, (y - 1) / 2], [0, 0, 1]])
+
+
+def resize(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Resize an image to a height and width, by averaging or by bilinear interpolation."""
+    if array.shape[:2] == size[:2]:
+        return array
+    method = cv2.INTER_AREA if size[1] < array.shape[1] else cv2.INTER_LINEAR
+    return np.asarray(cv2.resize(array, (size[1], size[0]), interpolation=method))
+
+
+def resize_flow(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ 2"]:
+    """Resize a flow to a height and width, and scale its vectors to the new pixels."""
+    if flow.shape[:2] == size[:2]:
+        return flow
+    return np.asarray(cv2.transform(resize(flow, size), scaling(flow.shape, size)[:2, :2]))
+
+
+def resize_mask(mask: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Resize a bool mask or an int32 map of ids to a height and width, without mixing values."""
+    if mask.shape == size[:2]:
+        return mask
+    values = mask.view(np.uint8) if mask.dtype == bool else mask
+    return cv2.resize(values, (size[1], size[0]), interpolation=cv2.INTER_NEAREST_EXACT).view(mask.dtype)
