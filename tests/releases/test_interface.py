@@ -19,7 +19,7 @@ from semraft.losses.auxiliary_term import check_options
 from semraft.losses.terms import TERMS
 from tests.releases import write_interface
 from tests.releases.freeze import interface_file
-from tests.releases.history import RELEASES, SECOND, THIRD
+from tests.releases.history import FOURTH, RELEASES
 
 FROZEN = {commit: json.loads(interface_file(commit).read_text()) for commit in RELEASES}
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
@@ -91,7 +91,7 @@ def breaks_of(entry, signature):
     return incompatibilities(parse_signature(signature), now) if now else ["is not callable"]
 
 
-@pytest.mark.parametrize("commit", [SECOND, THIRD])
+@pytest.mark.parametrize("commit", RELEASES[1:])
 def test_python_names_and_signatures(commit):
     entries = FROZEN[commit]["python"].items()
     available = [(name, text) for name, text in entries if "_triton:" not in name or find_spec("triton")]
@@ -169,6 +169,12 @@ def test_keys_of_json_output_and_of_files(tmp_path, monkeypatch):
 def test_names_of_predicted_files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert lost_in("predicted_files", write_interface.predicted_files()) == []
+
+
+def test_new_columns_are_at_the_end_of_the_tables(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    now, frozen = write_interface.table_columns(), FROZEN[FOURTH]["table_columns"]
+    assert {file: now[file][: len(columns)] for file, columns in frozen.items()} == frozen
 
 
 @pytest.mark.slow

@@ -1,5 +1,6 @@
 """Runs, studies, packs and tables that the published commits write are opened by today's code."""
 
+import csv
 import json
 import shutil
 from pathlib import Path
@@ -13,8 +14,10 @@ from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.studies.study import load_stored_study
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import RELEASES, SECOND, THIRD, has_commit, run_at_commit
+from tests.releases.history import FOURTH, RELEASES, has_commit, run_at_commit
 from tests.releases.write_files import (
+    JOB,
+    JOB_FRAMES,
     PLAIN_FLOW,
     STEPS,
     made_up_images,
@@ -103,7 +106,7 @@ def test_a_study_finishes_its_stopped_run_and_repeats_none(monkeypatch):
     assert (len(summary["runs"]), summary["missing"]) == (4, [])
 
 
-@pytest.mark.parametrize("written", [SECOND, THIRD], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[1:], indirect=True)
 def test_the_built_in_studies_have_the_same_protocols():
     """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
@@ -135,7 +138,7 @@ def test_a_pack_is_read_whole_and_its_run_resumes():
     assert [line["step"] for line in training_lines("on-pack")] == [1, 2, 3]
 
 
-@pytest.mark.parametrize("written", [SECOND, THIRD], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[1:], indirect=True)
 def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
     for split in ("train", "val"):
         assert_same_pairs("files", "viper", split)
@@ -143,7 +146,7 @@ def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
     assert [line["step"] for line in training_lines("on-files")] == [1, 2, 3]
 
 
-@pytest.mark.parametrize("written", [THIRD], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[2:], indirect=True)
 def test_a_folder_of_labels_is_read_whole():
     run("predict frames --fast --objects frames --out with-objects")
     assert len(list(Path("with-objects").glob("*.flo"))) == 2
@@ -154,8 +157,39 @@ def test_a_folder_of_labels_is_read_whole():
     np.testing.assert_array_equal(sample.instances2, instances)
 
 
-@pytest.mark.parametrize("written", [THIRD], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[2:], indirect=True)
 def test_a_folder_of_predictions_is_written_again_with_the_same_flow():
     before = semraft.read_flow("flow/000001.flo")[0]
     run(f"predict frames --out flow {PLAIN_FLOW}")
     np.testing.assert_allclose(semraft.read_flow("flow/000001.flo")[0], before, atol=1e-3)
+
+
+def rows_of(table):
+    return list(csv.DictReader(Path(table).read_text().splitlines()))
+
+
+@pytest.mark.parametrize("written", [FOURTH], indirect=True)
+def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written):
+    """A job is recognized by the path of its input, so the frames are not taken from the copy."""
+    assert len(rows_of("job-stopped/drive_pairs.csv")) == 2
+    (old_progress,) = Path("job-stopped/.semraft-jobs").glob("*/progress.msgpack")
+    run(f"predict {written}/drive --out job-stopped {JOB}")
+    run(f"predict {written}/drive --out new {JOB}")
+    files = [file.name for file in Path("new").glob("[!.]*") if file.suffix in (".npy", ".csv")]
+    assert len(files) == JOB_FRAMES - 1 + 2
+    assert all(Path("job-stopped", name).read_bytes() == Path("new", name).read_bytes() for name in files)
+    assert not old_progress.exists()
+
+
+@pytest.mark.parametrize("written", [FOURTH], indirect=True)
+def test_the_tables_of_a_finished_job_keep_their_rows_and_columns(written):
+    kept = {"pairs": ("name", "frame", "time_s"), "objects": ("name", "id", "left", "top", "right", "bottom")}
+    before = {table: rows_of(f"job-finished/drive_{table}.csv") for table in kept}
+    run(f"predict {written}/drive --out job-finished {JOB}")
+    for table, columns in kept.items():
+        old, new = before[table], rows_of(f"job-finished/drive_{table}.csv")
+        assert len(old) == JOB_FRAMES - 1
+        assert list(new[0])[: len(old[0])] == list(old[0])
+        assert [[row[key] for key in columns] for row in new] == [
+            [row[key] for key in columns] for row in old
+        ]

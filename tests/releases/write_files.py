@@ -27,6 +27,8 @@ from semraft.studies.study import load_study
 IS_FIRST_COMMIT = not hasattr(cli, "__path__")
 HAS_LABELS = not IS_FIRST_COMMIT and semraft.__version__ != "0.1.0"
 """Whether the commit has `semraft label`. From the same version on, only documented names are promised."""
+HAS_JOBS = HAS_LABELS and semraft.__version__ != "0.2.0"
+"""Whether `semraft predict` writes tables and keeps its progress."""
 STEPS = 5
 TINY = (
     "--data.crop 64 64 --data.validation-pairs 2 --data.workers 0 --optim.batch 1 --num-updates 1 "
@@ -35,6 +37,8 @@ TINY = (
 )
 WORLD = f"{TINY} --data.world.size 64 72 --data.world.scenes 4 --optim.steps {STEPS} --health-every {STEPS}"
 PLAIN_FLOW = "--weights finished/checkpoints/last.pt --num-updates 1 --start zero --finish none"
+JOB = "--objects cars.txt --fast --workers 1 --frames-per-s 10 --formats npy objects pairs"
+JOB_FRAMES = 5
 STUDY_FILE = """\
 from dataclasses import replace
 from semraft.config import LossConfig, TermConfig
@@ -129,6 +133,31 @@ def write_labels_and_flow() -> None:
     run(f"predict frames --out flow {PLAIN_FLOW}")
 
 
+def write_drive() -> None:
+    """Write the frames of a camera that pans into `drive/`, and a MOT file with one car."""
+    Path("drive").mkdir()
+    texture = cv2.resize(made_up_images()[0][:16, :32], (128, 64), interpolation=cv2.INTER_CUBIC)
+    for number in range(JOB_FRAMES):
+        cv2.imwrite(f"drive/{number:06}.png", texture[:, 2 * number : 2 * number + 96])
+    Path("cars.txt").write_text("".join(f"{n + 1},7,40,20,30,24,0.9,-1,-1,-1\n" for n in range(JOB_FRAMES)))
+
+
+def write_jobs() -> None:
+    """Write the jobs `job-finished/` and `job-stopped/`, which is stopped after two pairs."""
+    from semraft.sequence.job import Job
+
+    def publish_two(job: Job, *arguments: object) -> None:
+        if job.progress.done == 2:
+            raise KeyboardInterrupt
+        publish(job, *arguments)
+
+    write_drive()
+    run(f"predict drive --out job-finished {JOB}")
+    publish = Job._publish
+    with patch.object(Job, "_publish", publish_two):
+        run(f"predict drive --out job-stopped {JOB}", exit_code=1)
+
+
 def use_old_source() -> None:
     """Check that the earlier commit was imported, and avoid compiling the kernels that it can do without."""
     assert Path(semraft.__file__).is_relative_to(os.environ["PYTHONPATH"]), f"imported {semraft.__file__}"
@@ -155,6 +184,8 @@ def main() -> None:
         prepare_built_in_studies()
     if HAS_LABELS:
         write_labels_and_flow()
+    if HAS_JOBS:
+        write_jobs()
 
 
 if __name__ == "__main__":

@@ -54,7 +54,8 @@ def signature_of(value: Any) -> inspect.Signature | None:
     value = getattr(value, "fn", value)  # A Triton kernel.
     if not (inspect.isclass(value) or inspect.isroutine(value) or hasattr(value, "__wrapped__")):
         return None
-    if typing.get_origin(value) or (inspect.isclass(value) and issubclass(value, enum.Enum)):
+    is_enum = inspect.isclass(value) and issubclass(value, enum.Enum)
+    if typing.get_origin(value) or is_enum or isinstance(value, functools.cached_property):
         return None
     try:
         return inspect.signature(value)
@@ -236,12 +237,20 @@ def predicted_files() -> dict[str, Any]:
     write_files.write_frames()
     every = "flo kitti color sheet backward untrusted moving"
     runs = ["frames", "frames/000000.png frames/000001.png", f"frames --formats {every}"]
+    runs += ["frames --formats npy confidence warped objects pairs"] * write_files.HAS_JOBS
     for number, options in enumerate(runs):
         write_files.run(f"predict {options} --fast --out flow{number}")
     return {
         options: {file.name: {} for file in sorted(Path(f"flow{number}").iterdir())}
         for number, options in enumerate(runs)
     }
+
+
+def table_columns() -> dict[str, list[str]]:
+    """Predict a drive in the working directory, and return the file of each table -> its columns in order."""
+    write_files.write_drive()
+    write_files.run(f"predict drive --out tables {write_files.JOB}")
+    return {file.name: file.read_text().splitlines()[0].split(",") for file in Path("tables").glob("*.csv")}
 
 
 def profile_keys() -> dict[str, Any]:
@@ -259,6 +268,8 @@ def main() -> None:
         found |= {"python": python, "profile_keys": profile_keys(), "json_keys": json_keys()}
     if write_files.HAS_LABELS:
         found["predicted_files"] = predicted_files()
+    if write_files.HAS_JOBS:
+        found["table_columns"] = table_columns()
     Path("interface.json").write_text(json.dumps(found))
 
 
