@@ -28,6 +28,7 @@ _HOMES = {
     "evaluate_flow": "semraft.metrics",
     "flow_to_image": "semraft.ops.user_arrays",
     "label": "semraft.inference.label",
+    "lidar_flow": "semraft.data.lidar",
     "load": "semraft.inference",
     "open_dataset": "semraft.api",
     "predict": "semraft.inference",

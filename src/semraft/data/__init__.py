@@ -3,6 +3,7 @@
 import functools
 import os
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from semraft.data.datasets import (
     flying_things_subset,
     hd1k,
     kitti,
+    kitti_raw,
     own_files,
     sintel,
     spring,
@@ -43,6 +45,7 @@ _ON_DISK: dict[str, Callable[..., FlowDataset]] = {
     "virtual-kitti": virtual_kitti.index,
     "kitti": kitti.index,
     "kitti-2012": kitti.index_2012,
+    "kitti-raw": kitti_raw.index,
     "flying-chairs": flying_chairs.index,
     "flying-things": flying_things.index,
     "flying-things-subset": flying_things_subset.index,
@@ -65,6 +68,11 @@ WITH_IDS = ("viper", "kitti", "kitti-2012", "files")
 """The datasets whose label files hold ids that can follow one of several label tables."""
 MADE = ("world", "shapes")
 """The synthetic datasets. They have no files, and render a scene when it is read."""
+
+
+def kind_of(name: str) -> str:
+    """Return the key of a dataset in DATASETS. A name such as `files-night` is another folder of `files`."""
+    return "files" if name.startswith("files-") and name not in DATASETS else name
 
 
 def needs_root(name: str) -> bool:
@@ -93,6 +101,9 @@ def open_dataset(
     Raises:
         ValueError: The name or split is unknown, the root lacks the dataset's folders, or no pair is usable.
     """
+    if kind_of(name) != name:
+        dataset = open_dataset("files", root, split, world, shapes, label_table, may_be_empty)
+        return replace(dataset, name=name)
     if name not in DATASETS:
         raise ValueError(describe_missing("dataset", name, (), list(DATASETS)))
     if split not in ("train", "val"):

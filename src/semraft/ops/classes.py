@@ -3,6 +3,10 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
+import numpy as np
+
+from semraft.sample import IGNORE_LABEL, Labels
+
 Color = tuple[int, int, int]
 
 
@@ -51,3 +55,14 @@ PLANAR = class_ids(("road", "sidewalk", "terrain", "building", "barrier"))
 """Classes whose segments are approximately planar."""
 RIGID = (*class_ids(("street_object",)), *THINGS)
 """Classes whose segments are small or distant enough to be described by an affine motion."""
+
+
+def with_background(labels: Labels) -> Labels:
+    """Give the pixels that a detector left unlabeled one static class. Other labels are returned unchanged.
+
+    The label losses skip ignored pixels, so without a background they could not see an object's outline.
+    """
+    counts, (background,) = np.bincount(labels.ravel(), minlength=256), class_ids(["building"])
+    if counts[[*THINGS, IGNORE_LABEL]].sum() < labels.size:
+        return labels
+    return np.where(labels == IGNORE_LABEL, np.uint8(background), labels)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.config.data import parse_mixture
+from semraft.data import kind_of
 from semraft.plugins.loading import KINDS, registries
 from semraft.plugins.registry import active_plugins
 from semraft.runs.directory import ENVIRONMENT
@@ -63,7 +64,7 @@ def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> N
         known = dict(registries()[kind])
         for plugin in active_plugins():
             known |= plugin.parts[kind]
-        if name not in known:
+        if name not in known and not (kind == "DATASETS" and kind_of(name) in known):
             raise ValueError(describe_missing(KINDS[kind], name, recorded, list(known)))
 
 

@@ -32,6 +32,7 @@ def test_names() -> None:
         "virtual-kitti",
         "kitti",
         "kitti-2012",
+        "kitti-raw",
         "flying-chairs",
         "flying-things",
         "flying-things-subset",

@@ -53,6 +53,9 @@ def index(root: Path, split: str, label_table: LabelTable = "label-ids", name: s
     """
     folder = pairs.find_folder(name, root / "training" / "flow_occ", root / "flow_occ").parent
     images = folder / IMAGES[name]
+    if name == "kitti-2012" and not images.is_dir() and (folder / "image_0").is_dir():
+        warn(f"{name}: {images} is missing, so the gray images of image_0 are used")
+        images = folder / "image_0"
     optional = {role: folder / kind for role, kind in OPTIONAL_FOLDERS.items() if (folder / kind).is_dir()}
     if name == "kitti-2012" and _holds_colors(folder / "semantic"):
         warn(f"{name}: {optional.pop('labels1')} holds colors, not ids, and is ignored")
@@ -74,7 +77,7 @@ def index(root: Path, split: str, label_table: LabelTable = "label-ids", name: s
 def index_2012(root: Path, split: str, label_table: LabelTable = "label-ids") -> FlowDataset:
     """KITTI 2012: 194 real pairs with sparse flow of the static scene.
 
-    The color images are used. See `index` for the arguments and errors.
+    The color images are used if they are present. See `index` for the arguments and errors.
     """
     return index(root, split, label_table, name="kitti-2012")
 

@@ -1,0 +1,202 @@
+"""Sparse ground-truth flow of the static scene, from a lidar scan and the poses of the camera."""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from scipy.spatial import KDTree
+
+from semraft.notices import warn
+from semraft.sample import Flow, Image, Mask
+
+NEAR_M, FAR_M = 2.0, 80.0
+"""The range of depths that is used. Nearer points belong to the vehicle itself."""
+GAP_RAD = 0.007
+"""The angle between two beams of a lidar with 64 beams. Depths are compared within this angle."""
+MOVING_RADIUS_M = 3.0
+"""The side of a car slides along itself, so only its ends show that it moves. This radius covers the rest."""
+TRACKED_POINTS, MIN_TRACKED_POINTS = 600, 30
+
+
+class LidarFlow(NamedTuple):
+    """The result of `lidar_flow`."""
+
+    flow: Flow
+    """The flow in pixels, which is 0 where it is not valid."""
+    valid: Mask
+    motion: np.ndarray
+    """The refined transform (4, 4) from the coordinates of camera 1 to those of camera 2."""
+
+
+def lidar_flow(
+    image1: Image,
+    image2: Image,
+    points: np.ndarray,
+    intrinsics: np.ndarray,
+    pose1: np.ndarray,
+    pose2: np.ndarray,
+    *,
+    other_scans: Iterable[tuple[np.ndarray, np.ndarray]] = (),
+    moving_boxes: Iterable[np.ndarray] = (),
+    refine: bool = True,
+) -> LidarFlow:
+    """Compute the sparse flow of the static scene from 3D points and two camera poses.
+
+    Camera coordinates are in meters, with x right, y down and z forward. Points that a nearer surface hides
+    in image 1 are left out. Moving objects are left out only if `other_scans` or `moving_boxes` reveal them.
+
+    Args:
+        image1: The first frame, undistorted, as RGB uint8 (H, W, 3).
+        image2: The second frame.
+        points: The scan (N, 3) in the coordinates of camera 1, corrected for the motion during the scan.
+        intrinsics: The camera's matrix K (3, 3) in pixels.
+        pose1: The camera-to-world transform (4, 4) of the first frame.
+        pose2: The transform of the second frame.
+        other_scans: Scans from about 0.2 s before and after, each as its points in the coordinates of the
+            camera at that time, and that camera's pose. A point moves if another scan sees through its place.
+        moving_boxes: The corners (8, 3) of each moving object, in the coordinates of camera 1.
+        refine: Correct the motion between the poses with points that are tracked in the images. Poses from
+            GPS need this, because an error of a few centimeters shifts the flow by pixels.
+
+    Raises:
+        ValueError: An array has the wrong shape, or a pose is not a rigid transform.
+
+    Examples:
+        >>> image, pose2 = np.zeros((60, 80, 3), np.uint8), np.eye(4)
+        >>> pose2[0, 3] = 0.5  # The camera moves to the right.
+        >>> intrinsics = np.array([[100, 0, 40], [0, 100, 30], [0, 0, 1]])
+        >>> found = semraft.lidar_flow(image, image, [[0, 0, 10]], intrinsics, np.eye(4), pose2, refine=False)
+        >>> found.flow[found.valid].tolist()
+        [[-5.0, 0.0]]
+    """
+    if np.shape(image1)[2:] != (3,) or np.shape(image1) != np.shape(image2) or image1.dtype != np.uint8:
+        raise ValueError(f"expected two uint8 images (H, W, 3), got {np.shape(image1)}, {np.shape(image2)}")
+    camera = _Camera(_array("intrinsics", intrinsics, (3, 3)), image1.shape[:2])
+    pose1 = _pose("pose1", pose1)
+    motion = np.linalg.solve(_pose("pose2", pose2), pose1)
+    points = _array("points", points, (-1, 3))
+    points = points[camera.sees(points)]
+    # The lidar is mounted elsewhere than the camera, so it also sees points that are hidden in the image.
+    points = points[points[:, 2] <= 1.08 * camera.nearest(points)[camera.pixels(points)] + 0.5]
+    moving = _moving_region(camera, points, pose1, other_scans)
+    for box in moving_boxes:
+        corners = _array("moving_boxes", box, (8, 3))
+        if corners[:, 2].max() > NEAR_M:
+            outline = camera.project(np.maximum(corners, (-np.inf, -np.inf, NEAR_M / 4)))
+            cv2.fillConvexPoly(moving, cv2.convexHull(outline.astype(np.int32)), (1,))
+    points = points[cv2.dilate(moving, camera.window(2))[camera.pixels(points)] == 0]
+    if refine:
+        motion = _refine_motion(camera, image1, image2, points, motion)
+    points = points[transform(motion, points)[:, 2] > NEAR_M / 2]
+    points = points[np.argsort(-points[:, 2], kind="stable")]  # The nearest point of a pixel is written last.
+    flow, valid = np.zeros((*camera.size, 2), np.float32), np.zeros(camera.size, bool)
+    flow[camera.pixels(points)] = camera.project(transform(motion, points)) - camera.project(points)
+    valid[camera.pixels(points)] = True
+    return LidarFlow(flow, valid, motion)
+
+
+def transform(matrix: np.ndarray, points: np.ndarray) -> np.ndarray:
+    """Apply a rigid transform (4, 4) to points (..., 3)."""
+    return np.asarray(points @ matrix[:3, :3].T + matrix[:3, 3])
+
+
+def rigid(rotation: np.ndarray, translation: np.ndarray | float = 0.0) -> np.ndarray:
+    """Build a transform (4, 4) from the nine values of a rotation and the three of a translation."""
+    matrix = np.eye(4)
+    matrix[:3, :3], matrix[:3, 3] = rotation.reshape(3, 3), np.ravel(translation)
+    return matrix
+
+
+class _Camera(NamedTuple):
+    intrinsics: np.ndarray
+    size: tuple[int, ...]
+
+    def project(self, points: np.ndarray) -> np.ndarray:
+        return np.asarray(points @ self.intrinsics[:2].T / points[:, 2:])
+
+    def pixels(self, points: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+        columns, rows = np.rint(self.project(points)).astype(int).T
+        return rows, columns
+
+    def sees(self, points: np.ndarray) -> np.ndarray:
+        seen = (points[:, 2] > NEAR_M) & (points[:, 2] < FAR_M) & np.isfinite(points).all(axis=1)
+        places = np.rint(self.project(points[seen]))
+        seen[seen] = ((places >= 0) & (places < self.size[::-1])).all(axis=1)
+        return np.asarray(seen)
+
+    def window(self, gaps: float) -> np.ndarray:
+        """Return a square that reaches this many gaps between beams from its center."""
+        return np.ones((2 * round(gaps * GAP_RAD * self.intrinsics[1, 1]) + 1,) * 2, np.uint8)
+
+    def nearest(self, points: np.ndarray, gaps: float = 0.8) -> np.ndarray:
+        """Return the smallest depth around each pixel, or a huge value where there is no point."""
+        depth = np.full(self.size, np.finfo(np.float32).max)
+        np.minimum.at(depth, self.pixels(points), points[:, 2].astype(np.float32))
+        return cv2.erode(depth, self.window(gaps))
+
+
+def _moving_region(
+    camera: _Camera, points: np.ndarray, pose: np.ndarray, scans: Iterable[tuple[np.ndarray, np.ndarray]]
+) -> np.ndarray:
+    """Mark the pixels of the points at whose place another scan finds free space, and of their neighbors."""
+    gone, region = np.zeros(len(points), bool), np.zeros(camera.size, np.uint8)
+    for scan, other_pose in scans:
+        scan = _array("other_scans", scan, (-1, 3))
+        there = transform(np.linalg.solve(_pose("other_scans", other_pose), pose), points)
+        seen = camera.sees(there)
+        behind = camera.nearest(scan[camera.sees(scan)], 1.5)[camera.pixels(there[seen])]
+        gone[seen] |= (behind > 1.02 * there[seen, 2] + 0.3) & (behind < FAR_M)
+    # Beams hit leaves and wires by chance, so most of a point's neighbors must agree.
+    if gone.any() and len(points) > 12:
+        gone[gone] = gone[KDTree(points, balanced_tree=False).query(points[gone], 12)[1]].mean(axis=1) > 0.7
+        distances_m = KDTree(points[gone]).query(points, distance_upper_bound=MOVING_RADIUS_M)[0]
+        near = points[np.isfinite(distances_m)]
+        # The lowest points of each square meter are the road.
+        cells = np.unique(np.floor(near[:, 0]) + 1j * np.floor(near[:, 2]), return_inverse=True)[1]
+        lowest = np.full(len(near), -np.inf)
+        np.maximum.at(lowest, cells, near[:, 1])
+        region[camera.pixels(np.vstack([points[gone], near[near[:, 1] < lowest[cells] - 0.1]]))] = 1
+    return region
+
+
+def _refine_motion(
+    camera: _Camera, image1: Image, image2: Image, points: np.ndarray, motion: np.ndarray
+) -> np.ndarray:
+    """Fit the motion to the points with the most texture, which are tracked from their predicted places."""
+    gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
+    points = points[camera.sees(transform(motion, points))]
+    texture = cv2.cornerMinEigenVal(gray1, 5)[camera.pixels(points)]
+    points = points[np.argsort(-texture, kind="stable")[: 3 * TRACKED_POINTS : 3]]
+    if len(points) >= MIN_TRACKED_POINTS:
+        starts, ends = (camera.project(one).astype(np.float32) for one in (points, transform(motion, points)))
+        ends, found, _ = cv2.calcOpticalFlowPyrLK(
+            gray1, gray2, starts, ends, winSize=(11, 11), maxLevel=2, flags=cv2.OPTFLOW_USE_INITIAL_FLOW
+        )
+        points, ends = points[found[:, 0] > 0], ends[found[:, 0] > 0].astype(float)
+    if len(points) >= MIN_TRACKED_POINTS:
+        guess = cv2.Rodrigues(motion[:3, :3])[0], motion[:3, 3:].copy()
+        fits, turn, shift, inliers = cv2.solvePnPRansac(
+            points, ends, camera.intrinsics, np.zeros(4), *guess, True, 100, 1.0
+        )
+        if fits and len(inliers) >= MIN_TRACKED_POINTS:
+            return rigid(cv2.Rodrigues(turn)[0], shift)
+    warn(
+        "too few lidar points could be tracked in a pair of images, so its poses are used without refinement"
+    )
+    return motion
+
+
+def _array(name: str, values: np.ndarray, shape: tuple[int, int]) -> np.ndarray:
+    array = np.asarray(values, float)
+    if array.ndim != 2 or array.shape[1] != shape[1] or shape[0] not in (-1, len(array)):
+        raise ValueError(f"{name}: expected the shape {str(shape).replace('-1', 'N')}, got {array.shape}")
+    return array
+
+
+def _pose(name: str, values: np.ndarray) -> np.ndarray:
+    pose = _array(name, values, (4, 4))
+    is_rotation = np.allclose(pose[:3, :3] @ pose[:3, :3].T, np.eye(3), atol=1e-3)
+    if not (is_rotation and np.isfinite(pose).all() and np.allclose(pose[3], (0, 0, 0, 1))):
+        raise ValueError(f"{name}: expected a rigid camera-to-world transform whose last row is 0 0 0 1")
+    return pose

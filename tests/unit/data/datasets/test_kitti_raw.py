@@ -1,0 +1,228 @@
+"""KITTI raw and `lidar_flow`, on a rendered drive whose flow is known exactly."""
+
+import cv2
+import numpy as np
+import pytest
+from scipy.spatial.transform import Rotation
+
+import semraft
+from semraft.cli.main import run
+from semraft.data.datasets.kitti_raw import Drive
+from semraft.data.files.pictures import write_ids, write_image
+from semraft.sample import DamagedFile
+from tests.helpers import REAL_DATA, needs_real_data
+
+SIZE = (120, 320)
+K = np.array([[300.0, 0, 158], [0, 300, 55], [0, 0, 1]])
+NAME = "2011_09_26_drive_0001_sync"
+TEXTURE = cv2.GaussianBlur(np.random.default_rng(0).uniform(-400, 650, (400, 600)).astype("f4"), (0, 0), 2)
+
+
+def matrix(angles, place):
+    return np.block([[Rotation.from_euler("xyz", angles).as_matrix(), np.c_[list(place)]], [0, 0, 0, 1]])
+
+
+def apply(transform, points):
+    return points @ transform[:3, :3].T + transform[:3, 3]
+
+
+IMU_TO_LIDAR = matrix((0.01, 0, 0.02), (-0.8, 0.3, -0.8))
+LIDAR_TO_CAMERA0 = np.array([[0, -1, 0, 0], [0, 0, -1, -0.08], [1, 0, 0, -0.27], [0, 0, 0, 1]])
+RECTIFY, BASELINE = matrix((0.01, -0.02, 0.01), (0, 0, 0)), matrix((0, 0, 0), (0.06, 0, 0))
+LIDAR_TO_CAMERA = BASELINE @ RECTIFY @ LIDAR_TO_CAMERA0
+
+
+def imu_pose(time):
+    """The world's axes point east, north and up. The car drives east and turns left."""
+    return matrix((0.01, -0.02, 0.02 * time), (0.8 * time, 0.1 * time, 0))
+
+
+def camera_pose(time):
+    return imu_pose(time) @ np.linalg.inv(LIDAR_TO_CAMERA @ IMU_TO_LIDAR)
+
+
+def cast(origins, directions, car_x=None):
+    """Hit a wall at x = 20, or the back of a car, and return the points and which are on the car."""
+    wall, car = (
+        origins + directions * (x - origins[..., :1]) / directions[..., :1] for x in (20, car_x or 20)
+    )
+    on_car = (np.abs(car[..., 1] + 2) < 0.9) & (np.abs(car[..., 2] - 0.5) < 0.7) & (car_x is not None)
+    return np.where(on_car[..., None], car, wall), on_car
+
+
+def look(time, car_x=None):
+    pixels = np.dstack([*np.meshgrid(np.arange(SIZE[1]), np.arange(SIZE[0])), np.ones(SIZE)])
+    pose = camera_pose(time)
+    return cast(pose[:3, 3], pixels @ np.linalg.inv(K).T @ pose[:3, :3].T, car_x)
+
+
+def image(time):
+    u, v = (look(time)[0][..., 1:] * 15 + (300, 200)).astype("f4").transpose(2, 0, 1)
+    return np.dstack([cv2.remap(TEXTURE, u, v, cv2.INTER_CUBIC).clip(0, 255).astype("u1")] * 3)
+
+
+def true_flow(time):
+    seen = apply(np.linalg.inv(camera_pose(time + 1)), look(time)[0]) @ K.T
+    return seen[..., :2] / seen[..., 2:] - np.dstack(np.meshgrid(np.arange(SIZE[1]), np.arange(SIZE[0])))
+
+
+def scan(time, car_x):
+    """The lidar turns clockwise while the car drives, and faces forward at `time`."""
+    columns = []
+    for azimuth in np.arange(-0.6, 0.6, 0.008):
+        pose = imu_pose(time - azimuth / (2 * np.pi)) @ np.linalg.inv(IMU_TO_LIDAR)
+        rises = np.arange(-0.2, 0.2, 0.007)
+        rays = np.c_[np.full_like(rises, np.cos(azimuth)), np.full_like(rises, np.sin(azimuth)), rises]
+        columns.append(apply(np.linalg.inv(pose), cast(pose[:3, 3], rays @ pose[:3, :3].T, car_x)[0]))
+    return np.pad(np.vstack(columns), ((0, 0), (0, 1))).astype("<f4")
+
+
+def write_drive(root, car=lambda time: None):
+    def entries(**arrays):
+        lines = (f"{name}: {' '.join(map(str, values.ravel()))}\n" for name, values in arrays.items())
+        return "calib_time: 09-Jan-2012 13:57:47\n" + "".join(lines)
+
+    drive = root / "2011_09_26" / NAME
+    for folder in ("image_02", "velodyne_points", "oxts"):
+        (drive / folder / "data").mkdir(parents=True)
+    cameras = entries(P_rect_02=K @ BASELINE[:3], R_rect_00=RECTIFY[:3, :3])
+    (drive.parent / "calib_cam_to_cam.txt").write_text(cameras)
+    for name, one in (("velo_to_cam", LIDAR_TO_CAMERA0), ("imu_to_velo", IMU_TO_LIDAR)):
+        (drive.parent / f"calib_{name}.txt").write_text(entries(R=one[:3, :3], T=one[:3, 3]))
+    for time in range(4):
+        write_image(drive / f"image_02/data/{time:010d}.png", image(time))
+        scan(time, car(time)).tofile(drive / f"velodyne_points/data/{time:010d}.bin")
+        east, north = np.degrees(imu_pose(time)[:2, 3] / 6378137)
+        values = (49 + north, 8 + east / np.cos(np.radians(49)), 110, 0.01, -0.02, 0.02 * time, *[0] * 24)
+        (drive / f"oxts/data/{time:010d}.txt").write_text(" ".join(map(str, values)))
+    return drive
+
+
+def test_points_and_poses_give_the_exact_flow_without_hidden_points():
+    points = apply(np.linalg.inv(camera_pose(1)), look(1)[0])[::4, ::4].reshape(-1, 3)
+    points = np.vstack([2 * points, points, -points, [[np.nan, 0, 5]]])
+    hidden = 2 * apply(np.linalg.inv(camera_pose(1)), look(1)[0])[41, 41]
+    arguments = image(1), image(2), np.vstack([points, hidden]), K, camera_pose(1), camera_pose(2)
+    flow, valid, _ = semraft.lidar_flow(*arguments, refine=False)
+    assert valid[::4, ::4].all()
+    assert valid.sum() == valid[::4, ::4].size
+    np.testing.assert_allclose(flow[valid], true_flow(1)[valid], atol=1e-4)
+
+
+def test_tracked_points_correct_a_wrong_pose():
+    points = apply(np.linalg.inv(camera_pose(1)), look(1)[0])[::3, ::3].reshape(-1, 3)
+    wrong = camera_pose(2) @ matrix((0.004, -0.005, 0), (0, 0, 0.1))
+    errors = []
+    for refine in (False, True):
+        flow, valid, _ = semraft.lidar_flow(
+            image(1), image(2), points, K, camera_pose(1), wrong, refine=refine
+        )
+        errors.append(np.linalg.norm(flow - true_flow(1), axis=2)[valid].mean())
+    assert errors[0] > 1.5
+    assert errors[1] < 0.1
+    with pytest.warns(semraft.SemraftWarning, match="without refinement"):
+        semraft.lidar_flow(image(1) * 0, image(2) * 0, points, K, camera_pose(1), wrong)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("points", np.ones((5, 4))), ("intrinsics", np.eye(4)), ("pose2", camera_pose(1).T)]
+)
+def test_wrong_arrays_are_named(name, value):
+    arguments = {"points": np.ones((5, 3)), "intrinsics": K, "pose1": np.eye(4), "pose2": np.eye(4)}
+    with pytest.raises(ValueError, match=name):
+        semraft.lidar_flow(image(0), image(1), **arguments | {name: value})
+
+
+def test_a_drive_gives_its_poses_untwisted_scans_and_flow(tmp_path):
+    folder = write_drive(tmp_path)
+    drive = Drive(folder)
+    step = np.linalg.solve(drive.poses[2], drive.poses[1])
+    np.testing.assert_allclose(step, np.linalg.solve(camera_pose(2), camera_pose(1)), atol=1e-5)
+    assert np.abs(apply(camera_pose(1), drive.scan(1))[:, 0] - 20).max() < 0.005  # 0.1 m if left twisted.
+    for root in (tmp_path, folder.parent, folder):
+        dataset = semraft.open_dataset("kitti-raw", root)
+        assert [pair.id for pair in dataset.pairs] == [f"{NAME}/{n:010d}" for n in range(3)]
+    sample = dataset[1]
+    assert sample.sparse
+    assert sample.valid.sum() > 5000
+    assert sample.labels1 is None
+    assert np.linalg.norm(sample.flow - true_flow(1), axis=2)[sample.valid].mean() < 0.1
+
+
+@pytest.mark.extended
+def test_the_flow_passes_the_alignment_test(tmp_path):
+    assert run(["data", "check", str(write_drive(tmp_path)), "--dataset", "kitti-raw"]) == 0
+
+
+@pytest.mark.parametrize("speed", [0.0, 1.0])
+def test_other_scans_reveal_a_moving_car_and_keep_a_parked_one(tmp_path, speed):
+    write_drive(tmp_path, lambda time: 10 + speed * time)
+    valid, on_car = semraft.open_dataset("kitti-raw", tmp_path)[1].valid, look(1, 10 + speed)[1]
+    assert valid[~on_car].mean() > 0.1
+    assert valid[on_car].sum() == 0 if speed else valid[on_car].mean() > 0.1
+
+
+@pytest.mark.parametrize("speed", [0.0, 0.4])
+@pytest.mark.parametrize("file", ["tracklet_labels.xml", "tracking_label_02_0000.txt"])
+def test_boxes_remove_only_moving_objects(tmp_path, file, speed):
+    folder, lines = write_drive(tmp_path), []
+    for time in range(4):
+        x, y, z = place = apply(
+            IMU_TO_LIDAR @ np.linalg.inv(imu_pose(time)), np.array([12 + speed * time, 3, 0])
+        )
+        if file.endswith("xml"):
+            lines.append(f"<item><tx>{x}</tx><ty>{y}</ty><tz>{z}</tz><rz>0.5</rz></item>")
+        else:
+            x, y, z = apply(RECTIFY @ LIDAR_TO_CAMERA0, place)
+            lines.append(f"{time} 0 Car 0 0 0 0 0 9 9 1.5 1.6 4 {x} {y} {z} {-np.pi / 2 - 0.5}\n")
+    head = "<objectType>Car</objectType><h>1.5</h><w>1.6</w><l>4</l><first_frame>0</first_frame>"
+    xml = f"<boost><tracklets><item>{head}<poses>{''.join(lines)}</poses></item></tracklets></boost>"
+    (folder / file).write_text(xml if file.endswith("xml") else "".join(lines))
+    bottom = apply(IMU_TO_LIDAR @ np.linalg.inv(imu_pose(0)), np.array([12, 3, 0]))
+    corner = apply(LIDAR_TO_CAMERA @ matrix((0, 0, 0.5), bottom), np.array([2, 0.8, 1.5]))
+    # The boxes of the two files turn about slightly different axes.
+    assert np.linalg.norm(Drive(folder).tracks[0].corners[0] - corner, axis=1).min() < 0.07
+    x, y, z = K @ apply(np.linalg.inv(camera_pose(1)), np.array([12 + speed, 3, 0.75]))
+    around = semraft.open_dataset("kitti-raw", tmp_path)[1].valid[int(y / z) - 8 :, int(x / z) - 8 :][
+        :16, :16
+    ]
+    assert around.any() == (speed == 0)
+
+
+def test_a_detectors_labels_get_a_background(tmp_path):
+    folder, labels = write_drive(tmp_path), np.full(SIZE, 255, np.uint8)
+    labels[10:20, 30:50] = 10
+    (folder / "classes").mkdir()
+    for time in range(4):
+        write_ids(folder / f"classes/{time:010d}.png", np.roll(labels, time, axis=1))
+    sample = semraft.open_dataset("kitti-raw", tmp_path)[0]
+    assert np.array_equal(sample.labels2, np.where(np.roll(labels, 1, axis=1) == 10, 10, 3))
+
+
+def test_missing_and_corrupt_files_are_named(tmp_path):
+    folder = write_drive(tmp_path)
+    (folder / "velodyne_points/data/0000000000.bin").unlink()  # KITTI lacks four scans of drive 0009.
+    with pytest.warns(semraft.SemraftWarning, match="0000000000.bin"):
+        dataset = semraft.open_dataset("kitti-raw", tmp_path)
+    assert len(dataset) == 2
+    assert dataset[1].valid.any()
+    for file in (
+        "velodyne_points/data/0000000001.bin",
+        "oxts/data/0000000001.txt",
+        "../calib_velo_to_cam.txt",
+    ):
+        (folder / file).write_text("R: 1 2")
+        with pytest.raises(DamagedFile, match=file.split("/")[-1]), pytest.warns(semraft.SemraftWarning):
+            semraft.open_dataset("kitti-raw", tmp_path)[0]
+    with pytest.raises(ValueError, match="image_02/data"):
+        semraft.open_dataset("kitti-raw", folder / "oxts")
+
+
+@needs_real_data
+def test_a_real_drive_agrees_with_the_reference():
+    sample = semraft.open_dataset("kitti-raw", REAL_DATA / "kitti_raw/2011_09_26/2011_09_26_drive_0009_sync")[
+        12
+    ]
+    flow, valid = semraft.read_flow(REAL_DATA / "kitti_raw/reference/0009/0000000012.png", encoding="kitti")
+    assert sample.valid[valid].mean() > 0.4  # The scans hold every second point of the reference's.
+    assert np.median(np.linalg.norm(sample.flow - flow, axis=2)[valid & sample.valid]) < 0.5
