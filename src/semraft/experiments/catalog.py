@@ -4,6 +4,7 @@ from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, chan
 from semraft.config.recipes import RECIPES
 from semraft.experiments.answer import ANSWER, LATE, REAL, RECOMMENDED
 from semraft.experiments.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
+from semraft.experiments.real_drives import REAL_DRIVES
 from semraft.studies.study import START, Study
 
 SMOKE = "smoke"
@@ -199,6 +200,7 @@ STUDIES = {
             seeds=(0, 1, 2),
             may_differ=("num_updates",),
         ),
+        REAL_DRIVES,
         ANSWER,
         REAL,
         LATE,
