@@ -11,11 +11,13 @@ from pathlib import Path
 
 import numpy as np
 
+from semraft.config.formats import FORMATS
 from semraft.data.frames import VIDEOS, FramePair, files_below
 from semraft.data.frames.reading import open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.frames.times import doubt_about_rate
 from semraft.geometry.sizes import reduced_size, resize
-from semraft.notices import option, warn
+from semraft.notices import inform, option, warn
 from semraft.objects import InputFrames
 from semraft.scene.dense import opencv_flow
 from semraft.sequence.options import JobOptions
@@ -39,14 +41,12 @@ class Clip:
 
     def __init__(self, inputs: Sequence[Path], options: JobOptions, name: str = "") -> None:
         self.inputs, self.cut = inputs, options.cut
-        self.found = found = open_pairs(inputs, options.cut, options.track)
+        self.found = found = open_pairs(inputs, options.cut, options.track, options.frames_per_s)
         path, video = Path(os.path.abspath(inputs[0])), found.video
         self.name = name or (path.name if path.is_dir() else path.stem)
         self.files = list(found.names) if video is None else [video.path]
-        self.frames_per_s = (
-            options.frames_per_s / self.cut.every if options.frames_per_s else found.frames_per_s
-        )
-        """The rate of the selected frames, if it is known."""
+        self.frames_per_s = found.timing.frames_per_s and found.timing.frames_per_s / self.cut.every
+        """The usual rate of the selected frames, if it is known."""
         self._numbers = {file: number for number, file in enumerate(self.files)}
         self._pairs = {file: at for at, (file, _) in enumerate(found.files)}
         self._names = {found.names[file] for file in self._pairs}
@@ -61,6 +61,20 @@ class Clip:
                     f"{video.path} has {video.tracks} video tracks, and track {video.track} is used: "
                     f"{option('track')} selects another, counted from 0"
                 )
+        self._report_timing(any(FORMATS[name].is_table for name in options.formats))
+
+    def _report_timing(self, writes_seconds: bool) -> None:
+        (rate, source), path = self.found.timing, self.inputs[0]
+        has_untimed_files = any(file not in self.found.times_s for file in self._pairs)
+        if rate and (doubt := doubt_about_rate(rate)):
+            self.found.notices.append(f"{path}: {doubt}")
+        elif rate and self.found.count > 1:
+            inform(f"times of {self.name}: from {source}, usually {rate:.5g} frames/s")
+        if (has_untimed_files and writes_seconds) or (self.found.video and not rate):
+            self.found.notices.append(
+                f"{path}: the frame rate is unknown, so seconds and speeds are left empty: "
+                f"state it with {option('frames_per_s')}"
+            )
 
     def _index_of(self, pair: FramePair) -> int:
         if isinstance(pair.source, Path):
@@ -85,7 +99,7 @@ class Clip:
     def position(self, pair: FramePair) -> tuple[int, float | None]:
         """Return the number of a pair's first frame in the input, and its time in seconds if it is known."""
         number = self._numbers[pair.source] if isinstance(pair.source, Path) else pair.source
-        return number, self.frames_per_s and number / (self.frames_per_s * self.cut.every)
+        return number, pair.time_s
 
     def has_pair(self, name: str) -> bool:
         """Return whether a pair of this input has this name, also outside the selected frames."""

@@ -4,9 +4,10 @@ A pair never spans two sequences, a gap or a corrupt frame. Every frame that is 
 """
 
 import re
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
@@ -18,6 +19,7 @@ from semraft.data.files.pictures import narrow_range, read_full_depth, to_8_bits
 from semraft.data.frames.folders import IMAGES, find_frames
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
+from semraft.data.frames.times import MAX_PAIR_S, Gap, Timing, time_files
 from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, index_video, read_frames
 from semraft.notices import option
 from semraft.sample import DamagedFile, Image
@@ -44,7 +46,7 @@ class FramePair:
     source: int | Path = 0
     """The number of frame 1 in its video, or its file."""
     time_s: float | None = None
-    """The time of frame 1 from the start of its input, if it is known."""
+    """The time of frame 1 from the start of its video or of its sequence of files, if it is known."""
     duration_s: float | None = None
     """The positive time from frame 1 to frame 2, if it is known."""
 
@@ -93,6 +95,9 @@ class FramePairs:
     """The image files of each pair; empty for a video."""
     lengths: list[int] = field(default_factory=list)
     """The number of pairs in each sequence of a folder."""
+    times_s: dict[Path, float] = field(default_factory=dict)
+    """The time of each image file for which it is known."""
+    timing: Timing = field(default_factory=Timing)
 
 
 def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
@@ -109,18 +114,35 @@ def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
     return found
 
 
-def open_pairs(inputs: Sequence[Path], cut: Cut = WHOLE, track: int | None = None) -> FramePairs:
-    """Return the pairs of `frame_pairs` without looking for scene changes. `track` selects a video track."""
+def open_pairs(
+    inputs: Sequence[Path], cut: Cut = WHOLE, track: int | None = None, frames_per_s: float | None = None
+) -> FramePairs:
+    """Return the pairs of `frame_pairs` without looking for scene changes.
+
+    `track` selects a video track, and `frames_per_s` replaces the times that the input itself states.
+    """
     if _is_video(inputs, cut):
-        return _video_pairs(index_video(inputs[0], track), cut)
+        index = index_video(inputs[0], track)
+        if not frames_per_s:
+            return _video_pairs(index, cut)
+        timing = Timing(frames_per_s, option("frames_per_s"))
+        found = _video_pairs(
+            replace(index, frames_per_s=frames_per_s, timing=timing, times_s=None, gaps=[]), cut
+        )
+        if gaps := _gaps_in(index, cut):
+            found.gaps = f"{index.path}: {timing.source} ignores {len(gaps)} gaps in the time stamps"
+        return found
     if len(inputs) == 2 and all(path.is_file() for path in inputs):
         name1, name2 = _name_files(inputs)
         found = FramePairs(frames=2, count=1, files=[(inputs[0], inputs[1])])
         found.names = {inputs[0]: name1} | {inputs[1]: name2}
+        if frames_per_s:
+            found.times_s = {inputs[0]: 0.0} | {inputs[1]: 1 / frames_per_s}
+            found.timing = Timing(frames_per_s, option("frames_per_s"))
         found.pairs = _read_pairs([(name1, inputs[0], name2, inputs[1])], found)
         return found
     if len(inputs) == 1 and inputs[0].is_dir():
-        return _folder_pairs(inputs[0])
+        return _folder_pairs(inputs[0], frames_per_s)
     raise _unknown_inputs("two images", inputs)
 
 
@@ -137,7 +159,7 @@ def single_frames(inputs: Sequence[Path], cut: Cut = WHOLE) -> Frames:
 
         def video_frames() -> Iterator[Frame]:
             count = 0
-            for count, frame in enumerate(_read_video(index, cut, found), 1):  # noqa: B007
+            for count, (frame, _) in enumerate(_read_video(index, cut, found), 1):  # noqa: B007
                 if frame is not None:
                     yield frame
             found.count = count
@@ -169,8 +191,8 @@ def pairs_at(found: FramePairs, cut: Cut, at: int, count: int = 1) -> Iterator[F
         named = [
             (found.names[one], one, found.names[other], other) for one, other in found.files[at:][:count]
         ]
-        return _read_pairs(named, FramePairs(frames=0, count=0))
-    first, count = cut.first + at * cut.every, min(count, found.count - at)
+        return _read_pairs(named, FramePairs(frames=0, count=0, times_s=found.times_s))
+    first, count = cut.first + at * cut.every, min(count, found.frames - 1 - at)
     return _video_pairs(found.video, Cut(first, first + count * cut.every, cut.every), seek=True).pairs
 
 
@@ -225,7 +247,7 @@ def _name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
 
 
-def _folder_pairs(folder: Path) -> FramePairs:
+def _folder_pairs(folder: Path, frames_per_s: float | None) -> FramePairs:
     """Pair the consecutive frames of each sequence in a folder, and report gaps and unpaired frames."""
     found = FramePairs(frames=0, count=0)
     names = _name_frames(folder, found.notices)
@@ -236,6 +258,8 @@ def _folder_pairs(folder: Path) -> FramePairs:
     stereo = any(re.search("left|right", path.stem, re.IGNORECASE) for path in images)
     if not sequences and len(images) == 2 and unnumbered and not stereo:
         sequences = [[(images[0], images[1])]]
+        numbered = [[(NumberedFrame(0, images[0]), NumberedFrame(1, images[1]))]]
+    found.times_s, found.timing = time_files(numbered, frames_per_s)
     pairs = [pair for sequence in sequences for pair in sequence]
     found.frames, found.count, found.sequences = len(images), len(pairs), len(sequences)
     found.names, found.files, found.lengths = names, pairs, list(map(len, sequences))
@@ -327,11 +351,19 @@ def _read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], found: FramePairs)
             continue
         image1, image2 = images
         if image1.shape == image2.shape:
-            yield FramePair(name1, image1, image2, name2, path1)
+            times = _start_and_duration(found.times_s.get(path1), found.times_s.get(path2))
+            yield FramePair(name1, image1, image2, name2, path1, *times)
         else:
             found.left_out.append(
                 _describe_sizes(path1, Frame(path1.name, image1), Frame(path2.name, image2))
             )
+
+
+def _start_and_duration(time1_s: float | None, time2_s: float | None) -> tuple[float | None, float | None]:
+    """Return the times of a pair, given those of its frames."""
+    if time1_s is None or time2_s is None:
+        return None, None
+    return round(time1_s, 9), (round(time2_s - time1_s, 9) if time2_s > time1_s else None)
 
 
 def _describe_sizes(path: Path, *frames: Frame) -> str:
@@ -354,15 +386,15 @@ def _count_selected(index: VideoIndex, cut: Cut, needed: int) -> int:
 
 def _read_video(
     index: VideoIndex, cut: Cut, found: Frames | FramePairs, seek: bool = False
-) -> Iterator[Frame | None]:
-    """Yield each frame in `cut`, or None if it is corrupt, and record in `found` what was lost."""
+) -> Iterator[tuple[Frame | None, float | None]]:
+    """Yield each frame in `cut`, or None if it is corrupt, and its time. Record in `found` what was lost."""
     path, count, first_lost, number = index.path, 0, None, cut.first
-    for number, image in read_frames(index, cut, seek):
+    for number, image, time_s in read_frames(index, cut, seek):
         count += 1
         if image is None:
             found.damaged += 1
             first_lost = number if first_lost is None else first_lost
-        yield None if image is None else Frame(f"{index.name}_{number:06d}", image)
+        yield None if image is None else Frame(f"{index.name}_{number:06d}", image), time_s
     if found.damaged:
         found.left_out.append(
             f"{path}: {found.damaged} of {count} frames can't be decoded, from number {first_lost} on"
@@ -374,23 +406,36 @@ def _read_video(
         found.notices.append(f"{path}: skipped {index.skipped} frames before the first keyframe")
 
 
+def _gaps_in(index: VideoIndex, cut: Cut) -> list[Gap]:
+    """Return the gaps in the time stamps between the first and the last frame of `cut`."""
+    return [gap for gap in index.gaps if cut.first <= gap.after < (np.inf if cut.last is None else cut.last)]
+
+
 def _video_pairs(index: VideoIndex, cut: Cut, seek: bool = False) -> FramePairs:
     """Pair the consecutive frames in `cut`. `seek` is passed to `read_frames`."""
     count = _count_selected(index, cut, 2)
     found = FramePairs(frames=count, count=max(count - 1, 0), frames_per_s=index.frames_per_s / cut.every)
-    found.video = index
+    found.video, found.timing = index, index.timing
+    if gaps := _gaps_in(index, cut):
+        after, _, length_s = max(gaps, key=lambda gap: round(gap.length_s, 3))
+        where = "in a" if len(gaps) == 1 else f"in {len(gaps)} places, the longest a"
+        found.gaps = f"{index.path}: frames are missing {where} gap of {length_s:.2f} s after frame {after}; "
+        found.gaps += f"a pair has its own duration, and spans no gap of more than {MAX_PAIR_S:g} s"
+    pauses_s = [start_s + length_s / 2 for _, start_s, length_s in index.gaps if length_s > MAX_PAIR_S + 1e-6]
 
     def pairs() -> Iterator[FramePair]:
-        before, count = None, 0
-        for frame in _read_video(index, cut, found, seek):
+        before, before_s, count, paused = None, None, 0, 0
+        for frame, time_s in _read_video(index, cut, found, seek):
             if before is not None and frame is not None:
-                if before.image.shape == frame.image.shape:
-                    number = cut.first + (count - 1) * cut.every
-                    yield FramePair(before.name, before.image, frame.image, frame.name, number)
+                if bisect_left(pauses_s, before_s or 0) != bisect_left(pauses_s, time_s or 0):
+                    paused += 1
+                elif before.image.shape == frame.image.shape:
+                    number, times = cut.first + (count - 1) * cut.every, _start_and_duration(before_s, time_s)
+                    yield FramePair(before.name, before.image, frame.image, frame.name, number, *times)
                 else:
                     found.left_out.append(_describe_sizes(index.path, before, frame))
-            before, count = frame, count + 1
-        found.frames, found.count = count, max(count - 1, 0)
+            before, before_s, count = frame, time_s, count + 1
+        found.frames, found.count = count, max(count - 1 - paused, 0)
 
     found.pairs = pairs()
     return found

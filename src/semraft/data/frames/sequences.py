@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import date
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from statistics import median_low
@@ -19,6 +20,8 @@ CAMERA = re.compile(r"(cam|camera|view|eye)[_-]?$", re.IGNORECASE)
 """Text that marks the following number as a camera rather than a frame."""
 TIME_STAMP = re.compile(r"(?<!\d)(\d{9,})(?:\.(\d+)|[_-](\d{9})(?!\d))")
 """Unix time with a fraction, as in TUM's `1305031102.175304` or ROS's `1305031102_175304000`."""
+UNPADDED_TIME_STAMP = re.compile(r"(?<!\d)(\d{9,})[._-](\d+)")
+"""A time stamp whose fraction may lack zeros. It counts only if another name matches `TIME_STAMP`."""
 SECONDS = re.compile(r"(\d+)\.(\d+)")
 """A name that consists of a decimal number, such as the time since the start of a simulation."""
 CLOCK = re.compile(
@@ -50,6 +53,8 @@ class NumberedFrame(NamedTuple):
 
     number: int
     path: Path
+    is_time: bool = False
+    """Whether the name spells out a time. The number is then in nanoseconds."""
 
 
 def consecutive(pictures: Sequence[Path]) -> list[list[tuple[Path, Path]]]:
@@ -74,7 +79,7 @@ def numbered_pairs(images: Sequence[Path]) -> list[list[tuple[NumberedFrame, Num
                 pair
                 for at, pair in enumerate(pairwise(frames))
                 if 0 < its_steps[at] <= MAX_STEP_RATIO * regular
-                or (timed and _is_slower_rate(its_steps, at, regular))
+                or (timed and is_slower_rate(its_steps, at, regular))
             ]
             for frames, its_steps in zip(sequences, steps, strict=True)
         ]
@@ -156,22 +161,46 @@ def _split_into_sequences(group: dict[Path, str]) -> list[list[NumberedFrame]]:
     else:  # Only the cameras differ, so each file is a sequence of one frame.
         return [[NumberedFrame(0, path)] for path in group]
     sequences: dict[tuple[int, ...], list[NumberedFrame]] = defaultdict(list)
-    for row, path in enumerate(group):
-        sequences[tuple(columns[at][row] for at in keys)].append(NumberedFrame(columns[frame][row], path))
+    rows = list(zip(columns[frame], group, strict=True))
+    is_time = any(str(number) not in group[path] for number, path in rows)
+    for row, (number, path) in enumerate(rows):
+        sequences[tuple(columns[at][row] for at in keys)].append(NumberedFrame(number, path, is_time))
     return [sorted(sequence) for sequence in sequences.values()]
 
 
 def _times_as_numbers(stems: list[str]) -> list[str]:
     """Replace the time stamp in each file stem by a single integer that is proportional to the time."""
-    decimals = [SECONDS.fullmatch(stem) for stem in stems]
-    if len({len(match[2]) if match else 0 for match in decimals}) == 1 and all(decimals):
-        return [f"{match[1]}{match[2]:0<9}" for match in decimals if match]
+    if all(map(SECONDS.fullmatch, stems)) and not all(map(TIME_STAMP.search, stems)):
+        times = [SECONDS.sub(partial(_nanoseconds, pad="<"), stem) for stem in stems]
+        fractions = [stem.partition(".")[2] for stem in stems]
+        # `0.05, 0.1, 0.15` are times, but `1.9, 1.10, 1.11` are a scene and its frames.
+        is_shortest = not any(re.fullmatch(r"\d+0", one) for one in fractions)
+        if len(set(map(len, fractions))) == 1 or (is_shortest and _unevenness(times) < 0.25):
+            return times
     for clock in (COMPACT_CLOCK, CLOCK):
         if all(map(clock.search, stems)):
             return [clock.sub(_clock_as_number, stem, count=1) for stem in stems]
-    if all(map(TIME_STAMP.search, stems)):
-        return [TIME_STAMP.sub(lambda m: f"{m[1]}{(m[2] or m[3])[:9]:0<9}", stem, count=1) for stem in stems]
+    if any(map(TIME_STAMP.search, stems)) and all(map(UNPADDED_TIME_STAMP.search, stems)):
+        # A fraction of varying length is a decimal without its last zeros, or ROS's count of nanoseconds.
+        readings = (
+            [UNPADDED_TIME_STAMP.sub(partial(_nanoseconds, pad=pad), one, 1) for one in stems] for pad in "<>"
+        )
+        return min(readings, key=_unevenness)
     return stems
+
+
+def _nanoseconds(time: re.Match[str], pad: str) -> str:
+    """Join the seconds and their fraction, which is aligned in nine digits to the left (<) or right (>)."""
+    return f"{time[1]}{time[2][:9]:0{pad}9}"
+
+
+def _unevenness(stems: list[str]) -> float:
+    """Return how much the steps between the longest numbers of the stems differ, relative to their median."""
+    numbers = sorted({int(max(re.findall(r"\d+", stem), key=len)) for stem in stems})
+    steps = [other - one for one, other in pairwise(numbers)] or [1]
+    median = median_low(steps)
+    # Rounding keeps the first reading if both are equally regular, and the limit discounts long gaps.
+    return round(sum(min(abs(step / median - 1), 1) for step in steps) / len(steps), 3)
 
 
 def _clock_as_number(clock: re.Match[str]) -> str:
@@ -208,7 +237,7 @@ def _regular_step(steps: list[int], timed: bool) -> int:
     return median if 2 * similar >= len(steps) else 0
 
 
-def _is_slower_rate(steps: list[int], at: int, regular: int) -> bool:
+def is_slower_rate(steps: Sequence[float], at: int, regular: float) -> bool:
     """Return whether a long step is one of three similar steps in a row, as after a change of frame rate."""
     runs = (steps[start : start + 3] for start in range(max(at - 2, 0), min(at + 1, len(steps) - 2)))
     return any(0 < max(run) <= min(1.25 * min(run), MAX_RATE_RATIO * regular) for run in runs)

@@ -6,6 +6,7 @@ the header's count is wrong for trimmed videos, variable frame rates, and audio 
 
 from array import array
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -21,8 +22,9 @@ import numpy as np
 from av.container import InputContainer
 from av.stream import Disposition
 from av.video.reformatter import VideoReformatter
-from jaxtyping import UInt8
+from jaxtyping import Float64, Int, UInt8
 
+from semraft.data.frames.times import Gap, Timing, continuous_times, find_gaps
 from semraft.notices import option, warn
 from semraft.sample import Image
 from semraft.storage.npz import MAX_PIXELS, require_size
@@ -32,7 +34,7 @@ VIDEOS = (
     *(".wmv", ".flv", ".mxf", ".3gp", ".ogv", ".y4m", ".h264", ".h265", ".hevc"),
 )
 DEFAULT_FRAMES_PER_S = 25.0
-"""Frame rate assumed for a video that has neither time stamps nor a rate in its header."""
+"""The playback rate of a video that has neither time stamps nor a rate in its header."""
 MAX_HEADER_BYTES = 64
 """A container needs at most this many bytes between two packets, apart from padding and indices."""
 
@@ -68,7 +70,7 @@ class VideoIndex:
     frames: int = 0
     """Number of frames from the first keyframe on. Decoding can correct it, as a packet may hold no frame."""
     frames_per_s: float = DEFAULT_FRAMES_PER_S
-    """Frame rate; the mean rate if it varies."""
+    """The usual frame rate. It is only a rate for playback if `timing` has none."""
     skipped: int = 0
     """Number of frames before the first keyframe. They refer to frames that were trimmed away."""
     truncated: bool = False
@@ -79,10 +81,23 @@ class VideoIndex:
     """Position of each keyframe."""
     key_numbers: "array[int]" = field(default_factory=lambda: array("q"))
     """Number of frames that the file stores before each keyframe."""
+    timing: Timing = field(default_factory=Timing)
+    times_s: Float64[np.ndarray, " packets"] | None = None
+    """The time of each packet's frame, or None if the frames follow each other at a constant rate."""
+    is_timed_by_number: bool = False
+    """Whether `times_s` has an entry for each frame instead, because the stamps ignore the display order."""
+    gaps: list[Gap] = field(default_factory=list)
+
+    def time_of(self, number: int, position: int) -> float | None:
+        """Return the time of the frame with this number, which was decoded from this packet."""
+        if self.times_s is None:
+            return self.timing.frames_per_s and number / self.timing.frames_per_s
+        at = number if self.is_timed_by_number else position
+        return float(self.times_s[min(at, len(self.times_s) - 1)])
 
 
 def index_video(path: Path, track: int | None = None) -> VideoIndex:
-    """Count the frames of a video, and find its frame rate, keyframes and unreadable parts.
+    """Count the frames of a video, and find their times, the keyframes and unreadable parts.
 
     By default, FFmpeg chooses among several video tracks.
 
@@ -90,7 +105,7 @@ def index_video(path: Path, track: int | None = None) -> VideoIndex:
         ValueError: If the file is not a video, has no such track, or its codec is not supported.
     """
     index, position = VideoIndex(path, path.stem), 0
-    first_s, last_s = np.inf, -np.inf
+    stamps, runs, shown, last_dts = list[float](), list[int](), list[int](), -np.inf
     end_byte, last_size, after_unused_bytes = 0, 0, set()
     with _captured_errors() as errors, _open(path, track) as (container, stream):
         tracks = _tracks(container)
@@ -110,16 +125,20 @@ def index_video(path: Path, track: int | None = None) -> VideoIndex:
                 continue
             if packet.is_keyframe:
                 if not index.key_positions:
-                    index.skipped, index.frames, first_s = index.frames, 0, np.inf
+                    index.skipped, index.frames, shown = index.frames, 0, []
                 index.key_positions.append(position)
                 index.key_numbers.append(index.frames)
-            position, last_size = position + 1, packet.size
+            stamp = packet.dts if packet.pts is None else packet.pts
+            stamps.append(np.nan if stamp is None else stamp * float(stream.time_base or 0))
+            has_restarted = packet.dts is not None and packet.dts < last_dts
+            runs.append(runs[-1] + has_restarted if runs else 0)
+            last_dts = last_dts if packet.dts is None else packet.dts
             if not packet.is_discard:  # An edit list hides the frames that were trimmed without re-encoding.
                 index.frames += 1
-                if (time := packet.dts if packet.pts is None else packet.pts) is not None:
-                    time_s = time * float(packet.time_base or 0)
-                    first_s, last_s = min(first_s, time_s), max(last_s, time_s)
-        index.frames_per_s = _frame_rate(stream, index.frames, last_s - first_s)
+                shown.append(position)
+            position, last_size = position + 1, packet.size
+        _add_times(index, stream, np.array(stamps), np.array(runs, int), np.array(shown, int))
+        last_s = max(stamps, default=-np.inf)
         if _has_lost_packets(container, stream, position, last_s, {source for _, source, _ in errors}):
             # A demuxer skips the bytes that it can't parse. An MP4 file has no structure between its packets.
             index.holes = set() if "mp4" in container.format.name else after_unused_bytes - {position}
@@ -129,8 +148,8 @@ def index_video(path: Path, track: int | None = None) -> VideoIndex:
 
 def read_frames(
     index: VideoIndex, cut: Cut = WHOLE, seek: bool = False
-) -> Iterator[tuple[int, Image | None]]:
-    """Yield the number and the RGB image of each frame in `cut`, or None in place of a corrupt image.
+) -> Iterator[tuple[int, Image | None, float | None]]:
+    """Yield the number, the RGB image and the time of each frame in `cut`. A corrupt frame has only a number.
 
     Frames that depend on a corrupt frame, up to the next keyframe, count as corrupt too. Interlaced frames
     are deinterlaced, the rotation stored in the file is applied, and deeper colors are reduced to 8 bits.
@@ -149,7 +168,7 @@ def read_frames(
         frames = enumerate(_deinterlace(_decode(container, stream, position, index.holes)), start)
         for number, frame in islice(frames, cut.first - start, stop, cut.every):
             if frame is None:
-                yield number, None
+                yield number, None, None
                 continue
             matrix = matrix or _display_matrix(frame)
             try:
@@ -162,7 +181,8 @@ def read_frames(
             if frame.format.name.startswith("gray1") and not is_flat and 0 < int(np.ptp(pixels)) < 64:
                 is_flat = True
                 warn(f"{index.path} keeps few gray levels in 8 bits: save its frames as 16-bit PNG files")
-            yield number, _orient(pixels.astype(np.uint8, copy=False), matrix)
+            image = _orient(pixels.astype(np.uint8, copy=False), matrix)
+            yield number, image, index.time_of(number, frame.pts or 0)
 
 
 @contextmanager
@@ -217,12 +237,31 @@ def _packets(container: InputContainer) -> "Iterator[av.Packet[Any] | None]":
         yield None
 
 
-def _frame_rate(stream: av.VideoStream, frames: int, span_s: float) -> float:
-    """Return the rate in the header if the time stamps agree with it, and the mean rate otherwise."""
-    stated = float(stream.guessed_rate or stream.average_rate or DEFAULT_FRAMES_PER_S)
-    if frames < 2 or span_s <= 0 or abs(stated * span_s - (frames - 1)) < 0.5:
-        return stated
-    return (frames - 1) / span_s
+def _add_times(
+    index: VideoIndex,
+    stream: av.VideoStream,
+    stamps_s: Float64[np.ndarray, " packets"],
+    runs: Int[np.ndarray, " packets"],
+    shown: Int[np.ndarray, " frames"],
+) -> None:
+    """Set the times of a video from the stamps of the packets at the positions `shown`, or from its rate."""
+    # FFmpeg invents stamps and a rate for a raw stream, so only the codec's own rate counts there.
+    is_raw = bool(stream.container.format.flags & av.format.Flags.no_timestamps.value)
+    stated = stream.codec_context.framerate if is_raw else stream.guessed_rate or stream.average_rate
+    index.frames_per_s = float(stated or DEFAULT_FRAMES_PER_S)
+    if is_raw or len(shown) < 2 or not np.ptp(stamps_s[shown]) > 0:
+        index.timing = Timing(index.frames_per_s, "the video's header") if stated else Timing()
+        return
+    tick_s = float(stream.time_base or 0)
+    times_s, index.frames_per_s = continuous_times(stamps_s[shown], runs[shown], index.frames_per_s, tick_s)
+    index.timing = Timing(index.frames_per_s, "the video's time stamps")
+    index.gaps = find_gaps(times_s, index.frames_per_s)
+    index.is_timed_by_number = stream.codec_context.has_b_frames and stream.container.format.name == "avi"
+    if index.is_timed_by_number:
+        index.times_s = np.sort(times_s)
+    else:
+        index.times_s = np.zeros(len(stamps_s))
+        index.times_s[shown] = times_s
 
 
 def _has_lost_packets(
@@ -271,7 +310,7 @@ def _decode(
             first_error.setdefault(group, position)
             continue
         for frame in frames:
-            source = position if frame.pts is None else frame.pts
+            frame.pts = source = position if frame.pts is None else frame.pts
             its_group = waiting.pop(source, group)
             yield from flush(its_group)
             if frame.is_corrupt:
@@ -293,13 +332,17 @@ def _deinterlace(frames: Iterable[av.VideoFrame | None]) -> Iterator[av.VideoFra
         graph = av.filter.Graph()
         source = graph.add("buffer", "video_size={}x{}:pix_fmt={}:time_base=1/25".format(*layout))
         graph.link_nodes(source, graph.add("bwdif", "mode=send_frame"), graph.add("buffersink")).configure()
+        positions: deque[int | None] = deque()
         for frame in chain(run, [None]):  # None makes the filter return the last frame.
+            positions.append(None if frame is None else frame.pts)
             graph.vpush(frame)
             while True:
                 try:
-                    yield graph.vpull()
+                    whole = graph.vpull()
                 except (BlockingIOError, EOFError):
                     break
+                whole.pts = positions.popleft()
+                yield whole
 
 
 def _display_matrix(frame: av.VideoFrame) -> tuple[int, ...]:

@@ -31,11 +31,11 @@ def number_of(image):
 
 
 def write_clip(
-    path, images, codec="libx264", options=(), *, times_ms=None, audio_s=0, prepare=None, muxer=()
+    path, images, codec="libx264", options=(), *, times_ms=None, audio_s=0, prepare=None, muxer=(), rate=10
 ):
-    """Encode images at 10 frames per second, or at the given times."""
+    """Encode images at a constant rate, or at the given times."""
     with av.open(str(path), "w", options=dict(muxer)) as container:
-        stream = container.add_stream(codec, 10, dict(options))
+        stream = container.add_stream(codec, rate, dict(options))
         stream.height, stream.width = images[0].shape[:2]
         stream.codec_context.thread_count = 1
         if times_ms:

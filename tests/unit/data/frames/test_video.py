@@ -62,12 +62,6 @@ def test_an_intact_video_gives_every_pair(tmp_path, monkeypatch, name):
     assert np.abs(first.image.astype(int) - FRAMES[0]).mean() < 10
 
 
-def test_the_frame_rate_of_a_variable_rate_video_is_its_mean(tmp_path):
-    times_ms = INTACT["variable.mkv"]["times_ms"]
-    path = write_clip(tmp_path / "a.mkv", FRAMES, times_ms=times_ms)
-    assert frame_pairs([path]).frames_per_s == pytest.approx(23_000 / times_ms[-1])
-
-
 @pytest.mark.parametrize(("name", "codec"), [("a.mts", "libx264"), ("a.mpg", "mpeg2video")])
 def test_interlaced_video_gives_the_frames_of_the_first_field(tmp_path, name, codec):
     """The scene moves between the two fields, so a frame that is not deinterlaced shows combing."""
@@ -78,6 +72,7 @@ def test_interlaced_video_gives_the_frames_of_the_first_field(tmp_path, name, co
     found = frame_pairs([write_clip(tmp_path / name, woven, codec, options)])
     pairs = list(found.pairs)
     assert (len(pairs), found.damaged) == (7, 0)
+    assert [pair.time_s for pair in pairs] == pytest.approx(np.arange(7) / 10)
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
     for pair in pairs:
         gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (pair.image1, pair.image2))
@@ -117,6 +112,7 @@ def test_frames_that_an_edit_list_hides_are_not_lost_frames(tmp_path):
     assert frame_pairs([path]).count == 12
     found, pairs = read(path)
     assert pairs == {number: (number + 11, number + 12) for number in range(12)}
+    assert [pair.time_s for pair in frame_pairs([path]).pairs] == pytest.approx(np.arange(12) / 10)
     assert found.damaged == 0
     assert [number_of(pair.image1) for pair in spread_pairs(path, Cut(), 3)] == [11, 16, 22]
 

@@ -1,0 +1,148 @@
+"""The time of each frame, from the time stamps of a video, the names of files, or a list beside them."""
+
+from collections.abc import Sequence
+from itertools import pairwise
+from pathlib import Path
+from statistics import median_low
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Float64, Int
+
+from semraft.data.frames.sequences import MAX_STEP_RATIO, MIN_TIME_STAMP, NumberedFrame, is_slower_rate
+from semraft.notices import option
+
+MIN_FRAMES_PER_S, MAX_FRAMES_PER_S = 1.0, 500.0
+"""The range of the frame rates at which cameras record a drive."""
+MAX_PAIR_S = 1.0
+"""A pair of a video spans dropped frames if they last at most this long. A longer gap is a pause."""
+TIME_LISTS = ("timestamps.txt", "times.txt")
+"""Files with the time of frame n in line n, beside the folder of the frames, as in KITTI raw and odometry."""
+
+
+class Gap(NamedTuple):
+    """A step of a video in which frames are missing."""
+
+    after: int
+    """The number of the frame before the gap."""
+    start_s: float
+    length_s: float
+
+
+class Timing(NamedTuple):
+    """What is known about the times of one input."""
+
+    frames_per_s: float | None = None
+    """The usual rate of all frames, or None if the times are unknown."""
+    source: str = ""
+    """Where the times come from, such as "the file names"."""
+
+
+def doubt_about_rate(frames_per_s: float) -> str:
+    """Return the reason to doubt a frame rate, or an empty string if it is plausible."""
+    if MIN_FRAMES_PER_S <= round(frames_per_s, 1) <= MAX_FRAMES_PER_S:
+        return ""
+    return (
+        f"{frames_per_s:.5g} frames/s is unusual for a camera, and all seconds and speeds depend on it: "
+        f"{option('frames_per_s')} states the rate of the recording"
+    )
+
+
+def usual_step(steps: Float64[np.ndarray, " N"]) -> float:
+    """Return the median of the positive steps, refined by the steps near it, which evens out rounding."""
+    median = median_low(steps[steps > 0].tolist())
+    return float(steps[np.abs(steps - median) <= median / 4].mean())
+
+
+def continuous_times(
+    stamps_s: Float64[np.ndarray, " N"], runs: Int[np.ndarray, " N"], stated_rate: float, tick_s: float
+) -> tuple[Float64[np.ndarray, " N"], float]:
+    """Return the time of each frame from 0, and the usual frame rate.
+
+    Args:
+        stamps_s: The time stamps, in any order within each run.
+        runs: For each stamp, how often the clock has restarted before it. A restart takes one usual step.
+        stated_rate: The rate in the header, which is used if the stamps agree with it.
+        tick_s: The unit to which the stamps are rounded.
+    """
+    order = np.lexsort((stamps_s, runs))
+    steps = np.where(np.diff(runs[order]), 0.0, np.diff(stamps_s[order]))
+    rate = 1 / usual_step(steps) if steps.any() else stated_rate
+    # Stamps in whole milliseconds give steps of 33 and 34 ms at 30 frames/s, which are a jitter of 3 %.
+    exact = np.rint(steps * stated_rate) / stated_rate
+    is_rounded = np.abs(steps - exact).max(initial=0) <= tick_s and abs(steps.sum() - exact.sum()) <= tick_s
+    if is_rounded and abs(1 / rate - 1 / stated_rate) <= tick_s <= 0.25 / rate:
+        steps, rate = exact, stated_rate
+    times = np.zeros(len(order))
+    times[order[1:]] = np.cumsum(np.where(steps > 0, steps, 1 / rate))
+    return times, rate
+
+
+def find_gaps(times_s: Float64[np.ndarray, " N"], frames_per_s: float) -> list[Gap]:
+    """Return the long steps that do not belong to a lasting change of rate."""
+    times_s = np.sort(times_s)
+    steps = np.diff(times_s).tolist()
+    long = np.flatnonzero(np.diff(times_s) * frames_per_s > MAX_STEP_RATIO + 1e-3).tolist()
+    return [Gap(at, float(times_s[at]), steps[at]) for at in long if not is_slower_rate(steps, at, np.inf)]
+
+
+def time_files(
+    sequences: Sequence[Sequence[tuple[NumberedFrame, NumberedFrame]]], frames_per_s: float | None
+) -> tuple[dict[Path, float], Timing]:
+    """Return the time of each paired file from the start of its sequence, if it is known.
+
+    A stated rate replaces all other times. The frames that are missing in a gap count at that rate.
+    """
+    times: dict[Path, float] = {}
+    steps, source = list[float](), ""
+    for pairs in filter(None, sequences):
+        frames = list(dict.fromkeys(frame for pair in pairs for frame in pair))
+        step = median_low(other.number - one.number for one, other in pairs)
+        if frames_per_s:
+            seconds, paired, source = [0.0], set(pairs), option("frames_per_s")
+            for one, other in pairwise(frames):
+                count = 1 if (one, other) in paired else round((other.number - one.number) / step)
+                seconds.append(seconds[-1] + count / frames_per_s)
+        elif listed := _listed_times(frames):
+            seconds, source = listed
+        elif unit_s := _unit_s(frames[0], step):
+            seconds, source = [(one.number - frames[0].number) * unit_s for one in frames], "the file names"
+        else:
+            continue
+        times.update(zip((frame.path for frame in frames), seconds, strict=True))
+        steps += [times[other.path] - times[one.path] for one, other in pairs]
+    return times, Timing(frames_per_s or (1 / usual_step(np.array(steps)) if steps else None), source)
+
+
+def _listed_times(frames: Sequence[NumberedFrame]) -> tuple[list[float], str] | None:
+    """Read the frames' times from one of `TIME_LISTS`, in seconds or as dates, and name that file."""
+    folder = frames[0].path.absolute().parent
+    for path in (place / name for place in (folder, folder.parent) for name in TIME_LISTS):
+        try:
+            lines = path.read_text(encoding="utf-8-sig").splitlines()
+            lines = [lines[frame.number].strip() for frame in frames]
+            if ":" in lines[0]:
+                dates = np.array(lines, "datetime64[ns]")
+                seconds = (dates - dates[0]) / np.timedelta64(1, "s")
+            else:
+                seconds = np.array(lines, float) - float(lines[0])
+        except (OSError, ValueError, IndexError):
+            continue
+        # Longer steps are in another unit, such as milliseconds.
+        if (np.diff(seconds) > 0).all() and usual_step(np.diff(seconds)) <= 2 * MAX_PAIR_S:
+            return seconds.tolist(), str(path)
+    return None
+
+
+def _unit_s(first: NumberedFrame, step: int) -> float | None:
+    """Return the seconds per unit of the numbers in the names, or None if they only count the frames."""
+    digits = str(first.number)
+    if first.is_time:
+        return 1e-9
+    if len(digits) >= 10 and digits[0] == "1":  # Unix time has ten digits before the point, until 2033.
+        unit_s = 10.0 ** (10 - len(digits))
+        if 1 / MAX_FRAMES_PER_S <= step * unit_s <= MAX_PAIR_S * 2:
+            return unit_s
+    # On a clock with another start, only one of these units can give the rate of a camera.
+    fitting = (unit for unit in (1e-6, 1e-9) if not doubt_about_rate(1 / (step * unit)))
+    return next(fitting, None) if first.number + step >= MIN_TIME_STAMP else None

@@ -1,0 +1,143 @@
+"""Each pair has its own start and duration, from a video's stamps, the file names or a stated rate."""
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft.data.frames import Cut, frame_pairs
+from semraft.data.frames.reading import open_pairs, pairs_at
+from semraft.sequence.clips import Clip
+from semraft.sequence.options import JobOptions
+from tests.unit.data.frames.clips import frame, number_of, write_clip
+
+FRAMES = [frame(number) for number in range(12)]
+REORDERED = {"x264-params": "keyint=6:min-keyint=6:scenecut=0:bframes=2:b-adapt=0"}
+RAW_HEVC = {"codec": "libx265", "options": {"x265-params": "log-level=none:pools=none:vui-timing-info=0"}}
+
+
+def assert_times(pairs, expected_s, starts=None, every=1):
+    """Check the pairs that start at these frames, given the true time of each frame."""
+    pairs, starts = list(pairs), range(len(expected_s) - 1) if starts is None else starts
+    assert [(number_of(p.image1), number_of(p.image2)) for p in pairs] == [(n, n + every) for n in starts]
+    assert [pair.time_s for pair in pairs] == pytest.approx([expected_s[n] for n in starts], abs=1e-6)
+    durations_s = [expected_s[n + every] - expected_s[n] for n in starts]
+    assert [pair.duration_s for pair in pairs] == pytest.approx(durations_s, abs=1e-6)
+
+
+def write_files(folder, names):
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, image in zip(names, FRAMES, strict=False):
+        cv2.imwrite(str(folder / f"{name}.png"), image[..., ::-1])
+    return folder
+
+
+def open_clip(path, **options):
+    return Clip([path], JobOptions(out=path.parent / "out", formats=("pairs",), **options))
+
+
+@pytest.mark.parametrize("name", ["a.mp4", "a.mkv", "a.ts"])
+def test_a_variable_rate_gives_each_pair_its_own_times(tmp_path, name):
+    times_ms = [0, 50, 100, 150, 200, 250, 300, 350, 500, 650, 800, 950]
+    path = write_clip(tmp_path / name, FRAMES, options=REORDERED, times_ms=[700 + t for t in times_ms])
+    found, times_s = frame_pairs([path]), np.divide(times_ms, 1000)
+    assert (found.frames_per_s, found.gaps) == (pytest.approx(20), "")
+    assert_times(pairs_at(found, Cut(), 7, 2), times_s, [7, 8])
+    assert_times(found.pairs, times_s)
+    assert_times(frame_pairs([path], Cut(3, 10, 3)).pairs, times_s, [3, 6], every=3)
+
+
+@pytest.mark.parametrize("name", ["a.avi", "a.h264", "a.mpg"])
+def test_reordered_frames_without_their_own_stamps_get_the_rate_of_the_header(tmp_path, name):
+    path = write_clip(tmp_path / name, FRAMES, options=REORDERED)
+    assert_times(frame_pairs([path]).pairs, np.arange(12) / 10)
+
+
+def test_a_pair_spans_a_dropped_frame_but_not_a_pause(tmp_path):
+    times_ms = [50 * n + 50 * (n > 2) + 60_000 * (n > 5) for n in range(12)]
+    path = write_clip(tmp_path / "a.mkv", FRAMES, options=REORDERED, times_ms=times_ms)
+    found = frame_pairs([path])
+    assert_times(found.pairs, np.divide(times_ms, 1000), [0, 1, 2, 3, 4, 6, 7, 8, 9, 10])
+    assert (found.count, found.damaged, found.frames_per_s) == (10, 0, pytest.approx(20))
+    assert "2 places" in found.gaps
+    assert "60.05 s after frame 5" in found.gaps
+    assert not frame_pairs([path], Cut(6, 11)).gaps
+    stated = open_pairs([path], frames_per_s=25.0)
+    assert_times(stated.pairs, np.arange(12) / 25)
+    assert "2 gaps" in stated.gaps
+
+
+def test_stamps_in_whole_milliseconds_add_no_jitter(tmp_path):
+    path = write_clip(tmp_path / "a.mkv", FRAMES, rate=30)
+    assert_times(frame_pairs([path]).pairs, np.arange(12) / 30)
+
+
+def test_a_restarted_clock_continues(tmp_path):
+    parts = [write_clip(tmp_path / f"{n}.ts", FRAMES[n : n + 6], options=REORDERED) for n in (0, 6)]
+    (tmp_path / "a.ts").write_bytes(b"".join(part.read_bytes() for part in parts))
+    found = frame_pairs([tmp_path / "a.ts"])
+    assert (found.frames_per_s, found.gaps) == (pytest.approx(10), "")
+    times_s = {number_of(pair.image1): pair.time_s for pair in found.pairs}
+    assert (times_s[1], times_s[10]) == pytest.approx((0.1, 1.0))
+
+
+def test_an_unknown_rate_gives_no_times_and_a_notice(tmp_path):
+    video = write_clip(tmp_path / "a.hevc", FRAMES[:3], **RAW_HEVC)
+    for path in (video, write_files(tmp_path / "frames", ["0007", "0008", "0009"])):
+        clip = open_clip(path)
+        assert [(*clip.position(p), p.duration_s) for p in clip.found.pairs] == [
+            (n, None, None) for n in (0, 1)
+        ]
+        assert "frames_per_s" in clip.found.notices[0]
+        clip = open_clip(path, frames_per_s=20.0)
+        assert_times(clip.found.pairs, [0, 0.05, 0.1])
+        assert not clip.found.notices
+
+
+def test_an_implausible_rate_is_reported(tmp_path):
+    path = write_clip(tmp_path / "a.mkv", FRAMES, times_ms=range(12))
+    assert "1000 frames/s" in open_clip(path).found.notices[0]
+    assert not open_clip(path, frames_per_s=30.0).found.notices
+
+
+START_NS = 1_700_000_000_812_345_678
+NAMES = {
+    "ros without zeros": lambda ns: "cam_{}.{}".format(*divmod(START_NS + ns, 10**9)),
+    "ros with an underscore": lambda ns: "{}_{}".format(*divmod(START_NS + ns, 10**9)),
+    "unix without last zeros": lambda ns: str(round(1_700_000_000.8 + ns / 1e9, 3)),
+    "seconds without last zeros": lambda ns: str(round(0.8 + ns / 1e9, 3)),
+    "seconds": lambda ns: f"{12.8 + ns / 1e9:.3f}",
+    "unix milliseconds": lambda ns: str((START_NS + ns) // 10**6),
+    "unix tenths of microseconds": lambda ns: str((START_NS + ns) // 100),
+    "nanoseconds since another day": lambda ns: f"front_{315_969_904_359_876_000 + ns}",
+    "microseconds since the boot": lambda ns: str(123_456_789 + ns // 1000),
+    "clock": lambda ns: f"12-01_12-00-{10.8 + ns / 1e9:.3f}",
+}
+
+
+@pytest.mark.parametrize("style", NAMES)
+def test_the_names_of_files_give_their_times(tmp_path, style):
+    times_ms = [0, 50, 100, 150, 200, 250, 300, 350, 600, 650, 700, 750]
+    found = frame_pairs([write_files(tmp_path, [NAMES[style](ms * 10**6) for ms in times_ms])])
+    assert_times(found.pairs, np.divide(times_ms, 1000), [0, 1, 2, 3, 4, 5, 6, 8, 9, 10])
+    assert found.timing.frames_per_s == pytest.approx(20)
+
+
+@pytest.mark.parametrize("style", ["1.{}", "20240501{:05}", "2024-05-01_12-00-59_{:04}", "{:07}000"])
+def test_a_counter_is_not_a_time(tmp_path, style):
+    found = frame_pairs([write_files(tmp_path, [style.format(n + 1) for n in range(12)])])
+    assert [(number_of(pair.image1), pair.time_s) for pair in found.pairs] == [(n, None) for n in range(11)]
+
+
+def test_a_stated_rate_counts_the_files_that_are_missing(tmp_path):
+    folder = write_files(tmp_path, [f"f{n}" for n in (10, 15, 20, 35, 40)])
+    assert_times(open_pairs([folder], frames_per_s=10.0).pairs, [0, 0.1, 0.2, 0.5, 0.6], [0, 1, 3])
+
+
+@pytest.mark.parametrize(
+    ("name", "style"), [("times.txt", "{:e}\n"), ("timestamps.txt", "2011-09-26 13:10:{:012.9f}\n")]
+)
+def test_the_list_of_times_beside_kitti_frames_is_read(tmp_path, name, style):
+    folder = write_files(tmp_path / "data", ["000002", "000003", "000004"])
+    (tmp_path / name).write_text("".join(map(style.format, (1, 1.1, 1.2, 1.304, 1.407, 1.5))))
+    assert_times(frame_pairs([folder]).pairs, [0, 0.104, 0.207])
+    assert_times(open_pairs([folder], frames_per_s=5.0).pairs, [0, 0.2, 0.4])
