@@ -71,6 +71,9 @@ def predict(
     max_side: MaxSide = None,
     independent: FlagCreatePairsOff[bool] = False,
     mask: Annotated[Path | None, arg(metavar="FILE")] = None,
+    intrinsics: Annotated[tuple[float, float, float, float] | None, arg(metavar="FX FY CX CY")] = None,
+    field_of_view: Annotated[float | None, arg(metavar="DEG")] = None,
+    camera_height: Annotated[float | None, arg(metavar="M")] = None,
     overlay_scale: Annotated[float | None, arg(metavar="PX")] = None,
     frames_per_s: float | None = None,
     track: Annotated[int | None, arg(metavar="N")] = None,
@@ -102,6 +105,10 @@ def predict(
             sequence, and each pair uses the pair before it.
         mask: An image that is white where the frames are fixed to the camera, such as on the hood. These
             pixels get zero flow. Implies --finish rigid.
+        intrinsics: The focal lengths and the principal point, in the pixels of the frames.
+        field_of_view: The horizontal field of view, if the intrinsics are not known. Default: 80.
+        camera_height: The camera's height above the road. Speeds and distances are proportional to it.
+            Default: 1.3.
         overlay_scale: The flow that has the overlay's full color. Default: chosen from some of the pairs.
         frames_per_s: The frame rate, for the times in the tables and for the overlay. Default: the video's.
         track: The video track to read, counted from 0. Default: the main track.
@@ -110,34 +117,15 @@ def predict(
     """
     with fast_imports():
         from semraft.inference.loading import choose_network, describe_network
-        from semraft.sequence.options import JobOptions, read_fixed_mask
+        from semraft.sequence.options import JobOptions
         from semraft.sequence.predict_files import run_jobs
 
     if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
         if weights:
             raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
         weights, inputs = str(inputs[0]), inputs[1:]
-    options = JobOptions(
-        out=out,
-        formats=formats or (),
-        overlay=overlay,
-        cut=video_cut(frames, every),
-        num_updates=num_updates,
-        precision=precision,
-        start=start,
-        finish=finish,
-        fast=fast,
-        objects=objects,
-        object_options=object_options(objects, reading, label_table, model, mask_model),
-        max_side=max_side,
-        independent=independent,
-        mask=read_fixed_mask(mask),
-        frames_per_s=frames_per_s,
-        overlay_scale=overlay_scale,
-        track=track,
-        workers=workers,
-        restart=restart,
-    )
+    of_objects = object_options(objects, reading, label_table, model, mask_model)
+    options = JobOptions.from_arguments(locals(), cut=video_cut(frames, every), object_options=of_objects)
     # The overlay may lie in the output folder, which the job creates.
     if overlay is not None and (
         overlay.parent.exists() or out is None or overlay.parent.resolve() != out.resolve()
@@ -164,10 +152,14 @@ def _report(result: "JobResult", out: Path | None) -> bool:
     for table in result.tables:
         print(f"table: {table}")
     print_left_out(found.left_out, [found.gaps, *found.notices])
-    if counts["refined"] or counts["rejected"]:
+    if counts["refined"] or counts["rejected"] or counts["repeated"]:
+        repeated = f", {counts['repeated']} repeated" if counts["repeated"] else ""
+        no_speed = f"; {counts['no speed']} without a speed" if counts["no speed"] else ""
+        if counts["no speed"] > counts["no distance"]:
+            no_speed += " (the frame rate is not known: --frames-per-s)"
         print(
             f"pairs: {counts['refined']} refined ({counts['no road']} with no road, "
-            f"{counts['standing']} with a standing camera), {counts['rejected']} rejected"
+            f"{counts['standing']} with a standing camera), {counts['rejected']} rejected{repeated}{no_speed}"
         )
     left_out = f", {len(found.left_out)} left out" if found.left_out else ""
     scenes = f" in {found.sequences} sequences" if found.sequences > 1 else ""

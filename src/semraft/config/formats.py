@@ -13,13 +13,13 @@ class FileFormat(NamedTuple):
     ending: str
     """The end of the file's name. It follows the name of the pair, or of the input for a table."""
     about: str
-    needs: Literal["", "backward", "geometry", "decoder", "occlusion"] = ""
-    """What the format needs besides the flow: the backward flow, the refinement, or a head of the network."""
+    needs: Literal["", "backward", "geometry", "drive", "decoder", "occlusion"] = ""
+    """What it needs besides the flow: the backward flow, the refinement, a sequence, or a network's head."""
 
     @property
     def is_table(self) -> bool:
         """Whether there is one file for the whole input instead of one for each pair."""
-        return self.ending.endswith(".csv")
+        return self.ending.endswith((".csv", ".txt"))
 
 
 FORMATS = {
@@ -32,6 +32,8 @@ FORMATS = {
     "confidence": FileFormat("_confidence.png", "the confidence of each pixel's flow", "geometry"),
     "objects": FileFormat("_objects.csv", "a table of each object's motion in each frame", "geometry"),
     "pairs": FileFormat("_pairs.csv", "a table of the camera's motion in each pair", "geometry"),
+    "trajectory": FileFormat("_trajectory.txt", "the camera's path in the TUM format", "drive"),
+    "depth": FileFormat("_depth.npy", "the depth in meters as a NumPy array", "drive"),
     "sheet": FileFormat("_sheet.png", "the frames, objects, flow and unreliable pixels", "backward"),
     "backward": FileFormat("_backward.flo", "the backward flow", "backward"),
     "untrusted": FileFormat("_untrusted.png", "a mask of the unreliable pixels", "backward"),
@@ -49,6 +51,6 @@ else:
     Format = Literal[tuple(FORMATS)]
 
 
-def formats_that_need(need: str) -> set[str]:
-    """Return the names of the formats with this value of `needs`."""
-    return {name for name, kind in FORMATS.items() if kind.needs == need}
+def formats_that_need(*needs: str) -> set[str]:
+    """Return the names of the formats with one of these values of `needs`."""
+    return {name for name, kind in FORMATS.items() if kind.needs in needs}

@@ -15,7 +15,7 @@ from tqdm import tqdm
 import semraft
 from semraft.config.formats import FORMATS, formats_that_need
 from semraft.data.frames import FramePair, FramePairs
-from semraft.data.frames.reading import MAX_NAMED_PAIRS, describe_scene_changes
+from semraft.data.frames.reading import MAX_NAMED_PAIRS
 from semraft.drive.camera_state import WARM_UP_PAIRS
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
@@ -36,7 +36,9 @@ from semraft.sequence.resume import (
     digest_network,
 )
 from semraft.sequence.steps import Steps, Task, discover
-from semraft.sequence.tables import TABLES, PairFacts
+from semraft.sequence.summary import describe_outcomes, describe_settings, list_outcomes
+from semraft.sequence.tables import TABLES, PairFacts, measured_travel
+from semraft.sequence.trajectory import Waypoint, extend_path
 from semraft.sequence.workers import choose_workers, map_in_order
 from semraft.storage.atomic import errors_with_path
 
@@ -53,7 +55,7 @@ class JobResult(NamedTuple):
     found: FramePairs
     written: int = 0
     counts: Counter[str] = Counter()  # noqa: RUF012 (never changed)
-    """The numbers of pairs that were "refined" (of which "no road" and "standing"), "rejected" or a "cut"."""
+    """The number of pairs with each outcome of `list_outcomes`, and of those that are a "cut"."""
     objects: str = ""
     overlay: Overlay | None = None
     tables: tuple[Path, ...] = ()
@@ -83,12 +85,13 @@ class Job:
 
     def __init__(self, network: FlowNetwork, clip: Clip, options: JobOptions, settings: Settings) -> None:
         self.network, self.clip, self.options, self.settings = network, clip, options, settings
+        self._is_drive = settings.finish == "rigid" and not options.independent and clip.found.count > 1
         self.progress = Progress()
         self.source: ObjectSource | None = None
         self.workspace: Workspace | None = None
         self._parts: OverlayParts | None = None
         self._tables = {
-            f"{clip.name}{FORMATS[name].ending}": name for name in options.formats if name in TABLES
+            f"{clip.name}{FORMATS[name].ending}": name for name in options.formats if FORMATS[name].is_table
         }
 
     def run(self) -> JobResult:
@@ -102,6 +105,9 @@ class Job:
             self.source = open_objects(options.objects, clip.frames(size), options.object_options, device)
             if clip.found.count > 1:
                 inform(f"objects of {clip.name}: {self.source.description}")
+        is_metric = options.overlay or {"pairs", "objects", *formats_that_need("drive")} & {*options.formats}
+        if is_metric and self._is_drive and options.assumed:
+            inform(f"assumed for angles, speeds and distances: {options.assumed}")
         home = options.out or (options.overlay or Path()).parent
         key = self._identify()
         self._folder = None if options.out is None else JobFolder(options.out, key)
@@ -183,7 +189,7 @@ class Job:
         workers = (
             0 if is_serial else options.workers or choose_workers(self.network, self._size[0] * self._size[1])
         )
-        inform(_describe(self.settings, steps.uses_sequence and found.count > 1, workers))
+        inform(describe_settings(self.settings, self._is_drive, workers))
         if options.overlay is not None:
             state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.estimate_scale())
             self._parts = workspace.enter_context(
@@ -204,7 +210,8 @@ class Job:
 
             if options.out is not None:
                 ids = None if task.objects is None else task.objects.ids
-                write_files(PairOutput(task.pair, estimate, ids), options.formats, stage)
+                output = PairOutput(task.pair, estimate, ids, measured_travel(task.step))
+                write_files(output, options.formats, stage)
             flow, moving = estimate.flows[-1], None if task.step.is_cut else estimate.moving1
             picture = self._parts.draw(task.pair.image1, flow, moving) if self._parts is not None else b""
             regions = discover(task, estimate) if "objects" in options.formats else None
@@ -248,6 +255,11 @@ class Job:
                 f"gray levels): try {option('num_updates')} {undone.best}"
             )
         motions = steps.conclude(task, found, regions, self.clip.frames_per_s)
+        outcomes, rows, path = ["cut"] if task.step.is_cut else [], dict[str, bytes](), progress.path
+        if found.scene is not None:  # A network whose flow is not finite has no scene.
+            facts = PairFacts(task.pair, *self.clip.position(task.pair), task.step, found.scene, motions)
+            path, rows, guesses = self._format_rows(facts)
+            outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
         table_bytes = {}
         if not progress.done:  # Earlier results stay in place until one pair has succeeded.
             workspace.remove_superseded()
@@ -257,19 +269,14 @@ class Job:
             for file, staged in files.items():
                 shutil.move(staged, folder.claim_for(file, progress.done))
             for file, name in self._tables.items():
-                content = b"" if progress.done else TABLES[name].header()
-                if found.scene is not None:  # A network whose flow is not finite has no scene.
-                    position = self.clip.position(task.pair)
-                    content += TABLES[name].lines(
-                        PairFacts(task.pair, *position, task.step, found.scene, motions)
-                    )
+                header = TABLES[name].header() if name in TABLES and not progress.done else b""
                 table_bytes[file] = _write_at(
-                    folder.claim_for(file, 0), progress.table_bytes.get(file, 0), content
+                    folder.claim_for(file, 0), progress.table_bytes.get(file, 0), header + rows.get(name, b"")
                 )
         if self._parts is not None:
             self._parts.append(picture)
         counts, examples = dict(progress.counts), dict(progress.examples)
-        for outcome in _outcomes(task, found):
+        for outcome in dict.fromkeys(outcomes):
             counts[outcome] = counts.get(outcome, 0) + 1
             examples[outcome] = (*examples.get(outcome, ()), task.pair.name)[:MAX_NAMED_PAIRS]
         self.progress = Progress(
@@ -280,9 +287,19 @@ class Job:
             table_bytes=table_bytes,
             overlay=None if self._parts is None else self._parts.state,
             steps=steps.state,
+            path=path,
         )
         if self.clip.found.count > 1:
             workspace.save(self.progress, only_if_due=True)
+
+    def _format_rows(self, facts: PairFacts) -> tuple[Waypoint, dict[str, bytes], list[str]]:
+        """Return the end of the path, a pair's lines for each format, and what the path had to guess."""
+        options, path, guesses = self.options, self.progress.path, list[str]()
+        rows = {name: table.lines(facts) for name, table in TABLES.items() if name in options.formats}
+        if "trajectory" in options.formats:
+            path, lines, guesses = extend_path(path, facts, options.cut.every, options.assumed)
+            rows["trajectory"] = lines.encode()
+        return path, rows, guesses
 
     def _is_result(self, file: str) -> bool:
         """Return whether a file is named like a result of this input, in any format."""
@@ -298,14 +315,7 @@ class Job:
             self._parts.join()
         if self.source is not None:
             self.source.finish()
-        if cuts := progress.counts.get("cut"):
-            found.notices.append(describe_scene_changes(progress.examples["cut"], cuts))
-        if rejected := progress.counts.get("rejected"):
-            no_masks = ", and they have no _moving.png" if "moving" in self.options.formats else ""
-            found.notices.append(
-                f"{rejected} of {progress.done} pairs show no rigid scene (the first is "
-                f"{progress.examples['rejected'][0]}): their flow is not refined by the geometry{no_masks}"
-            )
+        found.notices += describe_outcomes(progress, self.options.formats)
         self.progress = replace(
             progress,
             steps=None,
@@ -313,33 +323,6 @@ class Job:
             overlay_digest=digest_files([overlay] if overlay else []),
             report={name: getattr(found, name) for name in _REPORTED},
         )
-
-
-def _describe(settings: Settings, uses_sequence: bool, workers: int) -> str:
-    """Name the post-processing and the other settings in one line."""
-    network = f"{settings.num_updates} iterations in {settings.precision}"
-    parts = [
-        f"post-processing: {settings.finish}",
-        f"from DIS, or from the network ({network}) if a pair is not rigid"
-        if settings.fast
-        else f"after {network}",
-        *(["using the sequence"] if uses_sequence else []),
-        *([f"at a longer side of at most {settings.max_side} px"] if settings.max_side else []),
-    ]
-    return ", ".join(parts) + (f"; workers: {workers}" if workers else "")
-
-
-def _outcomes(task: Task, found: Estimate) -> list[str]:
-    outcomes = ["cut"] if task.step.is_cut else []
-    if (scene := found.scene) is None:
-        return outcomes
-    if scene.is_rejected:
-        return [*outcomes, "rejected"]
-    return [
-        *outcomes,
-        "refined",
-        *(["standing"] if scene.status == "standing" else [] if scene.has_road else ["no road"]),
-    ]
 
 
 def _write_at(path: Path, position: int, content: bytes) -> int:

@@ -1,7 +1,7 @@
 """Write the files of one pair, and check its flow without ground truth."""
 
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -15,6 +15,7 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
 from semraft.data.frames import FramePair
 from semraft.data.labels.taxonomy import PALETTE
+from semraft.drive.travel import Travel, metric_depth
 from semraft.notices import warn
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
@@ -48,6 +49,7 @@ class PairOutput:
     pair: FramePair
     found: Estimate
     objects: np.ndarray | None = None
+    travel: Travel = field(default_factory=Travel)
 
     @property
     def flow(self) -> Flow:
@@ -72,6 +74,11 @@ class PairOutput:
         scene = self.found.scene
         return None if scene is None else cv2.convertScaleAbs(scene.confidence, alpha=255)
 
+    @property
+    def depth(self) -> np.ndarray | None:
+        """The depth in meters."""
+        return None if self.found.scene is None else metric_depth(self.found.scene, self.travel)
+
 
 def _write_kitti(path: Path, output: PairOutput) -> None:
     if lost := output.flow[..., 0].size - write_flow(path, output.flow, encoding="kitti"):
@@ -95,6 +102,7 @@ _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], obj
     "warped": (lambda output: user_arrays.warp(output.pair.image2, output.flow)[0], write_image),
     "moving": (lambda output: output.found.moving1, write_mask),
     "confidence": (lambda output: output.confidence, write_ids),
+    "depth": (lambda output: output.depth, _write_array),
     "sheet": (lambda output: output.sheet, write_image),
     "backward": (lambda output: output.found.backward_flow, write_flow),
     "untrusted": (lambda output: output.doubtful, write_mask),

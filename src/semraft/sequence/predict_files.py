@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 import numpy as np
+from numpy.typing import ArrayLike
 from torch import nn
 
 from semraft.config.data import IdTable
@@ -19,7 +20,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
 from semraft.sequence.clips import Clip, find_videos
 from semraft.sequence.job import Job, JobResult
-from semraft.sequence.options import JobOptions, PathName, read_fixed_mask
+from semraft.sequence.options import JobOptions, PathName
 from semraft.sequence.overlay import Overlay, choose_codec
 from semraft.sequence.resume import Workspace
 
@@ -57,7 +58,9 @@ def predict_files(
     max_side: int | None = None,
     independent: bool = False,
     mask: PathName | np.ndarray | None = None,
-    intrinsics: np.ndarray | None = None,
+    intrinsics: ArrayLike | None = None,
+    field_of_view: float | None = None,
+    camera_height: float | None = None,
     frames_per_s: float | None = None,
     overlay_scale: float | None = None,
     track: int | None = None,
@@ -89,7 +92,9 @@ def predict_files(
         max_side: The working size, as for `predict`.
         independent: Solve each pair alone, as `predict` does.
         mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
-        intrinsics: The camera's matrix K (3, 3) in pixels, if it is known.
+        intrinsics: The lens, as for `Stream`.
+        field_of_view: The lens, as for `Stream`.
+        camera_height: The camera's height, as for `Stream`.
         frames_per_s: The frame rate of the input. Default: the video's.
         overlay_scale: The flow in pixels that has the overlay's full color. Default: chosen from the input.
         track: The video track, counted from 0. Default: the main track.
@@ -109,29 +114,10 @@ def predict_files(
         >>> semraft.predict_files(model, ["1.png", "2.png"], "flow", formats=["flo"]).written
         1
     """
-    options = JobOptions(
-        out=None if out is None else Path(out),
-        formats=tuple(formats or ()),
-        overlay=None if overlay is None else Path(overlay),
-        cut=cut,
-        num_updates=num_updates,
-        precision=precision,
-        start=start,
-        finish=finish,
-        fast=fast,
-        objects=os.fspath(objects),
-        object_options=object_options
-        or ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model),
-        max_side=max_side,
-        independent=independent,
-        mask=read_fixed_mask(mask),
-        intrinsics=intrinsics,
-        frames_per_s=frames_per_s,
-        overlay_scale=overlay_scale,
-        track=track,
-        workers=workers,
-        restart=restart,
+    of_objects = object_options or ObjectOptions(
+        label_table=label_table, model=label_model, mask_model=mask_model
     )
+    options = JobOptions.from_arguments(locals(), object_options=of_objects)
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
     first, *others = run_jobs(as_network(model), paths, options)
     found, last = first.found, (first, *others)[-1]
@@ -158,6 +144,8 @@ def run_jobs(network: FlowNetwork, inputs: Sequence[Path], options: JobOptions) 
 
     def run(paths: Sequence[Path], name: str, options: JobOptions) -> JobResult:
         clip = Clip(paths, options, name)
+        if clip.found.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
+            raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
         formats = options.formats or (*DEFAULT_FORMATS, *(["sheet"] if clip.found.count == 1 else []))
         job = Job(network, clip, replace(options, formats=formats if options.out else ()), settings)
         result = job.run()
@@ -198,5 +186,9 @@ def _resolve(network: FlowNetwork, options: JobOptions) -> Settings:
                     f"{option('model.heads', head)}, and does not work with {option('fast')}"
                     + (": use `semraft label` instead" if head == "decoder" else "")
                 )
-    geometric = sorted(formats_that_need("geometry") & set(options.formats))
+    if options.independent and (metric := formats_that_need("drive") & set(options.formats)):
+        raise ValueError(
+            f"{option('formats')} {min(metric)} needs the whole drive: omit {option('independent')}"
+        )
+    geometric = sorted(formats_that_need("geometry", "drive") & set(options.formats))
     return options.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "")

@@ -19,6 +19,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import inform
 from semraft.sequence.overlay import OverlayState
 from semraft.sequence.steps import StepsState
+from semraft.sequence.trajectory import Waypoint
 from semraft.storage.atomic import append_line, write_bytes
 from semraft.storage.locks import NO_LOCKS, lock_file
 from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
@@ -67,6 +68,7 @@ class Progress:
     report: dict[str, Any] | None = None
     """What a finished job has found out about its input."""
     overlay_digest: str = ""
+    path: Waypoint = field(default_factory=Waypoint)
 
 
 class Workspace(ExitStack):

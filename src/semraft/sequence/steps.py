@@ -99,7 +99,7 @@ class Steps:
         """Return what the user has stated about frames of this height and width."""
         if size[:2] != self._size:
             fixed = None if self.options.mask is None else _fit_mask(self.options.mask, size)
-            self._hints, self._size = to_hints(self.options.intrinsics, fixed, size), size[:2]
+            self._hints, self._size = to_hints(self.options.intrinsics_for(size), fixed, size), size[:2]
             if size[0] * size[1] > LARGE_PIXELS and self.options.max_side is None:
                 warn(
                     f"frames of {size[1]}x{size[0]} pixels (width x height) take much time and memory: "

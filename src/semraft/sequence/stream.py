@@ -1,14 +1,17 @@
 """The flow of a live camera or of any other source of frames, one frame at a time."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Any, Literal
+from copy import deepcopy
+from dataclasses import dataclass, replace
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
+from numpy.typing import ArrayLike
 from torch import nn
 
 from semraft.data.frames import FramePair
 from semraft.drive.motions import ObjectMotion
+from semraft.drive.travel import metric_depth
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.settings import Finish, NamedStart
@@ -17,13 +20,18 @@ from semraft.models.network import reference_tensor
 from semraft.notices import warn
 from semraft.objects import AnyObjects, Instances, ObjectOptions, open_objects, to_instances
 from semraft.sample import Image
-from semraft.sequence.options import PathName, StreamOptions, read_fixed_mask
-from semraft.sequence.steps import Steps, discover
+from semraft.sequence.clock import Clock, to_stamp
+from semraft.sequence.options import PathName, StreamOptions
+from semraft.sequence.steps import Steps, Task, discover
+from semraft.sequence.tables import REPEATED, measured_travel
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
 class StreamResult:
-    """The result for the two latest frames. Arrays and boxes are on the grid of the earlier frame."""
+    """The result for the two latest frames. Arrays and boxes are on the grid of the earlier frame.
+
+    The arrays belong to the caller, who may change them.
+    """
 
     frame: int
     """The number of the earlier frame, counted from 0."""
@@ -35,6 +43,20 @@ class StreamResult:
     """The labeled objects, followed by the moving objects that no label covers."""
     is_cut: bool
     """Whether the two frames show different scenes, so that their flow is not meaningful."""
+    is_repeated: bool = False
+    """Whether the later frame is a copy of the earlier one. The scene's status is then "unknown"."""
+    speed_m_s: float | None = None
+    """The camera's speed, or None if it or the time between the frames is not known."""
+    speed_std_m_s: float | None = None
+    """The standard deviation of the speed, if the lens and the camera's height are right."""
+    depth_m: np.ndarray | None = None
+    """The depth (H, W) in meters, with NaN where it is not known. It is None without a scene."""
+
+
+class _Frame(NamedTuple):
+    image: Image
+    objects: Instances | None
+    time_s: float | None
 
 
 class Stream:
@@ -48,9 +70,12 @@ class Stream:
         objects: "detect" to label the frames with a pretrained model, or a function that takes a frame and
             returns its objects in any form that `push` takes.
         fast: Use the fast pipeline, as for `predict`.
-        frames_per_s: The frame rate, for the time to collision in seconds.
+        frames_per_s: The camera's frame rate, for speeds and times in seconds if `push` gets no `time_s`.
         mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
-        intrinsics: The camera's matrix K (3, 3) in pixels, if it is known.
+        intrinsics: The camera's matrix K (3, 3), or its values (fx, fy, cx, cy), in the frames' pixels.
+        field_of_view: The horizontal field of view in degrees, in place of `intrinsics`. Default: 80.
+        camera_height: The camera's height above the road in meters. Speeds and distances are proportional
+            to it. Default: 1.3.
         independent: Solve each pair alone, as `predict` does.
         max_side: The working size, as for `predict`.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
@@ -64,7 +89,7 @@ class Stream:
 
     Examples:
         >>> sample = semraft.open_dataset("world", split="val", size=(96, 192))[0]
-        >>> stream = semraft.Stream(semraft.load(), fast=True)
+        >>> stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
         >>> stream.push(sample.image1, objects=sample.instances1) is None
         True
         >>> stream.push(sample.image2).flow.shape
@@ -79,7 +104,9 @@ class Stream:
         fast: bool = False,
         frames_per_s: float | None = None,
         mask: PathName | np.ndarray | None = None,
-        intrinsics: np.ndarray | None = None,
+        intrinsics: ArrayLike | None = None,
+        field_of_view: float | None = None,
+        camera_height: float | None = None,
         independent: bool = False,
         max_side: int | None = None,
         num_updates: int | None = None,
@@ -93,71 +120,96 @@ class Stream:
             raise ValueError(
                 'objects: expected "detect" or a function. Pass detections to push(frame, objects)'
             )
-        options = StreamOptions(
-            num_updates=num_updates,
-            precision=precision,
-            start=start,
-            finish=finish,
-            fast=fast,
-            max_side=max_side,
-            independent=independent,
-            mask=read_fixed_mask(mask),
-            intrinsics=intrinsics,
-            frames_per_s=frames_per_s,
-        )
+        options = StreamOptions.from_arguments(locals(), objects=None)
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
         device = reference_tensor(network).device
         source = open_objects("detect", None, object_options, device) if objects == "detect" else None
         self._steps = Steps(network, options, settings, source)
         self._frames = 0
-        self._latest: tuple[Image, Instances | None] | None = None
+        self._clock = Clock(frames_per_s)
+        self._latest: _Frame | None = None
         self._was_rejected = False
 
-    def push(self, frame: AnyImage, objects: AnyObjects | None = None) -> StreamResult | None:
+    def push(
+        self, frame: AnyImage, objects: AnyObjects | None = None, *, time_s: float | None = None
+    ) -> StreamResult | None:
         """Add a frame, and return the result for the preceding frame and this one.
 
         A pair that shows no rigid scene issues a `SemraftWarning`, unless the pair before it did.
 
         Args:
-            frame: An RGB image, as for `predict`. The stream keeps a copy.
+            frame: An RGB image as for `predict`, or a gray or RGBA array. The stream keeps a copy.
             objects: The objects of this frame as masks, boxes or a detector's result, as for `predict`. They
                 appear in the next result. Without them, the latest objects are carried along the flow.
+            time_s: The time at which the frame was taken, in seconds on any clock. With it, frames may be
+                dropped. If it goes back or stays the same, the pair lasts as long as the pairs before it,
+                and after more than 5 s its duration is unknown. Each of these faults is reported once.
 
         Returns:
             None for the first frame, and for the first after `reset` or a change of the frame size.
 
         Raises:
-            ValueError: The frame or the objects have a wrong type or size. The frame is then ignored.
+            ValueError: An argument has a wrong type or size. The frame is then ignored.
         """
-        image, *others = (np.array(one) for one in to_images("frame", frame))
+        time_s = to_stamp(time_s)
+        image, *others = (np.array(one) for one in to_images("frame", _to_rgb(frame)))
         if others:
             raise ValueError(f"frame: expected one image, got a batch of {len(others) + 1}")
         if objects is None and self._detect is not None:
             objects = self._detect(image)
         if objects is not None and self._steps.settings.finish != "rigid":
             raise ValueError(f"objects requires finish 'rigid', but got {self._steps.settings.finish!r}")
-        instances = None if objects is None else to_instances(objects, image.shape)
-        if self._latest is not None and self._latest[0].shape != image.shape:
+        instances = None if objects is None else deepcopy(to_instances(objects, image.shape))
+        if self._latest is not None and self._latest.image.shape != image.shape:
             warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
             self.reset()
         self._steps.hints_for(image.shape)
-        before, self._latest = self._latest, (image, instances)
+        before, self._latest = self._latest, _Frame(image, instances, time_s)
         number, self._frames = self._frames - 1, self._frames + 1
-        if before is None:
-            return None
-        task = self._steps.prepare(
-            FramePair(str(number), before[0], image, str(number + 1), number), before[1]
-        )
-        found = self._steps.solve(task)
-        motions = self._steps.conclude(task, found, discover(task, found), self._steps.options.frames_per_s)
-        scene = found.scene
+        return None if before is None else self._predict(self._prepare(number, before, self._latest), number)
+
+    def _prepare(self, number: int, first: _Frame, second: _Frame) -> Task:
+        duration_s, is_stamped = self._clock.measure(first.time_s, second.time_s)
+        names, state = (str(number), str(number + 1)), self._steps.drive_state
+        pair = FramePair(names[0], first.image, second.image, names[1], number, first.time_s, duration_s)
+        task = self._steps.prepare(pair, first.objects)
+        if not is_stamped and task.step.is_repeated:
+            # A frame that is read twice takes none of the camera's time.
+            self._steps.drive_state = state
+        elif not is_stamped and self._steps.settings.finish == "rigid":
+            self._clock.explain(first.time_s, second.time_s, duration_s)
+        return task
+
+    def _predict(self, task: Task, number: int) -> StreamResult:
+        found, step, travel = self._steps.solve(task), task.step, measured_travel(task.step)
+        duration_s = travel.duration_s or task.pair.duration_s
+        motions = self._steps.conclude(task, found, discover(task, found), duration_s and 1 / duration_s)
+        scene = deepcopy(found.scene)  # The steps keep its arrays for the next pair.
         was_rejected, self._was_rejected = self._was_rejected, scene is not None and scene.is_rejected
         if scene is not None and scene.is_rejected and not was_rejected:
             warn(f"frames {number} and {number + 1} are not refined by the geometry: {scene.reason}")
-        flow = found.flows[-1].copy().view(FlowArray)
-        return StreamResult(frame=number, flow=flow, scene=scene, objects=motions, is_cut=task.step.is_cut)
+        if scene is not None and step.is_repeated and not scene.is_rejected:
+            scene = replace(scene, status="unknown", reason=REPEATED)
+        return StreamResult(
+            frame=number,
+            flow=found.flows[-1].copy().view(FlowArray),
+            scene=scene,
+            objects=deepcopy(motions),
+            is_cut=step.is_cut,
+            is_repeated=step.is_repeated,
+            speed_m_s=travel.speed_m_s,
+            speed_std_m_s=travel.speed_std_m_s,
+            depth_m=None if scene is None else metric_depth(scene, travel),
+        )
 
     def reset(self) -> None:
         """Forget the past frames, as for another camera. Frame numbers and object ids go on counting."""
         self._latest, self._steps.drive_state = None, None
+
+
+def _to_rgb(frame: AnyImage) -> AnyImage:
+    """Convert an array with one channel or four, as cameras deliver it, and return anything else as it is."""
+    if not isinstance(frame, np.ndarray) or frame.ndim < 2 or frame.shape[2:] not in ((), (1,), (4,)):
+        return frame
+    return np.broadcast_to(np.atleast_3d(frame)[..., :3], (*frame.shape[:2], 3))

@@ -9,12 +9,14 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.drive.camera_state import Step
 from semraft.drive.motions import ObjectMotion
-from semraft.geometry.types import Scene
+from semraft.drive.travel import Travel
+from semraft.geometry.types import CameraMotion, Scene
 from semraft.storage.spreadsheet import format_csv
 
 Row = Sequence[str | float | None]
 SHARED_COLUMNS = ("name", "frame", "time_s")
 """The first columns of each table, which identify the first frame of the pair."""
+REPEATED = "the second frame is a copy of the first"
 
 
 class PairFacts(NamedTuple):
@@ -26,6 +28,26 @@ class PairFacts(NamedTuple):
     step: Step
     scene: Scene
     objects: list[ObjectMotion]
+
+    @property
+    def status(self) -> str:
+        """The scene's status, unless the frames themselves explain the pair."""
+        return "cut" if self.step.is_cut else "repeated" if self.step.is_repeated else self.scene.status
+
+    @property
+    def travel(self) -> Travel:
+        """The camera's travel."""
+        return measured_travel(self.step)
+
+    @property
+    def camera(self) -> CameraMotion | None:
+        """The camera's motion according to the drive, or else to the pair, if either can tell it."""
+        return self.travel.camera or (self.scene.camera if self.status in ("driving", "standing") else None)
+
+
+def measured_travel(step: Step) -> Travel:
+    """Return the travel of a pair. A cut or a repeated frame says nothing about it."""
+    return Travel() if step.is_cut or step.is_repeated else step.travel
 
 
 class Table(NamedTuple):
@@ -56,33 +78,37 @@ def _object_rows(facts: PairFacts) -> list[Row]:
             *(one.id, "labeled" if one.is_labeled else "discovered", one.class_name, *one.box, *one.flow),
             *(one.relative_flow or (None, None)),
             *(one.is_moving, one.time_to_collision_frames, one.time_to_collision_s),
+            *(one.distance_m, one.speed_m_s),
         ]
         for one in facts.objects
     ]
 
 
 def _pair_rows(facts: PairFacts) -> list[Row]:
-    scene, step = facts.scene, facts.step
-    status = "cut" if step.is_cut else "repeated" if step.is_repeated else scene.status
+    scene, camera, travel = facts.scene, facts.camera, facts.travel
     focus: Row = (None, None)
     angles: Row = (None, None, None)
-    if scene.camera is not None and not step.is_cut:
-        focus = scene.camera.focus_of_expansion or focus
+    if camera is not None:
+        focus = camera.focus_of_expansion or focus
         # The camera turns the other way than the points do.
-        pitch, yaw, roll = np.degrees(cv2.Rodrigues(scene.camera.rotation.T)[0]).ravel().tolist()
+        pitch, yaw, roll = np.degrees(cv2.Rodrigues(camera.rotation.T)[0]).ravel().tolist()
         angles = yaw, pitch, roll
     mean_px = cv2.mean(cv2.magnitude(*cv2.split(scene.flow)))[0]
     moving_frac = np.count_nonzero(scene.moving) / scene.moving.size
-    return [[status, scene.has_road, *focus, *angles, mean_px, moving_frac, scene.reason]]
+    reason = REPEATED if facts.step.is_repeated else scene.reason
+    speeds = travel.speed_m_s, travel.speed_std_m_s
+    return [[facts.status, scene.has_road, *focus, *angles, mean_px, moving_frac, reason, *speeds]]
 
 
 TABLES = {
     "objects": Table(
         "id source class left top right bottom flow_x flow_y relative_x relative_y moving "
-        "time_to_collision_frames time_to_collision_s",
+        "time_to_collision_frames time_to_collision_s distance_m speed_m_s",
         _object_rows,
     ),
     "pairs": Table(
-        "status road focus_x focus_y yaw_deg pitch_deg roll_deg mean_flow_px moving_frac reason", _pair_rows
+        "status road focus_x focus_y yaw_deg pitch_deg roll_deg mean_flow_px moving_frac reason "
+        "speed_m_s speed_std_m_s",
+        _pair_rows,
     ),
 }

@@ -21,8 +21,8 @@ from semraft.sequence import outputs, overlay, resume, steps, tables
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.records import read_table
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
+from tests.unit.drive.test_drive import film
 from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
-from tests.unit.sequence.test_drive import film
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 
@@ -241,7 +241,7 @@ def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, mo
 
 
 def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, request):
-    assert FORMATS.keys() == outputs._WRITERS.keys() | tables.TABLES.keys()
+    assert FORMATS.keys() == outputs._WRITERS.keys() | tables.TABLES.keys() | {"trajectory"}
     guide = (request.config.rootpath / "docs/how-to/predict.md").read_text()
     assert [
         name for name, kind in FORMATS.items() if f"| `{name}` | `NAME{kind.ending}` |" not in guide

@@ -45,11 +45,13 @@ def test_a_stream_follows_objects_in_one_reused_buffer_and_keeps_no_old_results(
 
 
 def test_a_stream_survives_wrong_frames_and_warns_once_of_rejected_pairs():
-    stream = semraft.Stream(semraft.raft_tiny(), lambda image: np.array([[5, 5, 40, 40]]), num_updates=1)
+    stream = semraft.Stream(
+        semraft.raft_tiny(), lambda image: np.array([[5, 5, 40, 40]]), num_updates=1, frames_per_s=10
+    )
     blank = np.zeros((64, 64, 3), np.uint8)
     assert stream.push(drive_frames()[0]) is None
     with pytest.raises(ValueError, match="frame: expected"):
-        stream.push(blank[..., 0])
+        stream.push(blank[..., :2])
     with pytest.warns(SemraftWarning, match="another size"):
         assert stream.push(blank) is None
     with pytest.warns(SemraftWarning, match="frames 1 and 2"):

@@ -1,0 +1,62 @@
+"""What a job says about its settings, and about the pairs that it has predicted."""
+
+from collections.abc import Collection
+
+from semraft.data.frames.reading import describe_scene_changes
+from semraft.inference.settings import Settings
+from semraft.notices import option
+from semraft.sequence.resume import Progress
+from semraft.sequence.tables import PairFacts
+from semraft.sequence.trajectory import GUESSES
+
+
+def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:
+    """Name the post-processing and the other settings in one line."""
+    network = f"{settings.num_updates} iterations in {settings.precision}"
+    parts = [
+        f"post-processing: {settings.finish}",
+        f"from DIS, or from the network ({network}) if a pair is not rigid"
+        if settings.fast
+        else f"after {network}",
+        *(["using the sequence"] if uses_sequence else []),
+        *([f"at a longer side of at most {settings.max_side} px"] if settings.max_side else []),
+    ]
+    return ", ".join(parts) + (f"; workers: {workers}" if workers else "")
+
+
+def list_outcomes(facts: PairFacts, is_drive: bool) -> list[str]:
+    """Return the counts to which a pair with a scene adds. Only the pairs of a drive can have a speed."""
+    step, scene = facts.step, facts.scene
+    if step.is_repeated:
+        return ["repeated"]
+    applies = {
+        "rejected": scene.is_rejected,
+        "refined": not scene.is_rejected,
+        "standing": facts.status == "standing",
+        "no road": not (scene.is_rejected or scene.has_road or facts.status == "standing"),
+        "no distance": is_drive and facts.travel.distance_m is None,
+        "no speed": is_drive and facts.travel.speed_m_s is None,
+    }
+    return [outcome for outcome, is_true in applies.items() if is_true]
+
+
+def describe_outcomes(progress: Progress, formats: Collection[str]) -> list[str]:
+    """Return the notices about the pairs whose results lack something."""
+    no_masks = ", and they have no _moving.png" if "moving" in formats else ""
+    consequences = {
+        "rejected": ("show no rigid scene", f"their flow is not refined by the geometry{no_masks}"),
+        **{kind: (f"are marked as {kind} in the trajectory", about) for kind, about in GUESSES.items()},
+    }
+    if "depth" in formats:
+        consequences["no distance"] = "have no known distance of travel", "their depth is NaN"
+    counts, examples = progress.counts, progress.examples
+    untimed = f"the trajectory has frame numbers in place of times: {option('frames_per_s')} gives the rate"
+    return [
+        *([untimed] if "untimed" in counts else []),
+        *([describe_scene_changes(examples["cut"], counts["cut"])] if "cut" in counts else []),
+        *(
+            f"{counts[kind]} of {progress.done} pairs {fact} (the first is {examples[kind][0]}): {result}"
+            for kind, (fact, result) in consequences.items()
+            if kind in counts
+        ),
+    ]
