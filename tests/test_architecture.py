@@ -18,7 +18,7 @@ MODULES = {
     for file in sorted(SOURCE.rglob("*.py"))
 }
 LAYERS = [
-    ["extras", "notices"],
+    ["extras", "limits", "notices"],
     ["storage"],
     ["shipped", "geometry"],
     ["kernels", "sample", "distributed"],

@@ -26,6 +26,7 @@ from semraft.config.data import CORES
 from semraft.distributed import Processes
 from semraft.kernels.conv2d import exact_float32
 from semraft.kernels.gpu.hardware import unusable_gpu
+from semraft.limits import usable_cores, usable_memory
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 from semraft.notices import inform, option, warn
@@ -33,6 +34,8 @@ from semraft.storage.versions import FORMAT_VERSIONS
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
 """Maximum number of loader workers that `auto` starts for training on a GPU and on a CPU."""
+WORKER_BYTES = 500_000_000
+"""The memory of a loader worker with its batches. The workers get at most half of the memory."""
 TRIAL_TOLERANCE = 0.05
 """Allowed relative difference from the CPU's flow and gradient. TF32 rounding stays well below it."""
 
@@ -219,12 +222,11 @@ def device_name(device: torch.device) -> str:
 def own_cores() -> int:
     """Count the CPU cores that are available to this process.
 
-    The count is limited by the process's affinity, by SLURM's CPUs per task, and by the cores that a study
-    assigns to a run (`CORES`). The processes that torchrun starts on one machine divide it among them.
+    The count is limited by `usable_cores`, by SLURM's CPUs per task, and by the cores that a study assigns
+    to a run (`CORES`). The processes that torchrun starts on one machine divide it among them.
     """
-    bound = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     given = [int(os.environ[name]) for name in ("SLURM_CPUS_PER_TASK", CORES) if name in os.environ]
-    return max(1, min([bound, *given]) // int(os.environ.get("LOCAL_WORLD_SIZE", "1")))
+    return max(1, min([usable_cores(), *given]) // int(os.environ.get("LOCAL_WORLD_SIZE", "1")))
 
 
 def loader_workers(asked: int | Literal["auto"], device: torch.device) -> int:
@@ -235,9 +237,10 @@ def loader_workers(asked: int | Literal["auto"], device: torch.device) -> int:
     """
     if asked != "auto":
         return asked
+    fitting = usable_memory() / (2 * WORKER_BYTES * int(os.environ.get("LOCAL_WORLD_SIZE", "1")))
     if device.type == "cpu":
-        return min(MAX_WORKERS_ON_CPU, own_cores() // 4)
-    return min(MAX_WORKERS, max(2, own_cores() - 1))
+        return int(min(MAX_WORKERS_ON_CPU, own_cores() // 4, fitting))
+    return int(min(MAX_WORKERS, max(2, own_cores() - 1), fitting))
 
 
 def choose_precision(name: str, device: torch.device) -> Precision:

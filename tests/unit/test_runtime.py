@@ -170,7 +170,8 @@ def test_loader_workers_go_by_the_cores_of_this_process(
         monkeypatch.delenv(name, raising=False)
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(cores)), raising=False)
+    monkeypatch.setattr(runtime, "usable_cores", lambda: cores)
+    monkeypatch.setattr(runtime, "usable_memory", lambda: 1e12)
     assert runtime.loader_workers("auto", torch.device("cuda")) == beside_gpu
     assert runtime.loader_workers("auto", CPU) == on_cpu
     assert runtime.loader_workers(5, CPU) == 5

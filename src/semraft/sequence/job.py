@@ -1,6 +1,7 @@
 """The job that predicts all pairs of one input on all cores, writes their files, and resumes after a kill."""
 
 import logging
+import math
 import shutil
 from collections import Counter
 from collections.abc import Iterator
@@ -186,9 +187,7 @@ class Job:
         steps = Steps(self.network, options, self.settings, self.source, self.progress.steps)
         # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
         is_serial = found.count == 1 or options.start == "previous"
-        workers = (
-            0 if is_serial else options.workers or choose_workers(self.network, self._size[0] * self._size[1])
-        )
+        workers = 0 if is_serial else choose_workers(self.network, math.prod(self._size), options.workers)
         inform(describe_settings(self.settings, self._is_drive, workers))
         if options.overlay is not None:
             state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.estimate_scale())

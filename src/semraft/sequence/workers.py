@@ -1,10 +1,9 @@
 """Threads that work on several pairs at once. NumPy, OpenCV, torch and the kernels release the GIL."""
 
-import os
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from typing import TypeVar
 
 import cv2
@@ -12,7 +11,9 @@ import torch
 from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
 from semraft.inference.finishing import is_reentrant
+from semraft.limits import usable_memory
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.notices import option, warn
 from semraft.runtime import own_cores
 
 Given = TypeVar("Given")
@@ -20,19 +21,23 @@ Result = TypeVar("Result")
 
 BYTES_PER_PIXEL = 1000
 """The memory that a worker needs for each pixel of a frame, with a margin."""
+BASE_BYTES = 600_000_000
+"""The memory of the libraries and the network."""
 MAX_WORKERS = 16
 """More workers would wait for the thread that decodes the frames."""
 WAITING_TASKS = 2
 """The number of tasks that are ready for the next free worker."""
 
 
-def choose_workers(network: FlowNetwork, pixels: int) -> int:
+def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None) -> int:
     """Return one worker per core, and another that feeds a GPU, as far as half of the memory allows."""
-    workers = min(own_cores() + (reference_tensor(network).device.type != "cpu"), MAX_WORKERS)
-    with suppress(AttributeError, ValueError):  # Windows does not report its memory in this way.
-        memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-        workers = min(workers, memory // (2 * BYTES_PER_PIXEL * pixels))
-    return max(workers, 1)
+    memory, each = usable_memory(), BYTES_PER_PIXEL * pixels
+    cores = own_cores() + (reference_tensor(network).device.type != "cpu")
+    workers = asked or int(max(min(cores, MAX_WORKERS, min(memory / 2, memory - BASE_BYTES) / each), 1))
+    if (needed := BASE_BYTES + workers * each) > memory:
+        remedy = f"lower {option('workers')}" if workers > 1 else f"allow more, or pass {option('max_side')}"
+        warn(f"the job may need {needed / 1e9:.1f} GB of memory, but has {memory / 1e9:.1f} GB: {remedy}")
+    return workers
 
 
 def map_in_order(

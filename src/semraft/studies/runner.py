@@ -24,6 +24,7 @@ from semraft.analysis.study_file import INITIAL, RUNS, STUDY, read_study, select
 from semraft.analysis.summary import SUMMARY
 from semraft.config import LossConfig, RunConfig, to_json
 from semraft.config.data import CORES
+from semraft.limits import usable_cores
 from semraft.notices import option
 from semraft.report.report import write_report
 from semraft.runs.directory import write_text
@@ -229,7 +230,7 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
                 f"{option('ray')} schedules the runs itself: remove {option('launcher')} and {option('jobs')}"
             )
         return partial(ray_engine, ray, cores=processes, gpu=any(c.device != "cpu" for c in configs))
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cores = usable_cores()
     carried = 1 if launcher else len(gpus) or max(1, cores // processes)
     jobs = jobs or min(len(study.variants) * len(study.seeds), carried)
     own = str(max(1, cores // jobs))

@@ -87,7 +87,7 @@ def test_cells_share_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 
 
 def test_jobs_share_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(8)), raising=False)
+    monkeypatch.setattr(runner, "usable_cores", lambda: 8)
     monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     for gpus, jobs, cores in ((["0", "1"], 2, "4"), ([], 4, "2")):
         monkeypatch.setattr(runner, "visible_gpus", lambda gpus=gpus: gpus)
@@ -101,7 +101,7 @@ def test_jobs_share_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize(("asked", "threads"), [("1", "1"), ("16", "4"), ("0", "4"), ("2,1", "4")])
 def test_a_limit_of_threads_is_kept(monkeypatch: pytest.MonkeyPatch, asked: str, threads: str) -> None:
-    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(8)), raising=False)
+    monkeypatch.setattr(runner, "usable_cores", lambda: 8)
     monkeypatch.setenv("OMP_NUM_THREADS", asked)
     made = runner.engine(STUDY, jobs=2, ray="", launcher=())
     assert isinstance(made, partial)

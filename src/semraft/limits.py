@@ -1,0 +1,54 @@
+"""The cores and the memory that a process may use, which a container or a SLURM job may limit."""
+
+import math
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+
+MEMBERSHIPS, GROUPS = Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")
+"""The file that names the control groups of this process, and the folder in which they are mounted."""
+
+
+def usable_cores() -> int:
+    """Count the cores of this process's affinity, as far as the quotas of its control groups allow."""
+    cores = [len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1]
+    for group in _groups("cpu"):
+        match _read_numbers(group, "cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"):
+            case [quota, period]:
+                cores.append(math.ceil(quota / period))
+    return min(cores)
+
+
+def usable_memory() -> float:
+    """Return the least of the machine's, the control groups' and the SLURM job's memory, in bytes."""
+    limits = [math.inf]
+    with suppress(AttributeError, ValueError):  # Windows does not report its memory in this way.
+        limits.append(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"))
+    for group in _groups("memory"):
+        limits += _read_numbers(group, "memory.max", "memory.high", "memory.limit_in_bytes")
+    per_node, per_cpu, cpus = (
+        int(text) if (text := os.environ.get(f"SLURM_{name}", "")).isdecimal() else 0
+        for name in ("MEM_PER_NODE", "MEM_PER_CPU", "CPUS_ON_NODE")
+    )
+    return min(*limits, (per_node or per_cpu * cpus) * 2**20 or math.inf)  # For SLURM, 0 means all memory.
+
+
+def _groups(controller: str) -> Iterator[Path]:
+    """Yield the folders of this process's control groups and of their parents, in versions 1 and 2."""
+    with suppress(OSError, ValueError):
+        for line in MEMBERSHIPS.read_text().splitlines():
+            _, controllers, path = line.split(":", 2)
+            if not controllers or controller in controllers.split(","):
+                # In a container, only the top folder may exist, and it is then the container's group.
+                top, group = GROUPS / (controllers and controller), PurePosixPath(path.lstrip("/"))
+                yield from (top / folder for folder in (group, *group.parents))
+
+
+def _read_numbers(group: Path, *files: str) -> list[int]:
+    """Return the numbers in those files that exist. No limit is written as "max" or -1, and is left out."""
+    words = []
+    for file in files:
+        with suppress(OSError):
+            words += (group / file).read_text().split()
+    return [int(word) for word in words if word.isdecimal()]

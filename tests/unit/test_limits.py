@@ -1,0 +1,74 @@
+"""The limits of containers and SLURM jobs, and the numbers of workers that follow from them."""
+
+import os
+
+import pytest
+import torch
+
+import semraft
+from semraft import limits, runtime
+from semraft.notices import SemraftWarning
+from semraft.sequence.workers import choose_workers
+
+GB = 2**30
+NO_LIMIT_V1 = "9223372036854771712"
+MACHINES = {
+    "version 2, limited by a parent": (
+        "0::/job/step",
+        {"job/memory.max": 4 * GB, "job/cpu.max": "250000 100000"}
+        | {"job/step/memory.max": "max", "job/step/cpu.max": "max 100000"},
+    ),
+    "version 1": (
+        "4:memory:/job/step\n2:cpu,cpuacct:/job\n1:cpuset:/other\n0::/",
+        {"memory/job/memory.limit_in_bytes": 4 * GB, "memory/job/step/memory.limit_in_bytes": NO_LIMIT_V1}
+        | {"cpu/job/cpu.cfs_quota_us": 300000, "cpu/job/cpu.cfs_period_us": 100000}
+        | {"cpu/cpu.cfs_quota_us": -1, "cpu/cpu.cfs_period_us": 100000},
+    ),
+    "a container that sees its group at the top": (
+        "4:memory:/docker/abc\n2:cpu:/docker/abc",
+        {"memory/memory.limit_in_bytes": 4 * GB, "cpu/cpu.cfs_quota_us": 3000, "cpu/cpu.cfs_period_us": 1000},
+    ),
+}
+
+
+@pytest.fixture(autouse=True)
+def large_node(tmp_path, monkeypatch):
+    """16 cores and 256 GB, without control groups."""
+    for name in [name for name in os.environ if name.startswith(("SLURM_", "SEMRAFT_CORES", "LOCAL_WORLD"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(16)), raising=False)
+    sizes, ask = {"SC_PAGE_SIZE": 4096, "SC_PHYS_PAGES": 256 * GB // 4096}, os.sysconf
+    monkeypatch.setattr(os, "sysconf", lambda name: sizes.get(name) or ask(name))
+    monkeypatch.setattr(limits, "MEMBERSHIPS", tmp_path / "cgroup")
+    monkeypatch.setattr(limits, "GROUPS", tmp_path)
+
+
+@pytest.mark.parametrize("machine", MACHINES)
+def test_control_groups_limit_cores_and_memory(machine, tmp_path):
+    assert (runtime.own_cores(), limits.usable_memory()) == (16, 256 * GB)
+    memberships, files = MACHINES[machine]
+    for name, content in (files | {"cgroup": memberships}).items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{content}\n")
+    assert (runtime.own_cores(), limits.usable_memory()) == (3, 4 * GB)
+
+
+@pytest.mark.parametrize(
+    ("variables", "workers", "loaders"),
+    [
+        ({"MEM_PER_NODE": "0"}, 16, 15),
+        ({"MEM_PER_NODE": "4096"}, 1, 4),
+        ({"MEM_PER_CPU": "512", "CPUS_ON_NODE": "16"}, 2, 8),
+    ],
+)
+def test_workers_fit_into_the_memory_of_a_slurm_job(variables, workers, loaders, monkeypatch):
+    for name, value in variables.items():
+        monkeypatch.setenv(f"SLURM_{name}", value)
+    assert choose_workers(semraft.raft_tiny(), 1920 * 1080) == workers
+    assert runtime.loader_workers("auto", torch.device("cuda")) == loaders
+
+
+def test_too_many_workers_are_started_with_a_notice(monkeypatch):
+    monkeypatch.setenv("SLURM_MEM_PER_NODE", "4096")
+    with pytest.warns(SemraftWarning, match="4.3 GB: lower workers"):
+        assert choose_workers(semraft.raft_tiny(), 1920 * 1080, 16) == 16
