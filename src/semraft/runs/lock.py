@@ -1,6 +1,5 @@
 """The lock that allows only one process at a time to write to a run directory."""
 
-import errno
 import os
 import socket
 from pathlib import Path
@@ -31,8 +30,6 @@ def lock_run(run: Path) -> IO[str]:
         if error.errno in NO_LOCKS:
             warn(f"{file.name}: this file system has no locks; do not train this run twice")
             return file
-        if error.errno not in (errno.EACCES, errno.EAGAIN):
-            raise
         file.seek(0)
         holder = file.read().strip() or "another process"
         file.close()

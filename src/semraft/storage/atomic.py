@@ -26,9 +26,20 @@ def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
 
 @contextmanager
 def atomic_path(path: Path) -> Iterator[Path]:
-    """Return the name of the temporary file of `atomic_write`, for a library that opens files itself."""
-    with _replacing(path) as (_, partial):
-        yield partial
+    """Return a temporary name for a library that opens files itself, and write that file atomically."""
+    with _replacing(path) as (file, partial):
+        if partial == path:
+            yield path
+            return
+        # On an SMB share, the locked file cannot be written through a second handle.
+        unlocked = partial.with_suffix(".unlocked")
+        try:
+            unlocked.unlink(missing_ok=True)
+            yield unlocked
+            with unlocked.open("rb") as written:
+                shutil.copyfileobj(written, file)
+        finally:
+            unlocked.unlink(missing_ok=True)
 
 
 @contextmanager
@@ -76,15 +87,28 @@ def write_text(path: Path | str, text: str) -> None:
 
 def append_line(path: Path, record: Mapping[str, Any]) -> None:
     """Append one record to a .jsonl file, or nothing if the write fails. NaN and Inf are written as null."""
-    line = f"{json.dumps(json_ready(record))}\n".encode()
     with errors_with_path(path), open(path, "ab", buffering=0) as file:
-        end = file.seek(0, os.SEEK_END)
-        try:
-            if (written := file.write(line) or 0) < len(line):
-                file.write(line[written:])  # After a short write on a full disk, this raises the error.
-        except OSError:
-            file.truncate(end)
-            raise
+        append_to(file, record)
+
+
+@contextmanager
+def open_shared(path: Path) -> Iterator[BinaryIO]:
+    """Open a .jsonl file of several processes, and lock it, because NFS can lose simultaneous appends."""
+    with errors_with_path(path), open(path, "a+b", buffering=0) as file:
+        with suppress(OSError):  # The file system may not support locks.
+            locks.lock_file(file, wait=True)
+        yield file
+
+
+def append_to(file: BinaryIO, record: Mapping[str, Any]) -> None:
+    """Do what `append_line` does with a file that is open without a buffer."""
+    line, end = f"{json.dumps(json_ready(record))}\n".encode(), file.seek(0, os.SEEK_END)
+    try:
+        if (written := file.write(line) or 0) < len(line):
+            file.write(line[written:])  # After a short write on a full disk, this raises the error.
+    except OSError:
+        file.truncate(end)
+        raise
 
 
 def json_ready(value: Any) -> Any:

@@ -2,6 +2,7 @@
 
 import errno
 from importlib import import_module
+from pathlib import Path
 from types import ModuleType
 from typing import IO, Any
 
@@ -30,9 +31,24 @@ def lock_file(file: IO[Any] | int, *, wait: bool, per_process: bool = False) -> 
             belongs to the open file: it is inherited, and it also excludes other threads.
 
     Raises:
-        OSError: The lock is held by someone else (EACCES or EAGAIN), or locks are not available (`NO_LOCKS`).
+        OSError: The lock is held by someone else (BlockingIOError), or locks are not available (`NO_LOCKS`).
     """
     if _fcntl is None:
         raise OSError(errno.ENOSYS, "this system has no file locks")
     lock = _fcntl.lockf if per_process else _fcntl.flock
-    lock(file, _fcntl.LOCK_EX if wait else _fcntl.LOCK_EX | _fcntl.LOCK_NB)
+    try:
+        lock(file, _fcntl.LOCK_EX if wait else _fcntl.LOCK_EX | _fcntl.LOCK_NB)
+    except OSError as error:
+        # File systems refuse locks with many codes, such as Cray's 524, but only two mean that one is held.
+        code = errno.EAGAIN if error.errno in (errno.EACCES, errno.EAGAIN) else errno.ENOLCK
+        raise OSError(code, error.strerror) from error
+
+
+def is_held(path: Path) -> bool | None:
+    """Return whether someone holds the lock of a file, or None if the file system cannot tell."""
+    try:
+        with open(path, "r+b") as file:
+            lock_file(file, wait=False)
+    except OSError as error:
+        return {errno.EAGAIN: True, errno.ENOENT: False}.get(error.errno or 0)
+    return False

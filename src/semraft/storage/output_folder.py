@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import TypedDict
 
 from semraft.notices import option
-from semraft.storage.atomic import append_line
+from semraft.storage.atomic import append_to, open_shared
 from semraft.storage.records import read_lines
 
 RECORD = ".semraft-predict.jsonl"
@@ -42,6 +42,7 @@ class OutputFolder:
             self.require_own(file)
             self.own.add(file)
             self.path.mkdir(parents=True, exist_ok=True)
-            append_line(self.path / RECORD, WrittenFile(file=file))
+            with open_shared(self.path / RECORD) as record:
+                append_to(record, WrittenFile(file=file))
         path.parent.mkdir(parents=True, exist_ok=True)
         return path

@@ -20,7 +20,7 @@ from typing import IO
 from semraft.analysis.study_file import RUNS
 from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
 from semraft.runs.schema import MetricsLine
-from semraft.storage.locks import NO_LOCKS, lock_file
+from semraft.storage.locks import lock_file
 from semraft.storage.quoting import shell_command
 from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS
@@ -199,8 +199,6 @@ def _take(lock: IO[str]) -> bool:
     except BlockingIOError:
         return False
     except OSError as error:
-        if error.errno not in NO_LOCKS:
-            raise
         raise ValueError(
             f"{lock.name}: this file system has no locks (NFS without lockd, Lustre without -o flock): put "
             f"the study on a different file system"
