@@ -27,7 +27,9 @@ def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT
         ValueError: The checkpoint holds several networks.
     """
     for _ in range(4):  # The loop is bounded, because a dict may contain itself.
-        keys = [key for key in WRAPPERS if isinstance(source.get(key), Mapping)][:1]
+        # A usual key may also hold settings, or the weights of another network.
+        usual = [key for key in WRAPPERS if _has_tensors(source.get(key))]
+        keys = sorted(usual, key=lambda key: not _has_anchor(source[key], anchors))[:1]
         if not keys and not _has_anchor(source, anchors):
             keys = [key for key, value in source.items() if _has_anchor(value, anchors)]
         if keys:
@@ -50,6 +52,11 @@ def plain_name(name: str) -> str:
 def _prefix_of(name: str, anchors: Collection[str]) -> str | None:
     places = [place for anchor in anchors if (place := f".{name}".find(f".{anchor}")) >= 0]
     return name[: min(places)] if places else None
+
+
+def _has_tensors(state: object, depth: int = 4) -> bool:
+    values = state.values() if isinstance(state, Mapping) and depth else ()
+    return any(isinstance(value, Tensor) or _has_tensors(value, depth - 1) for value in values)
 
 
 def _has_anchor(state: object, anchors: Collection[str]) -> bool:

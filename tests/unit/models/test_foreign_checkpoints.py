@@ -75,6 +75,12 @@ def test_weights_are_found_under_any_key_and_prefix(state, key, prefix):
     assert digest_of(loaded.state_dict()) == digest_of(state)
 
 
+@pytest.mark.parametrize("beside", [{"arch": "small", "encoder": {"width": 3}}, {"head.bias": torch.ones(1)}])
+def test_a_usual_key_may_hold_something_else(state, beside):
+    loaded = semraft.load({"model": beside, "state_dict": state})
+    assert digest_of(loaded.state_dict()) == digest_of(state)
+
+
 def test_other_tensors_are_named_and_two_networks_are_rejected(state):
     with pytest.warns(SemraftWarning, match="loss.weight"):
         semraft.load({"state_dict": prefixed("flow.", state) | {"loss.weight": torch.ones(1)}})
