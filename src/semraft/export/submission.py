@@ -24,6 +24,7 @@ from semraft.export.benchmark_files import (
 )
 from semraft.inference.api import predict
 from semraft.inference.network import carried_forward
+from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Finish, Start, resolve_finish
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.tensor_files import digest_of
@@ -115,7 +116,7 @@ def write_submission(
     # A record of release 0.1.0 has no finish, and implies the finish that the weights had in that release.
     if finish != ("none" if model.validation_finish == "none" else "fused"):
         call += [finish, source.fingerprint if source else None]
-    _begin(folder, call if max_side is None else [*call, max_side])
+    _begin(folder, call if max_side is None else [*call, max_side], is_refined=finish == "rigid")
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
     for file, image1, image2 in tqdm(wanted, unit="pair"):
         path = folder / file
@@ -169,15 +170,19 @@ def _find_test_pairs(benchmark: Benchmark, root: Path, partial: bool) -> list[Wa
     return [entry for entry in wanted if entry.image1.is_file() and entry.image2.is_file()]
 
 
-def _begin(folder: Path, call: list[Any]) -> None:
+def _begin(folder: Path, call: list[Any], is_refined: bool) -> None:
     """Create the folder of a submission, or check that the existing folder was written by the same call."""
-    record, text = folder / ".semraft.json", json.dumps(call)
+    record, text = (
+        folder / ".semraft.json",
+        json.dumps([*call, {"revision": METHOD_REVISION}] if is_refined else call),
+    )
     if record.exists() and record.read_text() == text:
         return
     if folder.exists() and any(folder.iterdir()):
-        raise ValueError(
-            f"{folder} holds flow of other weights, options or frames: delete it, or change {option('out')}"
-        )
+        start = json.dumps(call)[:-1]  # A record of an earlier release has no revision.
+        is_older = record.exists() and record.read_text().startswith((f"{start}]", f"{start}, {{"))
+        origin = "another version of the refinement" if is_older else "other weights, options or frames"
+        raise ValueError(f"{folder} holds flow of {origin}: delete it, or change {option('out')}")
     folder.mkdir(parents=True, exist_ok=True)
     write_text(record, text)
 

@@ -1,5 +1,6 @@
 """Submissions, read by readers that share no code with the writers: struct, zipfile, OpenCV and h5py."""
 
+import json
 import re
 import shutil
 import struct
@@ -144,6 +145,19 @@ def test_an_interrupted_submission_resumes(weights: Path, tmp_path: Path) -> Non
     assert run([*command, "--num-updates", "1"]) == 0
     assert kept.read_bytes() == b"kept"
     assert len(list(out.rglob("*.flo"))) == 4
+
+
+def test_a_submission_of_another_revision_is_not_completed(weights, tmp_path, capsys):
+    make_frames(tmp_path / "data", "sintel")
+    command = ["submit", "sintel", str(tmp_path / "data"), "--out", str(tmp_path / "s"), "--partial"]
+    command += ["--weights", str(weights), "--num-updates", "1", "--finish", "rigid"]
+    assert [run(command), run(command)] == [0, 0]
+    record = tmp_path / "s" / ".semraft.json"
+    *call, last = json.loads(record.read_text())
+    for earlier in (call, [*call, {"revision": last["revision"] - 1}]):
+        record.write_text(json.dumps(earlier))
+        assert run(command) == 2
+        assert "another version of the refinement" in capsys.readouterr().err
 
 
 def test_files_of_another_call_are_not_handed_in(
