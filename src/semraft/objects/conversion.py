@@ -26,10 +26,9 @@ from semraft.objects.detections import (
     paint,
     resize_labels,
 )
-from semraft.objects.encodings import recognize_values
+from semraft.objects.encodings import decode_array
 from semraft.objects.file_source import FileSource
 from semraft.objects.instances import Instances, Size
-from semraft.objects.masks import to_values
 from semraft.objects.matching import InputFrames
 
 AnyObjects = Any
@@ -128,10 +127,7 @@ def _convert(objects: Any, size: Size) -> Instances:
         array = array[0]
     if array.ndim > 2 and array.shape[-1] > 4:
         return _from_fields(size, masks=array)
-    values, is_soft = to_values(array)
-    encoding = recognize_values([values], is_soft, "objects")
-    # One image does not show whether its numbers are the same in the next frame.
-    return encoding._replace(are_tracks=False).decode(values)
+    return decode_array(array)
 
 
 def _fields(found: Any, size: Size) -> dict[str, Any] | None:

@@ -18,7 +18,7 @@ from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, VIPER_CLASSES, read
 from semraft.notices import option, warn
 from semraft.objects.detections import MAX_OBJECTS
 from semraft.objects.instances import Instances, number_parts, number_values, split_into_parts
-from semraft.objects.masks import COLOR, fill_from_nearest, read_pixels, to_values
+from semraft.objects.masks import COLOR, Blending, fill_from_nearest, read_pixels, to_values
 from semraft.ops.classes import THINGS
 from semraft.sample import SourceClass
 
@@ -47,12 +47,13 @@ class Encoding(NamedTuple):
     is_mask: bool = False
     are_classes: bool = False
     are_tracks: bool = False
+    outlines: tuple[int, ...] = ()
+    """The void values that outline the objects."""
 
     def decode(self, values: np.ndarray) -> Instances:
         """Return the objects of an image."""
         # A void outline straddles the true edge, so its inner half belongs to the object.
-        outlines = [value for value in self.void if value != MOTS_IGNORE]
-        values = fill_from_nearest(values, np.isin(values, outlines), OUTLINE_FRAC * max(values.shape) + 2)
+        values = fill_from_nearest(values, np.isin(values, self.outlines), _outline_px(values))
         shown = values == 0 if self.background is None else ~np.isin(values, (self.background, *self.void))
         if self.is_mask:
             return Instances(number_parts(shown))
@@ -83,22 +84,35 @@ def recognize_values(
         counts.update(dict(zip(found.tolist(), sizes.tolist(), strict=True)))
     background, notes = 0, ["soft edges made sharp"] * is_soft
     ((commonest, pixels),) = counts.most_common(1)
-    if commonest and (commonest in _WHITE or commonest >= COLOR or len(counts) == 2) and stated == "auto":
+    is_plain = stated == "auto" and (commonest >= COLOR or len(counts) == 2)
+    if commonest and (is_plain or (commonest in _WHITE and stated != "classes")):
         border = np.concatenate([edge for image in images for edge in (*image[[0, -1]], *image.T[[0, -1]])])
         if pixels > MIN_BACKGROUND_FRAC * counts.total() and np.mean(border == commonest) > MIN_BORDER_FRAC:
             background = commonest
             notes.append(f"background {_spell(background)}")
-            if len(counts) == 2 and 0 in counts and commonest > 0:
+            if stated == "instances":
+                warn(f"{name}: {commonest} surrounds the objects, so it is read as the background")
+            elif len(counts) == 2 and 0 in counts and commonest > 0:
                 warn(
                     f"{name}: {pixels / counts.total():.0%} of the mask is set, so it is read as inverted. "
                     f"If the objects do fill the frame, pass {_way_to_state('mask')}"
                 )
     values = counts.keys() - {background}
-    void = _void_values(values)
+    void = outlines = tuple[int, ...]()
+    for value in _void_candidates(values):
+        shapes = {_void_shape(image, value, background) for image in images}
+        is_void = stated == "classes" or value == _VOC_VOID or bool(shapes - {None})
+        void, outlines = void + (value,) * is_void, outlines + (value,) * ("outline" in shapes)
+        warn(
+            f"{name}: {_spell(value)} looks like pixels to ignore, so it is read as the background. If it is "
+            "an object, give it another number"
+            if is_void
+            else f"{name}: {value} is shaped like an object and is read as one. If it is void, set it to 0"
+        )
     values -= set(void)
     notes += [f"{_spell(value)} is void" for value in void]
     noun = "color" if max(values, default=0) >= COLOR else "number"
-    encoding = Encoding(f"one {noun} for each object", background, void)
+    encoding = Encoding(f"one {noun} for each object", background, void, outlines=outlines)
     if len(values) == 1 and stated == "auto" and max(values) in (0, 1, *_WHITE):
         encoding = encoding._replace(description="a mask", is_mask=True)
     elif stated == "classes" or (stated == "auto" and (is_soft or _look_like_classes(images, encoding))):
@@ -121,7 +135,7 @@ def _spell(value: int) -> str:
     return str(tuple((value - COLOR).to_bytes(3))) if COLOR <= value < 2 * COLOR else str(value)
 
 
-def _void_values(values: set[int]) -> tuple[int, ...]:
+def _void_candidates(values: set[int]) -> list[int]:
     """Return the values that datasets use for pixels to ignore, unless they continue the objects' numbers."""
     others = values - {*_WHITE, _VOC_VOID, MOTS_IGNORE}
     top = max(others, default=0)
@@ -130,7 +144,25 @@ def _void_values(values: set[int]) -> tuple[int, ...]:
         void.add(255)
     if top < MOTS_IGNORE / 2:
         void.add(MOTS_IGNORE)
-    return tuple(sorted(void & values))
+    return sorted(void & values)
+
+
+def _outline_px(image: np.ndarray) -> float:
+    return OUTLINE_FRAC * max(image.shape) + 2
+
+
+def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
+    """Return "outline" or "region" if the pixels of a value lie as void pixels do, or None for an object."""
+    own, others = image == value, (image != value) & (image != background)
+    if not own.any():
+        return None
+    near, outside = (cv2.distanceTransform((~mask).view(np.uint8), cv2.DIST_C, 3) for mask in (others, own))
+    rim = others & (cv2.erode(others.view(np.uint8), np.ones((3, 3))) == 0)
+    if np.mean(near[own] <= 2 * _outline_px(image)) > 0.5 and np.mean(outside[rim] <= 1) > 0.5:
+        return "outline"
+    is_band = max(own.any(axis=0).mean(), own.any(axis=1).mean()) > 0.9  # A hood, the sky or padding.
+    is_mots = value == MOTS_IGNORE and np.isin(image[others] // 1000, list(_MOTS)).all() and others.any()
+    return "region" if is_band or is_mots or _has_distant_parts(Instances(own.astype(np.int32))) else None
 
 
 def _look_like_classes(images: Sequence[np.ndarray], encoding: Encoding) -> bool:
@@ -152,6 +184,34 @@ def _has_distant_parts(objects: Instances) -> bool:
     return False
 
 
+def decode_array(array: np.ndarray) -> Instances:
+    """Return the objects of an image in memory. Each number is one object, unless the image is a mask."""
+    values, is_soft = to_values(array, "levels")
+    if is_soft and array.dtype.kind != "f":
+        warn("objects: the values are blended along the edges, so they are read as a soft mask, not as ids")
+    has_numbers = not is_soft and (array.ndim == 2 or values.max() < COLOR)
+    stated = "instances" if has_numbers and not _is_mask(values, array.dtype, "objects") else "auto"
+    # One image does not show whether its numbers are the same in the next frame.
+    return recognize_values([values], is_soft, "objects", stated)._replace(are_tracks=False).decode(values)
+
+
+def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
+    """Return whether an image of exact numbers is a mask, as opposed to the ids of one or more objects."""
+    top, shown = int(values.max()), values != 0
+    if top not in (1, *_WHITE) or (values[shown] != top).any():
+        return False
+    if dtype.kind in "bf" or top == np.iinfo(dtype).max or shown.mean() > MIN_BACKGROUND_FRAC:
+        return True
+    if number_parts(shown).max() == 1:
+        return False
+    is_mask = (dtype.itemsize == 1 or top > 1) and _has_distant_parts(Instances(shown.astype(np.int32)))
+    warn(
+        f"{name}: the parts with the number {top} are {'several objects' if is_mask else 'one object'}. "
+        "A mask of bools, or of 0 and 255 in 8 bits, always has an object for each part"
+    )
+    return is_mask
+
+
 def choose_reader(files: Sequence[Path], options: ObjectOptions) -> tuple[Callable[[Path], Instances], str]:
     """Infer the encoding from a sample of label images, and return a reader and its description.
 
@@ -165,24 +225,36 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions) -> tuple[Callab
             _thing_names(BDD100K_PANOPTIC_CLASSES) if is_panoptic_file else dict(enumerate(_BDD_INSTANCES, 1))
         )
         return lambda file: _coded(_bdd_codes(file), 1 << 16, names), "BDD100K's bitmasks"
-    images, soft = zip(*map(to_values, pixels), strict=True)
-    suffixes, top = {file.suffix.lower() for file in files}, max(image.max() for image in images)
+    suffixes = {file.suffix.lower() for file in files}
+    is_lossy = bool(suffixes & {".jpg", ".jpeg", ".webp"})
+    is_exact = not is_lossy and (stated in ("instances", "classes") or bool(options.label_table))
+    blending: Blending = "none" if is_exact else "any" if stated == "auto" else "levels"
+    images, soft = zip(*(to_values(image, blending) for image in pixels), strict=True)
+    blending, top = blending if is_lossy or any(soft) else "none", max(image.max() for image in images)
     if suffixes & {".jpg", ".jpeg"} and 1 < top < 50:
         raise ValueError("is a JPEG file of small numbers, which compression has changed: save them as PNG")
     may_be_known = (stated == "auto" or options.label_table) and suffixes == {".png"} and not any(soft)
     if may_be_known and (known := _dataset_reader(files, images, options)):
         return known
     stated = "classes" if stated == "auto" and options.object_classes else stated
+    has_16_bits = all(image.dtype.itemsize > 1 for image in pixels)
+    if stated == "auto" and has_16_bits and suffixes == {".png"} and not any(soft) and top < COLOR:
+        fullest = max(images, key=lambda image: len(np.unique(image)))
+        stated = "auto" if _is_mask(fullest, pixels[0].dtype, str(files[0])) else "instances"
     encoding = recognize_values(images, any(soft), str(files[0]), stated)
     background = np.mean([np.mean(encoding.decode(image).ids == 0) for image in images])
-    has_16_bits = all(image.dtype.itemsize > 1 for image in pixels)
     if stated == "auto" and background < MIN_BACKGROUND_FRAC and not (encoding.is_mask or has_16_bits):
         raise ValueError(
             f"only {background:.0%} is background, so these seem to be classes, but of no known table. Name "
             f"it with {option('label_table')} ({', '.join(ID_TABLES)}), list the numbers of the classes that "
             f"may move with {option('object_classes')}, or pass {option('objects_format')} instances"
         )
-    return lambda file: encoding.decode(to_values(read_pixels(file))[0]), encoding.description
+    return lambda file: encoding.decode(to_values(read_pixels(file), blending)[0]), encoding.description
+
+
+def read_own_instances(file: Path) -> Instances:
+    """Read an image that `semraft label` wrote, in which every number other than 0 is an object."""
+    return Instances(number_values(read_ids(file))[0])
 
 
 def _dataset_reader(

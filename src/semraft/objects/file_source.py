@@ -27,7 +27,7 @@ from semraft.objects.detections import (
     paint,
     resize_labels,
 )
-from semraft.objects.encodings import choose_reader
+from semraft.objects.encodings import choose_reader, read_own_instances
 from semraft.objects.instances import Instances, Size
 from semraft.objects.json_files import read_json_file
 from semraft.objects.masks import NotAMask, read_pixels, to_values
@@ -69,8 +69,6 @@ class MaskFiles:
         own = f"{INSTANCES_FOLDER}/{files[0].relative_to(folder).as_posix()}"
         is_own = folder.name == INSTANCES_FOLDER and own in written_before(folder.parent)
         self.names = LabelNames(list(self.files), are_exact=is_own)
-        if is_own:
-            self.options = replace(options, objects_format="instances", label_table=None)
         self.reader: Callable[[Path], Instances] | None = None
 
     def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
@@ -83,6 +81,9 @@ class MaskFiles:
         sample = list(dict.fromkeys([*spread(list(labels), SAMPLED_FRAMES), largest]))
         if any(len(names) > 1 for names in labels.values()):
             return sample, "one mask for each object"
+        if self.names.are_exact:
+            self.reader = read_own_instances
+            return sample, "one number for each object"
         files = [self.files[labels[frame][0]] for frame in sample]
         with _naming(files[0]):
             self.reader, description = choose_reader(files, self.options)

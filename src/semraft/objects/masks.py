@@ -1,13 +1,14 @@
 """Reading of mask images, and their reduction to one exact value per region."""
 
 from pathlib import Path
+from typing import Literal
 
 import cv2
 import numpy as np
 
 from semraft.data.files.channels import read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
-from semraft.objects.instances import number_values
+from semraft.objects.instances import Instances, number_values, split_into_parts
 from semraft.storage.npz import ANY_SHAPE, read_npy
 
 COLOR = 1 << 24
@@ -19,6 +20,10 @@ MIN_FLAT_FRAC = 0.5
 """In a soft mask, at least this fraction of the pixels has almost exactly the color of a region."""
 MIN_BLENDED_FRAC = 0.15
 """Edges are soft if this fraction of their pixels has a value that fills no area anywhere."""
+MIN_FILL_FRAC = 0.3
+"""An object fills this fraction of its box, however small it is. A blended value forms rings or specks."""
+Blending = Literal["none", "levels", "any"]
+"""What may have been blended: nothing, the gray levels or colors of a mask, or also small object numbers."""
 _SQUARE = np.ones((3, 3), np.uint8)
 
 
@@ -42,7 +47,7 @@ def read_pixels(path: Path) -> np.ndarray:
     return samples
 
 
-def to_values(pixels: np.ndarray) -> tuple[np.ndarray, bool]:
+def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarray, bool]:
     """Return an integer image (H, W), and whether the edges were soft and have been made sharp.
 
     Raises:
@@ -55,7 +60,9 @@ def to_values(pixels: np.ndarray) -> tuple[np.ndarray, bool]:
         raise ValueError(
             f"expected finite numbers of shape (H, W), got {pixels.dtype} of shape {pixels.shape}"
         )
+    has_8_bits = pixels.dtype.itemsize == 1 or pixels.dtype.kind == "f"  # Only ids need wider integers.
     if pixels.dtype.kind == "f" and (pixels != np.rint(pixels)).any():
+        blending = "any"
         if pixels.min() < -0.5:  # Logits.
             pixels = pixels > 0
         else:
@@ -64,10 +71,11 @@ def to_values(pixels: np.ndarray) -> tuple[np.ndarray, bool]:
         pixels = _without_alpha(pixels if pixels.max() <= 255 else pixels >> 8)
     values = _pack(pixels) if pixels.ndim == 3 else pixels.astype(np.int64)
     top = int(values.max())
-    if (pixels.ndim == 3 or top in range(64, 256) or top in range(60000, 65536)) and _is_soft(values):
+    has_levels = top in range(64, 256) if has_8_bits else pixels.dtype == np.uint16 and top >= 60000
+    if blending != "none" and (pixels.ndim == 3 or has_levels) and _is_soft(values):
         levels = pixels if pixels.ndim == 3 or top < 256 else values >> 8
         return _sharpen(np.atleast_3d(levels).clip(0).astype(np.uint8)), True
-    if 1 < top < 64 and values.min() == 0 and _has_ramps(values.astype(np.uint8)):
+    if blending == "any" and has_8_bits and 1 < top < 64 and values.min() == 0 and _has_ramps(values):
         return _without_seams(values, top + 1), True
     return values, False
 
@@ -95,14 +103,30 @@ def _is_soft(values: np.ndarray) -> bool:
     on_edge = cv2.morphologyEx(ids.astype(np.float32), cv2.MORPH_GRADIENT, _SQUARE) > 0
     areas, inner = (np.bincount(part, minlength=len(found) + 1) for part in (ids.ravel(), ids[~on_edge]))
     is_thin = (areas > 0) & (inner <= 0.1 * areas)
-    return bool(is_thin.sum() >= 2 and areas[is_thin].sum() >= MIN_BLENDED_FRAC * on_edge.sum())
+    if len(found) < 256:  # Among thousands of colors, most have a single pixel, which fills its box.
+        is_thin[1:] &= ~_fills_box(ids)
+    return bool(is_thin.sum() >= 3 and areas[is_thin].sum() >= MIN_BLENDED_FRAC * on_edge.sum())
 
 
-def _has_ramps(ids: np.ndarray) -> bool:
+def _fills_box(ids: np.ndarray) -> np.ndarray:
+    """Return whether each object of an image of the numbers 1 to N is compact."""
+    boxes = Instances(ids).boxes
+    return np.asarray(np.bincount(ids.ravel())[1:] >= MIN_FILL_FRAC * (boxes[:, 2:] - boxes[:, :2]).prod(1))
+
+
+def _has_ramps(values: np.ndarray) -> bool:
     """Return whether interpolation has surrounded objects with the numbers between theirs and 0."""
+    ids = values.astype(np.uint8)
     lowest, highest = (change(ids, _SQUARE, iterations=2) for change in (cv2.erode, cv2.dilate))
     is_ramp, on_edge = (lowest < ids) & (ids < highest), (lowest < highest) & (ids > 0)
-    return bool(np.mean(ids == 0) > 0.5 and is_ramp.sum() > MIN_BLENDED_FRAC * on_edge.sum())
+    if np.mean(ids == 0) <= 0.5 or is_ramp.sum() <= MIN_BLENDED_FRAC * on_edge.sum():
+        return False
+    # A small object beside another lies between two numbers too, but it is the main part of its number.
+    parts, found = split_into_parts(values)
+    sizes, largest = np.bincount(parts.ravel())[1:], np.zeros(ids.max() + 1, np.int64)
+    np.maximum.at(largest, found, sizes)
+    is_ramp &= ~np.append(False, (sizes == largest[found]) & _fills_box(parts))[parts]
+    return bool(is_ramp.sum() > MIN_BLENDED_FRAC * on_edge.sum())
 
 
 def _sharpen(image: np.ndarray) -> np.ndarray:
