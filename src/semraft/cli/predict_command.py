@@ -77,6 +77,7 @@ def predict(
     overlay_scale: Annotated[float | None, arg(metavar="PX")] = None,
     frames_per_s: float | None = None,
     track: Annotated[int | None, arg(metavar="N")] = None,
+    chapters: FlagCreatePairsOff[bool] = False,
     workers: Annotated[int | None, arg(metavar="N")] = None,
     restart: FlagCreatePairsOff[bool] = False,
     objects: Objects = "",
@@ -112,6 +113,7 @@ def predict(
         overlay_scale: The flow that has the overlay's full color. Default: chosen from some of the pairs.
         frames_per_s: The frame rate, for the times in the tables and for the overlay. Default: the video's.
         track: The video track to read, counted from 0. Default: the main track.
+        chapters: Treat the videos as the consecutive files of one recording, and predict them as one drive.
         workers: The number of pairs to predict at once. The results are the same. Default: one per core.
         restart: Predict all pairs again instead of resuming.
     """

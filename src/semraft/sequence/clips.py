@@ -6,15 +6,17 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
-from itertools import accumulate, pairwise
+from itertools import accumulate, islice, pairwise
 from pathlib import Path
 
 import numpy as np
 
 from semraft.config.formats import FORMATS
+from semraft.data.describe.names import in_order
 from semraft.data.frames import VIDEOS, FramePair, files_below
-from semraft.data.frames.reading import open_pairs, pairs_at
+from semraft.data.frames.reading import is_video, open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.frames.sequences import series_of
 from semraft.data.frames.times import doubt_about_rate
 from semraft.geometry.sizes import reduced_size, resize
 from semraft.notices import inform, option, warn
@@ -31,7 +33,7 @@ class Clip:
     """One input and its pairs.
 
     Args:
-        inputs: Two images, a folder of frames, or a video.
+        inputs: Two images, a folder of frames, or a video or its chapters.
         options: The options that select the frames.
         name: For a video, the start of the names of its files. Default: the video's name.
 
@@ -41,10 +43,12 @@ class Clip:
 
     def __init__(self, inputs: Sequence[Path], options: JobOptions, name: str = "") -> None:
         self.inputs, self.cut = inputs, options.cut
-        self.found = found = open_pairs(inputs, options.cut, options.track, options.frames_per_s)
+        self.found = found = open_pairs(
+            inputs, options.cut, options.track, options.frames_per_s, options.chapters
+        )
         path, video = Path(os.path.abspath(inputs[0])), found.video
         self.name = name or (path.name if path.is_dir() else path.stem)
-        self.files = list(found.names) if video is None else [video.path]
+        self.files = list(found.names) if video is None else list(inputs)
         self.frames_per_s = found.timing.frames_per_s and found.timing.frames_per_s / self.cut.every
         """The usual rate of the selected frames, if it is known."""
         self._numbers = {file: number for number, file in enumerate(self.files)}
@@ -144,7 +148,7 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
         if videos and _has_pairs(inputs[0]):
             warn(f"{inputs[0]} holds frames, so its videos are not used: pass {videos[0]} to predict a video")
             return {}
-    elif len(inputs) > 1 and all(path.suffix.lower() in VIDEOS for path in inputs):
+    elif len(inputs) > 1 and all(map(is_video, inputs)):
         videos = list(inputs)
     else:
         return {}
@@ -159,8 +163,27 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
 
 
+def find_recordings(inputs: Sequence[Path], chapters: bool) -> dict[tuple[Path, ...], str]:
+    """Return the files and the name of each recording among the videos of `find_videos`.
+
+    With `chapters`, the named videos are one recording. In a folder, the videos whose names differ only in
+    their numbers are one, except that the last number in GoPro's names identifies the recording.
+    """
+    videos, groups = find_videos(inputs), dict[object, list[Path]]()
+    # A shell sorts `10` before `2`. Any other order is the user's.
+    is_sorted = chapters and list(videos) == sorted(videos)
+    for path in sorted(videos, key=in_order) if is_sorted else videos:
+        gopro = re.fullmatch(r"G(?:OPR|[HXP]\d\d)(\d{4})", path.stem)
+        series = len(inputs) == 1 and (path.parent, gopro[1] if gopro else series_of(path.stem), path.suffix)
+        groups.setdefault(series if chapters else path, []).append(path)
+    return {tuple(paths): videos[paths[0]] for paths in groups.values()}
+
+
 def _has_pairs(folder: Path) -> bool:
+    """Return whether a folder has consecutive frames, as opposed to the photos on a camera's card."""
     try:
-        return open_pairs([folder]).count > 0
+        return any(
+            not is_scene_change(one.image1, one.image2) for one in islice(open_pairs([folder]).pairs, 5)
+        )
     except ValueError:
         return False

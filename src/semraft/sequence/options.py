@@ -131,6 +131,7 @@ class JobOptions(StreamOptions):
     overlay_scale: float | None = None
     cut: Cut = WHOLE
     track: int | None = None
+    chapters: bool = False
     workers: int | None = None
     restart: bool = False
 

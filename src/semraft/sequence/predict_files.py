@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -18,7 +19,7 @@ from semraft.inference.settings import Finish, NamedStart, Settings, require_one
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
-from semraft.sequence.clips import Clip, find_videos
+from semraft.sequence.clips import Clip, find_recordings
 from semraft.sequence.job import Job, JobResult
 from semraft.sequence.options import JobOptions, PathName
 from semraft.sequence.overlay import Overlay, choose_codec
@@ -64,6 +65,7 @@ def predict_files(
     frames_per_s: float | None = None,
     overlay_scale: float | None = None,
     track: int | None = None,
+    chapters: bool = False,
     workers: int | None = None,
     restart: bool = False,
 ) -> PredictedFiles:
@@ -98,6 +100,7 @@ def predict_files(
         frames_per_s: The frame rate of the input. Default: the video's.
         overlay_scale: The flow in pixels that has the overlay's full color. Default: chosen from the input.
         track: The video track, counted from 0. Default: the main track.
+        chapters: Treat the videos as the consecutive files of one recording, and predict them as one drive.
         workers: The number of pairs that are predicted at once. Default: one per core.
         restart: Predict all pairs again instead of resuming.
 
@@ -152,19 +155,19 @@ def run_jobs(network: FlowNetwork, inputs: Sequence[Path], options: JobOptions) 
         workspaces.append(job.workspace)
         return result
 
-    if not (videos := find_videos(inputs)):
+    if not (videos := find_recordings(inputs, options.chapters)):
         yield run(inputs, "", options)
-    for number, (path, name) in enumerate(videos.items(), 1):
-        inform(f"video {number} of {len(videos)}: {path}")
+    for number, (paths, name) in enumerate(videos.items(), 1):
+        inform(f"video {number} of {len(videos)}: {' + '.join(map(str, paths))}")
         overlay = options.overlay
         if overlay is not None and len(videos) > 1:
             overlay = overlay.with_stem(f"{overlay.stem}_{name.replace('/', '_')}")
         try:
-            if overlay is not None and overlay.exists() and any(map(overlay.samefile, videos)):
+            if overlay is not None and overlay.exists() and any(map(overlay.samefile, chain(*videos))):
                 raise ValueError(f"its overlay would overwrite the video {overlay}")
-            yield run([path], name, replace(options, overlay=overlay))
+            yield run(paths, name, replace(options, overlay=overlay))
         except ValueError as error:
-            reason = str(error) if str(path) in str(error) else f"{path}: {error}"
+            reason = str(error) if any(str(path) in str(error) for path in paths) else f"{paths[0]}: {error}"
             yield JobResult(name, FramePairs(frames=0, count=0, left_out=[reason], damaged=1))
     if options.out is None:  # Without an output folder, nothing but the overlays remains.
         for workspace in filter(None, workspaces):

@@ -107,6 +107,9 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
         yield shell_command(*check, "--split", "val")
         return
     yield shell_command(*check)
+    if any(guess.about == "flow" and guess.sure == "guess" for guess in description.guesses):
+        yield f"delete {out / TABLES[0]}, and state --frames, --flow, --encoding or --flow-scale"
+        return
     if "flow" in columns:
         recipe = ["files-base", "--model.weights", "small"]
     else:

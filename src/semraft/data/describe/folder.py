@@ -25,6 +25,7 @@ from semraft.data.describe.scenes import assign_splits, group_scenes
 from semraft.data.describe.stated import Role, Stated
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import narrow_range, read_full_depth, used_bits
+from semraft.data.frames.folders import find_outputs
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.labels.label_images import Sure, has_common_palette
 from semraft.sample import DamagedFile, spread
@@ -102,7 +103,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
 def _classify(folder: Path, stated: Stated) -> _Series:
     """Group the files into series, and classify each series."""
     paths = files_in(folder)
-    roles = stated.roles_of(folder, paths)
+    roles, outputs = stated.roles_of(folder, paths), find_outputs([folder / path for path in paths])
     groups: dict[tuple[str, tuple[Role, ...]], list[Path]] = defaultdict(list)
     for path in paths:
         groups[series_name(path), roles.get(path, ())].append(path)
@@ -113,6 +114,9 @@ def _classify(folder: Path, stated: Stated) -> _Series:
             raise ValueError(f"--{own_roles[0]} selects {members[0]}, which {kind.why}")
         if not own_roles and not stated.has("instances") and _is_beside_classes(folder, members[0]):
             kind = Kind("instances", "`semraft label` writes them beside its classes", stated=("instances",))
+        is_usable = kind.name == "flow" or members[0].stem.endswith(("_labels", "_occlusion"))
+        if not own_roles and folder / members[0] in outputs and not is_usable:
+            kind = Kind("other", "named like an output of `semraft predict`")
         series.append((kind, members))
     # Camera images whose names suggest labels are the frames only if there are no others.
     has_frames = any(kind.name == "frames" for kind, _ in series)
@@ -120,7 +124,10 @@ def _classify(folder: Path, stated: Stated) -> _Series:
         if kind.name in ("frames", "preview") and stated.has("frames") and not kind.stated:
             series[number] = Kind("other", "not selected by --frames"), members
         elif kind.name == "preview":
-            other = Kind("other", "the name suggests images of labels; pass --frames if they are frames")
+            other = Kind(
+                "other",
+                "the name suggests images of labels or measurements; pass --frames if they are frames",
+            )
             series[number] = other if has_frames else kind._replace(name="frames"), members
     return series
 

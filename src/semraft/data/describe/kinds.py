@@ -24,7 +24,7 @@ from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile
 
 FLOW_SUFFIXES = (".flo", ".flo5", ".pfm", ".npy", ".npz")
-PICTURES_OF = re.compile(r"flow|viz|vis$|depth|disp(?!lay)|overlay|sheet|error", re.IGNORECASE)
+PICTURES_OF = re.compile(r"flow|viz|vis$|depth|disp(?!lay)|overlay|sheet|error|confidence", re.IGNORECASE)
 """Words in the name of a file or its folder that mark an image as the visualization of a measurement."""
 MAX_CLASSES, MAX_INSTANCES = 64, 1024
 """Maximum number of distinct values in a sample of label images, and in one instance image."""
@@ -225,6 +225,7 @@ def _camera_images(paths: Sequence[Path], name: Path) -> Kind:
     # A numbered folder such as `seg_01` names a sequence, not the kind of its files.
     plain = Path(*(part for part in name.parts[:-1] if not re.search(r"\d", part)), name.name)
     is_preview = name_hint(plain) not in ("", "frames") or "mask" in plain.parent.name.lower()
+    is_preview |= not name_hint(name) and PICTURES_OF.search(name.parent.as_posix()) is not None
     return kind._replace(name="preview") if is_preview else kind
 
 

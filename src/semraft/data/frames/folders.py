@@ -3,7 +3,9 @@
 import os
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from functools import cache
+from itertools import combinations
 from pathlib import Path
 from typing import NamedTuple
 
@@ -12,7 +14,9 @@ import numpy as np
 from semraft.config.formats import FORMATS
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames.sequences import series_of, stems_without_hashes
+from semraft.data.frames.video import VIDEOS
 from semraft.sample import DamagedFile
+from semraft.storage.output_folder import written_before
 
 IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp", ".webp")
 OUTPUT_ENDINGS = tuple(kind.ending[:-4] for kind in FORMATS.values() if kind.ending.endswith(".png"))
@@ -50,30 +54,30 @@ def find_frames(folder: Path) -> FolderContents:
     """List the images in a folder and separate frames from labels.
 
     Subfolders are searched if the folder itself has fewer than two images.
-    Hidden files, `TRUTH_FOLDERS` and the outputs of `semraft predict` are ignored. A series of files counts
-    as labels if it looks like labels, and either its name suggests labels or another series looks like
+    Hidden files, `TRUTH_FOLDERS`, thumbnails and the outputs of `semraft predict` are ignored. A series
+    is labels if it looks like labels, and either its name suggests labels or another series looks like
     camera images. Rendered frames with flat colors are therefore frames if the folder has nothing else.
     """
-    images = [path for path in sorted(folder.iterdir()) if _is_image(path)]
-    if len(images) < 2:
-        images = [
-            folder / path
-            for path in files_below(folder)
-            if _is_image(folder / path) and not TRUTH_FOLDERS & set(path.parts)
-        ]
-    patterns = {series_of(path.stem) for path in images}
-    images = [path for path in images if not _is_output(path, patterns)]
-    series: dict[tuple[Path, str, str], list[Path]] = defaultdict(list)
-    for path, stem in stems_without_hashes(images).items():
-        series[path.parent, series_of(stem), path.suffix.lower()].append(path)
-    suspects = [
-        paths for paths in series.values() if _look_like_labels(paths, _is_named(paths[0], LABEL_WORDS))
-    ]
+
+    def series_among(files: Sequence[Path]) -> list[list[Path]]:
+        outputs, videos = find_outputs(files), {path.stem for path in files if path.suffix.lower() in VIDEOS}
+        series: dict[tuple[Path, str, str], list[Path]] = defaultdict(list)
+        images = [path for path in files if _is_image(path) and path not in outputs]
+        for path, stem in stems_without_hashes(images).items():
+            series[path.parent, series_of(stem), path.suffix.lower()].append(path)
+        return [paths for paths in series.values() if not _are_thumbnails(paths, videos)]
+
+    series = series_among(sorted(folder.iterdir()))
+    if sum(map(len, series)) < 2:
+        series = series_among(
+            [folder / path for path in files_below(folder) if not TRUTH_FOLDERS & set(path.parts)]
+        )
+    suspects = [paths for paths in series if _look_like_labels(paths, _is_named(paths[0], LABEL_WORDS))]
     if len(suspects) == len(series):
         named = (paths for paths in suspects if _is_named(paths[0], LABEL_WORDS) or _is_measurement(paths[0]))
         suspects = [paths for paths in named if _look_like_labels(paths, may_be_blank=False)]
     labels = {path for paths in suspects for path in paths}
-    return FolderContents([path for path in images if path not in labels], sorted(labels))
+    return FolderContents(sorted({path for paths in series for path in paths} - labels), sorted(labels))
 
 
 def pictures_of(folder: Path) -> list[Path]:
@@ -84,7 +88,7 @@ def pictures_of(folder: Path) -> list[Path]:
 def files_below(folder: Path) -> list[Path]:
     """Return the sorted relative paths of all files in a folder and its subfolders, except hidden ones.
 
-    Symbolic links to folders are followed, and each folder is visited once.
+    Pipes and devices are left out. Symbolic links to folders are followed, and each folder is visited once.
     """
     found, entered = [], set()
     for place, folders, names in os.walk(folder, followlinks=True):
@@ -93,22 +97,57 @@ def files_below(folder: Path) -> list[Path]:
             continue
         entered.add(real)
         folders[:] = sorted(name for name in folders if not name.startswith("."))
-        found += [Path(place, name).relative_to(folder) for name in names if not name.startswith(".")]
+        found += [Path(place, name).relative_to(folder) for name in names if _is_file(Path(place, name))]
     return sorted(found)
 
 
-def _is_image(path: Path) -> bool:
-    """Return whether a path names an image. A broken link counts, so that it is reported as a lost frame."""
-    return path.suffix.lower() in IMAGES and not path.name.startswith(".") and not path.is_dir()
+def find_outputs(files: Sequence[Path]) -> set[Path]:
+    """Return the images among some files that `semraft predict` wrote.
 
-
-def _is_output(path: Path, patterns: set[str]) -> bool:
-    """Return whether `semraft predict` wrote an image, for a frame of one of the series or a .flo file.
-
-    The output may be in another folder than its frame, and the frame itself may have been deleted.
+    The record of their output folder lists them, or they are named after a frame, a video or a .flo file.
     """
-    sources = [path.stem.removesuffix(ending) for ending in OUTPUT_ENDINGS if path.stem.endswith(ending)]
-    return any(series_of(stem) in patterns or path.with_name(f"{stem}.flo").exists() for stem in sources)
+    patterns = {
+        series_of(path.stem) + "_#" * (path.suffix.lower() in VIDEOS)
+        for path in files
+        if path.suffix.lower() in (*IMAGES, *VIDEOS)
+    }
+
+    @cache
+    def recorded(folder: Path) -> set[Path]:
+        return {folder / name for name in written_before(folder)}
+
+    def is_output(path: Path, source: str) -> bool:
+        if series_of(source) in patterns or path.with_name(f"{source}.flo").exists():
+            return True
+        return any(path.absolute() in recorded(folder) for folder in path.absolute().parents)
+
+    return {
+        path
+        for path in files
+        for ending in OUTPUT_ENDINGS
+        if path.stem.endswith(ending) and _is_image(path) and is_output(path, path.stem.removesuffix(ending))
+    }
+
+
+def _is_file(path: Path) -> bool:
+    """Return whether a path is a visible file. A broken link counts, so that it is reported as lost."""
+    return not path.name.startswith(".") and (path.is_file() or not path.exists())
+
+
+def _is_image(path: Path) -> bool:
+    return path.suffix.lower() in IMAGES and _is_file(path)
+
+
+def _are_thumbnails(paths: Sequence[Path], videos: set[str]) -> bool:
+    """Return whether most images of a series hold the name of another video each, as `clip7_thumb` does."""
+
+    def parts(stem: str) -> Iterable[str]:
+        edges = [0, *(word.end() for word in re.finditer(r"\d+|[a-zA-Z]+|.", stem))]
+        return (stem[start:end] for start, end in combinations(edges, 2))
+
+    return len(paths) < 2 * len(videos) and len(paths) < 2 * len(
+        videos & {part for path in paths for part in parts(path.stem)}
+    )
 
 
 def _is_named(path: Path, words: re.Pattern[str]) -> bool:

@@ -7,7 +7,7 @@ import re
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
@@ -19,8 +19,17 @@ from semraft.data.files.pictures import narrow_range, read_full_depth, to_8_bits
 from semraft.data.frames.folders import IMAGES, find_frames
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
-from semraft.data.frames.times import MAX_PAIR_S, Gap, Timing, time_files
-from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, index_video, read_frames
+from semraft.data.frames.times import MAX_PAIR_S, Timing, time_files
+from semraft.data.frames.video import (
+    VIDEOS,
+    WHOLE,
+    Cut,
+    VideoIndex,
+    holds_video,
+    index_video,
+    join_chapters,
+    read_frames,
+)
 from semraft.notices import option
 from semraft.sample import DamagedFile, Image
 
@@ -115,24 +124,20 @@ def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
 
 
 def open_pairs(
-    inputs: Sequence[Path], cut: Cut = WHOLE, track: int | None = None, frames_per_s: float | None = None
+    inputs: Sequence[Path],
+    cut: Cut = WHOLE,
+    track: int | None = None,
+    frames_per_s: float | None = None,
+    chapters: bool = False,
 ) -> FramePairs:
     """Return the pairs of `frame_pairs` without looking for scene changes.
 
     `track` selects a video track, and `frames_per_s` replaces the times that the input itself states.
+    With `chapters`, several videos are one recording.
     """
-    if _is_video(inputs, cut):
-        index = index_video(inputs[0], track)
-        if not frames_per_s:
-            return _video_pairs(index, cut)
-        timing = Timing(frames_per_s, option("frames_per_s"))
-        found = _video_pairs(
-            replace(index, frames_per_s=frames_per_s, timing=timing, times_s=None, gaps=[]), cut
-        )
-        if gaps := _gaps_in(index, cut):
-            found.gaps = f"{index.path}: {timing.source} ignores {len(gaps)} gaps in the time stamps"
-        return found
-    if len(inputs) == 2 and all(path.is_file() for path in inputs):
+    if _is_video(inputs, cut, chapters):
+        return _video_pairs(join_chapters([index_video(path, track, frames_per_s) for path in inputs]), cut)
+    if len(inputs) == 2 and all(path.is_file() and not is_video(path) for path in inputs):
         name1, name2 = _name_files(inputs)
         found = FramePairs(frames=2, count=1, files=[(inputs[0], inputs[1])])
         found.names = {inputs[0]: name1} | {inputs[1]: name2}
@@ -168,7 +173,7 @@ def single_frames(inputs: Sequence[Path], cut: Cut = WHOLE) -> Frames:
         return found
     if len(inputs) == 1 and inputs[0].is_dir():
         named = list(_name_frames(inputs[0], found.notices).items())
-    elif inputs and all(path.is_file() and path.suffix.lower() not in VIDEOS for path in inputs):
+    elif inputs and all(path.is_file() and not is_video(path) for path in inputs):
         named = list(zip(inputs, _name_files(inputs), strict=True))
     else:
         raise _unknown_inputs("images", inputs)
@@ -196,25 +201,34 @@ def pairs_at(found: FramePairs, cut: Cut, at: int, count: int = 1) -> Iterator[F
     return _video_pairs(found.video, Cut(first, first + count * cut.every, cut.every), seek=True).pairs
 
 
-def _is_video(inputs: Sequence[Path], cut: Cut) -> bool:
-    """Check the arguments, and return whether the input is a single video."""
-    is_video = len(inputs) == 1 and inputs[0].suffix.lower() in VIDEOS and not inputs[0].is_dir()
-    if cut != WHOLE and not is_video:
-        raise ValueError(f"{option('cut')} can be used only with a video")
-    if cut.first < 0:
-        raise ValueError(f"{option('cut')}: the first frame is {cut.first}, but frames are counted from 0")
+def is_video(path: Path) -> bool:
+    """Return whether a path that the user names is a video. An unknown extension leaves it to the content."""
+    suffix = path.suffix.lower()
+    return path.is_file() and (suffix in VIDEOS or (suffix not in IMAGES and holds_video(path)))
+
+
+def _is_video(inputs: Sequence[Path], cut: Cut, chapters: bool = False) -> bool:
+    """Check the arguments, and return whether the input is a single video or its chapters."""
     for path in inputs:
         if not path.exists():
             raise ValueError(f"{path} does not exist")
-    return is_video
+        if not path.is_file() and not path.is_dir():
+            raise ValueError(
+                f"{path} is a pipe or a device, which can't be read twice: save it as a file, or pass its "
+                "frames to semraft.Stream in Python"
+            )
+    is_one_video = (chapters or len(inputs) == 1) and all(map(is_video, inputs))
+    if (cut != WHOLE or chapters) and not is_one_video:
+        raise ValueError(f"{option('chapters' if chapters else 'cut')} can be used only with a video")
+    if cut.first < 0:
+        raise ValueError(f"{option('cut')}: the first frame is {cut.first}, but frames are counted from 0")
+    return is_one_video
 
 
 def _unknown_inputs(images: str, inputs: Sequence[Path]) -> ValueError:
     """Return the error for inputs that are neither images, a folder nor a video."""
     given = ", ".join(map(str, inputs)) or "nothing"
-    return ValueError(
-        f"expected {images}, one folder of images, or one video ({', '.join(VIDEOS)}); got {given}"
-    )
+    return ValueError(f"expected {images}, one folder of images, or one video that FFmpeg reads; got {given}")
 
 
 def _name_files(paths: Sequence[Path]) -> list[str]:
@@ -406,22 +420,23 @@ def _read_video(
         found.notices.append(f"{path}: skipped {index.skipped} frames before the first keyframe")
 
 
-def _gaps_in(index: VideoIndex, cut: Cut) -> list[Gap]:
-    """Return the gaps in the time stamps between the first and the last frame of `cut`."""
-    return [gap for gap in index.gaps if cut.first <= gap.after < (np.inf if cut.last is None else cut.last)]
-
-
 def _video_pairs(index: VideoIndex, cut: Cut, seek: bool = False) -> FramePairs:
     """Pair the consecutive frames in `cut`. `seek` is passed to `read_frames`."""
     count = _count_selected(index, cut, 2)
     found = FramePairs(frames=count, count=max(count - 1, 0), frames_per_s=index.frames_per_s / cut.every)
     found.video, found.timing = index, index.timing
-    if gaps := _gaps_in(index, cut):
+    gaps = [gap for gap in index.gaps if cut.first <= gap.after < (np.inf if cut.last is None else cut.last)]
+    is_stated = index.timing.source == option("frames_per_s")
+    if gaps and is_stated:
+        found.gaps = f"{index.path}: {index.timing.source} ignores {len(gaps)} gaps in the time stamps"
+    elif gaps:
         after, _, length_s = max(gaps, key=lambda gap: round(gap.length_s, 3))
         where = "in a" if len(gaps) == 1 else f"in {len(gaps)} places, the longest a"
         found.gaps = f"{index.path}: frames are missing {where} gap of {length_s:.2f} s after frame {after}; "
         found.gaps += f"a pair has its own duration, and spans no gap of more than {MAX_PAIR_S:g} s"
-    pauses_s = [start_s + length_s / 2 for _, start_s, length_s in index.gaps if length_s > MAX_PAIR_S + 1e-6]
+    pauses_s = [
+        start_s + length_s / 2 for _, start_s, length_s in gaps if length_s > MAX_PAIR_S and not is_stated
+    ]
 
     def pairs() -> Iterator[FramePair]:
         before, before_s, count, paused = None, None, 0, 0

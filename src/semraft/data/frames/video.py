@@ -4,12 +4,13 @@ Frames are numbered from 0 in display order. The number of frames comes from the
 the header's count is wrong for trimmed videos, variable frame rates, and audio that outlasts the video.
 """
 
+import os
 from array import array
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from itertools import chain, groupby, islice
 from pathlib import Path
@@ -19,11 +20,12 @@ import av
 import av.filter
 import av.logging
 import numpy as np
-from av.container import InputContainer
+from av.container import Container, InputContainer
 from av.stream import Disposition
 from av.video.reformatter import VideoReformatter
 from jaxtyping import Float64, Int, UInt8
 
+from semraft.data.frames.damage import SILENT_CODECS, is_cut_off, is_seam
 from semraft.data.frames.times import Gap, Timing, continuous_times, find_gaps
 from semraft.notices import option, warn
 from semraft.sample import Image
@@ -32,7 +34,9 @@ from semraft.storage.npz import MAX_PIXELS, require_size
 VIDEOS = (
     *(".mp4", ".avi", ".mov", ".mkv", ".webm", ".m4v", ".mts", ".m2ts", ".ts", ".mpg", ".mpeg"),
     *(".wmv", ".flv", ".mxf", ".3gp", ".ogv", ".y4m", ".h264", ".h265", ".hevc"),
+    *(".264", ".265", ".mjpeg", ".mjpg"),
 )
+"""The extensions of the videos in a folder. A file that the user names may have any other."""
 DEFAULT_FRAMES_PER_S = 25.0
 """The playback rate of a video that has neither time stamps nor a rate in its header."""
 MAX_HEADER_BYTES = 64
@@ -50,7 +54,7 @@ class Cut(NamedTuple):
 WHOLE = Cut()
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class VideoIndex:
     """The structure of a video, found by reading its packets without decoding them.
 
@@ -87,6 +91,11 @@ class VideoIndex:
     is_timed_by_number: bool = False
     """Whether `times_s` has an entry for each frame instead, because the stamps ignore the display order."""
     gaps: list[Gap] = field(default_factory=list)
+    corrupt: set[int] = field(default_factory=set)
+    """Positions of the packets that are known to be corrupt before they are decoded."""
+    duration_s: float = 0.0
+    chapters: "Sequence[VideoIndex]" = ()
+    """The files of a recording that has several. Each has its own positions and times."""
 
     def time_of(self, number: int, position: int) -> float | None:
         """Return the time of the frame with this number, which was decoded from this packet."""
@@ -96,10 +105,23 @@ class VideoIndex:
         return float(self.times_s[min(at, len(self.times_s) - 1)])
 
 
-def index_video(path: Path, track: int | None = None) -> VideoIndex:
+def holds_video(path: Path) -> bool:
+    """Return whether FFmpeg finds several frames in a file, or the file is an unfinished recording."""
+    try:
+        with _open(path, None) as (container, stream):
+            # FFmpeg would play a text file as a terminal shows it.
+            return (
+                container.format.name != "tty"
+                and sum(p.size > 0 for p in islice(container.demux(stream), 2)) == 2
+            )
+    except (ValueError, av.FFmpegError):
+        return _is_mp4(path)
+
+
+def index_video(path: Path, track: int | None = None, frames_per_s: float | None = None) -> VideoIndex:
     """Count the frames of a video, and find their times, the keyframes and unreadable parts.
 
-    By default, FFmpeg chooses among several video tracks.
+    By default, FFmpeg chooses among several video tracks. `frames_per_s` replaces the file's times.
 
     Raises:
         ValueError: If the file is not a video, has no such track, or its codec is not supported.
@@ -107,6 +129,8 @@ def index_video(path: Path, track: int | None = None) -> VideoIndex:
     index, position = VideoIndex(path, path.stem), 0
     stamps, runs, shown, last_dts = list[float](), list[int](), list[int](), -np.inf
     end_byte, last_size, after_unused_bytes = 0, 0, set()
+    starts: list[int] = []
+    ending: list[av.Packet[Any]] = []  # The last keyframe, and the last packet after it.
     with _captured_errors() as errors, _open(path, track) as (container, stream):
         tracks = _tracks(container)
         index.track, index.tracks = tracks.index(stream), len(tracks)
@@ -128,6 +152,18 @@ def index_video(path: Path, track: int | None = None) -> VideoIndex:
                     index.skipped, index.frames, shown = index.frames, 0, []
                 index.key_positions.append(position)
                 index.key_numbers.append(index.frames)
+                # The flag for the last frame of a segment can reach the packet before it.
+                flagged = (
+                    index.corrupt & {position - 2, position - 1}
+                    if container.format.name == "mpegts"
+                    else None
+                )
+                if flagged and is_seam(path, stream, starts[min(flagged)], packet.pos or 0):
+                    index.corrupt -= flagged
+            if packet.is_corrupt:
+                index.corrupt.add(position)
+            starts.append(packet.pos or 0)
+            ending = [packet] if packet.is_keyframe else [*ending[:1], packet]
             stamp = packet.dts if packet.pts is None else packet.pts
             stamps.append(np.nan if stamp is None else stamp * float(stream.time_base or 0))
             has_restarted = packet.dts is not None and packet.dts < last_dts
@@ -138,12 +174,45 @@ def index_video(path: Path, track: int | None = None) -> VideoIndex:
                 shown.append(position)
             position, last_size = position + 1, packet.size
         _add_times(index, stream, np.array(stamps), np.array(runs, int), np.array(shown, int))
+        if frames_per_s:
+            index.frames_per_s, index.times_s = frames_per_s, None
+            index.timing = Timing(frames_per_s, option("frames_per_s"))
+        index.duration_s = (
+            index.frames if index.times_s is None else 1 + index.times_s.max() * index.frames_per_s
+        ) / index.frames_per_s
+        has_no_sizes = _is_raw(container) or container.format.name == "mpegts"
+        if (
+            has_no_sizes
+            and stream.codec_context.name in SILENT_CODECS
+            and ending
+            and is_cut_off(stream, ending)
+        ):
+            index.corrupt.add(position - 1)
         last_s = max(stamps, default=-np.inf)
         if _has_lost_packets(container, stream, position, last_s, {source for _, source, _ in errors}):
             # A demuxer skips the bytes that it can't parse. An MP4 file has no structure between its packets.
             index.holes = set() if "mp4" in container.format.name else after_unused_bytes - {position}
             index.truncated |= not index.holes
     return index
+
+
+def join_chapters(chapters: Sequence[VideoIndex]) -> VideoIndex:
+    """Return the index of a recording whose files follow each other without a pause."""
+    first = chapters[0]
+    whole = replace(
+        first, chapters=chapters, frames=0, duration_s=0.0, gaps=[], truncated=chapters[-1].truncated
+    )
+    for one in chapters:
+        if (one.size, one.timing.frames_per_s is None) != (first.size, first.timing.frames_per_s is None):
+            raise ValueError(
+                f"{one.path} is not a chapter of {first.path}: their frame sizes or clocks differ"
+            )
+        whole.gaps += [
+            Gap(whole.frames + at, whole.duration_s + start_s, length_s) for at, start_s, length_s in one.gaps
+        ]
+        whole.frames += one.frames + (one.truncated and one is not chapters[-1])
+        whole.duration_s += one.duration_s
+    return whole
 
 
 def read_frames(
@@ -160,16 +229,13 @@ def read_frames(
         seek: Start decoding at the last keyframe before `cut.first`. This is faster, but the numbers can be
             off by a few frames if packets and frames do not correspond one to one.
     """
-    key = max(bisect_right(index.key_numbers, cut.first) - 1, 0) if seek else 0
-    position, start = (index.key_positions[key], index.key_numbers[key]) if index.key_positions else (0, 0)
-    stop = None if cut.last is None else cut.last + 1 - start
     converter, matrix, is_flat = VideoReformatter(), None, False
-    with _open(index.path, index.track) as (container, stream):
-        frames = enumerate(_deinterlace(_decode(container, stream, position, index.holes)), start)
-        for number, frame in islice(frames, cut.first - start, stop, cut.every):
-            if frame is None:
-                yield number, None, None
-                continue
+    for number, frame, time_s in _timed_frames(index, cut.first if seek else 0):
+        if number < cut.first or (number - cut.first) % cut.every:
+            continue
+        if frame is None:
+            yield number, None, None
+        else:
             matrix = matrix or _display_matrix(frame)
             try:
                 pixels = converter.reformat(frame, format="rgb24").to_ndarray()
@@ -181,8 +247,28 @@ def read_frames(
             if frame.format.name.startswith("gray1") and not is_flat and 0 < int(np.ptp(pixels)) < 64:
                 is_flat = True
                 warn(f"{index.path} keeps few gray levels in 8 bits: save its frames as 16-bit PNG files")
-            image = _orient(pixels.astype(np.uint8, copy=False), matrix)
-            yield number, image, index.time_of(number, frame.pts or 0)
+            yield number, _orient(pixels.astype(np.uint8, copy=False), matrix), time_s
+        if cut.last is not None and number + cut.every > cut.last:
+            return
+
+
+def _timed_frames(index: VideoIndex, first: int) -> Iterator[tuple[int, av.VideoFrame | None, float | None]]:
+    """Yield the number, the frame and the time from the last keyframe before `first` on, in all chapters."""
+    start, start_s = 0, 0.0
+    for one in index.chapters or [index]:
+        number = one.frames
+        if first < start + one.frames or not first:
+            key = max(bisect_right(one.key_numbers, first - start) - 1, 0) if first else 0
+            position, number = (one.key_positions[key], one.key_numbers[key]) if one.key_positions else (0, 0)
+            with _open(one.path, one.track) as (container, stream):
+                for frame in _deinterlace(_decode(container, stream, position, one)):
+                    time_s = None if frame is None else one.time_of(number, frame.pts or 0)
+                    yield start + number, frame, None if time_s is None else start_s + time_s
+                    number += 1
+        if one.truncated and one in index.chapters[:-1]:  # The lost end counts as one frame.
+            yield start + number, None, None
+            number += 1
+        start, start_s = start + number, start_s + one.duration_s
 
 
 @contextmanager
@@ -192,7 +278,12 @@ def _open(path: Path, track: int | None) -> Iterator[tuple[InputContainer, av.Vi
         # FFmpeg would read the start of a relative path such as `12:30.mp4` as the name of a protocol.
         container = av.open(str(path.absolute()), metadata_errors="replace")
     except av.FFmpegError as error:
-        raise ValueError(f"{path} can't be decoded as a video: {error.strerror}") from error
+        unfinished = (
+            "the recording is unfinished or not copied completely, so it has no index. "
+            "The camera or a tool such as untrunc may repair it"
+        )
+        reason = unfinished if _is_mp4(path) else error.strerror
+        raise ValueError(f"{path} can't be decoded as a video: {reason}") from error
     with container:
         if not (tracks := _tracks(container)):
             raise ValueError(f"{path} can't be decoded as a video: it has no video stream")
@@ -208,6 +299,16 @@ def _open(path: Path, track: int | None) -> Iterator[tuple[InputContainer, av.Vi
         stream.codec_context.options = {"max_pixels": str(MAX_PIXELS)}
         stream.codec_context.thread_count = 1  # With several threads, H.264 does not flag corrupt frames.
         yield container, stream
+
+
+def _is_mp4(path: Path) -> bool:
+    return os.access(path, os.R_OK) and np.fromfile(path, np.uint8, 8)[4:].tobytes() in (b"ftyp", b"mdat")
+
+
+def _is_raw(container: Container) -> bool:
+    """Return whether a file is a bare stream or a series of images, for which FFmpeg invents time stamps."""
+    kind = container.format
+    return bool(kind.flags & av.format.Flags.no_timestamps.value) or kind.name.endswith("_pipe")
 
 
 def _tracks(container: InputContainer) -> list[av.VideoStream]:
@@ -245,8 +346,7 @@ def _add_times(
     shown: Int[np.ndarray, " frames"],
 ) -> None:
     """Set the times of a video from the stamps of the packets at the positions `shown`, or from its rate."""
-    # FFmpeg invents stamps and a rate for a raw stream, so only the codec's own rate counts there.
-    is_raw = bool(stream.container.format.flags & av.format.Flags.no_timestamps.value)
+    is_raw = _is_raw(stream.container)
     stated = stream.codec_context.framerate if is_raw else stream.guessed_rate or stream.average_rate
     index.frames_per_s = float(stated or DEFAULT_FRAMES_PER_S)
     if is_raw or len(shown) < 2 or not np.ptp(stamps_s[shown]) > 0:
@@ -277,7 +377,7 @@ def _has_lost_packets(
 
 
 def _decode(
-    container: InputContainer, stream: av.VideoStream, start: int, holes: set[int]
+    container: InputContainer, stream: av.VideoStream, start: int, index: VideoIndex
 ) -> Iterator[av.VideoFrame | None]:
     """Yield the frames in display order from the packet at position `start`, and None for each lost frame."""
     # A group of pictures is identified by the position of its keyframe.
@@ -294,7 +394,9 @@ def _decode(
     packets = (packet for packet in _packets(container) if packet and packet.stream_index == stream.index)
     for position, packet in enumerate(chain(islice(packets, start, None), [None]), start):
         if packet is not None:
-            if position in holes:  # The hole counts as one lost frame, and starts in the previous packet.
+            if (
+                position in index.holes
+            ):  # The hole counts as one lost frame, and starts in the previous packet.
                 waiting[-position] = group
                 first_error.setdefault(group, position - 1)
             group = position if packet.is_keyframe else group
@@ -302,7 +404,7 @@ def _decode(
             packet.pts, packet.dts = position, None
             if not packet.is_discard:
                 waiting[position] = group
-            if packet.is_corrupt:
+            if position in index.corrupt:
                 first_error.setdefault(group, position)
         try:
             frames = stream.codec_context.decode(packet)
@@ -315,7 +417,9 @@ def _decode(
             yield from flush(its_group)
             if frame.is_corrupt:
                 first_error[its_group] = min(source, first_error.get(its_group, source))
-            yield None if source >= first_error.get(its_group, np.inf) else frame
+            if is_lost := source >= first_error.get(its_group, np.inf):
+                first_error[its_group] = 0  # Frames that are shown later may lack their neighbors.
+            yield None if is_lost else frame
     yield from flush(group + 1)
 
 

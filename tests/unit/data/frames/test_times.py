@@ -76,8 +76,7 @@ def test_a_restarted_clock_continues(tmp_path):
     (tmp_path / "a.ts").write_bytes(b"".join(part.read_bytes() for part in parts))
     found = frame_pairs([tmp_path / "a.ts"])
     assert (found.frames_per_s, found.gaps) == (pytest.approx(10), "")
-    times_s = {number_of(pair.image1): pair.time_s for pair in found.pairs}
-    assert (times_s[1], times_s[10]) == pytest.approx((0.1, 1.0))
+    assert_times(found.pairs, np.arange(12) / 10)
 
 
 def test_an_unknown_rate_gives_no_times_and_a_notice(tmp_path):
