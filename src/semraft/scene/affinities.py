@@ -40,6 +40,8 @@ def find_affinities(colors: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndar
 
 def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], least: float) -> Affinities:
     """Raise the affinities within each object to at least `least`."""
+    if not objects.any():
+        return affinities
     inside = ((objects[one] == objects[other]) & (objects[one] > 0) for one, other in _NEIGHBORS)
     return Affinities(
         *(np.maximum(old, np.float32(least) * tied) for old, tied in zip(affinities, inside, strict=True))
@@ -59,7 +61,7 @@ def fit_local_planes(values: Map, known: Region, px_per_unit: Map, affinities: A
     moments, fit = np.empty((*values.shape, 9)), np.empty_like(values)
     for _ in range(2):
         scene_numba.weighted_moments(values, weights, moments)
-        scene_numba.spread_along_links(moments, *affinities)
+        scene_numba.spread_along_links(moments, *affinities, (0,) * 9)
         scene_numba.planes_of_moments(moments, _RIDGE, fit)
         weights = known / (1 + ((fit - values) * px_per_unit) ** 2)
     return fit
@@ -79,5 +81,5 @@ def spread(
 ) -> Float32[np.ndarray, "C h w"]:
     """Return the edge-aware local mean of the known values. It fades to 0 where they are far away."""
     sums = np.dstack([*(values * known), known]).astype(np.float64)
-    scene_numba.spread_along_links(sums, *affinities)
+    scene_numba.spread_along_links(sums, *affinities, (0,) * sums.shape[2])
     return np.ascontiguousarray((sums[..., :-1] / (sums[..., -1:] + 0.02)).transpose(2, 0, 1), np.float32)

@@ -1,5 +1,7 @@
 """Detection of the black bars of a letterboxed or pillarboxed video."""
 
+from functools import reduce
+
 import numpy as np
 
 from semraft.sample import Image
@@ -15,8 +17,15 @@ def find_picture(image1: Image, image2: Image) -> Box:
 
     Flow into a bar leaves the picture, but without this cut it would look like a bad match.
     """
-    rows = _between_bars(np.maximum(image1[:, ::16], image2[:, ::16]).max(axis=2))
-    return rows, _between_bars(np.maximum(image1[rows][::16], image2[rows][::16]).max(axis=2).T)
+    rows = _between_bars(_brightest(image1[:, ::16], image2[:, ::16]))
+    return rows, _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)
+
+
+def _brightest(image1: Image, image2: Image) -> np.ndarray:
+    """Return the largest value of each pixel. A maximum along the short last axis is many times slower."""
+    return np.asarray(
+        reduce(np.maximum, (image[..., channel] for image in (image1, image2) for channel in range(3)))
+    )
 
 
 def _between_bars(lines: np.ndarray) -> slice:

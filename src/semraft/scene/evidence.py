@@ -18,7 +18,6 @@ from semraft.scene.matching import (
     Positions,
     length,
     local_mean,
-    mean_difference,
     sample,
 )
 from semraft.scene.proposals import Candidates, Proposals
@@ -95,14 +94,11 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
 
 def _compare_images(pair: ImagePair, targets: Positions) -> tuple[Map, Map, Map, Map]:
     """Return each point's cost, and each cell's cost, difference in gray levels, and share inside image 2."""
-    difference, is_inside = (
-        cv2.absdiff(pair.sources, sample(pair.features[1], targets)),
-        pair.contains(targets),
-    )
-    point_cost = np.where(is_inside, mean_difference(difference), np.float32(NEUTRAL_COST))
-    difference, inside = to_cells(difference), to_cells(is_inside)
-    cost = mean_difference(difference)
-    return point_cost, cost + (1 - inside) * (NEUTRAL_COST - cost), difference[..., 3] * inside, inside
+    sums = np.zeros((len(pair.texture) // 2, pair.texture.shape[1] // 2, 5), np.float32)
+    point_cost = pair.cost(targets, cells=sums)
+    brightness, slope_x, slope_y, gray, inside = cv2.split(sums / 4)
+    cost = np.minimum((brightness + slope_x + slope_y) / 3, 1)
+    return point_cost, cost + (1 - inside) * (NEUTRAL_COST - cost), gray * inside, inside
 
 
 def _log(values: Map) -> Map:

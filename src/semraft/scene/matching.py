@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float, Float32, UInt8
 
+from semraft.kernels.cpu import matching_numba
 from semraft.ops.bounds import in_frame
 from semraft.sample import Image
 
@@ -33,6 +34,7 @@ SLOPE_GAIN = 4
 _NOISE = 4
 """Gray levels that are added to the local contrast, so that noise in flat regions is not amplified."""
 _COST_WEIGHTS = np.array([[1, 1, 1, 0]], np.float32) / 3
+_NO_CELLS = np.zeros((0, 0, 5), np.float32)
 
 
 class ImagePair(NamedTuple):
@@ -63,10 +65,18 @@ class ImagePair(NamedTuple):
             inside &= cv2.remap(self.is_open, x, y, cv2.INTER_NEAREST).reshape(inside.shape) > 0
         return np.asarray(inside)
 
-    def cost(self, targets: Positions, box: Box = EVERYWHERE) -> Map:
-        """Compute the cost (0 to 1) of matching each point in `box` of the half grid with its target."""
-        cost = feature_distance(self.sources[box], sample(self.features[1], targets))
-        cost[~self.contains(targets)] = NEUTRAL_COST
+    def cost(self, targets: Positions, box: Box = EVERYWHERE, cells: np.ndarray = _NO_CELLS) -> Map:
+        """Compute the cost (0 to 1) of matching each point in `box` of the half grid with its target.
+
+        `cells` gets the sums that `matching_numba.match_costs` describes.
+        """
+        sources = np.ascontiguousarray(self.sources[box])
+        targets = np.ascontiguousarray(targets, np.float32).reshape(2, *sources.shape[:2])
+        cost = np.empty(sources.shape[:2], np.float32)
+        is_open = np.zeros((0, 0), np.uint8) if self.is_open is None else self.is_open
+        matching_numba.match_costs(
+            sources, self.features[1], is_open, targets, np.float32(NEUTRAL_COST), cost, cells
+        )
         return cost
 
     def targets_of(self, flow: Float32[np.ndarray, "_ _ 2"]) -> Positions:
@@ -89,10 +99,10 @@ def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None) -> I
 
 
 def to_half_grid(image: np.ndarray) -> np.ndarray:
-    """Copy every second row and column of an image. NumPy is several times slower for few channels."""
-    if len(image) % 2 or image.shape[1] % 2:
-        image = cv2.copyMakeBorder(image, 0, len(image) % 2, 0, image.shape[1] % 2, cv2.BORDER_REPLICATE)
-    return np.asarray(cv2.resize(image, None, fx=0.5, fy=0.5, interpolation=cv2.INTER_NEAREST))
+    """Copy every second row and column of an image. Whole pixels are copied faster than their channels."""
+    pixels = np.ascontiguousarray(image).reshape(*image.shape[:2], -1)
+    half = pixels.view(f"V{pixels[0, 0].nbytes}")[HALF].copy().view(image.dtype)
+    return half.reshape(*half.shape[:2], *image.shape[2:])
 
 
 def contrast_features(gray: Map, blur_px: float, window_px: int) -> Features:
@@ -104,21 +114,24 @@ def contrast_features(gray: Map, blur_px: float, window_px: int) -> Features:
         window_px: Side of the neighborhood whose mean and contrast are removed.
     """
     smooth = np.asarray(cv2.GaussianBlur(gray, (0, 0), blur_px))
-    mean = local_mean(smooth, window_px)
-    variance = local_mean(smooth * smooth, window_px) - mean * mean
-    relative = (smooth - mean) / (np.sqrt(np.abs(variance)) + _NOISE)
+    relative = normalize_contrast(smooth, window_px)
     slope_x, slope_y = (cv2.Sobel(relative, -1, x, 1 - x, scale=SLOPE_GAIN / 8) for x in (1, 0))
     return np.asarray(cv2.merge([relative, slope_x, slope_y, smooth]))
 
 
+def normalize_contrast(gray: Map, window_px: int) -> Map:
+    """Remove the mean and the contrast of the square window around each pixel."""
+    padded, relative = (
+        cv2.copyMakeBorder(gray, *[window_px // 2] * 4, cv2.BORDER_REFLECT_101),
+        np.empty_like(gray),
+    )
+    matching_numba.normalize_contrast(padded, window_px, np.float32(_NOISE), relative)
+    return relative
+
+
 def feature_distance(one: Features, other: Features) -> Map:
     """Return the cost of matching two features, from 0 to 1."""
-    return mean_difference(cv2.absdiff(one, other))
-
-
-def mean_difference(differences: np.ndarray) -> Map:
-    """Average the absolute differences of the three normalized features, and limit the result to 1."""
-    return np.minimum(cv2.transform(differences, _COST_WEIGHTS), 1)
+    return np.minimum(cv2.transform(cv2.absdiff(one, other), _COST_WEIGHTS), 1)
 
 
 def local_mean(values: Map, side: int) -> Map:

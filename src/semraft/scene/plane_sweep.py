@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 from jaxtyping import UInt32
 
-from semraft.kernels.cpu import scene_numba
+from semraft.kernels.cpu import sweep_numba
 from semraft.ops.bounds import in_frame
 from semraft.scene.affinities import Affinities
 from semraft.scene.camera import Camera
@@ -12,11 +12,8 @@ from semraft.scene.matching import (
     Features,
     ImagePair,
     Map,
-    Positions,
     Region,
-    feature_distance,
     local_mean,
-    sample,
 )
 
 NEAREST = 1.6
@@ -64,33 +61,31 @@ def sweep(
         The parallax of the best match, and where that match is reliable.
     """
     levels = _choose_levels(parallax[known], px_per_unit)
-    features1, features2 = pair.sources, pair.features[1]
-
-    matches = np.empty((*known.shape, len(levels)), np.uint8)
-    codes = _to_codes(features1), _to_codes(features2)
-    scene_numba.sweep_costs(
-        *codes, camera.at_infinity, camera.epipole, levels, int(OUTSIDE_COST * _UNIT), _UNIT, matches
+    spacing = levels[1] - levels[0]
+    costs = np.empty((*known.shape, len(levels)), np.uint8)
+    codes = _to_codes(pair.sources), _to_codes(pair.features[1])
+    spans = np.zeros((2, *known.shape), np.int32)
+    spans[1] = len(levels) // 16
+    sweep_numba.sweep_costs(
+        *codes, camera.at_infinity, camera.epipole, levels, spans, int(OUTSIDE_COST * _UNIT), _UNIT, costs
     )
-    costs = np.empty_like(matches)
     pull, below = known * np.float32(PULL_COST * _UNIT), np.float32(BELOW_ROAD_COST * _UNIT)
-    scene_numba.average_and_add_priors(
-        matches, levels, px_per_unit / SURFACE_PX, parallax, pull, lowest, below, costs
+    expected, floor = ((one - levels[0]) / spacing for one in (parallax, lowest))
+    sweep_numba.average_and_add_priors(
+        costs, px_per_unit * (spacing / SURFACE_PX), expected, pull, floor, below
     )
-    best = np.empty_like(parallax)
+    best, unoccluded = np.empty_like(parallax), np.empty_like(parallax)
     jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
-    total = np.zeros(costs.shape, np.int16)
-    scene_numba.semi_global_costs(costs, *jumps, np.int16(STEP_COST * _UNIT), total)
-    scene_numba.best_levels(total, best)
+    sweep_numba.semi_global_levels(costs, *jumps, np.int16(STEP_COST * _UNIT), best)
 
-    found = levels[0] + (levels[1] - levels[0]) * best
+    found = levels[0] + spacing * best
     targets = camera.targets(found)
-    cost = local_mean(feature_distance(features1, sample(features2, targets)), 5)
+    cost = local_mean(pair.cost(targets), 5)
     reliable = in_frame(targets[0] - 4, targets[1] - 4, (pair.size[0] - 8, pair.size[1] - 8)) & (
         cost < MAX_MATCH_COST
     )
-    reliable &= (
-        np.abs(_best_at_same_target(found, targets, cost, reliable) - found) * px_per_unit < SURFACE_PX
-    )
+    sweep_numba.best_at_same_target(found, targets, cost, reliable, unoccluded)
+    reliable &= np.abs(unoccluded - found) * px_per_unit < SURFACE_PX
     patches = np.where(reliable, best + 1.5, 0).astype(np.int16)
     cv2.filterSpeckles(patches, 0, MIN_PATCH, 1)
     return found, patches > 0
@@ -111,13 +106,3 @@ def _to_codes(features: Features) -> UInt32[np.ndarray, "_ _"]:
     """Pack the features of each pixel into one integer, so that a match needs one read from memory."""
     quantized = cv2.convertScaleAbs(features, alpha=_CODE_SCALE, beta=128)
     return np.asarray(quantized.view(np.uint32)[..., 0])
-
-
-def _best_at_same_target(values: Map, targets: Positions, cost: Map, use: Region) -> Map:
-    """Return the value of the best of all matches that share a target. The other matches are occluded."""
-    x, y = np.rint(targets[:, use] / 2).astype(np.int32)
-    places, order = y * use.shape[1] + x, np.argsort((255 * cost[use]).astype(np.uint8), kind="stable")[::-1]
-    winners, best = np.zeros(use.size, np.float32), values.copy()
-    winners[places[order]] = values[use][order]  # The last assignment wins, and has the lowest cost.
-    best[use] = winners[places]
-    return best

@@ -46,18 +46,19 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     pair = proposals.pair
     evidence, costs = collect_evidence(proposals)
     with torch.inference_mode(), torch.autocast("cpu", enabled=False):
-        logits = load_selector()(
-            torch.from_numpy(evidence)[None].contiguous(memory_format=torch.channels_last)
-        )[0]
+        logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous()
         prior = logits.new_tensor(ROAD_PRIOR)[:, None, None] * (proposals.geometry.road is not None)
         prior[Candidates._fields.index("road")] += KNOWN_ROAD_PRIOR * proposals.is_road_known
-        weights = _to_half_grid((logits[:COUNT] + prior).softmax(dim=0), pair.texture.shape)
-        ratings = _to_half_grid(logits[[CONFIDENCE, MOVING]].sigmoid(), pair.texture.shape)
-    weights *= np.exp(-COST_WEIGHT * cv2.merge([local_mean(cost, 3) for cost in costs]))
-    weights /= (weights @ np.ones(COUNT, np.float32))[..., None]
-    scene_numba.spread_along_links(
-        weights, *tie_objects(proposals.affinities, proposals.objects, OBJECT_AFFINITY)
-    )
+        cells = _to_lanes(list((logits[:COUNT] + prior).softmax(dim=0).numpy()))
+        ratings = [
+            _to_half_grid(logits[one].sigmoid().numpy(), pair.texture.shape) for one in (CONFIDENCE, MOVING)
+        ]
+    fits = {id(cost): cost for cost in costs}  # Several proposals may be the same.
+    fits = {key: np.exp(-COST_WEIGHT * local_mean(cost, 3)) for key, cost in fits.items()}
+    weights = _to_lanes([fits[id(cost)] for cost in costs])
+    scene_numba.weigh_proposals(cells, weights, weights)
+    affinities = tie_objects(proposals.affinities, proposals.objects, OBJECT_AFFINITY)
+    scene_numba.spread_along_links(weights, *affinities, (0,) * scene_numba.LANES)
 
     to_pair = scaling(given.shape, pair.size).astype(np.float32)
     columns, rows = (
@@ -66,16 +67,32 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
         ).clip(0, weights.shape[1 - axis] - 1)
         for axis in (0, 1)
     )
-    others = (np.stack(proposals.candidates[1:]) - pair.pixels) / to_pair.diagonal()[:2, None, None]
+    xs, ys = (_to_lanes([targets[axis] for targets in proposals.candidates]) for axis in (0, 1))
     flow, given_share = np.empty_like(given), np.empty(given.shape[:2], np.float32)
-    interleaved = np.ascontiguousarray(others.transpose(2, 3, 0, 1))
-    ids = np.zeros(given.shape[:2], np.int32) if objects is None else np.ascontiguousarray(objects)
+    ids = np.zeros((0, 0), np.int32) if objects is None else np.ascontiguousarray(objects)
     scene_numba.blend_proposals(
-        given, interleaved, weights, columns, rows, ids, proposals.objects, flow, given_share
+        given,
+        xs,
+        ys,
+        weights,
+        columns,
+        rows,
+        1 / to_pair.diagonal(),
+        ids,
+        proposals.objects,
+        flow,
+        given_share,
     )
-    return Selection(flow, given_share, *cv2.split(ratings))
+    return Selection(flow, given_share, *ratings)
 
 
-def _to_half_grid(cells: torch.Tensor, size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ _"]:
-    values = np.asarray(cv2.resize(cells.permute(1, 2, 0).contiguous().numpy(), None, fx=2, fy=2))
-    return np.pad(values, ((0, size[0] % 2), (0, size[1] % 2), (0, 0)), "edge")
+def _to_lanes(maps: list[Map]) -> Float32[np.ndarray, "_ _ lanes"]:
+    """Put the values of all proposals at a point next to each other, and pad them with zeros."""
+    lanes = np.zeros((*maps[0].shape, scene_numba.LANES), np.float32)
+    scene_numba.interleave(tuple(one.ravel() for one in maps), lanes.reshape(-1, scene_numba.LANES))
+    return lanes
+
+
+def _to_half_grid(cells: Map, size: tuple[int, ...]) -> Map:
+    values = cv2.resize(cells, None, fx=2, fy=2)
+    return np.asarray(cv2.copyMakeBorder(values, 0, size[0] % 2, 0, size[1] % 2, cv2.BORDER_REPLICATE))

@@ -11,7 +11,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.kernels.cpu import scene_numba
+from semraft.kernels.cpu import matching_numba
 from semraft.scene.matching import (
     NEUTRAL_COST,
     Box,
@@ -19,11 +19,10 @@ from semraft.scene.matching import (
     Map,
     Positions,
     Region,
-    contrast_features,
     dilate,
     length,
     local_mean,
-    to_half_grid,
+    normalize_contrast,
     transform,
 )
 from semraft.scene.object_motion import MAX_SEARCH_PX, Affine, Points, align, fit_affine, to_motion
@@ -41,6 +40,8 @@ HULL_BONUS = 0.15
 
 _PATCH, _CORNERS, _CANDIDATES = 9, 800, 6000
 """The patch size on the half grid, and the numbers of patches that are sampled in image 1 and image 2."""
+_BAND = 16
+"""The patches of image 2 are sorted within bands of this many rows, so that a block of them is compact."""
 
 
 def find_unlabeled_objects(
@@ -59,9 +60,9 @@ def find_unlabeled_objects(
         objects' matches.
     """
     unexplained1 = local_mean(pair.cost(explained), 5) > NEUTRAL_COST + 1e-3
-    x, y = (explained[:, ~unexplained1 & pair.contains(explained)] / 2).astype(np.int32)
+    x, y = (explained / 2).astype(np.int32)
     reached = np.zeros_like(free)
-    reached[y, x] = True
+    reached.ravel()[(y * free.shape[1] + x)[~unexplained1 & pair.contains(explained)]] = True
     starts, ends = _match_patches(pair, unexplained1 & free, dilate(~dilate(reached, 3), 3))
     x, y = (starts / 2).astype(np.intp)
     own = ends - explained[:, y, x]
@@ -86,8 +87,8 @@ def find_unlabeled_objects(
 
 def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[Points, Points]:
     """Match corners of image 1 with image 2 by mutual best correlation, within regions of the half grid."""
-    halves = (to_half_grid(features)[..., 3].copy() for features in pair.features)
-    image1, image2 = (np.ascontiguousarray(contrast_features(half, 0.45, 15)[..., 0]) for half in halves)
+    halves = (cv2.GaussianBlur(features[::2, ::2, 3].copy(), (0, 0), 0.45) for features in pair.features)
+    image1, image2 = (normalize_contrast(half, 15) for half in halves)
     corners = cv2.goodFeaturesToTrack(image1, _CORNERS, 1e-3, 2, mask=region1.astype(np.uint8))
     # All textured pixels of image 2 are candidates, because a corner detector does not select the same points
     # twice.
@@ -99,21 +100,26 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[P
         places = places[texture[places] >= np.partition(texture[places], -_CANDIDATES)[-_CANDIDATES]]
     first, second = corners[:, 0].T.astype(np.int32), np.stack(np.divmod(places, image2.shape[1])[::-1])
     best, best_scores = np.zeros(first.shape[1], np.intp), np.zeros(first.shape[1], np.float32)
-    rivals = np.zeros(len(places), np.float32)
     reach = MAX_SEARCH_PX // 2, MAX_SEARCH_PX // 6
-    second = second[:, np.argsort(second[0], kind="stable")]
-    patches = _patches(image1, first), _patches(image2, second)
-    scene_numba.best_correlations(*patches, first, second, *reach, best, best_scores, rivals)
+    second = second[:, np.lexsort((second[0], second[1] // _BAND))].astype(np.int32)
+    second = np.pad(second, ((0, 0), (0, -len(places) % matching_numba.BLOCK)), "edge")
+    first, second, rivals = first.copy(), second.copy(), np.zeros(second.shape[1], np.float32)
+    patches = (
+        np.concatenate(_patches(image1, first).transpose(0, 2, 1))[: len(best)].copy(),
+        _patches(image2, second),
+    )
+    matching_numba.best_correlations(*patches, first, second, *reach, best, best_scores, rivals)
     mutual = (best_scores > MIN_PATCH_CORRELATION) & (best_scores >= rivals[best])
     return 2 * first[:, mutual].astype(np.float32), 2 * second[:, best[mutual]].astype(np.float32)
 
 
-def _patches(image: Map, points: np.ndarray) -> Float32[np.ndarray, "N pixels"]:
+def _patches(image: Map, points: np.ndarray) -> Float32[np.ndarray, "blocks pixels block"]:
     """Extract a zero-mean, unit-norm patch around each point, so that dot products are correlations."""
-    windows = np.lib.stride_tricks.sliding_window_view(np.pad(image, _PATCH // 2, "edge"), (_PATCH, _PATCH))
-    patches = windows[points[1], points[0]].reshape(-1, _PATCH**2)
-    patches = patches - patches.mean(axis=1, keepdims=True)
-    return np.asarray(patches / (np.linalg.norm(patches, axis=1, keepdims=True) + 1e-3))
+    patches = np.zeros(
+        (-(-points.shape[1] // matching_numba.BLOCK), _PATCH**2, matching_numba.BLOCK), np.float32
+    )
+    matching_numba.unit_patches(np.pad(image, _PATCH // 2, "edge"), points, _PATCH, patches)
+    return patches
 
 
 def _propose_motions(starts: Points, ends: Points) -> Iterator[tuple[Affine, Points]]:

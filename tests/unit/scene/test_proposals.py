@@ -79,12 +79,22 @@ def test_a_known_road_is_proposed_on_asphalt_without_texture():
 
 def test_blending_averages_only_the_proposals_near_the_likeliest():
     given = np.full((3, 4, 2), 10, np.float32)
-    others = np.tile(np.float32([[10.5, 10], [40, 10]]), (2, 2, 1, 1))
-    weights = np.tile(np.float32([[0.45, 0.15, 0.4], [0.2, 0.1, 0.7]]), (2, 1, 1))
+    xs, ys, weights = np.zeros((3, 2, 2, scene_numba.LANES), np.float32)
+    xs[..., 1:3], ys[..., 1:3] = np.add.outer([0, 2], [10.5, 40]), np.float32([10, 12])[:, None, None]
+    weights[..., :3] = [[0.45, 0.15, 0.4], [0.2, 0.1, 0.7]]
     flow, share = np.empty_like(given), np.empty((3, 4), np.float32)
     ids = np.zeros((3, 4), np.int32), np.zeros((2, 2), np.int32)
     scene_numba.blend_proposals(
-        given, others, weights, np.float32([0, 0, 1, 1]), np.zeros(3, "f4"), *ids, flow, share
+        given,
+        xs,
+        ys,
+        weights,
+        np.float32([0, 0, 1, 1]),
+        np.zeros(3, "f4"),
+        np.ones(3, "f4"),
+        *ids,
+        flow,
+        share,
     )
     np.testing.assert_allclose(flow[1], [[10.125, 10]] * 2 + [[40, 10]] * 2, rtol=1e-6)
     np.testing.assert_allclose(share[1], [0.75, 0.75, 0, 0], atol=1e-6)
