@@ -1,6 +1,6 @@
 """The options of `--objects`. They are defined here so that `--help` need not import torch."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Literal
 
 from tyro.conf import arg
@@ -14,7 +14,7 @@ MASK_MODEL = "facebook/sam-vit-base"
 """The model that turns the bounding boxes into masks."""
 
 MaskFormat = Literal["mask", "inverted-mask", "instances", "classes"]
-TextFormat = Literal["yolo", "mot", "kitti"]
+TextFormat = Literal["yolo", "mot", "kitti", "yolo-pose", "yolo-polygons", "corners", "centers"]
 LabelModel = Annotated[
     str,
     arg(
@@ -46,9 +46,13 @@ class ObjectReading:
     """How the files of --objects are read, and which detections are kept."""
 
     objects_format: Literal["auto", MaskFormat, TextFormat] = "auto"
-    """What the images or text files of --objects hold. auto: recognize it from their content."""
+    """What the images or text files of --objects hold. auto: recognize it from their content. corners and
+    centers: what the columns x and y of a table are."""
     objects_start: int | None = None
     """The number that the files of --objects give to the first frame. Default: found from the files."""
+    objects_step: Annotated[int | None, arg(metavar="N")] = field(default=None, kw_only=True)
+    """The files of --objects count only every Nth frame, as with Ultralytics' vid_stride. The objects are
+    carried along the flow in between."""
     object_classes: ObjectClasses = ()
     min_score: MinScore = None
     detect_every: Annotated[int, arg(metavar="N")] = 4
@@ -56,8 +60,9 @@ class ObjectReading:
     along the flow in between."""
 
     def __post_init__(self) -> None:
-        if self.detect_every < 1:
-            raise ValueError(f"{option('detect_every')} is {self.detect_every}: expected 1 or more")
+        for name in ("detect_every", "objects_step"):
+            if (value := getattr(self, name)) is not None and value < 1:
+                raise ValueError(f"{option(name)} is {value}: expected 1 or more")
 
 
 @dataclass(frozen=True)

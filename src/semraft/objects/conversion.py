@@ -15,7 +15,9 @@ import numpy as np
 from torch import Tensor
 
 from semraft.config.label_models import ObjectOptions
+from semraft.notices import warn
 from semraft.objects.detections import (
+    MIN_LABEL_WIDTH,
     MIN_SCORE,
     Detection,
     box_around,
@@ -24,6 +26,8 @@ from semraft.objects.detections import (
     is_wanted,
     make_box,
     paint,
+    remove_repeats,
+    require_ordered,
     resize_labels,
 )
 from semraft.objects.encodings import decode_array
@@ -33,6 +37,14 @@ from semraft.objects.matching import InputFrames
 
 AnyObjects = Any
 """The input of `to_instances`. It is `Any` because detection objects are recognized by their attributes."""
+_COLUMNS_AFTER_BOX = {
+    4: [""],
+    5: ["scores", "tracks"],
+    6: ["scores classes"],
+    7: ["tracks scores classes", "tracks classes scores"],
+    8: ["tracks scores classes"],
+}
+"""What the matrices of detectors and trackers hold after the box, by their number of columns."""
 
 
 def to_instances(objects: AnyObjects, size: Size) -> Instances:
@@ -40,9 +52,10 @@ def to_instances(objects: AnyObjects, size: Size) -> Instances:
 
     Args:
         objects: `Instances`; an image (H, W) or (H, W, C) of object numbers, or a mask; masks (N, H, W);
-            boxes (N, 4) as left, top, right and bottom in pixels, with optional columns for the score and the
-            class; the path of a label file; or a result of supervision, Ultralytics or torchvision. Arrays
-            may be tensors or lists, and images may have another resolution of the same aspect ratio.
+            boxes (N, 4) as left, top, right and bottom in pixels, optionally followed by the score and the
+            class, or by the track id, the score and the class; the path of a label file; or a result of
+            supervision, Ultralytics or torchvision. Arrays may be tensors or lists, and images may have
+            another resolution of the same aspect ratio.
         size: The height and width of the frame.
 
     Raises:
@@ -112,22 +125,41 @@ def _convert(objects: Any, size: Size) -> Instances:
     if (fields := _fields(objects, size)) is not None:
         return _from_fields(size, **fields)
     array = _array(objects)
-    if array.dtype.kind not in "biuf" or (array.size and not 2 <= array.ndim <= 4 and array.shape != (4,)):
+    if array.dtype.kind not in "biuf" or (
+        array.size and not 2 <= array.ndim <= 4 and len(array.flat) not in _COLUMNS_AFTER_BOX
+    ):
         found = f"{array.dtype} of shape {array.shape}" if array.dtype != object else type(objects).__name__
         raise ValueError(
             f"expected object numbers (H, W), masks (N, H, W), boxes (N, 4) or detections, got {found}"
         )
     if not array.size:
         return Instances.empty(size)
-    if array.ndim <= 2 and array.shape[-1] in (4, 5, 6):
-        rows = np.atleast_2d(array)
-        scores, classes = (rows[:, at] if at < rows.shape[1] else None for at in (4, 5))
-        return _from_fields(size, _corners(objects, rows[:, :4]), scores=scores, classes=classes)
     if array.ndim == 3 and len(array) == 1:
         array = array[0]
+    if array.ndim <= 2 and array.shape[-1] in _COLUMNS_AFTER_BOX:
+        rows = np.atleast_2d(array)
+        return _from_fields(size, **_boxes(objects, rows[:, :4]), **_name_columns(rows))
+    if array.ndim == 2 and array.shape[1] < min(MIN_LABEL_WIDTH, size[1]):
+        raise ValueError(f"has {array.shape[1]} columns: pass left, top, right, bottom, id, score and class")
     if array.ndim > 2 and array.shape[-1] > 4:
         return _from_fields(size, masks=array)
     return decode_array(array)
+
+
+def _name_columns(rows: np.ndarray) -> dict[str, Any]:
+    """Name the columns that follow the box, by the first layout that their values fit."""
+    for layout in _COLUMNS_AFTER_BOX[rows.shape[1]]:
+        columns = dict(zip(layout.split(), rows.T[4:], strict=False))
+        scores = columns.get("scores", rows[:0, 0])
+        are_whole = all((column % 1 == 0).all() for name, column in columns.items() if name != "scores")
+        # Some detectors give margins or percentages, but only ids are all whole numbers.
+        if are_whole and ((scores <= 1).all() or (scores % 1 != 0).any()):
+            return columns
+    warn(
+        f"objects: only the boxes are used, because the other {rows.shape[1] - 4} columns are neither the "
+        "score and the class, nor the track id, the score and the class"
+    )
+    return {}
 
 
 def _fields(found: Any, size: Size) -> dict[str, Any] | None:
@@ -135,16 +167,19 @@ def _fields(found: Any, size: Size) -> dict[str, Any] | None:
     if isinstance(found, Mapping):  # torchvision's and transformers' detectors.
         if not {"boxes", "masks"} & found.keys():
             raise ValueError(f"expected a dictionary with `boxes` or `masks`, got the keys {list(found)}")
-        boxes = _corners(found["boxes"], _array(found["boxes"])) if "boxes" in found else None
+        boxes = _boxes(found["boxes"], _array(found["boxes"])) if "boxes" in found else {}
         given = {"masks": found.get("masks"), "scores": found.get("scores"), "classes": found.get("labels")}
-        return given | {"boxes": boxes, "min_score": MIN_SCORE}
+        return given | boxes | {"min_score": MIN_SCORE}
     if hasattr(found, "class_id") and hasattr(found, "xyxy"):  # supervision's Detections.
         names = (getattr(found, "data", None) or {}).get("class_name", found.class_id)
         given = {"masks": getattr(found, "mask", None), "scores": getattr(found, "confidence", None)}
         return given | {"boxes": found.xyxy, "classes": names, "tracks": getattr(found, "tracker_id", None)}
     boxes = found if hasattr(found, "xyxy") else getattr(found, "boxes", None)
+    boxes = getattr(found, "obb", None) if boxes is None else boxes
     masks = found if hasattr(found, "xy") else getattr(found, "masks", None)
     if not hasattr(boxes, "xyxy") and not hasattr(masks, "xy"):
+        if hasattr(found, "orig_shape"):
+            raise ValueError("the result has no boxes or masks: use a model that detects or segments objects")
         return None
     # Ultralytics' Results, Boxes or Masks. Only its masks are padded like the network's input.
     classes, names = getattr(boxes, "cls", None), getattr(found, "names", None)
@@ -152,7 +187,7 @@ def _fields(found: Any, size: Size) -> dict[str, Any] | None:
     return {
         "boxes": getattr(boxes, "xyxy", None),
         "masks": None if masks is None or is_padded else masks.data,
-        "polygons": masks.xy if masks is not None and is_padded else None,
+        "polygons": masks.xy if masks is not None and is_padded else getattr(boxes, "xyxyxyxy", None),
         "scores": getattr(boxes, "conf", None),
         "classes": [names[int(key)] for key in classes] if names and classes is not None else classes,
         "tracks": getattr(boxes, "id", None),
@@ -160,15 +195,15 @@ def _fields(found: Any, size: Size) -> dict[str, Any] | None:
     }
 
 
-def _corners(source: Any, boxes: np.ndarray) -> np.ndarray:
-    """Convert torchvision's `BoundingBoxes`, which know their format, to corners."""
+def _boxes(source: Any, boxes: np.ndarray) -> dict[str, Any]:
+    """Return the corners and the canvas of boxes. torchvision's `BoundingBoxes` state both."""
     kind = getattr(getattr(source, "format", None), "name", "XYXY")
     if kind not in ("XYXY", "XYWH", "CXCYWH"):
         raise ValueError(f"boxes of the format {kind} are not supported: convert them to XYXY")
-    if kind == "XYXY":
-        return boxes
-    starts = boxes[:, :2] - (kind == "CXCYWH") * boxes[:, 2:] / 2
-    return np.hstack([starts, starts + boxes[:, 2:]])
+    if kind != "XYXY":
+        starts = boxes[:, :2] - (kind == "CXCYWH") * boxes[:, 2:] / 2
+        boxes = np.hstack([starts, starts + boxes[:, 2:]])
+    return {"boxes": boxes, "canvas": getattr(source, "canvas_size", None)}
 
 
 def _from_fields(
@@ -207,6 +242,7 @@ def _from_fields(
             )
         try:
             found = [Detection(make_box(*row), canvas=canvas) for row in rows.tolist()]
+            require_ordered(sum(one.is_reversed for one in found), len(found))
         except ValueError as error:
             raise ValueError(f"{error} (left, top, right, bottom)") from error
     for field, values, convert in (
@@ -219,9 +255,13 @@ def _from_fields(
                 raise ValueError(f"has {len(found)} objects, but {len(values)} values of their {field}")
             changes: list[Any] = [{field: convert(value)} for value in _array(values).tolist()]
             found = [one._replace(**change) for one, change in zip(found, changes, strict=True)]
-    return paint(
-        [one for one in found if is_wanted(one.name) and (one.score is None or one.score >= min_score)], size
-    )
+    if any(one.is_reversed for one in found):
+        warn("objects: a box with a negative width or height is left out")
+    found = [one for one in found if one.has_area and (one.score is None or one.score >= min_score)]
+    found, shared = remove_repeats([one for one in found if is_wanted(one.name)])
+    if shared:
+        warn(f"objects: several objects have the track id {shared[0]}, so it is not used for them")
+    return paint(found, size)
 
 
 def _class_name(value: object) -> str:

@@ -19,9 +19,12 @@ DUPLICATE_OVERLAP = 0.9
 """Boxes with a larger intersection over union show one object, which a detector gave two classes."""
 MIN_VISIBLE_FRAC = 0.4
 """An object with a smaller visible fraction is drawn on top, because it was detected and so is visible."""
+MIN_LABEL_WIDTH = 16
+"""A narrower array is a table of numbers, and is never enlarged to a frame."""
 RELATIVE = (1, 1)
 """The canvas of coordinates that are fractions of the frame."""
 Box = tuple[float, float, float, float]
+NO_BOX: Box = (0, 0, 0, 0)
 
 
 class Detection(NamedTuple):
@@ -36,15 +39,53 @@ class Detection(NamedTuple):
     """Polygons (K, 2), a function that returns a mask of the whole frame, or None for a plain box."""
     canvas: tuple[int, int] | None = None
     """The height and width of the image that the coordinates refer to. Default: the frame."""
+    number: str = ""
+    """The number of the class, if the file has it beside the name."""
+
+    @property
+    def has_area(self) -> bool:
+        """Whether the width and the height are positive."""
+        return self.box[0] < self.box[2] and self.box[1] < self.box[3]
+
+    @property
+    def is_reversed(self) -> bool:
+        """Whether the width or the height is negative."""
+        return self.box[2] < self.box[0] or self.box[3] < self.box[1]
 
 
 def make_box(left: float, top: float, right: float, bottom: float) -> Box:
     """Return a box, or raise a ValueError that says what is wrong with it."""
     if not abs(left) + abs(top) + abs(right) + abs(bottom) < MAX_COORDINATE:
         raise ValueError("a coordinate is far beyond any frame, or is not a number")
-    if right < left or bottom < top:
-        raise ValueError("the box has a negative width or height: check the order of its four numbers")
     return left, top, right, bottom
+
+
+def require_ordered(reversed_boxes: int, total: int) -> None:
+    """Raise a ValueError if more boxes have a negative size than a tracker's extrapolation explains."""
+    if reversed_boxes > max(total / 10, total > 1):
+        raise ValueError(
+            f"{reversed_boxes} of {total} boxes have a negative width or height: check the order of their "
+            "four numbers"
+        )
+
+
+def remove_repeats(detections: list[Detection]) -> tuple[list[Detection], list[int]]:
+    """Keep one of the rows that repeat a track's box. Also return the ids that several objects still share.
+
+    Those objects lose their id, and all others keep theirs.
+    """
+    seen: dict[int, list[Box]] = {}
+    kept = []
+    for one in detections:
+        earlier = seen.setdefault(one.track, []) if one.track >= 0 else []
+        if (
+            not earlier
+            or box_overlaps(np.array([one.box], float), np.array(earlier, float)).max() <= DUPLICATE_OVERLAP
+        ):
+            earlier.append(one.box)
+            kept.append(one)
+    shared = [track for track, boxes in seen.items() if len(boxes) > 1]
+    return [one._replace(track=-1) if one.track in shared else one for one in kept], shared
 
 
 def box_around(points: np.ndarray) -> Box:
@@ -76,6 +117,8 @@ def resize_labels(labels: np.ndarray, size: Size) -> np.ndarray:
     """Scale an image of ids or a mask to a frame of the same aspect ratio, without mixing its values."""
     if labels.shape == size[:2]:
         return labels
+    if labels.shape[1] < MIN_LABEL_WIDTH:
+        raise ValueError(f"has only {labels.shape[1]} columns, so it is not an image of labels")
     require_same_aspect(labels.shape, size)
     rows, columns = ((2 * np.arange(size[at]) + 1) * labels.shape[at] // (2 * size[at]) for at in (0, 1))
     return np.asarray(labels[rows[:, None], columns])
@@ -83,7 +126,9 @@ def resize_labels(labels: np.ndarray, size: Size) -> np.ndarray:
 
 def is_wanted(name: str, classes: Sequence[str] = ()) -> bool:
     """Return whether a class is in `classes`, or, if `classes` is empty, whether it is not scenery."""
-    return name.casefold() in map(str.casefold, classes) if classes else not is_scenery(name)
+    if classes:
+        return name.casefold() in map(str.casefold, classes)
+    return not is_scenery(name) and not name.startswith(("occluder", "reflection"))  # MOT labels these too.
 
 
 def boxes_in_frame(detections: Sequence[Detection], size: Size) -> np.ndarray:
@@ -93,7 +138,7 @@ def boxes_in_frame(detections: Sequence[Detection], size: Size) -> np.ndarray:
 
 
 def paint(detections: Sequence[Detection], size: Size) -> Instances:
-    """Draw detections into one image. Objects that keep no pixel are left out.
+    """Draw detections, which are not reversed, into one image. Objects that keep no pixel are left out.
 
     Raises:
         ValueError: There are too many objects, or their canvas and the frame differ in aspect ratio.
@@ -112,12 +157,11 @@ def paint(detections: Sequence[Detection], size: Size) -> Instances:
         if np.count_nonzero(ids[window] == at + 1) < MIN_VISIBLE_FRAC * mask.sum():
             ids[window][mask] = at + 1
     names, tracks = tuple(found.name for found in detections), [found.track for found in detections]
-    known = [track for track in tracks if track >= 0]
     return Instances(
         ids,
         names if any(names) else None,
         None if np.isnan(scores).all() else scores,
-        np.array(tracks, np.int64) if known and len(set(known)) == len(known) else None,
+        np.array(tracks, np.int64) if max(tracks, default=-1) >= 0 else None,
     ).select()
 
 

@@ -1,15 +1,21 @@
-"""Detections in JSON files: COCO's annotations and results, and labelme's shapes."""
+"""Detections in JSON files: COCO, labelme, and the rows that supervision and Ultralytics write."""
 
+import base64
 import re
+from functools import cache, partial
 from pathlib import Path
 from typing import Annotated, Any
 
+import cv2
 import msgspec
 import numpy as np
 
-from semraft.objects.detections import Detection, box_around, make_box
+from semraft.objects.box_rows import find_columns, parse_row
+from semraft.objects.detections import NO_BOX, Detection, box_around, make_box, paint
 from semraft.objects.run_lengths import run_length_detection
-from semraft.objects.text_files import DetectionFile, read_user_text
+from semraft.objects.text_files import DetectionFile, explain, read_user_text
+from semraft.sample import Mask
+from semraft.storage.npz import MAX_PIXELS
 from semraft.storage.records import Count, DamagedFile
 
 _Track = Annotated[int, msgspec.Meta(gt=-(2**53), lt=2**53)] | None
@@ -49,6 +55,7 @@ class _Shape(msgspec.Struct):
     label: str | int = ""
     shape_type: str | None = None
     group_id: _Track = None
+    mask: str | None = None
     score: float | None = None
 
 
@@ -62,16 +69,19 @@ class _Document(msgspec.Struct, rename={"height": "imageHeight", "width": "image
 
 
 _DECODER = msgspec.json.Decoder(_Document | list[_Annotation], strict=False)
+_ROWS_DECODER = msgspec.json.Decoder(list[dict[str, Any]])
 
 
 def read_json_file(path: Path) -> DetectionFile:
-    """Read a file of COCO or labelme.
+    """Read a file of COCO or labelme, or a list of rows.
 
     Raises:
-        DamagedFile: The file is of neither format, or an entry is wrong. The message names the place.
+        DamagedFile: The file is of none of these formats, or an entry is wrong. The message names the place.
     """
     content = read_user_text(path).encode()
     try:
+        if content.lstrip().startswith(b"[") and not re.search(rb'"(bbox|segmentation)"\s*:', content):
+            return _rows(path, _ROWS_DECODER.decode(content))
         document = _DECODER.decode(content)
     except (msgspec.DecodeError, RecursionError) as error:
         byte = re.search(r"\(byte (\d+)\)", str(error))
@@ -85,6 +95,28 @@ def read_json_file(path: Path) -> DetectionFile:
     if document.shapes is None:
         raise DamagedFile(path, "has neither COCO's `annotations` nor labelme's `shapes`")
     return DetectionFile("labelme", {None: _labelme(path, document)})
+
+
+def _rows(path: Path, rows: list[dict[str, Any]]) -> DetectionFile:
+    """Read objects whose keys are the titles of a table. Ultralytics nests the box, and may add a polygon."""
+    frames: dict[int | str | None, list[Detection]] = {}
+    columns_of, columns = cache(find_columns), {}
+    for at, row in enumerate(rows):
+        row = row | row["box"] if isinstance(row.get("box"), dict) else row
+        try:
+            if not (columns := columns_of(tuple(row))):
+                raise ValueError("expected COCO's `bbox`, or keys such as x_min, y_min, x_max and y_max")
+            frame, found = parse_row(["" if value is None else str(value) for value in row.values()], columns)
+            outline = row.get("segments") or {axis: [row.get(f"{axis}{n}") for n in "1234"] for axis in "xy"}
+            if len(outline["x"]) > 2 and None not in outline["x"]:
+                points = np.array([outline["x"], outline["y"]], float).T.reshape(-1, 2)
+                found = found._replace(box=box_around(points), outline=[points])
+        except (ValueError, TypeError, KeyError) as error:
+            raise DamagedFile(path, f"{explain(error)} - at `$[{at}]`") from error
+        frames.setdefault(frame, []).append(found)
+    return DetectionFile(
+        "a list of boxes" * bool(rows), frames or {None: []}, None, columns.keys() >= {"x", "width"}
+    )
 
 
 def _coco(path: Path, document: _Document, place: str) -> dict[int | str | None, list[Detection]]:
@@ -109,6 +141,7 @@ def _coco(path: Path, document: _Document, place: str) -> dict[int | str | None,
         frames.setdefault(image.file_name or image.id if image else entry.image_id, []).append(
             found._replace(
                 name=(entry.category_name or names.get(category, category)).strip(),
+                number=category,
                 score=entry.score,
                 track=next((track for track in tracks if type(track) is int and abs(track) < 2**53), -1),
                 canvas=found.canvas or (_canvas(image) if image else None),
@@ -131,6 +164,8 @@ def _annotation(entry: _Annotation) -> Detection:
             raise ValueError("a polygon must be a list of alternating x and y")
         if polygons := [part.reshape(-1, 2) for part in parts if len(part) >= 6]:
             return Detection(box_around(np.vstack(polygons)), outline=polygons)
+    if not entry.bbox and (shape is not None or entry.bbox is not None):
+        return Detection(NO_BOX)
     if len(entry.bbox or ()) != 4 or entry.bbox is None:
         raise ValueError("expected `bbox` as [left, top, width, height], or `segmentation`")
     left, top, width, height = entry.bbox
@@ -143,27 +178,46 @@ def _labelme(path: Path, document: _Document) -> list[Detection]:
     for at, shape in enumerate(document.shapes or ()):
         if shape.shape_type in ("point", "points", "line", "linestrip"):
             continue
-        points = np.array(shape.points).reshape(-1, 2)
+        track = -1 if shape.group_id is None else shape.group_id
+        key = str(shape.label).strip(), -1 - at if track < 0 else track
         try:
-            if len(points) < 2:
-                raise ValueError("a shape needs at least two points")
-            (left, top, right, bottom), track = (
-                box_around(points),
-                -1 if shape.group_id is None else shape.group_id,
-            )
-            if shape.shape_type == "circle":
-                turn = np.linspace(0, 2 * np.pi, 48)
-                points = points[0] + np.hypot(*points[1] - points[0]) * np.stack(
-                    [np.cos(turn), np.sin(turn)], 1
-                )
-            elif len(points) == 2:
-                points = np.array([[left, top], [right, top], [right, bottom], [left, bottom]])
-            key = str(shape.label).strip(), -1 - at if track < 0 else track
-            before = groups[key].outline if key in groups else None
-            polygons = [*(before if isinstance(before, list) else ()), points]
-            groups[key] = Detection(
-                box_around(np.vstack(polygons)), key[0], shape.score, track, polygons, _canvas(document)
-            )
+            found = _shape(shape, _canvas(document))._replace(name=key[0], score=shape.score, track=track)
         except ValueError as error:
             raise DamagedFile(path, f"{error} - at `$.shapes[{at}]`") from error
+        if (before := groups.get(key)) and before.has_area:
+            both = before.outline, found.outline
+            outline = (
+                both[0] + both[1]
+                if isinstance(both[0], list) and isinstance(both[1], list)
+                else partial(_unite, before, found)
+            )
+            box = box_around(np.reshape([before.box, found.box], (-1, 2)))
+            found = found._replace(box=box, outline=outline) if found.has_area else before
+        groups[key] = found
     return list(groups.values())
+
+
+def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection:
+    points = np.array(shape.points).reshape(-1, 2)
+    if len(points) < 2:
+        return Detection(NO_BOX)
+    left, top, right, bottom = box_around(points)
+    if shape.mask:
+        patch = cv2.imdecode(
+            np.frombuffer(base64.b64decode(shape.mask) or b"0", np.uint8), cv2.IMREAD_GRAYSCALE
+        )
+        if patch is None or canvas is None or canvas[0] * canvas[1] > MAX_PIXELS:
+            raise ValueError("`mask` needs a PNG file in base64, and a valid imageHeight and imageWidth")
+        shift = np.array([[1.0, 0, int(left)], [0, 1, int(top)]])
+        box = make_box(int(left), int(top), int(left) + patch.shape[1], int(top) + patch.shape[0])
+        return Detection(box, outline=lambda: cv2.warpAffine(patch, shift, canvas[::-1]) > 0, canvas=canvas)
+    if shape.shape_type == "circle":
+        turn = np.linspace(0, 2 * np.pi, 48)
+        points = points[0] + np.hypot(*points[1] - points[0]) * np.stack([np.cos(turn), np.sin(turn)], 1)
+    elif len(points) == 2:
+        points = np.array([[left, top], [right, top], [right, bottom], [left, bottom]])
+    return Detection(box_around(points), outline=[points], canvas=canvas)
+
+
+def _unite(*parts: Detection) -> Mask:
+    return np.asarray(np.any([paint([part], part.canvas or ()).ids for part in parts], axis=0))

@@ -68,6 +68,8 @@ class Match(NamedTuple):
 
     labels: dict[FrameKey, list[str]]
     how: str
+    skipped: frozenset[FrameKey] = frozenset()
+    """The frames between those that labels with a step were made for."""
 
 
 class _Sequence(NamedTuple):
@@ -80,21 +82,24 @@ class _Sequence(NamedTuple):
     """The frame numbers as they are written in the names of images."""
 
 
-def match_frames(frames: InputFrames, labels: LabelNames, start: int | None = None) -> Match:
+def match_frames(
+    frames: InputFrames, labels: LabelNames, start: int | None = None, step: int | None = None
+) -> Match:
     """Find the labels of each frame. A frame has several if each object has its own file.
 
     Args:
         start: The number that the labels give to the first frame, if the user has stated it.
+        step: The number of frames from one label to the next, if the user has stated it.
 
     Raises:
         ValueError: The labels fit the frames in several ways.
     """
     paths = {frame: _path_of(frames, frame) for frame in frames.used}
     groups = _group_by_frame(labels, list(paths.values()))
-    sequences = [] if labels.are_exact and start is None else _sequences(frames)
+    sequences = [] if labels.are_exact and start is None and step is None else _sequences(frames)
     match = None
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
-        match = _match_numbers(sequences[0], list(groups), labels, start)
+        match = _match_numbers(sequences[0], list(groups), labels, start, step)
     if match is None:
         files = LabelFiles([Path(f"{name}.png") for name in groups], labels.are_exact)
         by_name = {frame: files.of(path) for frame, path in paths.items()}
@@ -107,15 +112,17 @@ def match_frames(frames: InputFrames, labels: LabelNames, start: int | None = No
         users, in_folder = Counter(folder for home in homes for folder in home), defaultdict(list)
         for name in groups:
             in_folder[os.path.dirname(name)].append(name)
+        skipped = frozenset[FrameKey]()
         for sequence, home in zip(sequences, homes, strict=True):
             is_own = len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
-            if is_own and (own := _match_numbers(sequence, in_folder[min(home)], labels, start)):
+            if is_own and (own := _match_numbers(sequence, in_folder[min(home)], labels, start, step)):
+                skipped |= own.skipped
                 found |= {frame: own.labels.get(frame, []) for frame in sequence.frames.values()}
-        match = Match(found, "by name")
+        match = Match(found, "by name", skipped)
     chosen = {
         frame: [name for group in match.labels.get(frame, ()) for name in groups[group]] for frame in paths
     }
-    return Match({frame: names for frame, names in chosen.items() if names}, match.how)
+    return match._replace(labels={frame: names for frame, names in chosen.items() if names})
 
 
 def _path_of(frames: InputFrames, frame: FrameKey) -> str:
@@ -171,7 +178,7 @@ def _sequences(frames: InputFrames) -> list[_Sequence]:
 
 
 def _match_numbers(
-    sequence: _Sequence, names: list[str], labels: LabelNames, start: int | None
+    sequence: _Sequence, names: list[str], labels: LabelNames, start: int | None, step: int | None
 ) -> Match | None:
     """Match labels to one sequence by their numbers. Return None if they are not numbered like a sequence."""
     for folder in reversed(sequence.folders):
@@ -216,20 +223,35 @@ def _match_numbers(
         # semraft names frame 0 NAME_000000, and Ultralytics names it NAME_1.
         widths = {len(parts[at]) for parts in pieces.values() if parts[at][0] == "0"}
         first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
-    frames = sorted(sequence.frames)
+    frames = every = sorted(sequence.frames)
     # The rows of a table may count from 1 although the images count from 0.
     has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
-    numbers = _label_numbers(frames, set(by_number), first, start, has_names)
+    if step and step > 1:
+        # Ultralytics keeps the last frame of each group, and other tools the first.
+        is_last = first == 1 and not labels.are_rows and start is None
+        frames = every[(step - 1) * is_last :: step] or every[:1]
+        numbers = _label_numbers(list(range(len(frames))), set(by_number), first, start, has_names=False)
+        how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
+    else:
+        numbers = _label_numbers(frames, set(by_number), first, start, has_names)
+        how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
     found = {
         sequence.frames[frame]: by_number.get(number, [])
         for frame, number in zip(frames, numbers, strict=True)
     }
-    if not sequence.digits and max(by_number) > numbers[-1]:
+    count, reach = len(frames), sum(number <= max(by_number) for number in numbers)
+    counts_frames = labels.are_rows or not sequence.digits
+    if max(by_number) > numbers[-1] and (not sequence.digits or frames != every):
         warn(
-            f"the objects are numbered up to {max(by_number)}, but the video has only {len(frames)} "
-            "frames: check that they were made for this video, at its frame rate"
+            f"the objects are numbered up to {max(by_number)}, but the input has only {count} frames"
+            f"{' at this step' * (frames != every)}: check that they were made for it, at its frame rate"
         )
-    return Match(found, "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}")
+    elif step is None and counts_frames and count > 5 and 1 < reach <= (count + 1) // 2:
+        warn(
+            f"the labels end after {reach} of {count} frames. If their numbers skip frames, as with "
+            f"vid_stride, they lie on the wrong frames: pass {option('objects_step', round(count / reach))}"
+        )
+    return Match(found, how, frozenset(sequence.frames.values()) - found.keys())
 
 
 def _rate_column(digits: list[str], sequence: _Sequence) -> tuple[bool, bool, bool, int, int]:

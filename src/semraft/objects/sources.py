@@ -27,6 +27,8 @@ class ObjectSource(Protocol):
     """A text that changes whenever the objects may change."""
     every: int
     """The interval, in frames, at which a `Tracker` requests objects."""
+    skipped: frozenset[FrameKey]
+    """The frames about which the source knows nothing. A `Tracker` carries the objects through them."""
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of a frame."""
@@ -37,6 +39,8 @@ class ObjectSource(Protocol):
 
 class ModelSource:
     """The objects that a pretrained model finds."""
+
+    skipped = frozenset[FrameKey]()
 
     def __init__(self, options: ObjectOptions, device: torch.device) -> None:
         inform(f"loading {options.model} to find the objects")

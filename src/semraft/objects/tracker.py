@@ -67,6 +67,7 @@ class Tracker:
     def follow(self, source: ObjectSource, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of the next frame, and ask the source for them only if it is a key frame."""
         is_key = self.gray.shape != image.shape[:2] or self.carried + 1 >= source.every
+        is_key &= frame not in source.skipped
         return self.update(image, source.instances(frame, image) if is_key else None)
 
     def update(self, image: Image, detections: Instances | None, flow: Flow | None = None) -> Instances:

@@ -9,6 +9,7 @@ import pytest
 from semraft import SemraftWarning
 from semraft.objects import text_files
 from semraft.objects.detections import Detection, paint
+from semraft.objects.run_lengths import run_length_detection
 from semraft.sample import DamagedFile
 from tests.unit.objects.drawn import BOXES, CARS, FRAME, HEIGHT, SIZE, WIDTH, assert_two_cars, open_for_video
 
@@ -58,7 +59,12 @@ FILES = {
     "yolo segments, scores and tracks": ("00000.txt", lines("2 {} 0.8 {id}", SEGMENTS), "2", [5, 6]),
     "mot": ("tracks.txt", MOT, None, [5, 6]),
     "mot detections": ("det/det.txt", lines("1, -1, {}, {}, {}, {}, 31.5", SIZED), None, None),
-    "mot truth": ("gt.txt", lines("1,{id},{},{},{},{},1,3,0.8", SIZED) + "1,9,0,0,50,50,0,9,1", "3", [5, 6]),
+    "mot truth": (
+        "gt.txt",
+        lines("1,{id},{},{},{},{},0,3,0.8", SIZED) + "1,9,0,0,50,50,0,9,1",
+        "car",
+        [5, 6],
+    ),
     "mot from a spreadsheet": (
         "a.csv",
         "\ufeffDay 3\n\n" + MOT.replace(",", ";").replace(".", ","),
@@ -126,6 +132,14 @@ def test_every_format_gives_the_two_cars(kind, tmp_path):
     assert "2 objects cover 14.6%" in source.description
 
 
+def test_a_round_mask_decodes_exactly():
+    """Unlike those of a box, its runs grow and shrink, so their stored differences have both signs."""
+    y, x = np.mgrid[:12, :14]
+    found = run_length_detection(12, 14, "W1562N2O00000001N2Nf0")  # As pycocotools encodes it.
+    np.testing.assert_array_equal(found.outline(), (x - 7) ** 2 + (y - 5) ** 2 <= 20)
+    assert found.box == (3, 1, 12, 10)
+
+
 def test_a_polygon_is_not_its_box(tmp_path):
     found = open_for_video(write(tmp_path, "0.txt", "0 0 0 0.5 0 0 0.5")).instances(0, FRAME)
     assert found.ids.mean() == pytest.approx(1 / 8, rel=0.05)
@@ -160,7 +174,6 @@ def test_nearer_and_smaller_boxes_stay_visible():
         ("a.txt", MOT + "2,5,10,10,abc,5,1,-1,-1,-1\n", "line 3.*abc"),
         ("a.txt", MOT + "2,5,10,10", "line 3"),
         ("a.txt", MOT + "2,5,10,10,nan,5,1,-1,-1,-1\n", "line 3"),
-        ("a.txt", MOT + "2,5,10,10,-8,5,1,-1,-1,-1\n", "line 3.*negative"),
         ("a.txt", "1,5,n/a,10,8,5,1,-1,-1,-1\n" + MOT, "line 1.*n/a"),
         ("a.txt", "1,5,10\n" + MOT, "1,5,10"),
         ("a.txt", "a,b,c,d,e,f,g,h,i,j\n" + MOT, "header"),
@@ -176,10 +189,10 @@ def test_nearer_and_smaller_boxes_stay_visible():
         ("a.json", '{"info": ' + "[" * 10**5, "line 1"),
         ("a.json", '{"frames": []}', "annotations"),
     ],
-    ids=range(18),
+    ids=range(17),
 )
 def test_a_malformed_file_is_named_with_the_place(name, text, place, tmp_path, monkeypatch):
-    monkeypatch.setattr("semraft.objects.file_source.MAX_OBJECTS", 20)
+    monkeypatch.setattr("semraft.objects.detection_files.MAX_OBJECTS", 20)
     with pytest.raises(DamagedFile, match=f"{name}.*{place}") as raised:
         open_for_video(write(tmp_path, name, text))
     assert "\n" not in str(raised.value)

@@ -40,6 +40,7 @@ def test_objects_keep_their_ids_and_follow_the_images(every):
         fingerprint="",
         finish=list,
         every=every,
+        skipped=frozenset(),
         instances=lambda number, _: asked.append(number) or frame(number)[1],
     )
     for number in range(8):
@@ -58,6 +59,15 @@ def test_a_missed_object_gets_its_id_back_and_a_cut_does_not():
     assert tracker.update(*frame(3)[:2]).track_ids.tolist() == [2, 1]
     tracker.reset()
     assert tracker.update(*frame(4)[:2]).track_ids.tolist() == [3, 4]
+
+
+@pytest.mark.parametrize(("misses", "ids"), [(3, [1, 2]), (4, [3, 4])])
+def test_a_track_ends_after_three_misses(misses, ids):
+    tracker, (image, found, _) = Tracker(), frame(0)
+    tracker.update(image, found)
+    for _ in range(misses):
+        tracker.update(image, Instances.empty(SIZE))
+    assert tracker.update(image, found).track_ids.tolist() == ids
 
 
 def test_the_users_track_ids_are_kept():
