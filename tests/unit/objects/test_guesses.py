@@ -4,11 +4,11 @@ import base64
 import json
 from types import SimpleNamespace
 
+import benchmarks.tools.torchvision_here  # noqa: F401
 import cv2
 import numpy as np
 import pytest
 import torch
-import benchmarks.tools.torchvision_here  # noqa: F401
 
 from semraft import SemraftWarning
 from semraft.objects import Tracker, to_instances
