@@ -118,7 +118,7 @@ def semi_global_levels(costs, row_jumps, column_jumps, step, best):
                 row_jump = row_jumps[y, x - 1 + back] if column else 0
                 above, below = LANES + (2 * x + (row & 1)) * pitch, LANES + (2 * x + 1 - (row & 1)) * pitch
                 before = LANES + (2 * width + (column & 1)) * pitch
-                after, column_least = LANES + (2 * width + 1 - (column & 1)) * pitch, least[x]
+                after, column_least = LANES + (2 * width + 1 - (column & 1)) * pitch, least[x] * (row > 0)
                 lowest = lowest_in_row = lowest_total = (load(levels, 0, LANES) & 0) + _LARGE
                 for k in range(0, count, LANES):
                     cost = convert(load(costs, at + k, LANES), np.int16)
