@@ -169,11 +169,12 @@ def rows_of(table):
 
 
 @pytest.mark.parametrize("written", [FOURTH], indirect=True)
-def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written):
+def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
     """A job is recognized by the path of its input, so the frames are not taken from the copy."""
     assert len(rows_of("job-stopped/drive_pairs.csv")) == 2
     (old_progress,) = Path("job-stopped/.semraft-jobs").glob("*/progress.msgpack")
     run(f"predict {written}/drive --out job-stopped {JOB}")
+    assert "starting again, because another version" in capsys.readouterr().err
     run(f"predict {written}/drive --out new {JOB}")
     files = [file.name for file in Path("new").glob("[!.]*") if file.suffix in (".npy", ".csv")]
     assert len(files) == JOB_FRAMES - 1 + 2

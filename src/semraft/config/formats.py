@@ -6,6 +6,8 @@ A new format needs a row here and an entry in `sequence/outputs.py`, or in `sequ
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp", ".webp")
+
 
 class FileFormat(NamedTuple):
     """A kind of output file."""
@@ -21,6 +23,12 @@ class FileFormat(NamedTuple):
         """Whether there is one file for the whole input instead of one for each pair."""
         return self.ending.endswith((".csv", ".txt"))
 
+    @property
+    def endings(self) -> list[str]:
+        """All ends of its names. COLMAP's masks keep the extension of their frame, for which .jpg stands."""
+        suffixes = [*IMAGES, *map(str.upper, IMAGES)] if self.ending.startswith(".jpg") else [".jpg"]
+        return [self.ending.replace(".jpg", suffix) for suffix in suffixes]
+
 
 FORMATS = {
     "flo": FileFormat(".flo", "the flow in Middlebury's format"),
@@ -29,6 +37,7 @@ FORMATS = {
     "color": FileFormat("_flow.png", "the flow as an image"),
     "warped": FileFormat("_warped.png", "frame 2 warped onto frame 1"),
     "moving": FileFormat("_moving.png", "a mask of the independently moving objects", "geometry"),
+    "colmap": FileFormat(".jpg.png", "a mask of the static scene for COLMAP", "geometry"),
     "confidence": FileFormat("_confidence.png", "the confidence of each pixel's flow", "geometry"),
     "objects": FileFormat("_objects.csv", "a table of each object's motion in each frame", "geometry"),
     "pairs": FileFormat("_pairs.csv", "a table of the camera's motion in each pair", "geometry"),

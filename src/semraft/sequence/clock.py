@@ -5,10 +5,11 @@ from collections import deque
 from numbers import Real
 from statistics import median
 
+from semraft.data.frames.times import MAX_FRAMES_PER_S, MIN_FRAMES_PER_S
 from semraft.notices import warn
 
-MIN_STEP_S, MAX_STEP_S = 0.001, 5.0
-"""No camera of a vehicle takes its frames faster or slower."""
+MIN_STEP_S, MAX_STEP_S = 1 / MAX_FRAMES_PER_S, 2 / MIN_FRAMES_PER_S
+"""The range of the steps of a camera, which may also drop a frame at its lowest rate."""
 USUAL_STEPS = 15
 """The usual step is the median of this many steps."""
 

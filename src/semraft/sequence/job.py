@@ -6,14 +6,13 @@ import shutil
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import fields, replace
+from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
 
 from tqdm import tqdm
 
-import semraft
 from semraft.config.formats import FORMATS, formats_that_need
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
@@ -23,19 +22,13 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, logger, option, warn
 from semraft.objects import Instances, ObjectSource, open_objects
 from semraft.sample import Estimate
+from semraft.sequence.captions import Captions, caption_pair
 from semraft.sequence.clips import Clip
-from semraft.sequence.options import JobOptions, StreamOptions
+from semraft.sequence.identity import describe_job, digest_files, report_change
+from semraft.sequence.options import JobOptions
 from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
 from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState, part_path
-from semraft.sequence.resume import (
-    JobFolder,
-    JobKey,
-    Progress,
-    Workspace,
-    digest,
-    digest_files,
-    digest_network,
-)
+from semraft.sequence.resume import JobFolder, Progress, Workspace, write_description
 from semraft.sequence.steps import Steps, Task, discover
 from semraft.sequence.summary import describe_outcomes, describe_settings, list_outcomes
 from semraft.sequence.tables import TABLES, PairFacts, measured_travel
@@ -110,7 +103,7 @@ class Job:
         if is_metric and self._is_drive and options.assumed:
             inform(f"assumed for angles, speeds and distances: {options.assumed}")
         home = options.out or (options.overlay or Path()).parent
-        key = self._identify()
+        key, self._description = describe_job(self.network, clip, options, self.settings, self.source)
         self._folder = None if options.out is None else JobFolder(options.out, key)
         with Workspace(home, key) as self.workspace:
             self.progress = saved = self._resume(self.workspace)
@@ -136,27 +129,11 @@ class Job:
         )
         return JobResult(clip.name, found, progress.done, Counter(progress.counts), objects, overlay, tables)
 
-    def _identify(self) -> JobKey:
-        clip, options = self.clip, self.options
-        stated = {field.name: getattr(options, field.name) for field in fields(StreamOptions)}
-        # The rate changes only tables and the overlay. The other entries are known more exactly below.
-        for name in ("frames_per_s", "objects", "num_updates", "precision", "finish"):
-            del stated[name]
-        if sum(path.stat().st_size for path in clip.files if path.exists()) > 10**9:
-            inform(f"reading {clip.name} once, to recognize it when the job is resumed")
-        settings = digest(
-            *(semraft.__version__, digest_network(self.network), reference_tensor(self.network).device.type),
-            *(stated, self.settings, self.source and self.source.fingerprint),
-            *(digest_files(clip.files), list(map(Path, clip.found.names.values())), options.cut.every),
-            clip.found.video and clip.found.video.track,
-        )
-        overlay = options.overlay and (options.overlay.name, options.overlay_scale)
-        outputs = digest(Path(clip.name), options.cut, sorted(options.formats), overlay, options.frames_per_s)
-        return JobKey(digest([path.resolve() for path in clip.inputs]), settings, outputs)
-
     def _resume(self, workspace: Workspace) -> Progress:
         """Return the saved progress if everything that it refers to is still there."""
         progress, overlay, out = workspace.load(), self.options.overlay, self.options.out or Path()
+        if not (self.options.restart or progress.done) and (earlier := workspace.find_earlier()) is not None:
+            report_change(self.clip.name, earlier, self._description)
         if self.options.restart or not progress.done:
             return Progress()
         lost = [self._folder and self._folder.find_lost(progress.done)]
@@ -209,11 +186,13 @@ class Job:
 
             if options.out is not None:
                 ids = None if task.objects is None else task.objects.ids
-                output = PairOutput(task.pair, estimate, ids, measured_travel(task.step))
+                output = PairOutput(
+                    task.pair, estimate, ids, measured_travel(task.step), task.step.hints.fixed
+                )
                 write_files(output, options.formats, stage)
             flow, moving = estimate.flows[-1], None if task.step.is_cut else estimate.moving1
             picture = self._parts.draw(task.pair.image1, flow, moving) if self._parts is not None else b""
-            regions = discover(task, estimate) if "objects" in options.formats else None
+            regions = discover(task, estimate) if "objects" in options.formats or picture else None
             return _Solved(task, estimate, files, picture, regions, undone)
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
@@ -241,12 +220,12 @@ class Job:
 
     def _create_overlay(self, state: OverlayState) -> Overlay:
         assert self.options.overlay is not None
-        rate = self.clip.frames_per_s or FOLDER_FRAMES_PER_S
+        rate = self.clip.frames_per_s or self.clip.found.frames_per_s or FOLDER_FRAMES_PER_S
         return Overlay(self.options.overlay, rate, state.fastest_px, self.clip.pixel_aspect(self._size))
 
     def _publish(self, solved: _Solved, steps: Steps, workspace: Workspace) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        (task, found, files, picture, regions, undone), progress, folder = solved, self.progress, self._folder
+        (task, found, files, picture, regions, undone), progress = solved, self.progress
         if undone:
             warn(
                 f"{task.pair.name}: iteration {undone.best} matches frame 2 better than iteration "
@@ -255,25 +234,18 @@ class Job:
             )
         motions = steps.conclude(task, found, regions, self.clip.frames_per_s)
         outcomes, rows, path = ["cut"] if task.step.is_cut else [], dict[str, bytes](), progress.path
+        captions: Captions = ()
         if found.scene is not None:  # A network whose flow is not finite has no scene.
             facts = PairFacts(task.pair, *self.clip.position(task.pair), task.step, found.scene, motions)
             path, rows, guesses = self._format_rows(facts)
             outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
-        table_bytes = {}
-        if not progress.done:  # Earlier results stay in place until one pair has succeeded.
-            workspace.remove_superseded()
-            if folder is not None:
-                folder.set_aside(self._is_result)
-        if folder is not None:
-            for file, staged in files.items():
-                shutil.move(staged, folder.claim_for(file, progress.done))
-            for file, name in self._tables.items():
-                header = TABLES[name].header() if name in TABLES and not progress.done else b""
-                table_bytes[file] = _write_at(
-                    folder.claim_for(file, 0), progress.table_bytes.get(file, 0), header + rows.get(name, b"")
-                )
+            captions = caption_pair(facts, self._is_drive)
+        table_bytes = {} if self._folder is None else self._write(self._folder, files, rows)
+        if not progress.done:
+            workspace.begin(self._description)
         if self._parts is not None:
-            self._parts.append(picture)
+            # A repeated frame has neither flow nor speed, so its own picture would flicker.
+            self._parts.append(*(task.step.is_repeated and self._parts.state.latest) or (picture, captions))
         counts, examples = dict(progress.counts), dict(progress.examples)
         for outcome in dict.fromkeys(outcomes):
             counts[outcome] = counts.get(outcome, 0) + 1
@@ -291,6 +263,21 @@ class Job:
         if self.clip.found.count > 1:
             workspace.save(self.progress, only_if_due=True)
 
+    def _write(self, folder: JobFolder, files: dict[str, Path], rows: dict[str, bytes]) -> dict[str, int]:
+        """Put the results of a pair into the output folder, and return the size of each table."""
+        done, sizes = self.progress.done, dict(self.progress.table_bytes)
+        if not done:  # Earlier results stay in place until one pair has succeeded.
+            folder.set_aside(self._is_result)
+        for file, name in self._tables.items():
+            header = TABLES[name].header() if name in TABLES and not done else b""
+            place = folder.claim_for(file, 0, is_table=True)
+            sizes[file] = _write_at(place, sizes.get(file, 0), header + rows.get(name, b""))
+        for file, staged in files.items():
+            shutil.move(staged, folder.claim_for(file, done))
+        if not done and self.clip.found.count > 1:
+            write_description(folder.claim_for(f"{self.clip.name}_settings.json", None), self._description)
+        return sizes
+
     def _format_rows(self, facts: PairFacts) -> tuple[Waypoint, dict[str, bytes], list[str]]:
         """Return the end of the path, a pair's lines for each format, and what the path had to guess."""
         options, path, guesses = self.options, self.progress.path, list[str]()
@@ -305,7 +292,8 @@ class Job:
         return any(
             name == self.clip.name if kind.is_table else self.clip.has_pair(name)
             for kind in FORMATS.values()
-            if (name := file.removesuffix(kind.ending)) != file
+            for ending in kind.endings
+            if (name := file.removesuffix(ending)) != file
         )
 
     def _finish(self, workspace: Workspace) -> None:

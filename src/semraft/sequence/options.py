@@ -4,13 +4,12 @@ An option is defined by its field here. `Stream`, `predict_files` and the comman
 """
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
 import numpy as np
-from numpy.typing import ArrayLike
 
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import WHOLE, Cut
@@ -24,6 +23,7 @@ from semraft.sample import Mask
 
 Options = TypeVar("Options", bound="StreamOptions")
 PathName = str | os.PathLike[str]
+Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6
 """A mask that covers more of the frame is probably inverted."""
 RANGES = {"field_of_view": (5, 170, "degrees"), "camera_height": (0.02, 20, "meters")}
@@ -167,7 +167,7 @@ def read_fixed_mask(mask: PathName | np.ndarray | None) -> Mask | None:
     return fixed
 
 
-def _to_matrix(intrinsics: ArrayLike) -> Matrix:
+def _to_matrix(intrinsics: Intrinsics) -> Matrix:
     """Convert a camera matrix, or the four numbers fx, fy, cx and cy."""
     values = np.array(intrinsics, np.float64)
     if values.shape == (4,):
@@ -188,6 +188,7 @@ _CONVERSIONS: dict[str, Callable[[Any], Any]] = {
     "objects": os.fspath,
     "mask": read_fixed_mask,
     "intrinsics": _to_matrix,
+    **dict.fromkeys(("frames_per_s", "overlay_scale", *RANGES), float),
 }
 
 

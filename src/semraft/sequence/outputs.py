@@ -1,5 +1,6 @@
 """Write the files of one pair, and check its flow without ground truth."""
 
+import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -30,6 +31,8 @@ UNDONE_PX = 0.5
 """Minimum mean change of the flow since the better, earlier iteration for a warning."""
 _BLUR_PX = 15
 """The side of the neighborhood whose mean gray level is removed, because the exposure may change."""
+MARGIN_FRAC = 0.005
+"""COLMAP's masks also cover this fraction of the width around an object, where features mix both motions."""
 
 
 class Undone(NamedTuple):
@@ -50,6 +53,7 @@ class PairOutput:
     found: Estimate
     objects: np.ndarray | None = None
     travel: Travel = field(default_factory=Travel)
+    fixed: Mask | None = None
 
     @property
     def flow(self) -> Flow:
@@ -78,6 +82,19 @@ class PairOutput:
     def depth(self) -> np.ndarray | None:
         """The depth in meters."""
         return None if self.found.scene is None else metric_depth(self.found.scene, self.travel)
+
+
+def _write_colmap(output: PairOutput, place: Callable[[str], Path]) -> None:
+    """Write the masks of both frames, because COLMAP leaves out an image that has none."""
+    pair, first = output.pair, output.found.moving1
+    first = np.zeros(output.flow.shape[:2], bool) if first is None else first
+    second, points = np.zeros_like(first), np.argwhere(first) + output.flow[first][:, ::-1]
+    second[*np.clip(points.round().astype(int), 0, np.subtract(first.shape, 1)).T] = True
+    suffix = pair.source.suffix if isinstance(pair.source, Path) else ".jpg"
+    margin = np.ones((2 * math.ceil(MARGIN_FRAC * first.shape[1]) + 1,) * 2, np.uint8)
+    for name, moving in ((pair.name, first), (pair.name2, second)):
+        hidden = moving if output.fixed is None else moving | output.fixed
+        write_mask(place(f"{name}{suffix}.png"), cv2.dilate(hidden.astype(np.uint8), margin) == 0)
 
 
 def _write_kitti(path: Path, output: PairOutput) -> None:
@@ -117,6 +134,8 @@ def write_files(output: PairOutput, formats: Collection[str], place: Callable[[s
     for name, (content_of, write) in _WRITERS.items():
         if name in (*formats, *HEAD_FORMATS) and (content := content_of(output)) is not None:
             write(place(f"{output.pair.name}{FORMATS[name].ending}"), content)
+    if "colmap" in formats:
+        _write_colmap(output, place)
     if "labels" in formats and output.found.labels2 is not None:
         # The next pair writes the same file, but the last frame of a sequence is in no other pair.
         _write_labels(place(f"{output.pair.name2}{FORMATS['labels'].ending}"), output.found.labels2)

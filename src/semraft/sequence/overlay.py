@@ -17,6 +17,7 @@ from semraft.data.files.pictures import decode, encode
 from semraft.objects import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
+from semraft.sequence.captions import Caption, Captions, draw_captions
 from semraft.storage.atomic import atomic_path
 
 _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
@@ -31,8 +32,8 @@ ENCODER_OPTIONS = {
 """Options for fast encoding at a constant quality. No frames are reordered, so that parts can be joined."""
 BT601 = 6
 """FFmpeg's number for the BT.601 color matrix (AVCOL_SPC_SMPTE170M)."""
-FLOW_FRAC = 0.6
-"""Weight of the flow colors in the blend. The grayscale frame gets the remaining weight."""
+TINT_FRAC = 0.5
+"""The strength of the flow's colors. They tint the grayscale frame and leave its brightness as it is."""
 COMMENT = "semraft overlay"
 """The comment in the file's metadata, which keeps an overlay from being taken for an input."""
 PART_FRAMES = 30
@@ -41,11 +42,18 @@ SCALE_QUANTILE = 0.7
 """The quantile of the sampled pairs that sets the scale. It is below the top, where cuts and jumps are."""
 WHEEL_RADIUS = 256
 """The colors are looked up in a color wheel of this radius, which is faster than computing them."""
-_wheel = lru_cache(maxsize=4)(color_wheel_legend)
+
+
+@lru_cache(maxsize=4)
+def _wheel(side: int) -> Image:
+    """Return the color wheel with the brightness of a middle gray everywhere."""
+    colors = color_wheel_legend(side).astype(np.float32)
+    tints = TINT_FRAC * (colors - cv2.cvtColor(colors, cv2.COLOR_RGB2GRAY)[..., None])
+    return np.asarray(128 + tints.round(), np.uint8)
 
 
 class Overlay:
-    """A context manager that writes frames, blended with the colors of their flow, to a video file.
+    """A context manager that writes frames, tinted with the colors of their flow, to a video file.
 
     The file is written atomically. After an error, or without any frame, no file is created.
 
@@ -92,26 +100,24 @@ class Overlay:
         self.frames += 1
 
     def picture(self, frame: Image, flow: Flow, moving: Mask | None = None) -> Image:
-        """Blend the grayscale frame with the flow colors, outline what moves, and draw the legend."""
+        """Tint the grayscale frame with the flow colors, outline what moves, and draw the legend."""
         gray = cv2.cvtColor(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
         # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
         x, y = cv2.split(flow)
         scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(self.fastest_px))
         places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
         colors = cv2.remap(_wheel(2 * WHEEL_RADIUS + 1), *places, cv2.INTER_NEAREST)
-        image = cv2.addWeighted(colors, FLOW_FRAC, gray, 1 - FLOW_FRAC, 0).astype(np.uint8)
+        image = cv2.addWeighted(colors, 1, gray, 1, -128).astype(np.uint8)
         short_side = min(frame.shape[:2])
         line_px = max(round(short_side / 400), 1)
         if moving is not None and moving.any():
             regions = (moving_regions(moving).ids > 0).view(np.uint8)
             outlines, _ = cv2.findContours(regions, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
-            cv2.drawContours(image, outlines, -1, (0, 0, 0), 2 * line_px, cv2.LINE_AA)
-        side = short_side // 5
+            for color, width_px in (((0, 0, 0), 2 * line_px), ((255, 255, 255), line_px)):
+                cv2.drawContours(image, outlines, -1, color, width_px, cv2.LINE_AA)
+        side, (height, width) = short_side // 7, image.shape[:2]
         image[-side:, -side:] = _wheel(side)
-        text, corner = f"{self.fastest_px:.1f} px", (6 * line_px, 16 * line_px)
-        cv2.putText(
-            image, text, corner, cv2.FONT_HERSHEY_SIMPLEX, line_px / 2, (0, 0, 0), line_px, cv2.LINE_AA
-        )
+        draw_captions(image, (Caption(f"{self.fastest_px:.1f} px", width, height - side),))
         return image
 
     def _open(self, height: int, width: int) -> av.VideoStream:
@@ -151,8 +157,9 @@ class OverlayState:
     size: tuple[int, int] | None = None
     parts: int = 0
     """The number of complete parts."""
-    pictures: tuple[bytes, ...] = ()
-    """The pictures of the incomplete part, as JPEG files."""
+    pictures: tuple[tuple[bytes, Captions], ...] = ()
+    """The pictures of the incomplete part, as JPEG files, with their texts."""
+    latest: tuple[bytes, Captions] | None = None
 
 
 class OverlayParts(ExitStack):
@@ -169,22 +176,25 @@ class OverlayParts(ExitStack):
     def __init__(self, overlay: Overlay, folder: Path, state: OverlayState) -> None:
         super().__init__()
         self.overlay, self.folder, self.state = overlay, folder, replace(state, pictures=())
-        for picture in state.pictures:
-            self.append(picture)
+        for picture, captions in state.pictures:
+            self.append(picture, captions)
 
     def draw(self, frame: Image, flow: Flow, moving: Mask | None) -> bytes:
         """Return the argument of `append` for a frame. Any thread may call this."""
         return encode(".jpg", cv2.cvtColor(self.overlay.picture(frame, flow, moving), cv2.COLOR_RGB2BGR))
 
-    def append(self, picture: bytes) -> None:
-        """Append a result of `draw`."""
+    def append(self, picture: bytes, captions: Captions = ()) -> None:
+        """Append a result of `draw`, with the texts that are known only once the pairs are in order."""
         state, whole = self.state, self.overlay
         if not state.pictures:
             path = part_path(self.folder, state.parts, whole.path)
             self._part = self.enter_context(Overlay(path, whole.frames_per_s, 1.0, whole.pixel_aspect))
             self._part.size = state.size
-        self._part.append(cv2.cvtColor(decode(whole.path, picture, cv2.IMREAD_COLOR), cv2.COLOR_BGR2RGB))
-        self.state = replace(state, size=self._part.size, pictures=(*state.pictures, picture))
+        image = cv2.cvtColor(decode(whole.path, picture, cv2.IMREAD_COLOR), cv2.COLOR_BGR2RGB)
+        draw_captions(image, captions)
+        self._part.append(image)
+        latest = picture, captions
+        self.state = replace(state, size=self._part.size, pictures=(*state.pictures, latest), latest=latest)
         if len(self.state.pictures) == PART_FRAMES:
             self._end_part()
 

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 import numpy as np
-from numpy.typing import ArrayLike
 from torch import nn
 
 from semraft.config.data import IdTable
@@ -21,7 +20,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
 from semraft.sequence.clips import Clip, find_recordings
 from semraft.sequence.job import Job, JobResult
-from semraft.sequence.options import JobOptions, PathName
+from semraft.sequence.options import Intrinsics, JobOptions, PathName
 from semraft.sequence.overlay import Overlay, choose_codec
 from semraft.sequence.resume import Workspace
 
@@ -59,7 +58,7 @@ def predict_files(
     max_side: int | None = None,
     independent: bool = False,
     mask: PathName | np.ndarray | None = None,
-    intrinsics: ArrayLike | None = None,
+    intrinsics: Intrinsics | None = None,
     field_of_view: float | None = None,
     camera_height: float | None = None,
     frames_per_s: float | None = None,

@@ -1,27 +1,25 @@
 """What a job keeps on disk in order to resume, and what keeps its results apart from those of other jobs."""
 
-import hashlib
-import inspect
+import json
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, BinaryIO
 
 import msgspec
 import numpy as np
 
-from semraft.inference.loading import fingerprint_of
-from semraft.models.network import FlowNetwork
-from semraft.notices import inform
+from semraft.notices import inform, option
+from semraft.sequence.identity import Description, JobKey, from_array
 from semraft.sequence.overlay import OverlayState
 from semraft.sequence.steps import StepsState
 from semraft.sequence.trajectory import Waypoint
-from semraft.storage.atomic import append_line, write_bytes
-from semraft.storage.locks import NO_LOCKS, lock_file
+from semraft.storage.atomic import append_to, open_shared, write_bytes, write_text
+from semraft.storage.locks import NO_LOCKS, is_held, lock_file
 from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
 from semraft.storage.records import read_lines
 
@@ -29,19 +27,10 @@ JOBS = ".semraft-jobs"
 """The folder that has a subfolder for each job, in the output folder or next to the overlay."""
 EARLIER = ".semraft-earlier"
 """The subfolder to which the results of an earlier job on the same frames are moved."""
+LOCK, PROGRESS, SETTINGS = "lock", "progress.msgpack", "settings.json"
+"""The files that stay in the folder of a job."""
 SAVE_RATIO, MAX_UNSAVED_S = 30, 10.0
 """The progress is saved after this multiple of the time that saving takes, or after this many seconds."""
-
-
-class JobKey(NamedTuple):
-    """Three digests that identify a job."""
-
-    input: str
-    """Where the input is."""
-    settings: str
-    """All that changes the flow: the content of the input, the weights, the objects and the options."""
-    outputs: str
-    """The range of frames, and the files to write."""
 
 
 class JobFile(WrittenFile, total=False):
@@ -83,8 +72,8 @@ class Workspace(ExitStack):
         self.key, self.path = key, parent / JOBS / "-".join(key)
         self._created = [folder for folder in self.path.parents if not folder.exists()]
         self.path.mkdir(parents=True, exist_ok=True)
-        self._file, self._due_s = self.path / "progress.msgpack", 0.0
-        lock = self.enter_context(open(self.path / "lock", "ab"))  # noqa: SIM115
+        self._file, self._due_s = self.path / PROGRESS, 0.0
+        lock = self.enter_context(open(self.path / LOCK, "ab"))  # noqa: SIM115
         try:
             lock_file(lock, wait=False)
         except OSError as error:
@@ -105,20 +94,33 @@ class Workspace(ExitStack):
     def save(self, progress: Progress, only_if_due: bool = False) -> None:
         """Store the progress atomically."""
         if (started_s := time.monotonic()) >= self._due_s or not only_if_due:
-            write_bytes(self._file, msgspec.msgpack.encode(progress, enc_hook=_from_array))
+            write_bytes(self._file, msgspec.msgpack.encode(progress, enc_hook=from_array))
             ended_s = time.monotonic()
             self._due_s = ended_s + min(SAVE_RATIO * (ended_s - started_s), MAX_UNSAVED_S)
 
-    def remove_superseded(self) -> None:
-        """Remove the folders of the jobs that had the same input and other settings."""
-        for other in self.path.parent.glob(f"{self.key.input}-*"):
+    def find_earlier(self) -> Description | None:
+        """Return the description of the latest other job on this input. Release 0.3.0 stored none."""
+        saved = [other / PROGRESS for other in self._ended() if (other / PROGRESS).exists()]
+        with suppress(OSError, ValueError):
+            latest = max(saved, key=lambda file: file.stat().st_mtime)
+            return dict(json.loads(latest.with_name(SETTINGS).read_bytes()))
+        return {} if saved else None
+
+    def begin(self, description: Description) -> None:
+        """Store the job's description, and remove the ended jobs that had this input and other settings."""
+        write_description(self.path / SETTINGS, description)
+        for other in self._ended():
             if other.name.split("-")[1] != self.key.settings:
                 shutil.rmtree(other, ignore_errors=True)
+
+    def _ended(self) -> list[Path]:
+        """Return the folders of this input's jobs that are known not to be running."""
+        return [one for one in self.path.parent.glob(f"{self.key.input}-*") if is_held(one / LOCK) is False]
 
     def clear(self) -> None:
         """Remove everything but the progress."""
         for path in self.path.iterdir():
-            if path.name not in (self._file.name, "lock"):
+            if path.name not in (LOCK, PROGRESS, SETTINGS):
                 path.unlink()
 
     def remove(self) -> None:
@@ -131,9 +133,13 @@ class Workspace(ExitStack):
 
 
 class JobFolder(OutputFolder):
-    """An output folder whose record names the job that wrote each file."""
+    """An output folder whose record names the job that wrote each file.
+
+    Several jobs may write to it at once. One that would spoil the results of another raises a ValueError.
+    """
 
     def __init__(self, path: Path, key: JobKey) -> None:
+        self._known_bytes = (path / RECORD).stat().st_size if (path / RECORD).exists() else 0
         lines: list[JobFile] = read_lines(path / RECORD, JobFile).records
         self.key, self.job = key, "-".join(key)
         self._jobs = {line["file"]: line.get("job", "--") for line in lines}
@@ -151,28 +157,65 @@ class JobFolder(OutputFolder):
 
     def set_aside(self, belongs_to_input: Callable[[str], bool]) -> None:
         """Move this input's files to `EARLIER` if they were written with other settings or other content."""
-        for file, job in self._jobs.items():
-            source, _, rest = job.partition("-")
-            is_stale = not rest.startswith(self.key.settings)
-            is_stale &= source == self.key.input or belongs_to_input(file)
-            is_inside = not Path(file).is_absolute() and ".." not in Path(file).parts
-            if is_stale and is_inside and (self.path / file).is_file():
-                (self.path / EARLIER / file).parent.mkdir(parents=True, exist_ok=True)
-                shutil.move(self.path / file, self.path / EARLIER / file)
-                self._set_aside.add(file)
+        with open_shared(self.path / RECORD) as record:
+            self._catch_up(record)
+        stale = {
+            file: job
+            for file, job in self._jobs.items()
+            if not self._has_same_settings(job) and (job.startswith(self.key.input) or belongs_to_input(file))
+            if not Path(file).is_absolute() and ".." not in Path(file).parts and (self.path / file).is_file()
+        }
+        for job, file in {job: file for file, job in stale.items()}.items():
+            self._require_ended(job, file)
+        for file in stale:
+            (self.path / EARLIER / file).parent.mkdir(parents=True, exist_ok=True)
+            shutil.move(self.path / file, self.path / EARLIER / file)
+            self._set_aside.add(file)
         if self._set_aside:
             inform(f"replacing the results in {self.path} that came from other settings or other frames")
 
-    def claim_for(self, file: str, pair: int) -> Path:
-        """Register a file of a pair as `claim` does, and delete the earlier file that it replaces."""
+    def claim_for(self, file: str, pair: int | None, is_table: bool = False) -> Path:
+        """Register a file as `claim` does, and delete the earlier file that it replaces.
+
+        Args:
+            file: The name in the folder.
+            pair: The index of the pair that writes it, or None for a file that belongs to no job.
+            is_table: The job appends to the file, so that it cannot share it with a job of equal settings.
+        """
         if self._jobs.get(file) != self.job:
-            self.require_own(file)
-            append_line(self.path / RECORD, JobFile(file=file, job=self.job, pair=pair))
-            self._jobs[file] = self.job
+            with open_shared(self.path / RECORD) as record:
+                self._catch_up(record)
+                if (owner := self._jobs.get(file)) and (is_table or not self._has_same_settings(owner)):
+                    self._require_ended(owner, file)
+                self.require_own(file)
+                line = JobFile(file=file) if pair is None else JobFile(file=file, job=self.job, pair=pair)
+                append_to(record, line)
+            self._jobs[file] = line.get("job", "--")
             self.own.add(file)
         (self.path / EARLIER / file).unlink(missing_ok=True)
         self._set_aside.discard(file)
         return self.claim(file)
+
+    def _catch_up(self, record: BinaryIO) -> None:
+        """Read the lines that any job has added to the record."""
+        record.seek(self._known_bytes)
+        added = record.read()
+        self._known_bytes += len(added)
+        for text in added.splitlines():
+            with suppress(ValueError):  # A killed job may have left half a line.
+                line = json.loads(text)
+                self._jobs[line["file"]] = line.get("job", "--")
+                self.own.add(line["file"])
+
+    def _has_same_settings(self, job: str) -> bool:
+        return job.partition("-")[2].startswith(self.key.settings)
+
+    def _require_ended(self, job: str, file: str) -> None:
+        if is_held(self.path / JOBS / job / LOCK):
+            raise ValueError(
+                f"{self.path / file} belongs to another job that is still running: wait for it, or choose "
+                f"another {option('out')}"
+            )
 
     def finish(self) -> list[str]:
         """Return a notice about the earlier files that were not replaced, if there are any."""
@@ -187,37 +230,9 @@ class JobFolder(OutputFolder):
         ]
 
 
-def digest(*values: object) -> str:
-    """Return a short hash of plain values, dataclasses, paths and arrays."""
-    return hashlib.sha256(msgspec.msgpack.encode(values, enc_hook=_from_array)).hexdigest()[:16]
-
-
-def digest_files(paths: Iterable[Path]) -> str:
-    """Return a hash of the contents of files. A file that cannot be read counts as empty."""
-    total = hashlib.sha256()
-    for path in paths:
-        with suppress(OSError), path.open("rb") as file:
-            total.update(hashlib.file_digest(file, "sha256").digest())
-        total.update(b"/")
-    return total.hexdigest()[:16]
-
-
-def digest_network(network: FlowNetwork) -> str:
-    """Return a hash of a network's weights, of its modules' plain attributes and of their source files."""
-    attributes, sources = [], set()
-    for module in network.modules():
-        plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
-        attributes.append(repr(plain | {"training": False, "source": ""}))
-        with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
-            sources.add(Path(inspect.getfile(type(module))))
-    return digest(fingerprint_of(network), attributes, digest_files(sorted(sources)))
-
-
-def _from_array(value: object) -> object:
-    """Convert what MessagePack does not have to what it has."""
-    if isinstance(value, np.ndarray):
-        return value.dtype.str, value.shape, value.tobytes()
-    return value.item() if isinstance(value, np.generic) else os.fsencode(str(value))
+def write_description(path: Path, description: Description) -> None:
+    """Write a job's description as JSON."""
+    write_text(path, json.dumps(description, indent=2) + "\n")
 
 
 def _to_array(kind: type, stored: Any) -> np.ndarray:

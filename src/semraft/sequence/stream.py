@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
-from numpy.typing import ArrayLike
 from torch import nn
 
 from semraft.data.frames import FramePair
@@ -21,7 +20,7 @@ from semraft.notices import warn
 from semraft.objects import AnyObjects, Instances, ObjectOptions, open_objects, to_instances
 from semraft.sample import Image
 from semraft.sequence.clock import Clock, to_stamp
-from semraft.sequence.options import PathName, StreamOptions
+from semraft.sequence.options import Intrinsics, PathName, StreamOptions
 from semraft.sequence.steps import Steps, Task, discover
 from semraft.sequence.tables import REPEATED, measured_travel
 
@@ -104,7 +103,7 @@ class Stream:
         fast: bool = False,
         frames_per_s: float | None = None,
         mask: PathName | np.ndarray | None = None,
-        intrinsics: ArrayLike | None = None,
+        intrinsics: Intrinsics | None = None,
         field_of_view: float | None = None,
         camera_height: float | None = None,
         independent: bool = False,
@@ -144,7 +143,7 @@ class Stream:
                 appear in the next result. Without them, the latest objects are carried along the flow.
             time_s: The time at which the frame was taken, in seconds on any clock. With it, frames may be
                 dropped. If it goes back or stays the same, the pair lasts as long as the pairs before it,
-                and after more than 5 s its duration is unknown. Each of these faults is reported once.
+                and after more than 2 s its duration is unknown. Each of these faults is reported once.
 
         Returns:
             None for the first frame, and for the first after `reset` or a change of the frame size.

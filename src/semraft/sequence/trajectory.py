@@ -1,6 +1,6 @@
 """The camera's path as a TUM file, which has the time, position and orientation of each frame."""
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 import cv2
 import numpy as np
@@ -24,6 +24,9 @@ class Waypoint:
     """The map from the last camera's coordinates to the first camera's."""
     velocity: np.ndarray = field(default_factory=lambda: np.zeros(3))
     """The last known translation per second, or per pair if the input has no times."""
+    stamp: float = 0.0
+    shift: float = 0.0
+    """What is added to the stamps to keep them in order, because each sequence of a folder starts at 0 s."""
 
 
 def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tuple[Waypoint, str, list[str]]:
@@ -57,7 +60,11 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tu
         guesses += [] if pair.duration_s else ["untimed"]
     elif end.name != pair.name:
         guess("broken")
-        end = Waypoint(pose=end.pose)
+        is_in_order = stamps[0] + end.shift > end.stamp
+        end = Waypoint(
+            pose=end.pose, shift=end.shift if is_in_order else end.stamp + stamps[1] - 2 * stamps[0]
+        )
+    stamps = stamps[0] + end.shift, stamps[1] + end.shift
     if end.name is None:
         lines.append(_format_pose(stamps[0], end.pose))
     motion, velocity, duration = np.eye(4), end.velocity, travel.duration_s or 1.0
@@ -74,7 +81,7 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tu
         else:
             velocity = camera.translation * travel.distance_m / duration
         motion[:3, 3] = velocity * duration
-    end = replace(end, name=pair.name2, pose=end.pose @ np.linalg.inv(motion), velocity=velocity)
+    end = Waypoint(pair.name2, end.pose @ np.linalg.inv(motion), velocity, stamps[1], end.shift)
     return end, "\n".join([*lines, _format_pose(stamps[1], end.pose), ""]), guesses
 
 

@@ -14,6 +14,12 @@ def drive_pairs(index=0, frames=6):
     return list(drive(0, index, SIZE, "val", frames=frames, footage=footage))
 
 
+@cache
+def turning_pairs():
+    footage = Footage(motion=Motion(speed=8.0, turn_rate=0.25))
+    return list(drive(1, 4, (180, 320), "val", frames=7, footage=footage))
+
+
 def drive_frames(index=0, frames=6):
     pairs = drive_pairs(index, frames)
     return [pair.sample.image1 for pair in pairs] + [pairs[-1].sample.image2]

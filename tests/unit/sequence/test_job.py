@@ -1,5 +1,6 @@
 """The job of `semraft predict`: resuming, workers, earlier results, several videos, and the tables."""
 
+import json
 import logging
 import threading
 from fractions import Fraction
@@ -17,7 +18,7 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, write_ids, write_mask
 from semraft.data.frames import Cut, pictures_of
 from semraft.notices import SemraftWarning
-from semraft.sequence import outputs, overlay, resume, steps, tables
+from semraft.sequence import identity, job, outputs, overlay, resume, steps, tables
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.records import read_table
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
@@ -48,7 +49,7 @@ def contents(folder):
 
 
 def visible(folder):
-    return sorted(path.name for path in folder.glob("[!.]*"))
+    return sorted(path.name for path in folder.glob("[!.]*") if path.suffix != ".json")
 
 
 @pytest.fixture
@@ -67,7 +68,7 @@ def street(tmp_path_factory):
 
     def predict(out, **options):
         out.mkdir(exist_ok=True)
-        formats = ["npy", "moving", "confidence", "warped", "objects", "pairs"]
+        formats = ["npy", "moving", "confidence", "warped", "objects", "pairs", "trajectory", "depth"]
         options |= {"objects": labels, "overlay": out / "overlay.mp4", "fast": True, "frames_per_s": 10.0}
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(overlay, "PART_FRAMES", 2)
@@ -177,6 +178,83 @@ def test_results_of_other_settings_are_set_aside(pan, tmp_path):
     assert (out / resume.EARLIER / "pan_000003.flo").read_bytes() == before["pan_000003.flo"]
 
 
+def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, caplog, monkeypatch):
+    caplog.set_level(logging.INFO, "semraft")
+    network, out = Shift(), tmp_path / "out"
+    for updates in (2, 3):
+        semraft.predict_files(network, pan, out, formats=["flo"], num_updates=updates)
+        assert json.loads((out / "pan_settings.json").read_text())["settings"]["num_updates"] == updates
+    assert "changed: num_updates from 2 to 3\n" in caplog.text
+    monkeypatch.setattr(identity, "METHOD_REVISION", 0)
+    network.calls.clear()
+    with pytest.warns(SemraftWarning, match="another version"):
+        semraft.predict_files(network, pan, out, formats=["flo"], num_updates=3)
+    assert len(network.calls) == 4
+
+
+def test_a_job_names_what_it_assumes_of_the_camera(tmp_path, capsys):
+    frames = write_folder(tmp_path / "in", drive_frames()[:3])
+    command = f"predict {frames} --out {tmp_path}/out --fast --field-of-view 75 --formats trajectory"
+    assert run(command.split()) == 0
+    printed = "".join(capsys.readouterr())
+    assert "1.3 m above the road (--camera-height)" in printed
+    assert "--field-of-view" not in printed
+    assert "2 without a speed" in printed
+    assert "frame numbers in place of times" in printed
+
+
+def run_beside(monkeypatch, first, second):
+    """Run a second job while the first has published two pairs."""
+    publish, waiting = job.Job._publish, [second]
+
+    def publish_and_wait(self, *arguments):
+        publish(self, *arguments)
+        if self.progress.done == 2 and waiting:
+            waiting.pop()()
+
+    monkeypatch.setattr(job.Job, "_publish", publish_and_wait)
+    first()
+    assert not waiting
+
+
+def test_two_overlays_are_written_side_by_side(pan, tmp_path, monkeypatch):
+    def write(px):
+        return lambda: semraft.predict_files(Shift(px), pan, overlay=tmp_path / f"{px}.mp4", overlay_scale=3)
+
+    write(1.0)(), write(2.0)()
+    alone = contents(tmp_path)
+    (tmp_path / "1.0.mp4").unlink(), (tmp_path / "2.0.mp4").unlink()
+    run_beside(monkeypatch, write(1.0), write(2.0))
+    assert contents(tmp_path) == alone
+
+
+def test_jobs_share_a_folder_unless_one_would_spoil_the_other(pan, tmp_path, monkeypatch):
+    def write(px, cut, formats=("flo",)):
+        semraft.predict_files(Shift(px), pan, tmp_path / "out", formats=formats, cut=cut)
+
+    def others():
+        write(1.0, Cut(3, 4))
+        for formats in (["flo"], ["npy"]):
+            with pytest.raises(ValueError, match="still running"):
+                write(2.0, Cut(), formats)
+
+    run_beside(monkeypatch, lambda: write(1.0, Cut(0, 3)), others)
+    assert [read_flow(tmp_path / "out" / name)[0].max() for name in visible(tmp_path / "out")] == 4 * [1]
+
+
+def test_two_jobs_never_write_one_table(tmp_path, monkeypatch):
+    def write(*formats):
+        semraft.predict_files(semraft.load(), frames, tmp_path, formats=formats, fast=True, frames_per_s=10)
+
+    def other():
+        with pytest.raises(ValueError, match=r"in_pairs\.csv .* still running"):
+            write("pairs", "npy")
+
+    frames = write_folder(tmp_path / "in", drive_frames()[:4])
+    run_beside(monkeypatch, lambda: write("pairs"), other)
+    assert [row["frame"] for row in read_table(tmp_path / "in_pairs.csv")] == ["0", "1", "2"]
+
+
 def test_one_corrupt_video_does_not_stop_the_others(tmp_path):
     videos = tmp_path / "videos"
     (videos / "day").mkdir(parents=True)
@@ -241,7 +319,7 @@ def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, mo
 
 
 def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, request):
-    assert FORMATS.keys() == outputs._WRITERS.keys() | tables.TABLES.keys() | {"trajectory"}
+    assert FORMATS.keys() == outputs._WRITERS.keys() | tables.TABLES.keys() | {"trajectory", "colmap"}
     guide = (request.config.rootpath / "docs/how-to/predict.md").read_text()
     assert [
         name for name, kind in FORMATS.items() if f"| `{name}` | `NAME{kind.ending}` |" not in guide

@@ -86,6 +86,12 @@ def test_one_scale(tmp_path: Path) -> None:
         Overlay(tmp_path / "a.gif", 10.0, 1.0)
 
 
+def test_the_colors_leave_the_frames_contrast(tmp_path: Path) -> None:
+    frame = np.broadcast_to(np.linspace(70, 150, 96).astype(np.uint8)[:, None], (64, 96, 3)).copy()
+    picture = Overlay(tmp_path / "a.mp4", 10.0, 8.0).picture(frame, np.full((64, 96, 2), 4, np.float32))
+    np.testing.assert_allclose(cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY)[0], frame[0, :, 0], atol=2)
+
+
 @pytest.mark.parametrize("ending", ["mp4", "webm"])
 def test_predict_writes_the_overlay(
     clip: Path, tmp_path: Path, ending: str, capsys: pytest.CaptureFixture[str]
@@ -104,7 +110,7 @@ def test_predict_writes_the_overlay(
     while video.read()[0]:
         read += 1
     assert read == 3
-    written = sorted(path.name for path in (tmp_path / "files").glob("clip*"))
+    written = sorted(path.name for path in (tmp_path / "files").glob("clip_0*"))
     names = [f"clip_00000{n}_{kind}" for n in (0, 2, 4) for kind in ("backward.flo", "untrusted.png")]
     assert written == (names if files else [])
     if files:
