@@ -328,8 +328,8 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
     columns = [*tables.SHARED_COLUMNS, *" ".join(one.columns for one in tables.TABLES.values()).split()]
     assert [name for name in columns if f"`{name}`" not in reference] == []
     write_folder(tmp_path, [frame(0), frame(1)])
-    for kind in FORMATS.values():
-        (tmp_path / f"f0{kind.ending}").write_bytes((tmp_path / "f0.png").read_bytes())
+    for ending in (".png.png", *(kind.ending for kind in FORMATS.values())):
+        (tmp_path / f"f0{ending}").write_bytes((tmp_path / "f0.png").read_bytes())
     assert [path.name for path in pictures_of(tmp_path)] == ["f0.png", "f1.png"]
 
 

@@ -4,7 +4,8 @@
 `reading` combines them.
 """
 
-from semraft.data.frames.folders import IMAGES, OUTPUT_ENDINGS, TRUTH_FOLDERS, files_below, pictures_of
+from semraft.config.formats import IMAGES
+from semraft.data.frames.folders import OUTPUT_ENDINGS, TRUTH_FOLDERS, files_below, pictures_of
 from semraft.data.frames.reading import (
     Frame,
     FramePair,

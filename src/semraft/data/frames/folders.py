@@ -11,15 +11,14 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.config.formats import FORMATS
+from semraft.config.formats import FORMATS, IMAGES
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames.sequences import series_of, stems_without_hashes
 from semraft.data.frames.video import VIDEOS
 from semraft.sample import DamagedFile
 from semraft.storage.output_folder import written_before
 
-IMAGES = (".png", ".jpg", ".jpeg", ".ppm", ".bmp", ".webp")
-OUTPUT_ENDINGS = tuple(kind.ending[:-4] for kind in FORMATS.values() if kind.ending.endswith(".png"))
+OUTPUT_ENDINGS = tuple(end[:-4] for kind in FORMATS.values() for end in kind.endings if end.endswith(".png"))
 """Suffixes that `semraft predict` appends to the name of a pair for the images that it writes."""
 TRUTH_FOLDERS = {
     *("flow_occ", "flow_noc", "disp_occ", "disp_noc", "disp_occ_0", "disp_noc_0", "disp_occ_1", "disp_noc_1"),
