@@ -14,7 +14,7 @@ from semraft.objects.box_rows import NUMBER, parse_score, parse_whole
 from semraft.objects.detections import NO_BOX, RELATIVE, Detection, box_around, make_box
 
 MIN_AGREEMENT = 0.75
-"""The fraction of the rows that must look like poses, and of a pose's points that must lie near its box."""
+"""Rows are poses only if this fraction of their points lies in the box of their first four values."""
 
 
 class YoloLayout(NamedTuple):
@@ -57,12 +57,15 @@ def infer_layout(cells: Sequence[Sequence[str]], stated: str) -> YoloLayout:
     rows = [[float(cell) for cell in row[1:]] for row in cells if all(map(NUMBER.fullmatch, row))]
     lengths, keypoint_values = Counter(map(len, rows)), 0
     usual = max(lengths, key=lengths.__getitem__, default=0)
-    alike = [np.array(row) for row in rows if abs(len(row) - usual) <= 1]
-    if stated == "yolo-pose" or (stated != "yolo-polygons" and usual >= 10):
+    least = 6 if stated == "yolo-pose" else 10  # Eight values are an oriented box.
+    alike = [np.array(row) for row in rows if abs(len(row) - usual) <= 1 and len(row) >= least]
+    if alike and stated != "yolo-polygons":
         # Ties go to three values, except for COCO's 17 points without a visibility.
-        votes = {n: sum(_is_pose(row, n) for row in alike) for n in ((2, 3) if 38 <= usual <= 40 else (3, 2))}
+        order = (2, 3) if 38 <= usual <= 40 else (3, 2)
+        votes = {values: sum(_fraction_in_box(row, values) for row in alike) for values in order}
         best = max(votes, key=votes.__getitem__)
-        keypoint_values = best if stated == "yolo-pose" or votes[best] >= MIN_AGREEMENT * len(rows) else 0
+        fits = votes[best] >= MIN_AGREEMENT * len(rows) and 2 * sum(map(_crosses_itself, alike)) >= len(rows)
+        keypoint_values = best if fits or stated == "yolo-pose" else 0
     rows = [row for row in (_without_keypoints(row, keypoint_values) for row in rows) if len(row) > 4]
     tracked = [row for row in rows if row[-1] > 1 and row[-1].is_integer()]
     if not tracked and all(row[-1] in (0, 1) and not _may_end_in_a_corner(row, stated) for row in rows):
@@ -89,15 +92,19 @@ def _may_end_in_a_corner(row: list[float], stated: str) -> bool:
     return len(row) % 2 == 0 and min(abs(y - row[-1]) for y in row[1:-2:2]) < 0.2
 
 
-def _is_pose(row: np.ndarray, keypoint_values: int) -> bool:
-    """Return whether a row is a box with points in it, and not a polygon that begins with two corners."""
-    center, size, count = row[:2], row[2:4], (len(row) - 4 - (row[-1] > 2)) // keypoint_values
-    points = row[4 : 4 + max(count, 0) * keypoint_values].reshape(-1, keypoint_values)
+def _fraction_in_box(row: np.ndarray, keypoint_values: int) -> float:
+    """Return the fraction of a pose's visible points that lie in or near its box."""
+    count = (len(row) - 4 - (row[-1] > 2)) // keypoint_values
+    points = row[4 : 4 + count * keypoint_values].reshape(-1, keypoint_values)
     points = points[points[:, :2].any(axis=1) & (points[:, 2:] > 0).all(axis=1), :2]
-    points = points[(is_near := (abs(points - center) <= 0.75 * size).all(axis=1))]
-    if len(points) < 3 or is_near.mean() < MIN_AGREEMENT:
-        return False
-    middle, extent = (points.min(axis=0) + points.max(axis=0)) / 2, np.ptp(points, axis=0)
-    return bool(
-        (abs(center - middle) < 0.3 * extent).all() or (abs(size - middle) > 1.5 * extent.max()).any()
-    )
+    return float((abs(points - row[:2]) <= 0.75 * row[2:4]).all(axis=1).mean()) if len(points) else 1.0
+
+
+def _crosses_itself(row: np.ndarray) -> bool:
+    """Return whether two edges cross if a row is read as a polygon. The outline of a mask never does."""
+    # The last two values may be a score and a track id.
+    points = row[: min(len(row) - 2, 200) // 2 * 2].view(complex)
+    edges = np.diff(points)[:, None]
+    sides = (edges.conj() * (points - points[:-1, None])).imag
+    separates = sides[:, :-1] * sides[:, 1:] < -1e-14
+    return bool((separates & separates.T).any())

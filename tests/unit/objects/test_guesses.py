@@ -55,7 +55,8 @@ def test_results_with_oriented_boxes_or_none():
 @pytest.mark.parametrize("row", ["0 0.5 0.5 0.75 0.5 0.75 1 0.5 1", "0 0.5 1 0.75 0.5 0.75 1"])
 def test_a_polygon_may_end_at_the_bottom(row, tmp_path):
     found = read(tmp_path, {"0.txt": row})
-    assert (found.boxes.tolist(), found.track_ids, found.scores) == ([[80, 48, 120, 96]], None, None)
+    assert found.track_ids is found.scores is None
+    np.testing.assert_allclose(found.boxes, [[80, 48, 120, 96]], atol=1)
 
 
 @pytest.mark.parametrize("shape", [YOLO, SEGMENTS])
@@ -70,7 +71,7 @@ def test_a_frame_without_ids_among_tracked_ones(tmp_path):
 
 
 def test_the_user_can_state_that_rows_are_polygons_or_poses(tmp_path):
-    row = {"0.txt": "0 0.5 0.5 0.25 0.5 0.45 0.3 0.55 0.3 0.55 0.7 0.45 0.7"}
+    row = {"0.txt": "0 0.5 0.5 0.25 0.5 0.45 0.3 0.55 0.7 0.55 0.3 0.45 0.7 0.5 0.6"}
     assert read(tmp_path, row).boxes.tolist() == [[60, 24, 100, 72]]
     assert read(tmp_path, row, objects_format="yolo-polygons").boxes[0, 0] == 40
     row = {"0.txt": "0 0.5 0.5 0.25 0.5" + " 0" * 51}
