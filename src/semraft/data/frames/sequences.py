@@ -170,28 +170,43 @@ def _split_into_sequences(group: dict[Path, str]) -> list[list[NumberedFrame]]:
 
 def _times_as_numbers(stems: list[str]) -> list[str]:
     """Replace the time stamp in each file stem by a single integer that is proportional to the time."""
-    if all(map(SECONDS.fullmatch, stems)) and not all(map(TIME_STAMP.search, stems)):
-        times = [SECONDS.sub(partial(_nanoseconds, pad="<"), stem) for stem in stems]
-        fractions = [stem.partition(".")[2] for stem in stems]
-        # `0.05, 0.1, 0.15` are times, but `1.9, 1.10, 1.11` are a scene and its frames.
-        is_shortest = not any(re.fullmatch(r"\d+0", one) for one in fractions)
-        if len(set(map(len, fractions))) == 1 or (is_shortest and _unevenness(times) < 0.25):
-            return times
     for clock in (COMPACT_CLOCK, CLOCK):
         if all(map(clock.search, stems)):
-            return [clock.sub(_clock_as_number, stem, count=1) for stem in stems]
-    if any(map(TIME_STAMP.search, stems)) and all(map(UNPADDED_TIME_STAMP.search, stems)):
-        # A fraction of varying length is a decimal without its last zeros, or ROS's count of nanoseconds.
-        readings = (
-            [UNPADDED_TIME_STAMP.sub(partial(_nanoseconds, pad=pad), one, 1) for one in stems] for pad in "<>"
+            stamps = [clock.sub(_clock_as_stamp, stem, count=1) for stem in stems]
+            if _have_stamps(stamps):
+                return _most_regular_reading(stamps, UNPADDED_TIME_STAMP)
+            return [clock.sub(partial(_clock_as_stamp, joins=True), stem, count=1) for stem in stems]
+    if _have_stamps(stems):
+        return _most_regular_reading(stems, UNPADDED_TIME_STAMP)
+    if all(map(SECONDS.fullmatch, stems)):
+        times, lengths = (
+            _most_regular_reading(stems, SECONDS),
+            {len(stem.partition(".")[2]) for stem in stems},
         )
-        return min(readings, key=_unevenness)
+        # `0.05, 0.1, 0.15` are times, but `1.9, 1.10, 1.11` are a scene and its frames.
+        is_counter = max(lengths) < 6 and any(re.search(r"\.\d+0$", stem) for stem in stems)
+        if len(lengths) == 1 or (not is_counter and _unevenness(times) < 0.25):
+            return times
     return stems
 
 
-def _nanoseconds(time: re.Match[str], pad: str) -> str:
-    """Join the seconds and their fraction, which is aligned in nine digits to the left (<) or right (>)."""
-    return f"{time[1]}{time[2][:9]:0{pad}9}"
+def _have_stamps(stems: list[str]) -> bool:
+    return any(map(TIME_STAMP.search, stems)) and all(map(UNPADDED_TIME_STAMP.search, stems))
+
+
+def _most_regular_reading(stems: list[str], stamp: re.Pattern[str]) -> list[str]:
+    """Convert the seconds and their fraction to nanoseconds.
+
+    A short fraction is a decimal without its last zeros, or a count without its first zeros, as in ROS.
+    """
+    longest = max(len(time[2]) for time in map(stamp.search, stems) if time)
+
+    def convert(time: re.Match[str], digits: int) -> str:
+        return f"{time[1]}{time[2].zfill(digits)[:9]:0<9}"
+
+    counts = [digits for digits in (3, 6, 9) if digits >= longest]
+    readings = ([stamp.sub(partial(convert, digits=n), stem, 1) for stem in stems] for n in (0, *counts[:1]))
+    return min(readings, key=_unevenness)
 
 
 def _unevenness(stems: list[str]) -> float:
@@ -203,14 +218,15 @@ def _unevenness(stems: list[str]) -> float:
     return round(sum(min(abs(step / median - 1), 1) for step in steps) / len(steps), 3)
 
 
-def _clock_as_number(clock: re.Match[str]) -> str:
-    """Convert a date and time of day to nanoseconds."""
+def _clock_as_stamp(clock: re.Match[str], joins: bool = False) -> str:
+    """Convert a date and time of day to a stamp like `TIME_STAMP`, or with `joins` to nanoseconds."""
     digits = re.sub(r"\D", "", clock["date"] or "")
     day = int(digits or 1)
     with suppress(ValueError):  # Without a valid date, the digits still order the days.
         day = date.fromisoformat(digits).toordinal()
     seconds = ((day * 24 + int(clock["hour"])) * 60 + int(clock["minute"])) * 60 + int(clock["second"])
-    return f"{seconds}{clock['fraction'] or '':0<9}"
+    fraction = clock["fraction"] or ""
+    return f"{seconds}{fraction:0<9}" if joins else f"{seconds:09}{fraction and '.'}{fraction}"
 
 
 def _regular_step(steps: list[int], timed: bool) -> int:

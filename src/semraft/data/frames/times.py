@@ -137,8 +137,8 @@ def _listed_times(frames: Sequence[NumberedFrame]) -> tuple[list[float], str] | 
 def _unit_s(first: NumberedFrame, step: int) -> float | None:
     """Return the seconds per unit of the numbers in the names, or None if they only count the frames."""
     digits = str(first.number)
-    if first.is_time:
-        return 1e-9
+    if first.is_time:  # A counter after a date, as in `20240501_120059_001`, looks like a tiny step.
+        return 1e-9 if step * 1e-9 >= 1 / MAX_FRAMES_PER_S else None
     if len(digits) >= 10 and digits[0] == "1":  # Unix time has ten digits before the point, until 2033.
         unit_s = 10.0 ** (10 - len(digits))
         if 1 / MAX_FRAMES_PER_S <= step * unit_s <= MAX_PAIR_S * 2:

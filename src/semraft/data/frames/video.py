@@ -18,14 +18,13 @@ from typing import Any, NamedTuple
 
 import av
 import av.filter
-import av.logging
 import numpy as np
 from av.container import Container, InputContainer
 from av.stream import Disposition
 from av.video.reformatter import VideoReformatter
 from jaxtyping import Float64, Int, UInt8
 
-from semraft.data.frames.damage import SILENT_CODECS, is_cut_off, is_seam
+from semraft.data.frames.damage import captured_errors, has_lost_packets, is_cut_off, is_seam
 from semraft.data.frames.times import Gap, Timing, continuous_times, find_gaps
 from semraft.notices import option, warn
 from semraft.sample import Image
@@ -131,7 +130,7 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
     end_byte, last_size, after_unused_bytes = 0, 0, set()
     starts: list[int] = []
     ending: list[av.Packet[Any]] = []  # The last keyframe, and the last packet after it.
-    with _captured_errors() as errors, _open(path, track) as (container, stream):
+    with captured_errors() as errors, _open(path, track) as (container, stream):
         tracks = _tracks(container)
         index.track, index.tracks = tracks.index(stream), len(tracks)
         index.size = stream.codec_context.height, stream.codec_context.width
@@ -153,12 +152,8 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
                 index.key_positions.append(position)
                 index.key_numbers.append(index.frames)
                 # The flag for the last frame of a segment can reach the packet before it.
-                flagged = (
-                    index.corrupt & {position - 2, position - 1}
-                    if container.format.name == "mpegts"
-                    else None
-                )
-                if flagged and is_seam(path, stream, starts[min(flagged)], packet.pos or 0):
+                flagged = container.format.name == "mpegts" and index.corrupt & {position - 2, position - 1}
+                if flagged and is_seam(path, stream, starts[min(flagged)], packet.pos or 0, ending):
                     index.corrupt -= flagged
             if packet.is_corrupt:
                 index.corrupt.add(position)
@@ -177,19 +172,12 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
         if frames_per_s:
             index.frames_per_s, index.times_s = frames_per_s, None
             index.timing = Timing(frames_per_s, option("frames_per_s"))
-        index.duration_s = (
-            index.frames if index.times_s is None else 1 + index.times_s.max() * index.frames_per_s
-        ) / index.frames_per_s
-        has_no_sizes = _is_raw(container) or container.format.name == "mpegts"
-        if (
-            has_no_sizes
-            and stream.codec_context.name in SILENT_CODECS
-            and ending
-            and is_cut_off(stream, ending)
-        ):
+        end_s = (index.frames - 1) / index.frames_per_s if index.times_s is None else index.times_s.max()
+        index.duration_s = float(end_s) + 1 / index.frames_per_s
+        if (_is_raw(container) or container.format.name == "mpegts") and is_cut_off(stream, ending):
             index.corrupt.add(position - 1)
         last_s = max(stamps, default=-np.inf)
-        if _has_lost_packets(container, stream, position, last_s, {source for _, source, _ in errors}):
+        if has_lost_packets(container, stream, position, last_s, {source for _, source, _ in errors}):
             # A demuxer skips the bytes that it can't parse. An MP4 file has no structure between its packets.
             index.holes = set() if "mp4" in container.format.name else after_unused_bytes - {position}
             index.truncated |= not index.holes
@@ -308,26 +296,12 @@ def _is_mp4(path: Path) -> bool:
 def _is_raw(container: Container) -> bool:
     """Return whether a file is a bare stream or a series of images, for which FFmpeg invents time stamps."""
     kind = container.format
-    return bool(kind.flags & av.format.Flags.no_timestamps.value) or kind.name.endswith("_pipe")
+    return av.format.Flags.no_timestamps in av.format.Flags(kind.flags) or kind.name.endswith("_pipe")
 
 
 def _tracks(container: InputContainer) -> list[av.VideoStream]:
     """Return the video streams of a file, without cover images."""
     return [one for one in container.streams.video if not one.disposition & Disposition.attached_pic]
-
-
-@contextmanager
-def _captured_errors() -> Iterator[list[tuple[int, str, str]]]:
-    """Collect the errors that FFmpeg logs in this thread, as (level, source, message)."""
-    level, skip_repeated = av.logging.get_level(), av.logging.get_skip_repeated()
-    av.logging.set_level(av.logging.ERROR)
-    av.logging.set_skip_repeated(False)
-    try:
-        with av.logging.Capture() as errors:
-            yield errors
-    finally:
-        av.logging.set_level(level)
-        av.logging.set_skip_repeated(skip_repeated)
 
 
 def _packets(container: InputContainer) -> "Iterator[av.Packet[Any] | None]":
@@ -362,18 +336,6 @@ def _add_times(
     else:
         index.times_s = np.zeros(len(stamps_s))
         index.times_s[shown] = times_s
-
-
-def _has_lost_packets(
-    container: InputContainer, stream: av.VideoStream, packets: int, last_s: float, error_sources: set[str]
-) -> bool:
-    """Return whether the container indicates that some of its packets could not be read."""
-    kind = container.format.name
-    if "matroska" in kind:  # The header has no count, and the demuxer reports errors only in the log.
-        return kind in error_sources
-    if kind == "avi":  # The count includes the empty packets that stand for dropped frames.
-        return packets < stream.frames and last_s < (stream.frames - 1.5) * float(stream.time_base or 0)
-    return "mp4" in kind and packets < len(stream.index_entries)
 
 
 def _decode(

@@ -40,6 +40,16 @@ def test_the_frames_at_a_seam_are_kept(tmp_path, suffix, codec, bframes):
     assert (found.damaged, found.left_out, found.gaps) == (0, [], "")
 
 
+def test_a_frame_that_fills_its_last_transport_packet_is_kept_at_a_seam(tmp_path):
+    first, second = write_segments(tmp_path, ".ts", "libx265")
+    last = first[-188:]
+    assert last[3] & 32
+    filled = (last[:3] + bytes([last[3] - 32]) + last[5 + last[4] :]).ljust(188, b"\0")
+    (tmp_path / "whole.ts").write_bytes(first[:-188] + filled + second)
+    found, pairs = read(tmp_path / "whole.ts")
+    assert (len(pairs), found.damaged) == (11, 0)
+
+
 @pytest.mark.parametrize("codec", ["libx264", "libx265"])
 @pytest.mark.parametrize("lost", [1, 2], ids=["its end", "its middle"])
 def test_a_frame_that_lost_data_before_a_seam_is_reported(tmp_path, codec, lost):

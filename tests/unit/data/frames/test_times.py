@@ -102,6 +102,9 @@ START_NS = 1_700_000_000_812_345_678
 NAMES = {
     "ros without zeros": lambda ns: "cam_{}.{}".format(*divmod(START_NS + ns, 10**9)),
     "ros with an underscore": lambda ns: "{}_{}".format(*divmod(START_NS + ns, 10**9)),
+    "ros in a simulation": lambda ns: "{}.{}".format(*divmod(12_800_000_000 + ns, 10**9)),
+    "microseconds without zeros": lambda ns: "{}.{}".format(*divmod((START_NS + ns) // 1000, 10**6)),
+    "clock without zeros": lambda ns: "20240501_1200{}_{}".format(*divmod(10_800 + ns // 10**6, 1000)),
     "unix without last zeros": lambda ns: str(round(1_700_000_000.8 + ns / 1e9, 3)),
     "seconds without last zeros": lambda ns: str(round(0.8 + ns / 1e9, 3)),
     "seconds": lambda ns: f"{12.8 + ns / 1e9:.3f}",
@@ -121,7 +124,17 @@ def test_the_names_of_files_give_their_times(tmp_path, style):
     assert found.timing.frames_per_s == pytest.approx(20)
 
 
-@pytest.mark.parametrize("style", ["1.{}", "20240501{:05}", "2024-05-01_12-00-59_{:04}", "{:07}000"])
+@pytest.mark.parametrize(
+    "style",
+    [
+        "1.{}",
+        "20240501{:05}",
+        "2024-05-01_12-00-59_{:04}",
+        "{:07}000",
+        "20240501_120059_{:03}",
+        "20240501_120059_{:06}",
+    ],
+)
 def test_a_counter_is_not_a_time(tmp_path, style):
     found = frame_pairs([write_files(tmp_path, [style.format(n + 1) for n in range(12)])])
     assert [(number_of(pair.image1), pair.time_s) for pair in found.pairs] == [(n, None) for n in range(11)]
