@@ -70,5 +70,5 @@ def test_workers_fit_into_the_memory_of_a_slurm_job(variables, workers, loaders,
 
 def test_too_many_workers_are_started_with_a_notice(monkeypatch):
     monkeypatch.setenv("SLURM_MEM_PER_NODE", "4096")
-    with pytest.warns(SemraftWarning, match="4.3 GB: lower workers"):
+    with pytest.warns(SemraftWarning, match="4295 MB: lower workers"):
         assert choose_workers(semraft.raft_tiny(), 1920 * 1080, 16) == 16

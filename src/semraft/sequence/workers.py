@@ -21,7 +21,7 @@ Result = TypeVar("Result")
 
 BYTES_PER_PIXEL = 1000
 """The memory that a worker needs for each pixel of a frame, with a margin."""
-BASE_BYTES = 600_000_000
+BASE_BYTES = 500_000_000
 """The memory of the libraries and the network."""
 MAX_WORKERS = 16
 """More workers would wait for the thread that decodes the frames."""
@@ -34,9 +34,9 @@ def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None) 
     memory, each = usable_memory(), BYTES_PER_PIXEL * pixels
     cores = own_cores() + (reference_tensor(network).device.type != "cpu")
     workers = asked or int(max(min(cores, MAX_WORKERS, min(memory / 2, memory - BASE_BYTES) / each), 1))
-    if (needed := BASE_BYTES + workers * each) > memory:
+    if (needed := BASE_BYTES + workers * each / 4) > memory:  # Without the margin.
         remedy = f"lower {option('workers')}" if workers > 1 else f"allow more, or pass {option('max_side')}"
-        warn(f"the job may need {needed / 1e9:.1f} GB of memory, but has {memory / 1e9:.1f} GB: {remedy}")
+        warn(f"the job may need {needed / 1e6:.0f} MB of memory, but has {memory / 1e6:.0f} MB: {remedy}")
     return workers
 
 

@@ -15,8 +15,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.config.formats import IMAGES
 from semraft.data.files.pictures import narrow_range, read_full_depth, to_8_bits, used_bits
-from semraft.data.frames.folders import IMAGES, find_frames
+from semraft.data.frames.folders import find_frames
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
 from semraft.data.frames.times import MAX_PAIR_S, Timing, time_files
