@@ -1,7 +1,7 @@
-"""What the preceding frames of a drive tell about the next pair: its fixed parts and its road."""
+"""The state of a camera over a drive, its mounting and its speed, and what it tells about each pair."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import NamedTuple
 
@@ -10,33 +10,36 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.drive.lanes import assume_odometry, find_marks
-from semraft.drive.mounting import (
-    Exposure,
-    Mounting,
-    Region,
-    add_agreement,
-    expose,
-    find_mounting,
-    find_veiled_road,
-)
-from semraft.drive.odometry import Gray, Odometry, Tracks, fit_odometry, speed_ratio, track_corners
-from semraft.drive.road import MEMORY, NO_EVIDENCE, RoadEvidence, fit_road
+from semraft.drive import speed
+from semraft.drive.clock import ASSUMED_STEP_S, Clock, is_repeat, measure_change
+from semraft.drive.corners import Gray, View, track_corners
+from semraft.drive.heading import Heading, observe_heading
+from semraft.drive.measurements import Sight, measure_pair, weigh_distances
+from semraft.drive.mounting import Exposure, Mounting, Region, find_veiled_road, learn_fixed_parts
+from semraft.drive.odometry import Odometry, Prior, distance_ratio
+from semraft.drive.road import LEVELS, Tilt, road_motion
 from semraft.drive.travel import Travel
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
-from semraft.geometry.sizes import Matrix, resize
+from semraft.geometry.sizes import Matrix, reduced_size, resize, scaling
 from semraft.geometry.types import Hints
 from semraft.sample import Image
 
 WARM_UP_PAIRS = 30
-"""The number of pairs from which `learn_mounting` learns enough."""
+"""The number of pairs that `learn_mounting` reads."""
 WORKING_PIXELS = 130_000
 """Larger frames are reduced to this size, which all thresholds in pixels assume."""
 MIN_SIDE_PX = 48
 CUT_FRAC = 0.25
 """A pair is tested for a cut if at most this fraction of its corners is found again."""
-FIXED_EVERY = 8
-"""The fixed parts are searched for in one of this many pairs, and in the first pairs."""
+STANDING_M_S, SLOW_M_S, USUAL_M_S = 0.25, 2.0, 10.0
+"""The speeds below which a camera stands and can reverse, and the one that stands in for an unknown one."""
+ROCKING = 0.003
+"""The rotation in radians up to which a standing camera only rocks. One that pans is left to each pair."""
+CERTAIN = 0.9
+"""The probability from which the camera is said to stand, or to have a speed."""
+MAX_STD_FRAC, MAX_ROAD_STD_FRAC, STD_ALLOWANCE_M_S = 0.1, 0.2, 0.2
+"""The largest standard deviation of a speed that is reported, and of one that still gives the road's flow, as
+a fraction of the speed. A constant is added."""
 
 
 class Step(NamedTuple):
@@ -56,23 +59,35 @@ class DriveState:
 
     mounting: Mounting
     exposure: Exposure | None = None
+    heading: Heading = field(default_factory=Heading)
+    tilt: Tilt = field(default_factory=Tilt)
+    belief: speed.Belief = field(default_factory=speed.Belief)
+    clock: Clock = field(default_factory=Clock)
     odometry: Odometry | None = None
-    road: RoadEvidence = NO_EVIDENCE
-    pace: float = 1.0
-    """The speed of the last pair relative to that of the first."""
-    driving: float = 0.0
-    """The number of pairs in which the camera drove, with less weight on earlier ones."""
+    """The last pair, whose depths the next pair compares with its own."""
+
+    @property
+    def is_standing(self) -> bool:
+        """Whether the camera is known to stand."""
+        return self.belief.below(STANDING_M_S) > CERTAIN
+
+    def speed_within(self, std_frac: float) -> speed.Estimate | None:
+        """Return the speed of a moving camera, if it is known with this relative standard deviation."""
+        found = self.belief.estimate()
+        is_known = found.share > CERTAIN and found.std_m_s < STD_ALLOWANCE_M_S + std_frac * found.speed_m_s
+        return found if is_known and self.belief.below(STANDING_M_S) < 1 - CERTAIN else None
 
 
 class Drive:
-    """Learns the mounting of a camera and the motion of the road from consecutive pairs.
+    """Follows the state of a camera through consecutive pairs.
 
     It uses past frames only, and its time and memory for a pair are constant.
 
     Args:
         fixed: Pixels that are known to be fixed to the camera. Those that are found are added to them.
         intrinsics: The camera matrix, if it is known.
-        state: The `state` of another drive to continue from, or the result of `learn_mounting`.
+        state: The `state` of another drive to continue from.
+        height_m: The camera's height above the road, which is the scale of all distances.
     """
 
     def __init__(
@@ -82,47 +97,45 @@ class Drive:
         state: DriveState | None = None,
         height_m: float = CAMERA_HEIGHT_M,
     ) -> None:
-        self.height_m = height_m
         self._given = Hints(fixed=fixed, intrinsics=intrinsics)
-        self.state = state
+        self.state, self.height_m = state, height_m
 
     def observe(
         self, image1: Image, image2: Image, follows: bool = True, duration_s: float | None = None
     ) -> Step:
-        """Learn from the next pair, and return its hints. Without `follows`, it comes after a gap."""
-        full = image1.shape[:2]
-        shrink = max((full[0] * full[1] / WORKING_PIXELS) ** 0.5, 1)
-        size = round(full[0] / shrink), round(full[1] / shrink)
-        if min(size) < MIN_SIDE_PX:
+        """Learn from the next pair, and report on it. Without `follows`, it comes after a gap."""
+        if min(image1.shape[:2]) < MIN_SIDE_PX:
             return Step(self._given, is_repeated=np.array_equal(image1, image2))
-        grays = [resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in (image1, image2)]
-        given = self._given.resized(full, size)
-        blank = DriveState(mounting=Mounting(np.zeros(size, bool), *np.zeros((2, *size), np.float32)))
-        state = blank if self.state is None or self.state.mounting.fixed.shape != size else self.state
-        if not follows:
-            state = _after_gap(state, grays[0]) or blank
+        full, grays = image1.shape[:2], _reduce(image1, image2)
+        state = (
+            self.state
+            if self.state and self.state.mounting.fixed.shape == grays[0].shape
+            else _blank(grays[0].shape)
+        )
+        state = state if follows else _after_gap(state, grays[0], is_cut=False)
+        view = self.view(state, grays, full)
+        if _is_cut(view, image1, image2):
+            self.state, step = _after_gap(state, grays[1], is_cut=True), Step(Hints(), is_cut=True)
+        else:
+            self.state, step = _update(state, view, duration_s, self.height_m)
+        return self._at_full_size(step, self.state.mounting.fixed, full)
+
+    def view(self, state: DriveState, grays: list[Gray], full: tuple[int, ...]) -> View:
+        """Track the corners of a pair that was reduced from this height and width."""
+        given = self._given.resized(full, grays[0].shape)
         ignored = state.mounting.fixed if given.fixed is None else state.mounting.fixed | given.fixed
-        is_repeated = cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= 2
-        tracks = track_corners(grays[0], grays[1], ignored)
-        is_cut = len(tracks.starts) <= CUT_FRAC * tracks.tried and is_scene_change(image1, image2)
-        hints = Hints()
-        if is_cut:
-            state = _after_gap(state, grays[1]) or blank
-        elif not is_repeated:
-            intrinsics = centered_intrinsics(size) if given.intrinsics is None else given.intrinsics
-            state, hints = _learn(state, grays, tracks, intrinsics, ignored)
-        self.state = state
-        fixed = state.mounting.fixed
-        hints = replace(hints, fixed=fixed if fixed.any() else None).resized(size, full)
+        intrinsics = centered_intrinsics(full) if self._given.intrinsics is None else self._given.intrinsics
+        return View(grays, ignored, scaling(full, ignored.shape) @ intrinsics, track_corners(*grays, ignored))
+
+    def _at_full_size(self, step: Step, fixed: Region, full: tuple[int, ...]) -> Step:
+        hints = replace(step.hints, fixed=fixed if fixed.any() else None).resized(fixed.shape, full)
         if self._given.fixed is not None:
             hints = replace(hints, fixed=self._given.fixed | (False if hints.fixed is None else hints.fixed))
-        travel = Travel(duration_s=duration_s)
-        if hints.road is not None:
-            distance_m = self.height_m * float(np.linalg.norm(hints.road.plane))
-            travel = replace(
-                travel, camera=hints.road.camera, distance_m=distance_m, distance_std_m=0.05 * distance_m
-            )
-        return Step(replace(hints, intrinsics=self._given.intrinsics), is_cut, is_repeated, travel)
+        camera = step.travel.camera and step.travel.camera.warped(scaling(fixed.shape, full))
+        return step._replace(
+            hints=replace(hints, intrinsics=self._given.intrinsics),
+            travel=replace(step.travel, camera=camera),
+        )
 
 
 def learn_mounting(
@@ -131,67 +144,122 @@ def learn_mounting(
     intrinsics: Matrix | None = None,
     height_m: float = CAMERA_HEIGHT_M,
 ) -> DriveState | None:
-    """Look ahead at the first pairs of a clip, up to a cut, and return the state to start the clip with."""
-    drive, state = Drive(fixed, intrinsics, None, height_m), None
+    """Look ahead at the first pairs of a clip, up to a cut, and return the state to start the clip with.
+
+    The pairs are observed from the last to the first, so that the speed is that of the clip's start.
+    """
+    drive, views = Drive(fixed, intrinsics, None, height_m), []
     for pair in islice(pairs, WARM_UP_PAIRS):
-        if drive.observe(pair.image1, pair.image2, True, pair.duration_s).is_cut:
+        full = pair.image1.shape[:2]
+        if min(full) < MIN_SIDE_PX:
             break
-        state = drive.state
-    if state is None or state.odometry is None or state.exposure is None or state.exposure.frames < 3:
+        grays = _reduce(pair.image1, pair.image2)
+        view = drive.view(_blank(grays[0].shape), grays, full)
+        if _is_cut(view, pair.image1, pair.image2):
+            break
+        views.append((view, pair.duration_s))
+    if not views:
         return None
-    return replace(
-        state,
-        mounting=find_mounting(state.exposure, state.odometry.camera, state.mounting),
-        odometry=replace(state.odometry, points=np.zeros((0, 2)), nearness=np.zeros(0)),
-        road=state.road.rescaled(1 / state.pace, keep=0.5),
-        driving=state.driving / 2,
+    state = _blank(views[0][0].ignored.shape)
+    for view, duration_s in reversed(views):
+        if view.ignored.shape == state.mounting.fixed.shape:
+            state, _ = _update(
+                replace(state, odometry=None), view.without(state.mounting.fixed), duration_s, height_m
+            )
+    return replace(state, odometry=None, clock=replace(state.clock, frozen_s=0.0))
+
+
+def _is_cut(view: View, image1: Image, image2: Image) -> bool:
+    return len(view.tracks.starts) <= CUT_FRAC * view.tracks.tried and is_scene_change(image1, image2)
+
+
+def _update(
+    state: DriveState, view: View, duration_s: float | None, height_m: float
+) -> tuple[DriveState, Step]:
+    """Update the state with a pair that is no cut."""
+    step_s, change = duration_s or ASSUMED_STEP_S, measure_change(*view.grays)
+    if is_repeat(state.clock, view.grays, change, view.tracks, state.is_standing):
+        return replace(state, clock=state.clock.repeat(step_s)), Step(Hints(), is_repeated=True)
+    heading = observe_heading(
+        state.heading, view, step_s, _rough_distance_m(state, step_s), state.is_standing
     )
+    prior = Prior(
+        heading.direction, heading.std, _rough_distance_m(state, step_s), state.belief.below(SLOW_M_S) > 0.05
+    )
+    sight = measure_pair(view, prior, state.tilt, state.exposure, state.is_standing)
+    ratio = state.odometry and sight.odometry and distance_ratio(state.odometry, sight.odometry)
+    belief = speed.predict(state.belief, step_s, state.clock.frozen_s, ratio)
+    belief = speed.update(belief, height_m * LEVELS, weigh_distances(sight, height_m, step_s))
+    clock = state.clock.advance(change, step_s, belief.duration_s)
+    state = replace(
+        state, heading=heading.facing(sight.odometry), belief=belief, clock=clock, odometry=sight.odometry
+    )
+    state, hints = _learn_from_driving(state, view, sight, height_m)
+    return state, Step(hints, travel=_travel(state, sight, duration_s is not None))
 
 
-def _learn(
-    state: DriveState, grays: list[Gray], tracks: Tracks, intrinsics: Matrix, ignored: Region
+def _rough_distance_m(state: DriveState, step_s: float) -> float:
+    known = state.speed_within(MAX_ROAD_STD_FRAC)
+    return step_s * (max(known.speed_m_s, 1.0) if known else USUAL_M_S)
+
+
+def _learn_from_driving(
+    state: DriveState, view: View, sight: Sight, height_m: float
 ) -> tuple[DriveState, Hints]:
-    """Update the state with a pair. A camera that does not drive teaches nothing about its mounting."""
-    odometry = fit_odometry(tracks, ignored.shape, intrinsics, state.odometry, state.driving > 3)
-    exposure = expose(state.exposure or expose(None, grays[0]), grays[1])
-    changes = [cv2.GaussianBlur(gray - exposure.recent, (5, 5), 1) for gray in grays]
-    hidden, ratio = np.where(ignored, np.float32(np.nan), np.float32(0)), 1.0
-    if odometry is not None:
-        ratio = speed_ratio(state.odometry, odometry, tracks) if state.odometry else 1.0
-        road, evidence = fit_road([one + hidden for one in changes], odometry, state.road.rescaled(ratio))
-    else:
-        road, evidence = None, replace(state.road.rescaled(1.0, keep=MEMORY), misses=state.road.misses + 1)
-        if (odometry := assume_odometry(tracks, grays, intrinsics, state.odometry)) is not None:
-            marks = [find_marks(gray) + hidden for gray in grays]
-            road, evidence = fit_road(marks, odometry, state.road, is_assumed=True)
-        if road is None or odometry is None:
-            return replace(state, road=evidence, driving=MEMORY * state.driving), Hints()
-    if road is not None:
-        exposure = replace(exposure, agreement=add_agreement(exposure, grays, road))
-    mounting = state.mounting
-    if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
-        mounting = find_mounting(exposure, odometry.camera, mounting)
-    pace = float(np.clip(state.pace * ratio, 0.01, 100))
-    state = DriveState(
-        mounting=mounting,
-        exposure=exposure,
-        odometry=odometry,
-        road=evidence,
-        pace=pace,
-        driving=MEMORY * state.driving + 1,
-    )
-    return state, Hints(
-        road=road, veiled=None if road is None else find_veiled_road(mounting, changes[0], road)
+    """Find the pair's road, and learn from a camera that drives how it is tilted and what is fixed to it."""
+    known, road, tilt = state.speed_within(MAX_ROAD_STD_FRAC), None, state.tilt
+    if known is None and sight.odometry is None:
+        return state, Hints(
+            is_standing=state.is_standing and bool(np.trace(sight.still.rotation) > 3 - ROCKING**2)
+        )
+    if known is not None and sight.road is not None:
+        level = known.speed_m_s * state.belief.duration_s / height_m
+        tilt = tilt.corrected(sight.road, level, state.belief.duration_s)
+        road = road_motion(sight.camera, tilt, level)
+    exposure, mounting = learn_fixed_parts(state.exposure, state.mounting, view.grays, sight.camera, road)
+    veiled = road and find_veiled_road(mounting, exposure, view.grays[0], road)
+    return replace(state, tilt=tilt, exposure=exposure, mounting=mounting), Hints(road=road, veiled=veiled)
+
+
+def _travel(state: DriveState, sight: Sight, is_timed: bool) -> Travel:
+    """Report what is known about a pair's motion."""
+    seconds, known = state.belief.duration_s, state.speed_within(MAX_STD_FRAC)
+    duration_s = seconds * state.clock.stretch if is_timed else None
+    if state.is_standing:
+        return Travel(
+            camera=sight.still,
+            distance_m=0.0,
+            distance_std_m=STANDING_M_S / 2 * seconds,
+            duration_s=duration_s,
+        )
+    if known is None:
+        is_driving = sight.odometry is not None or state.speed_within(MAX_ROAD_STD_FRAC) is not None
+        return Travel(camera=sight.camera if is_driving else None, duration_s=duration_s)
+    return Travel(
+        camera=sight.camera,
+        distance_m=known.speed_m_s * seconds,
+        distance_std_m=known.std_m_s * seconds,
+        duration_s=duration_s,
     )
 
 
-def _after_gap(state: DriveState, gray: Gray) -> DriveState | None:
-    """Forget the speed, or return None if the fixed parts are no longer in their place."""
-    if state.exposure is None or not state.mounting.fixed.any():
-        return None
-    old, new = (
-        cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.mounting.fixed] for image in (state.exposure.gray, gray)
+def _reduce(*images: Image) -> list[Gray]:
+    size = reduced_size(images[0].shape, WORKING_PIXELS, MIN_SIDE_PX)
+    return [resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in images]
+
+
+def _blank(size: tuple[int, ...]) -> DriveState:
+    return DriveState(mounting=Mounting(np.zeros(size, bool), *np.zeros((2, *size), np.float32)))
+
+
+def _after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
+    """Forget the speed. Keep the mounting only if nothing suggests another camera."""
+    is_same = not is_cut
+    if state.exposure is not None and state.mounting.fixed.any():
+        old, new = (
+            cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.mounting.fixed] for image in (state.exposure.gray, gray)
+        )
+        is_same = old @ new / (np.linalg.norm(old) * np.linalg.norm(new) + 1) > 0.5
+    return (
+        replace(state, belief=speed.Belief(), clock=Clock(), odometry=None) if is_same else _blank(gray.shape)
     )
-    similarity = old @ new / (np.linalg.norm(old) * np.linalg.norm(new) + 1)
-    road = replace(NO_EVIDENCE, tilts=state.road.tilts)
-    return replace(state, road=road, odometry=None, driving=0.0) if similarity > 0.5 else None

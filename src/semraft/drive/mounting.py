@@ -5,16 +5,17 @@ interior tells little, because paint mirrors the moving street and asphalt is fl
 by their outlines.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import cv2
 import numpy as np
 from jaxtyping import Bool
 
-from semraft.drive.odometry import Gray
+from semraft.drive.corners import Gray
 from semraft.drive.road import Map, road_homography
 from semraft.geometry.types import CameraMotion, RoadMotion
+from semraft.kernels.cpu.drive_numba import trace_path
 
 Region = Bool[np.ndarray, "_ _"]
 
@@ -27,6 +28,8 @@ MIN_PERSISTENCE, CHANCE = 0.25, 1.4
 `CHANCE` / n."""
 MIN_FRAMES = 10
 """Text is searched for after this many frames, and so is a hood if no road shows where the hood ends."""
+FIXED_EVERY = 8
+"""The fixed parts are searched for in one of this many pairs, and in the first pairs."""
 KEPT_SEARCHES = 4
 """A fixed part is forgotten when this many searches in a row have missed it."""
 HOOD_FRAC = 0.45
@@ -113,6 +116,22 @@ class Mounting(NamedTuple):
     """A score that is 1 where the last search found a part, and fades with each search that does not."""
 
 
+def learn_fixed_parts(
+    before: Exposure | None,
+    mounting: Mounting,
+    grays: list[Gray],
+    camera: CameraMotion,
+    road: RoadMotion | None,
+) -> tuple[Exposure, Mounting]:
+    """Add a pair in which the camera drives to the means, and search them if that is due."""
+    exposure = expose(before or expose(None, grays[0]), grays[1])
+    if road is not None:
+        exposure = replace(exposure, agreement=add_agreement(exposure, grays, road))
+    if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
+        mounting = find_mounting(exposure, camera, mounting)
+    return exposure, mounting
+
+
 def find_mounting(exposure: Exposure, camera: CameraMotion, before: Mounting) -> Mounting:
     """Find the opaque parts that are fixed to the camera, and the reflections."""
     x, y = _gradient(exposure.gray)
@@ -161,12 +180,12 @@ def find_mounting(exposure: Exposure, camera: CameraMotion, before: Mounting) ->
     return Mounting(_dilate(fixed | (support > 0), 3, 3), reflection, support)
 
 
-def find_veiled_road(mounting: Mounting, change: Map, road: RoadMotion) -> Region | None:
-    """Find the road that shows less than the reflections do, given image 1 minus the mean image."""
+def find_veiled_road(mounting: Mounting, exposure: Exposure, gray: Gray, road: RoadMotion) -> Region | None:
+    """Find the road that shows less than the reflections do in image 1."""
     veiled = mounting.reflection > MIN_REFLECTION
     if not veiled.any():
         return None
-    x, y = _gradient(change)
+    x, y = _gradient(cv2.GaussianBlur(gray - exposure.recent, (5, 5), 1))
     veiled &= cv2.blur(x * x + y * y, (WINDOW_PX, WINDOW_PX)) < 0.5 + mounting.reflection
     # A car that keeps its distance persists as well, but near the horizon.
     slope = np.linalg.solve(road.camera.intrinsics.T, road.plane / np.linalg.norm(road.plane))
@@ -221,7 +240,11 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map) -> Region:
     rows, columns = np.arange(len(edges))[:, None], np.arange(edges.shape[1])
     floor = np.full(len(columns), len(edges))
     for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
-        path = _trace(np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty))
+        gains, path = (
+            np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty),
+            np.empty_like(columns),
+        )
+        trace_path(gains.astype(np.float32), np.array([0, 0.3, 0.9], np.float32), path)
         on_edge = _dilate(edges > 0.5, 3, 3)[path, columns]
         changes = np.flatnonzero(np.diff(np.r_[False, path < floor - 1, False]))
         for start, stop in zip(changes[::2], changes[1::2], strict=True):
@@ -244,18 +267,3 @@ def _is_arc(rows: np.ndarray, width: int) -> bool:
     powers = np.vander(np.linspace(-1, 1, len(rows)), 5)
     misses = rows - powers @ np.linalg.lstsq(powers, rows.astype(float), rcond=None)[0]
     return bool(2 * len(rows) > width and np.abs(misses).mean() < 1)
-
-
-def _trace(gains: Map) -> np.ndarray:
-    """Return the row in each column of the smooth path with the largest sum of gains."""
-    height, width = gains.shape
-    totals = np.full((width, height + 4), -np.inf, np.float32)
-    totals[0, 2:-2] = gains[:, 0]
-    costs = np.array([0.9, 0.3, 0, 0.3, 0.9], np.float32)
-    choices = np.lib.stride_tricks.sliding_window_view(totals, height, axis=1)
-    for column in range(1, width):
-        totals[column, 2:-2] = gains[:, column] + (choices[column - 1] - costs[:, None]).max(axis=0)
-    path = [int(totals[-1, 2:-2].argmax())]
-    for column in range(width - 2, -1, -1):
-        path.append(path[-1] + int((choices[column, :, path[-1]] - costs).argmax()) - 2)
-    return np.array(path[::-1])

@@ -1,115 +1,94 @@
-"""The road's plane in a drive, fitted to the images of several pairs.
+"""What the road's texture and marks tell about the distance that the camera has driven in a pair.
 
-The camera travels parallel to the road, so the plane has two unknowns: its tilt about the line of travel, and
-the speed in camera heights per pair. Seen from above, the road of image 2 is that of image 1 shifted by the
-speed, so one correlation tests all speeds. The correlations are summed over the pairs, which carries the
-speed through those in which the asphalt shows nothing.
+The camera travels parallel to the road, so the road's plane has two unknowns: its tilt about the line of
+travel, and the distance in camera heights. Each patch of the road with contrast along its flow is matched at
+all distances. It may also be traffic, a reflection or a drop, so it can only speak for a distance, and one
+that matches everywhere or in its own place says nothing.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Float32
+from jaxtyping import Bool, Float, Float32
 
-from semraft.drive.odometry import Odometry, Values
+from semraft.drive.corners import Values
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
+from semraft.kernels.cpu.drive_numba import match_patches, smooth_rows
 
 Map = Float32[np.ndarray, "_ _"]
 
-SPEEDS = np.geomspace(0.3, 4.3, 128) - 0.3
-TILTS = np.radians(np.arange(-6, 6.1, 2))
-STEP, LATERAL_SAMPLES = 0.03, 96
-"""The spacing of the samples along the road in camera heights, and their number across it."""
-CONTRAST = 3.0
-"""Differences of gray levels saturate at about this value, so that one bright object does not decide."""
-MEMORY = 0.8
-"""The weight that the sum of the correlations keeps from one pair to the next."""
-TILT_EVERY = 8
-"""All tilts are tried in one of this many pairs, and in the first pairs."""
-LOYALTY = 2.5
-"""The factor on a peak at the last speed, which outweighs the side of a passing truck."""
-LANES, OWN_LANE = (1.8, 4), (1.6, 12)
-"""The distance to the side in camera heights at which the road's weight is halved, and its steepness."""
-COAST_PAIRS = 12
-"""The last speed is kept for this many pairs in which none stands out, unless the drive is only assumed."""
+LEVEL_STEP = 0.02
+LEVELS = (0.03 * np.expm1(LEVEL_STEP * np.arange(256))).astype(np.float32)
+"""The distances that are tried, in camera heights per pair."""
+CELL_PX, MAX_PATCHES = 8, 96
+PATCH = 1.5 * np.stack(np.meshgrid(np.arange(-4, 5), np.arange(-2, 3))).astype(np.float32)
+"""The places of a patch's samples along the flow and across it, in pixels."""
+MIN_DIP = 0.05
+"""The angle below the horizon from which the road is used, in radians."""
+MIN_SLOPE = 0.5
+"""The gradient along the flow, in gray levels per pixel, below which compression drags the asphalt along."""
+NOISE, MISFIT, SHARPNESS = 1.0, 0.06, 3
+"""A true match differs by this noise in gray levels and this fraction of the patch's variance. The
+likelihood falls with this power of the difference."""
+LANE = 1.5
+"""The distance to the side, in camera heights, at which the odds that a patch is road are halved."""
+USUAL_TILT, TILT_MEMORY_S = np.array([0.01, 0.025]), 5.0
+"""The standard deviation of a `Tilt`, and the time in which it changes."""
 MIN_FORWARD_COSINE = 0.8
-"""A side camera sees little road and much traffic and paint, so its road is left to the fit of each pair."""
-MIN_CORRELATION, MIN_PROMINENCE = 0.03, 1.6
-"""A road needs this mean correlation, and this multiple of the correlation of any other peak."""
-ASSUMED_CORRELATION = 0.1
-"""The mean correlation that a road needs to prove by itself that the camera drives."""
+"""A side camera sees little road and much traffic and paint, so it measures no distance."""
+
+
+class RoadMatches(NamedTuple):
+    """The patches of a pair."""
+
+    odds: Float[np.ndarray, "P L"]
+    """The odds that each patch is road, if the camera has driven each of `LEVELS`."""
+    places: Float[np.ndarray, "P 2"]
+    """The place of each patch ahead of the camera and to the side, in camera heights."""
+
+    def log_likelihood(self) -> Values:
+        """Return the evidence of all patches for each of `LEVELS`."""
+        return np.asarray(np.log1p(self.odds).sum(axis=0))
 
 
 @dataclass(frozen=True, slots=True)
-class RoadEvidence:
-    """The correlations of the pairs so far, for each of `SPEEDS` and of `TILTS`."""
+class Tilt:
+    """How the road rises ahead of the line of travel and to its side, in radians, with the covariance."""
 
-    speeds: Values
-    tilts: Values
-    weight: float = 0.0
-    """The sum of the weights of the pairs in `speeds`."""
-    pairs: int = 0
-    speed: float = 0.0
-    """The last speed that stood out, or 0."""
-    misses: int = 0
-    """The number of pairs since then."""
+    angles: Values = field(default_factory=lambda: np.zeros(2))
+    covariance: Float[np.ndarray, "2 2"] = field(default_factory=lambda: np.diag(USUAL_TILT**2))
 
-    def rescaled(self, ratio: float, keep: float = 1.0) -> "RoadEvidence":
-        """Return the evidence for a pair that is `ratio` times as fast, weighted by `keep`."""
-        speeds = keep * np.interp(SPEEDS / ratio, SPEEDS, self.speeds, right=0)
-        return replace(self, speeds=speeds, weight=keep * self.weight, speed=ratio * self.speed)
-
-
-NO_EVIDENCE = RoadEvidence(np.zeros_like(SPEEDS), np.zeros_like(TILTS))
-
-
-def fit_road(
-    changes: Sequence[Map], odometry: Odometry, before: RoadEvidence, is_assumed: bool = False
-) -> tuple[RoadMotion | None, RoadEvidence]:
-    """Add a pair to the evidence, and return the road if one speed stands out.
-
-    Args:
-        changes: Both images minus the mean image of the drive, and NaN where they are fixed to the camera.
-        is_assumed: No tracks show that the camera drives. Then only its own lane counts, because traffic that
-            passes a standing camera also looks like a moving road.
-    """
-    camera, tilts = odometry.camera, before.tilts
-    if abs(camera.translation[2]) < MIN_FORWARD_COSINE:
-        return None, before
-    if before.pairs == 0:  # Two images minus their own mean correlate equally in both directions.
-        return None, replace(before, pairs=1)
-    # Hardly anything static is nearer to the line of travel than the road. Slower peaks are other traffic.
-    slowest = max(0.05, 0.7 * float(np.quantile(odometry.nearness, 0.75)) if len(odometry.nearness) else 0)
-    possible = slowest < SPEEDS
-    lane = OWN_LANE if is_assumed else LANES
-    if not is_assumed and (before.pairs < TILT_EVERY // 2 or before.pairs % TILT_EVERY == 0):
-        heights = [(_correlate(changes, camera, tilt, lane) * possible).max() for tilt in TILTS]
-        tilts = 0.9 * tilts + np.square(heights)
-    # One line of dashes fits any tilt, but cameras are mounted nearly level.
-    tilt = _peak((tilts + 1e-6) * np.exp(-50 * TILTS**2), TILTS)
-    speeds = MEMORY * np.convolve(before.speeds, (0.15, 0.7, 0.15), "same") + _correlate(
-        changes, camera, tilt, lane
-    )
-    evidence = RoadEvidence(speeds, tilts, MEMORY * before.weight + 1, before.pairs + 1, before.speed)
-    is_peak = np.r_[False, (speeds[1:-1] > speeds[:-2]) & (speeds[1:-1] >= speeds[2:]), False] & possible
-    peaks = speeds * is_peak * np.where(_is_near(before.speed) & (before.pairs > 3), LOYALTY, 1)
-    best = int(peaks.argmax())
-    rival = peaks[~_is_near(SPEEDS[best])].max()
-    least = ASSUMED_CORRELATION if is_assumed else MIN_CORRELATION
-    if peaks[best] >= max(least * evidence.weight**0.5, MIN_PROMINENCE * rival):
-        evidence = replace(evidence, speed=_peak(speeds[best - 1 : best + 2], SPEEDS[best - 1 : best + 2]))
-    else:
-        evidence = replace(evidence, misses=before.misses + 1)
-        if is_assumed or not evidence.speed or evidence.misses > COAST_PAIRS:
-            return None, evidence
-    return RoadMotion(camera, evidence.speed * _ground_axes(camera, tilt)[:, 2]), evidence
+    def corrected(self, matches: RoadMatches, level: float, duration_s: float) -> "Tilt":
+        """Add the patches that agree with a distance. A wrong tilt makes theirs vary with the place."""
+        offsets = np.log((LEVELS + 1e-6) / level)
+        is_near = np.abs(offsets) < 0.25
+        near = matches.odds[:, is_near]
+        misses = near**4 @ offsets[is_near] / ((near**4).sum(axis=1) + 1e-30)
+        weights = (
+            near.max(axis=1, initial=0) / (2 + matches.odds.max(axis=1)) / _patch_errors(matches.places) ** 2
+        )
+        # The patches share their errors, so that many count as a few.
+        weights *= 1 / (1 + (misses / 0.1) ** 2) / max(2, len(weights) / 8)
+        places = matches.places - weights @ matches.places / (weights.sum() + 1e-9)
+        keep = np.exp(-duration_s / TILT_MEMORY_S)
+        prior = keep**2 * self.covariance + (1 - keep**2) * np.diag(USUAL_TILT**2)
+        covariance = np.linalg.inv(np.linalg.inv(prior) + (weights * places.T) @ places)
+        gradient = (weights * misses) @ places + np.linalg.solve(prior, (keep - 1) * self.angles)
+        return Tilt((self.angles + covariance @ gradient).clip(-3 * USUAL_TILT, 3 * USUAL_TILT), covariance)
 
 
-def _is_near(speed: float) -> np.ndarray:
-    return np.asarray(np.abs(SPEEDS - speed) < 0.05 + 0.2 * speed)
+def _patch_errors(places: Float[np.ndarray, "P 2"]) -> Values:
+    """Return the relative error of each patch's distance. The verges are seldom in the road's plane."""
+    return np.asarray(np.sqrt((0.004 * places[:, 0]) ** 2 + (0.025 * places[:, 1] ** 2) ** 2 + 0.015**2))
+
+
+def road_motion(camera: CameraMotion, tilt: Tilt, level: float) -> RoadMotion:
+    """Return the road for a camera that drives a distance of `level` camera heights."""
+    return RoadMotion(camera, level * ground_axes(camera, tilt)[:, 2])
 
 
 def road_homography(road: RoadMotion) -> Matrix:
@@ -119,66 +98,91 @@ def road_homography(road: RoadMotion) -> Matrix:
     return np.asarray(camera.intrinsics @ motion @ np.linalg.inv(camera.intrinsics))
 
 
-def _peak(scores: Values, places: Values) -> float:
-    """Locate the maximum between the places with a parabola."""
-    best = int(np.clip(scores.argmax(), 1, len(scores) - 2))
-    left, middle, right = scores[best - 1 : best + 2]
-    offset = np.clip((right - left) / max(4 * middle - 2 * left - 2 * right, 1e-9), -1, 1)
-    return float(np.interp(best + offset, np.arange(len(places)), places))
-
-
-def _ground_axes(camera: CameraMotion, tilt: float) -> Matrix:
+def ground_axes(camera: CameraMotion, tilt: Tilt) -> Matrix:
     """Return the directions ahead, sideways and down as the columns of a matrix."""
     ahead = -camera.rotation.T @ camera.translation
     side = np.cross((0, 1, 0), ahead)
     side /= np.linalg.norm(side) + 1e-9
-    down = np.cos(tilt) * np.cross(ahead, side) + np.sin(tilt) * side
-    return np.stack([ahead, np.cross(down, ahead), down], axis=1)
+    down = np.cross(ahead, side) + tilt.angles @ (ahead, side)
+    return np.stack([ahead, side, down / np.linalg.norm(down)], axis=1)
 
 
-def _correlate(changes: Sequence[Map], camera: CameraMotion, tilt: float, lane: tuple[float, int]) -> Values:
-    """Correlate the nearest part of the road in both images, for each of `SPEEDS`."""
-    axes = _ground_axes(camera, tilt)
-    rows, columns = np.nonzero(np.isfinite(changes[0][::8, ::8]))
-    rays = axes.T @ np.linalg.solve(camera.intrinsics, np.stack([8 * columns, 8 * rows, np.ones(len(rows))]))
-    ground = rays[:2, rays[2] > 0.05] / rays[2, rays[2] > 0.05]
-    if not ground.size:
-        return np.zeros_like(SPEEDS)
-    distance, lateral = np.hypot(*ground), np.abs(ground[1])
-    near = ground[:, (distance < distance.min() + 8) & (lateral < lateral[distance.argmin()] + 3)]
-    low, extent = near.min(axis=1), np.ptp(near, axis=1)
-    length = int(extent[0] / STEP) + 8
-    grid = axes @ np.array([[STEP, 0, low[0]], [0, extent[1] / LATERAL_SAMPLES, low[1]], [0, 0, 1]])
-    padded = cv2.getOptimalDFTSize(length + int(SPEEDS[-1] / STEP) + 2)
-    lines = np.arange(LATERAL_SAMPLES)
-    # Other lanes hold traffic, so the lane of the camera counts most.
-    aside = np.abs(low[1] + lines * extent[1] / LATERAL_SAMPLES) - np.abs(near[1]).min()
-    weights = (1 / (1 + (aside[:, None] / lane[0]) ** lane[1])).astype(np.float32)
-    spectra, energy = [], 1.0
-    for image, points in zip(changes, (grid, camera.rotation @ grid), strict=True):
-        above = cv2.warpPerspective(
-            image,
-            camera.intrinsics @ points,
-            (length, LATERAL_SAMPLES),
-            flags=cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP,
-            borderValue=(np.nan,),
-        )
-        # The difference along the road removes solid lines, which match at any speed.
-        steps = np.zeros((LATERAL_SAMPLES, padded), np.float32)
-        steps[:, : length - 4] = cv2.patchNaNs(above[:, 4:] - above[:, :-4], 0)
-        steps /= np.abs(steps) + np.float32(CONTRAST)
-        steps[:, :length] *= (
-            np.add.outer(points[2, 1] * lines, points[2, 0] * np.arange(length)) > -points[2, 2]
-        )
-        steps *= weights
-        energy *= cv2.norm(steps, cv2.NORM_L2SQR) + 10
-        spectra.append(cv2.dft(steps, flags=cv2.DFT_ROWS))
-    product = cv2.mulSpectrums(spectra[0], spectra[1], cv2.DFT_ROWS, conjB=True).sum(axis=0, keepdims=True)
-    shifts = cv2.idft(product, flags=cv2.DFT_ROWS | cv2.DFT_SCALE | cv2.DFT_REAL_OUTPUT)[0]
-    # A plane gives a sharp peak, and an upright surface a broad one.
-    shifts -= np.convolve(np.r_[shifts[-12:], shifts, shifts[:12]], np.hanning(25) / 12, "valid")
-    ahead, back = (
-        np.interp(SPEEDS / STEP, np.arange(padded), row) for row in (shifts, np.roll(shifts[::-1], 1))
+def match_road(
+    images: Sequence[Map], ignored: Bool[np.ndarray, "_ _"], camera: CameraMotion, tilt: Tilt
+) -> RoadMatches:
+    """Match the patches of the road of two smoothed gray images at all `LEVELS`."""
+    (near, far), axes, rotation, translation = (
+        images,
+        ground_axes(camera, tilt),
+        camera.rotation,
+        camera.translation,
     )
-    # What is left of a reflection correlates equally in both directions, and so does a slow road.
-    return np.asarray((ahead - np.clip(5 * SPEEDS - 1, 0, 1) * back) / energy**0.5)
+    if (
+        translation[2] < 0
+    ):  # Start from the image in which the road is nearer, so that no patch leaves the other.
+        near, far, axes, rotation, translation = (
+            far,
+            near,
+            rotation @ axes,
+            rotation.T,
+            -rotation.T @ translation,
+        )
+    to_ground, epipole = axes.T @ np.linalg.inv(camera.intrinsics), camera.intrinsics @ translation
+    focus = camera.intrinsics @ axes[:, 0]
+    centers, priors = _choose_patches(near, far, ignored, to_ground, focus[:2] / focus[2])
+    if not len(centers):
+        return RoadMatches(np.zeros((0, len(LEVELS))), np.zeros((0, 2)))
+    along = (centers - focus[:2] / focus[2]).T[..., None, None]
+    along /= np.hypot(*along)
+    x = centers[:, :1, None] + PATCH[0] * along[0] - PATCH[1] * along[1]
+    y = centers[:, 1:, None] + PATCH[0] * along[1] + PATCH[1] * along[0]
+    points = np.stack([x, y, np.ones_like(x)]).astype(np.float32)
+    maps = points[:2].reshape(2, len(centers), -1)
+    patches = cv2.remap(near, *maps, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE).reshape(x.shape)
+    unmoved = cv2.remap(far, *maps, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE).reshape(x.shape)
+    turn = camera.intrinsics @ rotation @ np.linalg.inv(camera.intrinsics)
+    at_infinity, dips = (np.tensordot(one, points, 1).astype(np.float32) for one in (turn, to_ground[2]))
+    costs = np.empty((len(centers), len(LEVELS)), np.float32)
+    match_patches(far, patches, at_infinity, dips.clip(0), epipole.astype(np.float32), LEVELS, 0.8, costs)
+
+    *ground, dip = to_ground @ np.c_[centers, np.ones(len(centers))].T
+    places = np.transpose(ground / dip)
+    tolerance = (NOISE**2 + MISFIT * patches.var(axis=2).mean(axis=1))[:, None]
+    likelihoods = np.exp(-SHARPNESS * np.log1p(costs.clip(0) / tolerance))
+    in_place = (1 + (patches - unmoved).var(axis=2).mean(axis=1)[:, None] / tolerance) ** -SHARPNESS
+    # A patch that is not road may match anywhere on its path, whose steps are these.
+    steps = np.diff(1 / (1 + np.outer(dip, LEVELS)), prepend=1).astype(np.float32)
+    anywhere = (likelihoods * steps).sum(axis=1, keepdims=True) / steps.sum(axis=1, keepdims=True)
+    unmatched = (1 + 0.5 * patches.var(axis=2).mean(axis=1)[:, None] / tolerance) ** -SHARPNESS
+    odds = priors[:, None] * likelihoods / (anywhere + in_place + unmatched)
+    smooth_rows(odds, _patch_errors(places) / LEVEL_STEP)
+    return RoadMatches(odds, places)
+
+
+def _choose_patches(
+    near: Map, far: Map, ignored: Bool[np.ndarray, "_ _"], to_ground: Matrix, focus: Values
+) -> tuple[Float[np.ndarray, "P 2"], Values]:
+    """Return the places of the most telling patches of the road, and the prior odds that each is road."""
+    height, width = near.shape
+    horizon = ((MIN_DIP - to_ground[2, 2] - to_ground[2, 0] * np.array([0, width])) / to_ground[2, 1]).min()
+    top = int(np.clip(horizon, 3, height - 8))
+    grid = np.s_[top : height - 2 : 2, 5 : width - 5 : 2]
+    rows, columns = (axis.astype(np.float32) for axis in np.ogrid[grid])
+    aside, dip = (row[0] * columns + (row[1] * rows + row[2]) for row in to_ground[1:].astype(np.float32))
+    x = (near[grid[0], 6 : width - 4 : 2] - near[grid[0], 4 : width - 6 : 2]) / 2
+    y = (near[top + 1 : height - 1 : 2, grid[1]] - near[top - 1 : height - 3 : 2, grid[1]]) / 2
+    right, down = columns - np.float32(focus[0]), rows - np.float32(focus[1])
+    along = (x * right + y * down) ** 2 / (right * right + down * down + 1)
+    # A line that runs almost along the flow matches wherever the car's sway puts it.
+    along = cv2.blur(along - 0.1 * (x * x + y * y), (3, 3))
+    slopes = np.minimum(along, 4 * cv2.blur((near[grid] - far[grid]) ** 2, (3, 3)))
+    priors = 1 / (1 + np.square(np.square(aside / (LANE * np.maximum(dip, MIN_DIP)))))
+    is_clear = cv2.dilate(ignored[grid].astype(np.uint8), np.ones((7, 7), np.uint8)) == 0
+    scores = (
+        np.log(np.maximum(slopes / MIN_SLOPE**2, 1)) * priors * (is_clear & (dip > MIN_DIP) & (priors > 0.02))
+    )
+    side = CELL_PX // 2 + 1
+    row, column = np.nonzero((scores > 0) & (scores == cv2.dilate(scores, np.ones((side, side), np.uint8))))
+    best = np.argsort(-scores[row, column], kind="stable")[:MAX_PATCHES]
+    row, column = row[best], column[best]
+    return np.c_[columns[0, column], rows[row, 0]].astype(float), priors[row, column]

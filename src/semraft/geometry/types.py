@@ -10,12 +10,13 @@ from jaxtyping import Bool, Float, Float32
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.sizes import Matrix, resize, resize_flow, resize_mask, scaling
 
-Status = Literal["driving", "standing", "not rigid", "no texture"]
+Status = Literal["driving", "standing", "unknown", "not rigid", "no texture"]
 """How two views are related.
 
 `driving`: the camera translates through a rigid scene. `standing`: one homography explains the background, as
-for a camera that stands or only rotates. `not rigid`: no camera motion explains most of the matches.
-`no texture`: there are too few matches to tell. The last two are rejected pairs, which get no geometry.
+for a camera that stands or only rotates. `unknown`: the same in a drive that does not show that the camera
+stands, as behind a wet windshield. `not rigid`: no camera motion explains most of the matches. `no texture`:
+there are too few matches to tell. The last two are rejected pairs, which get no geometry.
 """
 
 
@@ -116,6 +117,8 @@ class Hints:
     """The road as fitted to a sequence. It replaces the search for the road in the pair."""
     veiled: Bool[np.ndarray, "_ _"] | None = None
     """The pixels of that road that show mainly reflections. Unless labeled, they get the road's flow."""
+    is_standing: bool = False
+    """Whether a sequence shows that the camera stands, whatever the traffic suggests."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""
@@ -127,7 +130,8 @@ class Hints:
         return self._warped(scaling(old, new), lambda mask: resize_mask(mask, new))
 
     def _warped(self, pixel_map: Matrix, warp: Callable[[np.ndarray], np.ndarray]) -> "Hints":
-        return Hints(
+        return replace(
+            self,
             intrinsics=None if self.intrinsics is None else pixel_map @ self.intrinsics,
             fixed=None if self.fixed is None else warp(self.fixed),
             veiled=None if self.veiled is None else warp(self.veiled),

@@ -19,6 +19,8 @@ STANDING_FRAC = 0.85
 """The camera counts as standing if a homography has this fraction of the fundamental matrix's inliers."""
 MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
+ROCKING_PX = 4.0
+"""The largest flow of the background of a camera that is known to stand."""
 STILL_PX, MIN_FLOWING_FRAC = 0.5, 0.15
 """The flow below which a match may be fixed to the camera, and the fraction of others that a drive needs."""
 
@@ -40,6 +42,12 @@ def estimate_two_view(
     """Estimate the camera's motion and the road from the matches of the points in `voters`."""
     intrinsics = _intrinsics(pair.size, hints, options)
     known = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
+    still = to_camera(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
+    if hints.is_standing:
+        # Traffic may outvote the background, which a standing camera moves by very little.
+        resting = voters & (length(matches - pair.pixels) < ROCKING_PX)
+        standing, _ = _fit_standing(pair, matches, resting, intrinsics, still)
+        return standing._replace(reason="the sequence shows that the camera stands")
     # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
     flowing = voters & (length(matches - pair.pixels) > STILL_PX)
     if known or flowing.sum() > MIN_FLOWING_FRAC * voters.sum():
@@ -51,25 +59,28 @@ def estimate_two_view(
             if road is not None:
                 return drive._replace(road=road)
 
-    still = to_camera(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
     drive, inlier_frac = _fit_drive(pair, matches, voters, intrinsics, None)
     if drive is None:
         return TwoView("no texture", "too few textured pixels match between the images", still)
     if inlier_frac < options.min_rigid_frac:
         return TwoView("not rigid", f"only {inlier_frac:.0%} of the matches fit one camera motion", still)
-    homography, on_plane = cv2.findHomography(
-        *_sample_matches(pair, matches, voters), cv2.RANSAC, PLANE_PX, maxIters=HYPOTHESES
-    )
-    if homography is None or on_plane.mean() < STANDING_FRAC * inlier_frac:
-        return drive
-    return TwoView(
-        "standing",
-        f"{on_plane.mean():.0%} of the matches fit one homography",
-        still._replace(at_infinity=transform(homography, pair.pixels)),
-        CameraMotion(
-            intrinsics, nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics)), np.zeros(3)
-        ),
-    )
+    standing, plane_frac = _fit_standing(pair, matches, voters, intrinsics, still)
+    return drive if plane_frac < STANDING_FRAC * inlier_frac else standing
+
+
+def _fit_standing(
+    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix, still: Camera
+) -> tuple[TwoView, float]:
+    """Fit a camera that only rotates, and return it with the fraction of the matches that fit it."""
+    points, homography, plane_frac = _sample_matches(pair, matches, use), np.eye(3), 0.0
+    if len(points[0]) >= MIN_POINTS:
+        found, on_plane = cv2.findHomography(*points, cv2.RANSAC, PLANE_PX, maxIters=HYPOTHESES)
+        if found is not None:
+            homography, plane_frac = found, float(on_plane.mean())
+    rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
+    camera = still._replace(at_infinity=transform(homography, pair.pixels))
+    reason = f"{plane_frac:.0%} of the matches fit one homography"
+    return TwoView("standing", reason, camera, CameraMotion(intrinsics, rotation, np.zeros(3))), plane_frac
 
 
 def _intrinsics(size: tuple[int, int], hints: Hints, options: SceneOptions) -> Matrix:

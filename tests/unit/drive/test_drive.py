@@ -14,7 +14,7 @@ from semraft.drive.camera_state import Drive, learn_mounting
 from semraft.drive.mounting import KEPT_SEARCHES, find_mounting
 from semraft.drive.persistence import confirm_moving
 from semraft.drive.preceding import use_preceding
-from semraft.drive.road import COAST_PAIRS, fit_road, road_homography
+from semraft.drive.road import road_homography
 from semraft.geometry.types import CameraMotion, Scene
 
 SIZE = (180, 320)
@@ -98,21 +98,13 @@ def test_traffic_on_a_dark_road_does_not_make_a_standing_camera_drive():
     assert [step.hints.road for step in steps] == 11 * [None]
 
 
-def test_the_speed_is_kept_while_the_road_shows_nothing_but_not_forever():
-    learner = Drive()
-    observe(film("turning")[1], learner)
-    evidence, roads = learner.state.road.rescaled(1.0, keep=0.0), []
-    for _ in range(COAST_PAIRS + 1):
-        road, evidence = fit_road(np.zeros((2, *SIZE), np.float32), learner.state.odometry, evidence)
-        roads.append(road and np.linalg.norm(road.plane))
-    assert roads == [*COAST_PAIRS * [pytest.approx(learner.state.road.speed)], None]
-
-
 def test_a_hood_outlasts_a_few_searches_that_miss_it():
     state = learn_mounting(to_pairs(film("flat")[1]))
     blank, mounting, found = replace(state.exposure, gray=0 * state.exposure.gray + 99), state.mounting, []
     for _ in range(KEPT_SEARCHES):
-        mounting = find_mounting(blank, state.odometry.camera, mounting)
+        mounting = find_mounting(
+            blank, CameraMotion(film("flat")[0][0].intrinsics, np.eye(3), -state.heading.direction), mounting
+        )
         found.append(bool(mounting.fixed[-20, 160]))
     assert found == [*(KEPT_SEARCHES - 1) * [True], False]
 

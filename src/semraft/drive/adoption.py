@@ -1,0 +1,63 @@
+"""A pair's scene, brought into agreement with the state of the camera."""
+
+from dataclasses import replace
+
+import numpy as np
+
+from semraft.drive.road import Map
+from semraft.drive.travel import Travel
+from semraft.geometry.types import CameraMotion, Scene
+from semraft.scene.camera import to_camera
+
+DOUBTFUL = 0.3
+"""The largest confidence of a road whose speed is not known."""
+SAMPLES_PER_SIDE = 40
+
+
+def adopt_travel(scene: Scene, travel: Travel) -> Scene:
+    """Give a scene the drive's camera in place of the pair's own fit, and the drive's doubt."""
+    if scene.camera is None:
+        return scene
+    if scene.status == "standing" and travel.distance_m != 0:
+        scene = replace(scene, status="unknown", reason="nothing shows whether the camera stands or drives")
+    elif scene.status == "standing" and travel.camera is not None:
+        scene = replace(scene, camera=travel.camera)
+    elif scene.inverse_depth is not None and travel.camera is not None and travel.camera.translation.any():
+        scene = replace(
+            scene,
+            camera=travel.camera,
+            inverse_depth=_convert_depth(scene, scene.inverse_depth, travel.camera),
+        )
+    if travel.distance_m is None:
+        focus = scene.camera and scene.camera.focus_of_expansion
+        height = len(scene.moving)
+        is_ground = np.arange(height)[:, None] > (focus[1] if focus and 0 < focus[1] < height else height / 2)
+        is_doubtful = (
+            is_ground & ~scene.moving & (scene.confidence < 1)
+        )  # Fixed pixels have a confidence of 1.
+        scene = replace(
+            scene, confidence=np.where(is_doubtful, scene.confidence * np.float32(DOUBTFUL), scene.confidence)
+        )
+    return scene
+
+
+def _convert_depth(scene: Scene, inverse_depth: Map, camera: CameraMotion) -> Map:
+    """Return the inverse depth that explains the static flow under another fit of the same motion.
+
+    The two differ by a factor and a plane. Fitting those avoids the noise near the focus of expansion.
+    """
+    height, width = inverse_depth.shape
+    grid = np.s_[:: 1 + height // SAMPLES_PER_SIDE, :: 1 + width // SAMPLES_PER_SIDE]
+    rows, columns = (axis.astype(np.float32) for axis in np.ogrid[:height, :width])
+    pixels = np.stack(np.broadcast_arrays(columns[:, grid[1]], rows[grid[0]]))
+    flow = scene.static_flow[grid].transpose(2, 0, 1)
+    wanted, weights = to_camera(camera.intrinsics, camera.rotation, camera.translation, pixels).parallax(
+        pixels + flow
+    )
+    weights = (weights * (inverse_depth[grid] != 0)).ravel()
+    terms = np.stack([inverse_depth[grid], *pixels, np.ones_like(wanted)]).reshape(4, -1).astype(float)
+    factor, by_x, by_y, offset = np.linalg.lstsq((terms * weights).T, wanted.ravel() * weights)[0].astype(
+        np.float32
+    )
+    converted = factor * inverse_depth + by_x * columns + (by_y * rows + offset)
+    return np.asarray(np.maximum(converted, 0) * (inverse_depth != 0))

@@ -1,0 +1,62 @@
+"""The repeated frames of a video, and what they mean for the time of the others."""
+
+from dataclasses import dataclass, replace
+
+import cv2
+import numpy as np
+
+from semraft.drive.corners import Gray, Tracks
+
+ASSUMED_STEP_S = 1 / 15
+"""The time of a pair whose time is unknown. It only scales the accelerations that are allowed."""
+SAME_LEVELS = 2
+"""Two images are copies if no gray level differs by more."""
+MIN_CHANGE, REPEAT_FRAC, MAX_MOVING_FRAC = 8.0, 0.25, 0.2
+"""After a pair with at least this change, one with a fraction of it and with few moving tracks is a lossy
+copy."""
+MEMORY_S = 4.0
+
+
+@dataclass(frozen=True, slots=True)
+class Clock:
+    """What the pairs so far show about their timing."""
+
+    change: float = 0.0
+    """The result of `measure_change` for the last pair that was no repeat."""
+    frozen_s: float = 0.0
+    """The time of the repeats since then."""
+    used_s: float = 0.0
+    padded_s: float = 0.0
+    """The recent time of the pairs with motion, and of the repeats that no later pair has made up for."""
+
+    @property
+    def stretch(self) -> float:
+        """The factor from a pair's stamps to its true duration, in a video with a padded rate."""
+        return 1 + self.padded_s / max(self.used_s, 1e-9)
+
+    def repeat(self, step_s: float) -> "Clock":
+        """Count a repeat. The change fades, so that a scene that comes to rest is not taken as frozen."""
+        return replace(self, change=0.9 * self.change, frozen_s=self.frozen_s + step_s)
+
+    def advance(self, change: float, step_s: float, duration_s: float) -> "Clock":
+        """Count a pair that is no repeat, and whose motion took `duration_s`."""
+        keep = float(np.exp(-step_s / MEMORY_S))
+        # Padding comes in single frames. A longer freeze has lost its time.
+        padded_s = self.frozen_s if duration_s == step_s and self.frozen_s < 1.5 * step_s else 0.0
+        return Clock(change, 0.0, keep * self.used_s + duration_s, keep * self.padded_s + padded_s)
+
+
+def measure_change(gray1: Gray, gray2: Gray) -> float:
+    """Return the mean difference of gray levels in the small windows in which two images differ most."""
+    small1, small2 = (cv2.pyrDown(gray).astype(np.float32) for gray in (gray1, gray2))
+    differences = cv2.blur(cv2.absdiff(small1, small2), (5, 5))[::2, ::2].ravel()
+    rank = len(differences) - 1 - len(differences) // 200
+    return float(np.partition(differences, rank)[rank])
+
+
+def is_repeat(clock: Clock, grays: list[Gray], change: float, tracks: Tracks, is_standing: bool) -> bool:
+    """Return whether image 2 is a copy of image 1. A standing camera's images may be equal by themselves."""
+    if not is_standing and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
+        return True
+    is_frozen = clock.change > MIN_CHANGE and change < REPEAT_FRAC * clock.change
+    return is_frozen and tracks.moves.sum() <= MAX_MOVING_FRAC * len(tracks.starts)

@@ -1,0 +1,90 @@
+"""The corners of an image, followed to the next image."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from jaxtyping import Bool, Float, UInt8
+
+from semraft.geometry.sizes import Matrix
+
+Gray = UInt8[np.ndarray, "_ _"]
+Points = Float[np.ndarray, "_ 2"]
+Values = Float[np.ndarray, " _"]
+
+CELL_PX = 16
+"""One corner is tracked in each square of this side, so that foliage does not outvote the rest."""
+FAINT_CORNER = 2e-5
+"""The strength from which a corner is tracked."""
+STILL_PX = 0.15
+"""The motion below which a track may be fixed to the camera."""
+REGION_ROWS, REGION_COLUMNS = 6, 10
+"""Where tracks vote, each part of this grid has one vote, so that one textured object does not decide."""
+
+
+class Tracks(NamedTuple):
+    """The corners that were followed from image 1 to image 2 and back, and the number of those tried."""
+
+    starts: Points
+    ends: Points
+    tried: int
+
+    @property
+    def moves(self) -> Bool[np.ndarray, " _"]:
+        """Which tracks are not still."""
+        return np.asarray(np.linalg.norm(self.ends - self.starts, axis=1) > STILL_PX)
+
+    def regions(self, size: tuple[int, ...]) -> np.ndarray:
+        """Number the part of the image in which each track starts, row by row."""
+        cells = self.starts // (size[1] / REGION_COLUMNS, size[0] / REGION_ROWS)
+        return np.asarray(cells @ (1, REGION_COLUMNS), int)
+
+    def rays(self, intrinsics: Matrix) -> tuple[np.ndarray, np.ndarray]:
+        """Return the starts and the ends as rays (N, 3) with a depth of 1."""
+        first, second = (np.c_[xy, np.ones(len(xy))] @ np.linalg.inv(intrinsics).T for xy in self[:2])
+        return first, second
+
+
+class View(NamedTuple):
+    """A pair at the working size of a drive."""
+
+    grays: list[Gray]
+    ignored: Bool[np.ndarray, "_ _"]
+    """The pixels that are fixed to the camera."""
+    intrinsics: Matrix
+    tracks: Tracks
+
+    def without(self, fixed: Bool[np.ndarray, "_ _"]) -> "View":
+        """Return the view with further fixed pixels, and without their tracks."""
+        column, row = self.tracks.starts.astype(int).T
+        starts, ends = (points[~fixed[row, column]] for points in self.tracks[:2])
+        return self._replace(ignored=self.ignored | fixed, tracks=Tracks(starts, ends, self.tracks.tried))
+
+
+def track_corners(gray1: Gray, gray2: Gray, ignored: Bool[np.ndarray, "_ _"]) -> Tracks:
+    """Follow the strongest corner of each cell with the Lucas-Kanade method."""
+    strength = cv2.cornerMinEigenVal(gray1, 5)
+    strength[cv2.dilate(ignored.view(np.uint8), np.ones((11, 11), np.uint8)) > 0] = 0
+    rows, columns = ((side - 8) // CELL_PX for side in gray1.shape)
+    squares = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX].reshape(
+        rows, CELL_PX, columns, CELL_PX
+    )
+    cells = squares.transpose(0, 2, 1, 3).reshape(rows, columns, -1)
+    best = cells.max(axis=2)
+    row, column = np.nonzero(best > max(FAINT_CORNER, np.quantile(best, 0.35)))
+    y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)
+    starts = np.stack([4 + column * CELL_PX + x, 4 + row * CELL_PX + y], axis=1).astype(np.float32)
+    if not len(starts):
+        return Tracks(starts, starts, 0)
+    ends, found = _follow(gray1, gray2, starts)
+    back, found_back = _follow(gray2, gray1, ends)
+    keep = found & found_back & (np.linalg.norm(back - starts, axis=1) < 0.5)
+    return Tracks(starts[keep], ends[keep], len(starts))
+
+
+def _follow(gray1: Gray, gray2: Gray, points: Points) -> tuple[Points, Bool[np.ndarray, " _"]]:
+    stop = (cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 10, 0.02)
+    ends, found, _ = cv2.calcOpticalFlowPyrLK(
+        gray1, gray2, points, points.copy(), winSize=(12, 12), maxLevel=3, criteria=stop
+    )
+    return ends, found[:, 0] > 0

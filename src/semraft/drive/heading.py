@@ -1,0 +1,99 @@
+"""The heading of a camera's mounting: the direction in which it moves when the vehicle drives straight."""
+
+from dataclasses import dataclass, field, replace
+
+import cv2
+import numpy as np
+from jaxtyping import Float
+
+from semraft.drive.corners import Gray, Values, View
+from semraft.drive.odometry import Odometry, mounted_heading, search_odometry
+from semraft.geometry.sizes import Matrix
+
+KEPT_SIGHTS, FIRST_SIGHTS, SIGHT_EVERY_S = 64, 16, 0.25
+"""The number of measurements that are kept. After the first ones, they are taken at this interval."""
+SIGHT_STD = 0.02
+"""The error of a good measurement, in radians. Others are outliers, such as the direction of a truck."""
+LANE_WEIGHT = 0.5
+"""The weight of the lane's direction, which differs from the heading in a bend and when changing lanes."""
+MIN_GRADIENT, MAX_EDGES = 1.5, 600
+"""The gradient of a line's edge in gray levels per pixel, and the number of edges that vote."""
+MIN_VOTES = 8.0
+"""The geometric mean of the votes from the left and from the right that a vanishing point needs."""
+LINE_ANGLE = 0.05
+"""The error of an edge's direction, in radians."""
+
+
+@dataclass(frozen=True, slots=True)
+class Heading:
+    """The direction on which most of the independent measurements of the last seconds agree."""
+
+    direction: Values = field(default_factory=lambda: np.array([0, 0, 1.0]))
+    std: float = 1.0
+    """Its standard deviation in radians."""
+    sights: Float[np.ndarray, "_ 3"] = field(default_factory=lambda: np.zeros((0, 3)))
+    """The measurements, each as a vector whose length is its weight and whose sign does not matter."""
+    age_s: float = 0.0
+    """The time since the last attempt to measure."""
+
+    def facing(self, odometry: Odometry | None) -> "Heading":
+        """Return the heading with the sign of a pair's motion, which changes when the vehicle backs up."""
+        is_reversed = odometry is not None and odometry.heading @ self.direction < 0
+        return replace(self, direction=-self.direction) if is_reversed else self
+
+
+def observe_heading(
+    before: Heading, view: View, step_s: float, distance_m: float, is_standing: bool
+) -> Heading:
+    """Measure the heading if that is due: from the tracks, or where they show no drive, from the lane."""
+    if len(before.sights) >= FIRST_SIGHTS and before.age_s + step_s < SIGHT_EVERY_S:
+        return replace(before, age_s=before.age_s + step_s)
+    odometry = search_odometry(view, distance_m)
+    if odometry is not None and odometry.is_driving:
+        return add_sight(before, mounted_heading(odometry, distance_m))
+    lane = None if is_standing else find_lane_direction(view.grays[0], view.intrinsics)
+    return replace(before, age_s=0.0) if lane is None else add_sight(before, LANE_WEIGHT * lane)
+
+
+def add_sight(before: Heading, sight: Values) -> Heading:
+    """Add a measurement, and find the mode of all. The result keeps its side of the camera if it can."""
+    sights = np.r_[before.sights[1 - KEPT_SIGHTS :], sight[None]]
+    weights = np.linalg.norm(sights, axis=1)
+    units = sights / weights[:, None]
+
+    def support(directions: np.ndarray) -> np.ndarray:
+        return np.asarray(weights * np.exp((np.abs(directions @ units.T) - 1) / SIGHT_STD**2))
+
+    direction = units[support(units).sum(axis=1).argmax()]
+    for _ in range(3):
+        direction = (support(direction) * np.sign(units @ direction)) @ units
+        direction /= np.linalg.norm(direction)
+    agreeing = support(direction).sum()
+    if len(before.sights) and direction @ before.direction < -0.5:
+        direction = -direction
+    return Heading(direction, float(SIGHT_STD * weights.sum() / agreeing**1.5), sights)
+
+
+def find_lane_direction(gray: Gray, intrinsics: Matrix) -> Values | None:
+    """Find the direction in the middle of the image at which slanted edges from both sides below it aim."""
+    height, width = gray.shape
+    x, y = (cv2.Sobel(gray, cv2.CV_32F, order, 1 - order, ksize=5, scale=1 / 128) for order in (1, 0))
+    # The structure tensor gives the direction of a line more exactly than one gradient does.
+    xx, xy, yy = (cv2.blur(product, (5, 5))[::2, ::2] for product in (x * x, x * y, y * y))
+    strength = np.hypot(xx - yy, 2 * xy)
+    is_edge = (strength > np.maximum(MIN_GRADIENT**2, 0.8 * (xx + yy))) & (np.abs(xy) > 0.2 * strength)
+    is_edge[: height // 6] = False
+    rows, columns = np.nonzero(is_edge)
+    some = np.s_[:: 1 + len(rows) // MAX_EDGES]
+    rows, columns = rows[some], columns[some]
+    normal = np.arctan2(2 * xy[rows, columns], (xx - yy)[rows, columns]) / 2
+    places = np.mgrid[0.3 * width : 0.7 * width : 32j, 0.25 * height : 0.75 * height : 32j].reshape(2, -1, 1)
+    right, down = (2 * columns - places[0]).astype(np.float32), (2 * rows - places[1]).astype(np.float32)
+    misses = (right * np.cos(normal) + down * np.sin(normal)) / (LINE_ANGLE * np.hypot(right, down) + 2)
+    votes = np.maximum(1 - misses**2, 0) * (down > 0.03 * height)
+    scores = np.sqrt((votes * (right < 0)).sum(axis=1) * (votes * (right > 0)).sum(axis=1))
+    if scores.max() < MIN_VOTES:
+        return None
+    point = np.average(places[..., 0], axis=1, weights=np.maximum(scores - 0.8 * scores.max(), 0))
+    ray = np.linalg.solve(intrinsics, (*point, 1))
+    return np.asarray(ray / np.linalg.norm(ray))

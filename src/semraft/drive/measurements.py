@@ -1,0 +1,100 @@
+"""What one pair shows about the camera's motion, and how much that counts for each distance driven."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.drive.corners import Values, View
+from semraft.drive.mounting import Exposure
+from semraft.drive.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry, fit_rotation
+from semraft.drive.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
+from semraft.drive.standing import count_still_landmarks
+from semraft.geometry.types import CameraMotion
+
+MAX_EVIDENCE, CHANCE = 5.0, 1.5
+"""The largest logarithm of a likelihood ratio from the road of one pair, whose patches share their errors,
+and the part of it that chance explains."""
+TRAFFIC = 5.0
+"""What traffic explains in addition at low speeds, where the road itself shows clearly."""
+MIN_LANDMARKS, KEPT_LANDMARKS = 6, 4
+"""The regions with still landmarks that show that a camera stands, and that it still does."""
+CREEP_M = 0.012
+"""The distance that moves landmarks by as much as the noise of their tracks."""
+DRAG_M_S = 8.0
+"""Running drops and dragged asphalt imitate a road up to this speed."""
+MEAN_FRAMES = 20
+"""The mean image of this many frames shows the reflections and little of the street."""
+
+
+class Sight(NamedTuple):
+    """The measurements of one pair."""
+
+    camera: CameraMotion
+    """The motion that the camera has if it drives."""
+    still: CameraMotion
+    """The motion that it has if it stands."""
+    odometry: Odometry | None
+    """The tracks' motion, if they show that the camera drives."""
+    road: RoadMatches | None
+    landmarks: int
+    """The number of regions with large things, if the tracks show no drive."""
+    still_landmarks: int
+    """How many of them are still, or 0 if they are too few to show anything."""
+
+
+def measure_pair(
+    view: View, prior: Prior, tilt: Tilt, exposure: Exposure | None, was_standing: bool
+) -> Sight:
+    """Measure the camera's rotation and direction, the road, and what stays in its place."""
+    odometry = fit_odometry(view, prior)
+    odometry = odometry if odometry is not None and odometry.is_driving else None
+    rotation, still, moving = np.eye(3), 0, 0
+    if odometry is None or prior.may_reverse:
+        rotation, misses_px = fit_rotation(view.tracks, view.intrinsics)
+        still, moving = count_still_landmarks(view, misses_px, prior.heading)
+        if was_standing and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
+            odometry = None
+    camera = CameraMotion(view.intrinsics, rotation, -prior.heading) if odometry is None else odometry.camera
+    road = None
+    if abs(camera.translation[2]) > MIN_FORWARD_COSINE and prior.heading_std < UNKNOWN_STD:
+        # What is fixed to the camera stays in the mean image.
+        mean = (
+            0
+            if exposure is None
+            else exposure.gray * np.float32(min(exposure.frames // 4 * 4 / MEAN_FRAMES, 1))
+        )
+        images = [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in view.grays]
+        road = match_road(images, view.ignored, camera, tilt)
+    is_enough = still >= (KEPT_LANDMARKS if was_standing else MIN_LANDMARKS)
+    return Sight(
+        camera,
+        CameraMotion(view.intrinsics, rotation, np.zeros(3)),
+        odometry,
+        road,
+        still + moving,
+        still * is_enough,
+    )
+
+
+def weigh_distances(sight: Sight, height_m: float, step_s: float) -> Values:
+    """Return the log-likelihood of each of `LEVELS`."""
+    distances_m, evidence = height_m * LEVELS, np.zeros(len(LEVELS))
+    least = 0.0 if sight.odometry is None else sight.odometry.least_speed()
+    if sight.road is not None:
+        road = sight.road.log_likelihood()
+        chance = CHANCE + TRAFFIC * np.exp(-distances_m / (DRAG_M_S * step_s))
+        road = (
+            np.maximum(road - np.median(road[least / 2 <= LEVELS]) - chance, 0)
+            if least < LEVELS[-1]
+            else 0 * road
+        )
+        if sight.odometry is None and sight.landmarks < MIN_LANDMARKS + 2:
+            road *= np.clip(2 * distances_m / (DRAG_M_S * step_s) - 2, 0, 1)
+        road *= np.clip(2 * LEVELS / (least + 1e-9) - 1, 0, 1)
+        evidence += road * MAX_EVIDENCE / max(road.max(), MAX_EVIDENCE)
+    if sight.odometry is not None:
+        evidence -= MAX_EVIDENCE * np.clip(1 - 2 * LEVELS / least, 0, 1)
+    elif sight.still_landmarks:
+        evidence -= np.minimum((distances_m / CREEP_M) ** 2, min(sight.still_landmarks - 1, 2 * MAX_EVIDENCE))
+    return evidence

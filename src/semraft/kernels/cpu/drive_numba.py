@@ -1,0 +1,119 @@
+"""Numba kernels of a drive: the road's patches, the fit of the camera's motion and the hood's outline."""
+
+from typing import no_type_check
+
+import numpy as np
+
+from semraft.kernels.compiled import njit
+
+
+@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
+@no_type_check
+def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
+    """Write the mean squared difference of each patch (P, lines, samples) at each level to `costs` (P, L).
+
+    A sample is compared with `image` at `far + level * dip * epipole`, and the mean difference of each line
+    is removed. Levels that are less than `step_px` apart in the image are interpolated.
+    """
+    lines, samples = patches.shape[1:]
+    right, bottom = np.float32(image.shape[1] - 1.001), np.float32(image.shape[0] - 1.001)
+    for patch in range(len(patches)):
+        last, last_x, last_y = 0, np.float32(-1e9), np.float32(-1e9)
+        middle = far[:, patch, lines // 2, samples // 2]
+        for at in range(len(levels)):
+            move = levels[at] * dips[patch, lines // 2, samples // 2]
+            depth = middle[2] + move * epipole[2]
+            center_x, center_y = (
+                (middle[0] + move * epipole[0]) / depth,
+                (middle[1] + move * epipole[1]) / depth,
+            )
+            if (center_x - last_x) ** 2 + (center_y - last_y) ** 2 < step_px**2 and at < len(levels) - 1:
+                continue
+            total = np.float32(0)
+            for line in range(lines):
+                first, second = np.float32(0), np.float32(0)
+                for sample in range(samples):
+                    move = levels[at] * dips[patch, line, sample]
+                    scale = np.float32(1) / (far[2, patch, line, sample] + move * epipole[2])
+                    x = min(
+                        max((far[0, patch, line, sample] + move * epipole[0]) * scale, np.float32(0)), right
+                    )
+                    y = min(
+                        max((far[1, patch, line, sample] + move * epipole[1]) * scale, np.float32(0)), bottom
+                    )
+                    column, row, one = np.uint32(x), np.uint32(y), np.uint32(1)
+                    x, y = x - np.float32(column), y - np.float32(row)
+                    upper = image[row, column] + x * (image[row, column + one] - image[row, column])
+                    lower = image[row + one, column] + x * (
+                        image[row + one, column + one] - image[row + one, column]
+                    )
+                    difference = upper + y * (lower - upper) - patches[patch, line, sample]
+                    first, second = first + difference, second + difference * difference
+                total += second - first * first / np.float32(samples)
+            costs[patch, at] = total / (lines * samples)
+            for between in range(last + 1, at):
+                share = (levels[between] - levels[last]) / (levels[at] - levels[last])
+                costs[patch, between] = costs[patch, last] + share * (costs[patch, at] - costs[patch, last])
+            last, last_x, last_y = at, center_x, center_y
+
+
+@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
+@no_type_check
+def smooth_rows(rows, widths):
+    """Smooth each row in place with a two-sided exponential filter that has its own width in entries."""
+    for at in range(len(rows)):
+        row, keep = rows[at], np.exp(-np.sqrt(2) / widths[at])
+        for entry in range(1, len(row)):
+            row[entry] += keep * (row[entry - 1] - row[entry])
+        for entry in range(len(row) - 2, -1, -1):
+            row[entry] += keep * (row[entry + 1] - row[entry])
+
+
+@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
+@no_type_check
+def epipolar_equations(first, second, rotation, translation, focal_px, scale_px, misses, normal):
+    """Write the distances of matched rays (N, 3) from their epipolar lines, and their normal equations.
+
+    `normal` (6, 7) gets the weighted products of the slopes in the rotation and the translation, followed by
+    their products with the distances. The weights are those of a Cauchy loss with the scale `scale_px`.
+    """
+    t, ray, row = translation, np.empty(3), np.empty(7)
+    for at in range(len(first)):
+        x, y = second[at, 0], second[at, 1]
+        for axis in range(3):
+            ray[axis] = (
+                rotation[axis, 0] * first[at, 0] + rotation[axis, 1] * first[at, 1] + rotation[axis, 2]
+            )
+        line_x, line_y, line_z = y * t[2] - t[1], t[0] - x * t[2], x * t[1] - y * t[0]
+        scale = focal_px / (np.sqrt(line_x * line_x + line_y * line_y) + 0.02)
+        miss = misses[at] = scale * (line_x * ray[0] + line_y * ray[1] + line_z * ray[2])
+        row[0] = scale * (ray[1] * line_z - ray[2] * line_y)
+        row[1] = scale * (ray[2] * line_x - ray[0] * line_z)
+        row[2] = scale * (ray[0] * line_y - ray[1] * line_x)
+        row[3] = scale * (ray[1] - ray[2] * y) - miss * t[0]
+        row[4] = scale * (ray[2] * x - ray[0]) - miss * t[1]
+        row[5] = scale * (ray[0] * y - ray[1] * x) - miss * t[2]
+        row[6] = miss
+        weight = 1 / (scale_px * scale_px + miss * miss)
+        for one in range(6):
+            for other in range(7):
+                normal[one, other] += weight * row[one] * row[other]
+
+
+@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
+@no_type_check
+def trace_path(gains, step_costs, path):
+    """Write the row in each column of the path with the largest sum of gains, less the costs of its steps."""
+    (height, width), reach = gains.shape, len(step_costs) - 1
+    totals, sources = np.zeros((width + 1, height), np.float32), np.empty((width, height), np.int64)
+    for column in range(width):
+        for row in range(height):
+            best = np.float32(-1e30)
+            for source in range(max(row - reach, 0), min(row + reach + 1, height)):
+                total = totals[column, source] - step_costs[abs(source - row)]
+                if total > best:
+                    best, sources[column, row] = total, source
+            totals[column + 1, row] = best + gains[row, column]
+    path[width - 1] = totals[width].argmax()
+    for column in range(width - 1, 0, -1):
+        path[column - 1] = sources[column, path[column]]
