@@ -3,7 +3,7 @@
 import os
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import cache
 from itertools import combinations
 from pathlib import Path
@@ -54,7 +54,7 @@ def find_frames(folder: Path) -> FolderContents:
 
     Subfolders are searched if the folder itself has fewer than two images.
     Hidden files, `TRUTH_FOLDERS`, thumbnails and the outputs of `semraft predict` are ignored. A series
-    is labels if it looks like labels, and either its name suggests labels or another series looks like
+    counts as labels if it looks like labels, and either its name suggests labels or another series looks like
     camera images. Rendered frames with flat colors are therefore frames if the folder has nothing else.
     """
 
@@ -68,9 +68,8 @@ def find_frames(folder: Path) -> FolderContents:
 
     series = series_among(sorted(folder.iterdir()))
     if sum(map(len, series)) < 2:
-        series = series_among(
-            [folder / path for path in files_below(folder) if not TRUTH_FOLDERS & set(path.parts)]
-        )
+        below = [folder / path for path in files_below(folder) if not TRUTH_FOLDERS & set(path.parts)]
+        series = series_among(below)
     suspects = [paths for paths in series if _look_like_labels(paths, _is_named(paths[0], LABEL_WORDS))]
     if len(suspects) == len(series):
         named = (paths for paths in suspects if _is_named(paths[0], LABEL_WORDS) or _is_measurement(paths[0]))
@@ -105,11 +104,8 @@ def find_outputs(files: Sequence[Path]) -> set[Path]:
 
     The record of their output folder lists them, or they are named after a frame, a video or a .flo file.
     """
-    patterns = {
-        series_of(path.stem) + "_#" * (path.suffix.lower() in VIDEOS)
-        for path in files
-        if path.suffix.lower() in (*IMAGES, *VIDEOS)
-    }
+    patterns = {series_of(path.stem) for path in files if path.suffix.lower() in IMAGES}
+    patterns |= {f"{series_of(path.stem)}_#" for path in files if path.suffix.lower() in VIDEOS}
 
     @cache
     def recorded(folder: Path) -> set[Path]:
@@ -139,14 +135,11 @@ def _is_image(path: Path) -> bool:
 
 def _are_thumbnails(paths: Sequence[Path], videos: set[str]) -> bool:
     """Return whether most images of a series hold the name of another video each, as `clip7_thumb` does."""
-
-    def parts(stem: str) -> Iterable[str]:
+    named: set[str] = set()
+    for stem in (path.stem for path in paths if len(paths) < 2 * len(videos)):
         edges = [0, *(word.end() for word in re.finditer(r"\d+|[a-zA-Z]+|.", stem))]
-        return (stem[start:end] for start, end in combinations(edges, 2))
-
-    return len(paths) < 2 * len(videos) and len(paths) < 2 * len(
-        videos & {part for path in paths for part in parts(path.stem)}
-    )
+        named |= videos & {stem[start:end] for start, end in combinations(edges, 2)}
+    return len(paths) < 2 * len(named)
 
 
 def _is_named(path: Path, words: re.Pattern[str]) -> bool:

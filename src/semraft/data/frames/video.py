@@ -108,11 +108,8 @@ def holds_video(path: Path) -> bool:
     """Return whether FFmpeg finds several frames in a file, or the file is an unfinished recording."""
     try:
         with _open(path, None) as (container, stream):
-            # FFmpeg would play a text file as a terminal shows it.
-            return (
-                container.format.name != "tty"
-                and sum(p.size > 0 for p in islice(container.demux(stream), 2)) == 2
-            )
+            count = sum(packet.size > 0 for packet in islice(container.demux(stream), 2))
+            return count == 2 and container.format.name != "tty"  # FFmpeg would play text as a terminal does.
     except (ValueError, av.FFmpegError):
         return _is_mp4(path)
 
@@ -186,19 +183,14 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
 
 def join_chapters(chapters: Sequence[VideoIndex]) -> VideoIndex:
     """Return the index of a recording whose files follow each other without a pause."""
-    first = chapters[0]
-    whole = replace(
-        first, chapters=chapters, frames=0, duration_s=0.0, gaps=[], truncated=chapters[-1].truncated
-    )
+    first, last = chapters[0], chapters[-1]
+    whole = replace(first, chapters=chapters, frames=0, duration_s=0.0, gaps=[], truncated=last.truncated)
     for one in chapters:
         if (one.size, one.timing.frames_per_s is None) != (first.size, first.timing.frames_per_s is None):
-            raise ValueError(
-                f"{one.path} is not a chapter of {first.path}: their frame sizes or clocks differ"
-            )
-        whole.gaps += [
-            Gap(whole.frames + at, whole.duration_s + start_s, length_s) for at, start_s, length_s in one.gaps
-        ]
-        whole.frames += one.frames + (one.truncated and one is not chapters[-1])
+            raise ValueError(f"{one.path} is not a chapter of {first.path}: their sizes or clocks differ")
+        for after, start_s, length_s in one.gaps:
+            whole.gaps.append(Gap(whole.frames + after, whole.duration_s + start_s, length_s))
+        whole.frames += one.frames + (one.truncated and one is not last)
         whole.duration_s += one.duration_s
     return whole
 
