@@ -38,6 +38,7 @@ LAYERS = [
     ["experiments"],
     ["compat"],
     ["api"],
+    ["adaptation"],
     ["cli"],
 ]
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""

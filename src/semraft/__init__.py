@@ -22,6 +22,7 @@ _HOMES = {
     "SemraftWarning": "semraft.notices",
     "Stream": "semraft.sequence.stream",
     "Term": "semraft.losses.auxiliary_term",
+    "adapt": "semraft.adaptation.adapt",
     "collate": "semraft.data.torch_data",
     "estimate_scene": "semraft.inference",
     "evaluate": "semraft.api",

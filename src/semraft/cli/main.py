@@ -21,6 +21,7 @@ from semraft.cli import (
     stop,
     study_commands,
 )
+from semraft.cli.adapt_command import adapt
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
 from semraft.cli.listings import print_recipes
@@ -114,6 +115,7 @@ def completion() -> None:
 
 COMMANDS: dict[str, Callable[..., int | None]] = {
     "train": train,
+    "adapt": adapt,
     "study run": study_commands.run,
     "study status": study_commands.status,
     "study list": study_commands.shipped,
@@ -146,7 +148,11 @@ def main() -> None:
     """Run the command in `sys.argv` and exit with its exit code."""
     if not sys.stderr.isatty():
         os.environ.setdefault("TQDM_MININTERVAL", "10")  # Keep progress bars from flooding a log file.
-    if sys.argv[1:2] not in (["train"], ["study"]):  # Small training steps are faster with spinning threads.
+    if sys.argv[1:2] not in (
+        ["train"],
+        ["adapt"],
+        ["study"],
+    ):  # Small training steps are faster with spinning threads.
         # Let idle threads sleep. On a busy machine, spinning threads slow a prediction down many times.
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
     if sys.argv[1:2] != ["train"]:  # Training installs a handler that saves a checkpoint.

@@ -335,7 +335,43 @@ def _files_recipes() -> dict[str, Recipe]:
             with_terms(base, *terms),
         ),
         **_unsupervised_recipes(base),
+        "files-adapt": Recipe(
+            "the training of `semraft adapt`, on the targets that it makes", _adapting(base)
+        ),
     }
+
+
+ADAPT_LABELS = "signed-distance:2,where=things,mask=none"
+"""The term that `semraft adapt` adds if it is given objects."""
+
+
+def retaining_start(config: RunConfig, steps: int) -> RunConfig:
+    """Set the number of steps, with a moving average that still holds 30 % of the initial weights at the end.
+
+    A few drives teach motions that other scenes lack, and the initial weights undo most of that bias.
+    """
+    return changed(config, optim={"steps": steps, "ema": round(0.3 ** (1 / steps), 6)}, validate_every=steps)
+
+
+def _adapting(base: RunConfig) -> RunConfig:
+    """Configure the training of `semraft adapt` for a CPU. The synthetic scenes reveal a loss of accuracy."""
+    config = changed(
+        base,
+        data={
+            "crop": (192, 576),
+            "validation": ("files", "world"),
+            "validation_pairs": 12,
+            "small_frames": "enlarge",
+            "augment": {"vertical_flip_probability": 0.0},
+            "world": {"size": (160, 320), "photographs": True},
+        },
+        model={"arch": "small", "weights": "raft-small", "recompute": "nothing"},
+        optim={"batch": 1, "learning_rate": 1.5e-4},
+        num_updates=8,
+        validation_updates=12,
+        checkpoint_every=50,
+    )
+    return retaining_start(config, 400)
 
 
 def _unsupervised_recipes(base: RunConfig) -> dict[str, Recipe]:

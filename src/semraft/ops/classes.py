@@ -51,6 +51,8 @@ def class_ids(names: Iterable[str]) -> tuple[int, ...]:
 
 THINGS = class_ids(("person", "two_wheeler", "car", "large_vehicle"))
 """Classes of countable objects, which can move independently. All other classes are static "stuff"."""
+(BACKGROUND,) = class_ids(["building"])
+"""The static class that stands for everything around a detector's objects."""
 PLANAR = class_ids(("road", "sidewalk", "terrain", "building", "barrier"))
 """Classes whose segments are approximately planar."""
 RIGID = (*class_ids(("street_object",)), *THINGS)
@@ -62,7 +64,7 @@ def with_background(labels: Labels) -> Labels:
 
     The label losses skip ignored pixels, so without a background they could not see an object's outline.
     """
-    counts, (background,) = np.bincount(labels.ravel(), minlength=256), class_ids(["building"])
+    counts = np.bincount(labels.ravel(), minlength=256)
     if counts[[*THINGS, IGNORE_LABEL]].sum() < labels.size:
         return labels
-    return np.where(labels == IGNORE_LABEL, np.uint8(background), labels)
+    return np.where(labels == IGNORE_LABEL, np.uint8(BACKGROUND), labels)

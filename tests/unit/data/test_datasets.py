@@ -6,10 +6,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from semraft.config import WorldConfig
+from semraft.config import DataConfig, RunConfig, WorldConfig
 from semraft.data import DATASETS, open_dataset
 from semraft.data.files.pictures import write_image
+from semraft.plugins.records import require_parts
 from semraft.sample import FlowSample, Window, WrongSize
+from semraft.training.run_data import training_data
 from tests.unit.data.fake_trees import (
     HEIGHT,
     WIDTH,
@@ -155,3 +157,17 @@ def test_a_part_of_files_of_two_sizes_is_refused(name: str, tmp_path: Path) -> N
     write_image(second, color_image(1, HEIGHT + 1))
     with pytest.raises(WrongSize, match=rf"{second.name}: is {WIDTH}x{HEIGHT + 1} .* is {WIDTH}x{HEIGHT}"):
         dataset.read_part(dataset.pairs[0], lambda frame: Window(0, 0, 3, 4))
+
+
+def test_own_folders_are_mixed_under_names_of_their_own(tmp_path: Path) -> None:
+    for name, count in (("day", 1), ("night", 2)):
+        (tmp_path / name).mkdir()
+        for number in range(count + 1):
+            (tmp_path / name / f"{number}.png").write_bytes(b"not read")
+        rows = "".join(f"{number}.png,{number + 1}.png\n" for number in range(count))
+        (tmp_path / name / "pairs.csv").write_text(f"image1,image2\n{rows}")
+    roots = f"files-day={tmp_path / 'day'},files-night={tmp_path / 'night'}"
+    config = RunConfig(data=DataConfig(train="files-day:1,files-night:3", root=roots))
+    require_parts(config)
+    datasets, _ = training_data(config.data)
+    assert [(dataset.name, len(dataset)) for dataset in datasets] == [("files-day", 1), ("files-night", 2)]

@@ -156,3 +156,9 @@ def test_color_labels_do_not_make_kitti_2012_unusable(tmp_path: Path) -> None:
     (training / "semantic/000001_10.png").write_bytes((training / "colored_0/000001_10.png").read_bytes())
     with pytest.warns(UserWarning, match="semantic"):
         assert kitti.index_2012(tmp_path, "val")[0].labels1 is None
+
+
+def test_2012_without_color_images_uses_the_gray_ones(tmp_path: Path) -> None:
+    write_kitti(tmp_path / "training", [0], image_folder="image_0")
+    with pytest.warns(UserWarning, match="image_0"):
+        assert kitti.index_2012(tmp_path, "val").pairs[0].files["image1"].parent.name == "image_0"

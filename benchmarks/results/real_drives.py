@@ -1,0 +1,94 @@
+"""Print the tables of the study `real-drives` for docs/answer.md.
+
+    python -m benchmarks.results.real_drives studies/real-drives --json docs/results/real_drives.json
+    python -m benchmarks.results.real_drives docs/results/real_drives.json
+
+The file holds, by variant, seed and pair, the outliers and the valid pixels of each of REGIONS. Objects are
+the people and vehicles in KITTI 2015's own labels.
+"""
+
+import argparse
+import json
+from pathlib import Path
+
+import numpy as np
+from scipy import special
+
+from semraft.analysis.statistics import Sums, crossed_interval, half_width
+from semraft.experiments.real_drives import REAL_DRIVES
+from semraft.metrics import evaluate_flow
+from semraft.ops.classes import THINGS
+
+REGIONS = ("nine pairs", "objects", "the rest")
+START = "before training"
+Results = dict[str, list[dict[str, list[list[int]]]]]
+
+
+def count_outliers(run: Path) -> dict[str, list[list[int]]]:
+    """Count the outliers and the valid pixels of each region, in the pairs that a run saved."""
+    counts = {}
+    for path in sorted(run.glob("pairs/*/*.npz")):
+        pair = np.load(path)
+        flow, truth, valid = pair["flow"].astype("f4"), pair["flow_gt"].astype("f4"), pair["valid"]
+        labeled = "labels1" in pair
+        things = np.isin(pair["labels1"], THINGS) if labeled else valid
+        counts[f"{path.parent.name}/{path.stem}"] = [
+            [
+                round(evaluate_flow(flow, truth, mask)["fl"] * mask.sum() / 100) if mask.any() else 0,
+                int(mask.sum()),
+            ]
+            for mask in (valid, valid & things & labeled, valid & ~things)
+        ]
+    return counts
+
+
+def read_study(folder: Path) -> Results:
+    runs = {name: sorted(folder.glob(f"runs/{name}-seed*")) for name in REAL_DRIVES.variants}
+    runs = {START: sorted(folder.glob("initial/runs/*"))[:1], **runs}
+    return {
+        name: found for name, some in runs.items() if (found := [*filter(None, map(count_outliers, some))])
+    }
+
+
+def sums_of(runs: list[dict[str, list[list[int]]]]) -> Sums:
+    """Return sums by seed, pair and region. Pairs count equally, except in the regions, which are pooled."""
+    outliers, valid = np.moveaxis(np.array([list(run.values()) for run in runs], float), 3, 0)
+    outliers[..., 0], valid[..., 0] = outliers[..., 0] / valid[..., 0], 1
+    return Sums(100 * outliers, valid)
+
+
+def tables(results: Results) -> str:
+    """Format each variant's Fl, and each difference with its interval over seeds and pairs."""
+    sums = {name: sums_of(runs) for name, runs in results.items()}
+    lines = [f"| Fl, % | {' | '.join(REGIONS)} |", "| --- " * 4 + "|"]
+    for name, own in sums.items():
+        means = np.divide(*own.over_scenes()).mean(axis=0)
+        lines.append(f"| {name} | {' | '.join(f'{mean:.1f}' for mean in means)} |")
+    lines += ["", f"| labels minus control | {' | '.join(REGIONS)} | detectable |", "| --- " * 5 + "|"]
+    for name, control in {"lidar-v1": "lidar", **REAL_DRIVES.against}.items():
+        if name in sums:
+            found = crossed_interval(sums[name], sums[control], np.eye(3), fewest_scenes=2)
+            cells = (
+                f"{mean:+.2f} ({low:+.2f} to {high:+.2f})" for mean, low, high in zip(*found[:3], strict=True)
+            )
+            # This difference on the nine pairs would be significant in four studies out of five.
+            error, freedom = found.error[0], found.freedom[0]
+            detectable = half_width(error, freedom) + special.stdtrit(freedom, 0.8) * error
+            lines.append(f"| {name} | {' | '.join(cells)} | {detectable:.1f} |")
+    return "\n".join(lines)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("source", type=Path, help="the study's folder, or a file that --json wrote")
+    parser.add_argument("--json", type=Path)
+    arguments = parser.parse_args()
+    source = arguments.source
+    results = read_study(source) if source.is_dir() else json.loads(source.read_text())
+    if arguments.json:
+        arguments.json.write_text(json.dumps(results, separators=(",", ":")) + "\n")
+    print(tables(results))
+
+
+if __name__ == "__main__":
+    main()
