@@ -10,12 +10,12 @@ from semraft.studies.study import Study
 _FRAMES = RECIPES["files-frames"].config
 _LIDAR = changed(
     _FRAMES,
-    data={"train": "kitti-raw", "validation": ("kitti", "kitti-2012"), "crop": (160, 512), "truth_frac": 1.0},
+    data={"train": "kitti-raw", "validation": ("kitti", "kitti-2012"), "crop": (128, 384), "truth_frac": 1.0},
     model=ModelConfig(arch="small", weights="raft-small", recompute="nothing"),
     loss={"terms": ()},
-    optim=OptimConfig(steps=100, batch=1, learning_rate=1.5e-4, ema=0.99),
+    optim=OptimConfig(steps=80, batch=1, learning_rate=1.5e-4, ema=0.985),
     num_updates=6,
-    validate_every=100,
+    validate_every=80,
     validate_start=False,  # The study scores the initial weights once for all runs.
 )
 _CENSUS = changed(_LIDAR, data={"truth_frac": 0.0}, loss=_FRAMES.loss)
