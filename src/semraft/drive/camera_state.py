@@ -20,12 +20,12 @@ from semraft.drive.odometry import Odometry, Prior, distance_ratio
 from semraft.drive.road import LEVELS, Tilt, road_motion
 from semraft.drive.travel import Travel
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
-from semraft.geometry.sizes import Matrix, reduced_size, resize, scaling
-from semraft.geometry.types import Hints
+from semraft.geometry.sizes import Matrix, reduced_size, resize, resize_mask, scaling
+from semraft.geometry.types import Hints, RoadMotion
 from semraft.sample import Image
 
-WARM_UP_PAIRS = 30
-"""The number of pairs that `learn_mounting` reads."""
+ENOUGH_PAIRS, WARM_UP_PAIRS = 30, 90
+"""The number of pairs that `learn_mounting` reads if they show the speed, and the most that it reads."""
 WORKING_PIXELS = 130_000
 """Larger frames are reduced to this size, which all thresholds in pixels assume."""
 MIN_SIDE_PX = 48
@@ -113,19 +113,12 @@ class Drive:
             else _blank(grays[0].shape)
         )
         state = state if follows else _after_gap(state, grays[0], is_cut=False)
-        view = self.view(state, grays, full)
+        view = _view(state, grays, self._given, full)
         if _is_cut(view, image1, image2):
             self.state, step = _after_gap(state, grays[1], is_cut=True), Step(Hints(), is_cut=True)
         else:
             self.state, step = _update(state, view, duration_s, self.height_m)
         return self._at_full_size(step, self.state.mounting.fixed, full)
-
-    def view(self, state: DriveState, grays: list[Gray], full: tuple[int, ...]) -> View:
-        """Track the corners of a pair that was reduced from this height and width."""
-        given = self._given.resized(full, grays[0].shape)
-        ignored = state.mounting.fixed if given.fixed is None else state.mounting.fixed | given.fixed
-        intrinsics = centered_intrinsics(full) if self._given.intrinsics is None else self._given.intrinsics
-        return View(grays, ignored, scaling(full, ignored.shape) @ intrinsics, track_corners(*grays, ignored))
 
     def _at_full_size(self, step: Step, fixed: Region, full: tuple[int, ...]) -> Step:
         hints = replace(step.hints, fixed=fixed if fixed.any() else None).resized(fixed.shape, full)
@@ -146,27 +139,39 @@ def learn_mounting(
 ) -> DriveState | None:
     """Look ahead at the first pairs of a clip, up to a cut, and return the state to start the clip with.
 
-    The pairs are observed from the last to the first, so that the speed is that of the clip's start.
+    One pass learns the mounting. A second one follows the speed back from the last pair to the first.
     """
-    drive, views = Drive(fixed, intrinsics, None, height_m), []
+    given, state, views = Hints(fixed=fixed, intrinsics=intrinsics), None, []
     for pair in islice(pairs, WARM_UP_PAIRS):
-        full = pair.image1.shape[:2]
-        if min(full) < MIN_SIDE_PX:
+        if min(pair.image1.shape[:2]) < MIN_SIDE_PX:
             break
         grays = _reduce(pair.image1, pair.image2)
-        view = drive.view(_blank(grays[0].shape), grays, full)
+        state = state or _blank(grays[0].shape)
+        if grays[0].shape != state.mounting.fixed.shape:
+            break
+        view = _view(state, grays, given, pair.image1.shape[:2])
         if _is_cut(view, pair.image1, pair.image2):
             break
+        state, step = _update(state, view, pair.duration_s, height_m)
         views.append((view, pair.duration_s))
-    if not views:
+        if len(views) >= ENOUGH_PAIRS and step.travel.distance_m is not None:
+            break
+    if state is None:
         return None
-    state = _blank(views[0][0].ignored.shape)
+    back = replace(state, belief=speed.Belief(), clock=replace(state.clock, frozen_s=0.0))
     for view, duration_s in reversed(views):
-        if view.ignored.shape == state.mounting.fixed.shape:
-            state, _ = _update(
-                replace(state, odometry=None), view.without(state.mounting.fixed), duration_s, height_m
-            )
-    return replace(state, odometry=None, clock=replace(state.clock, frozen_s=0.0))
+        back = replace(back, odometry=None, heading=state.heading)
+        back, _ = _update(back, view, duration_s, height_m, is_mounting_known=True)
+    return replace(back, odometry=None, clock=replace(back.clock, frozen_s=0.0))
+
+
+def _view(state: DriveState, grays: list[Gray], given: Hints, full: tuple[int, ...]) -> View:
+    """Track the corners of a pair that was reduced from the height and width `full`."""
+    ignored = state.mounting.fixed
+    if given.fixed is not None:
+        ignored = ignored | resize_mask(given.fixed, ignored.shape)
+    intrinsics = centered_intrinsics(full) if given.intrinsics is None else given.intrinsics
+    return View(grays, ignored, scaling(full, ignored.shape) @ intrinsics, track_corners(*grays, ignored))
 
 
 def _is_cut(view: View, image1: Image, image2: Image) -> bool:
@@ -174,18 +179,16 @@ def _is_cut(view: View, image1: Image, image2: Image) -> bool:
 
 
 def _update(
-    state: DriveState, view: View, duration_s: float | None, height_m: float
+    state: DriveState, view: View, duration_s: float | None, height_m: float, is_mounting_known: bool = False
 ) -> tuple[DriveState, Step]:
     """Update the state with a pair that is no cut."""
-    step_s, change = duration_s or ASSUMED_STEP_S, measure_change(*view.grays)
+    step_s, change, heading = duration_s or ASSUMED_STEP_S, measure_change(*view.grays), state.heading
     if is_repeat(state.clock, view.grays, change, view.tracks, state.is_standing):
         return replace(state, clock=state.clock.repeat(step_s)), Step(Hints(), is_repeated=True)
-    heading = observe_heading(
-        state.heading, view, step_s, _rough_distance_m(state, step_s), state.is_standing
-    )
-    prior = Prior(
-        heading.direction, heading.std, _rough_distance_m(state, step_s), state.belief.below(SLOW_M_S) > 0.05
-    )
+    distance_m = _rough_distance_m(state, step_s)
+    if not is_mounting_known:
+        heading = observe_heading(heading, view, step_s, distance_m, state.is_standing)
+    prior = Prior(heading.direction, heading.std, distance_m, state.belief.below(SLOW_M_S) > 0.05)
     sight = measure_pair(view, prior, state.tilt, state.exposure, state.is_standing)
     ratio = state.odometry and sight.odometry and distance_ratio(state.odometry, sight.odometry)
     belief = speed.predict(state.belief, step_s, state.clock.frozen_s, ratio)
@@ -194,7 +197,13 @@ def _update(
     state = replace(
         state, heading=heading.facing(sight.odometry), belief=belief, clock=clock, odometry=sight.odometry
     )
-    state, hints = _learn_from_driving(state, view, sight, height_m)
+    state, road = _find_road(state, sight, height_m)
+    if not is_mounting_known and (road is not None or sight.odometry is not None):
+        exposure, mounting = learn_fixed_parts(state.exposure, state.mounting, view.grays, sight.camera, road)
+        state = replace(state, exposure=exposure, mounting=mounting)
+    veiled = road and state.exposure and find_veiled_road(state.mounting, state.exposure, view.grays[0], road)
+    is_still = state.is_standing and bool(np.trace(sight.still.rotation) > 3 - ROCKING**2)
+    hints = Hints(road=road, veiled=veiled, is_standing=is_still)
     return state, Step(hints, travel=_travel(state, sight, duration_s is not None))
 
 
@@ -203,22 +212,14 @@ def _rough_distance_m(state: DriveState, step_s: float) -> float:
     return step_s * (max(known.speed_m_s, 1.0) if known else USUAL_M_S)
 
 
-def _learn_from_driving(
-    state: DriveState, view: View, sight: Sight, height_m: float
-) -> tuple[DriveState, Hints]:
-    """Find the pair's road, and learn from a camera that drives how it is tilted and what is fixed to it."""
-    known, road, tilt = state.speed_within(MAX_ROAD_STD_FRAC), None, state.tilt
-    if known is None and sight.odometry is None:
-        return state, Hints(
-            is_standing=state.is_standing and bool(np.trace(sight.still.rotation) > 3 - ROCKING**2)
-        )
-    if known is not None and sight.road is not None:
-        level = known.speed_m_s * state.belief.duration_s / height_m
-        tilt = tilt.corrected(sight.road, level, state.belief.duration_s)
-        road = road_motion(sight.camera, tilt, level)
-    exposure, mounting = learn_fixed_parts(state.exposure, state.mounting, view.grays, sight.camera, road)
-    veiled = road and find_veiled_road(mounting, exposure, view.grays[0], road)
-    return replace(state, tilt=tilt, exposure=exposure, mounting=mounting), Hints(road=road, veiled=veiled)
+def _find_road(state: DriveState, sight: Sight, height_m: float) -> tuple[DriveState, RoadMotion | None]:
+    """Correct the road's tilt with the pair's patches, and return the road that the speed gives."""
+    known, duration_s = state.speed_within(MAX_ROAD_STD_FRAC), state.belief.duration_s
+    if known is None or sight.road is None:
+        return state, None
+    level = known.speed_m_s * duration_s / height_m
+    tilt = state.tilt.corrected(sight.road, level, duration_s)
+    return replace(state, tilt=tilt), road_motion(sight.camera, tilt, level)
 
 
 def _travel(state: DriveState, sight: Sight, is_timed: bool) -> Travel:

@@ -54,12 +54,6 @@ class View(NamedTuple):
     intrinsics: Matrix
     tracks: Tracks
 
-    def without(self, fixed: Bool[np.ndarray, "_ _"]) -> "View":
-        """Return the view with further fixed pixels, and without their tracks."""
-        column, row = self.tracks.starts.astype(int).T
-        starts, ends = (points[~fixed[row, column]] for points in self.tracks[:2])
-        return self._replace(ignored=self.ignored | fixed, tracks=Tracks(starts, ends, self.tracks.tried))
-
 
 def track_corners(gray1: Gray, gray2: Gray, ignored: Bool[np.ndarray, "_ _"]) -> Tracks:
     """Follow the strongest corner of each cell with the Lucas-Kanade method."""

@@ -10,11 +10,14 @@ from semraft.drive.corners import Gray, Values, View
 from semraft.drive.odometry import Odometry, mounted_heading, search_odometry
 from semraft.geometry.sizes import Matrix
 
-KEPT_SIGHTS, FIRST_SIGHTS, SIGHT_EVERY_S = 64, 16, 0.25
+KEPT_SIGHTS, FIRST_SIGHTS, SIGHT_EVERY_S = 96, 24, 0.25
 """The number of measurements that are kept. After the first ones, they are taken at this interval."""
 SIGHT_STD = 0.02
 """The error of a good measurement, in radians. Others are outliers, such as the direction of a truck."""
-LANE_WEIGHT = 0.5
+STREAK_PAIRS, STREAK_GAIN = 16, 12
+LONG_PX = 4.0
+"""A measurement has a weight of 1 if its tracks are this long, and no track disagrees."""
+LANE_WEIGHT = 0.4
 """The weight of the lane's direction, which differs from the heading in a bend and when changing lanes."""
 MIN_GRADIENT, MAX_EDGES = 1.5, 600
 """The gradient of a line's edge in gray levels per pixel, and the number of edges that vote."""
@@ -33,6 +36,8 @@ class Heading:
     """Its standard deviation in radians."""
     sights: Float[np.ndarray, "_ 3"] = field(default_factory=lambda: np.zeros((0, 3)))
     """The measurements, each as a vector whose length is its weight and whose sign does not matter."""
+    streaks: Gray | None = None
+    """The mean difference of the last pairs' images."""
     age_s: float = 0.0
     """The time since the last attempt to measure."""
 
@@ -45,14 +50,27 @@ class Heading:
 def observe_heading(
     before: Heading, view: View, step_s: float, distance_m: float, is_standing: bool
 ) -> Heading:
-    """Measure the heading if that is due: from the tracks, or where they show no drive, from the lane."""
-    if len(before.sights) >= FIRST_SIGHTS and before.age_s + step_s < SIGHT_EVERY_S:
-        return replace(before, age_s=before.age_s + step_s)
-    odometry = search_odometry(view, distance_m)
+    """Measure the heading if that is due: from the tracks, and where they are short, from the lane.
+
+    The lane shows in the mean difference of the frames, in which dashes join and reflections vanish.
+    """
+    streaks = cv2.convertScaleAbs(cv2.absdiff(*view.grays), alpha=STREAK_GAIN)
+    if before.streaks is not None:
+        share = 1 / min(len(before.sights) + 2, STREAK_PAIRS)
+        streaks = cv2.addWeighted(before.streaks, 1 - share, streaks, share, 0)
+    heading = replace(before, streaks=streaks, age_s=before.age_s + step_s)
+    if len(before.sights) >= FIRST_SIGHTS and heading.age_s < SIGHT_EVERY_S:
+        return heading
+    odometry, weight = search_odometry(view, distance_m), 0.0
     if odometry is not None and odometry.is_driving:
-        return add_sight(before, mounted_heading(odometry, distance_m))
-    lane = None if is_standing else find_lane_direction(view.grays[0], view.intrinsics)
-    return replace(before, age_s=0.0) if lane is None else add_sight(before, LANE_WEIGHT * lane)
+        weight = min(float(np.median(np.linalg.norm(odometry.ends - odometry.starts, axis=1))) / LONG_PX, 1)
+        weight *= (len(odometry.starts) / len(view.tracks.starts)) ** 2
+        heading = add_sight(heading, weight * mounted_heading(odometry, distance_m))
+    if weight < LANE_WEIGHT and not is_standing:
+        picture = cv2.addWeighted(streaks, 1, view.grays[0], 0.5 * (weight == 0), 0)
+        if (lane := find_lane_direction(picture, view.intrinsics)) is not None:
+            heading = add_sight(heading, LANE_WEIGHT * lane)
+    return replace(heading, age_s=0.0)
 
 
 def add_sight(before: Heading, sight: Values) -> Heading:
@@ -71,7 +89,8 @@ def add_sight(before: Heading, sight: Values) -> Heading:
     agreeing = support(direction).sum()
     if len(before.sights) and direction @ before.direction < -0.5:
         direction = -direction
-    return Heading(direction, float(SIGHT_STD * weights.sum() / agreeing**1.5), sights)
+    std = SIGHT_STD * weights.sum() / agreeing / (2 * agreeing) ** 0.5
+    return replace(before, direction=direction, std=float(std), sights=sights)
 
 
 def find_lane_direction(gray: Gray, intrinsics: Matrix) -> Values | None:

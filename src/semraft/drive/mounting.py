@@ -163,7 +163,8 @@ def find_mounting(exposure: Exposure, camera: CameraMotion, before: Mounting) ->
             )
             for rise in (-5, 5)
         )
-        if exposure.frames < MIN_FRAMES:  # A few frames show too little road to rule out a tall reflection.
+        # Only the road behind it tells a tall reflection from a hood. A side camera has no such road.
+        if exposure.frames < MIN_FRAMES or (is_ahead.any() and not exposure.agreement.any()):
             edges[: int((1 - HOOD_FRAC / 2) * len(edges))] = 0
         fixed |= _find_hood(edges, np.maximum(upper, 0), lower)
     reflection = np.zeros_like(kept)

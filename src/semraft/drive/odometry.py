@@ -78,7 +78,7 @@ def search_odometry(view: View, distance_m: float) -> Odometry | None:
     # A front camera in a sharp turn resembles a side camera.
     headings = [best] if best[2] > 0.98 else [np.array([0, 0, 1.0]), best]
     fits = filter(None, (fit_odometry(view, Prior(one, UNKNOWN_STD, distance_m, True)) for one in headings))
-    return max(fits, key=lambda fit: len(fit.starts), default=None)
+    return max(fits, key=lambda fit: len(fit.starts) * (1 + (abs(fit.heading[2]) > 0.95) / 2), default=None)
 
 
 def fit_odometry(view: View, prior: Prior) -> Odometry | None:
