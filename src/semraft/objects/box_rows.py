@@ -26,7 +26,10 @@ _COLUMNS = {
     "number": "classid cls class",
 }
 """The titles that each column of a table with a header may have. Earlier titles are preferred."""
-_EDGES = ("left", "center_x", "x", "top", "center_y", "y", "right", "width", "bottom", "height")
+_STARTS = ("left", "top"), ("center_x", "center_y"), ("x", "y")
+_SIZES = ("right", "bottom"), ("width", "height")
+_DETAILS = "name", "number", "score", "track"
+_MOT_COLUMNS = "frame", "track", "left", "top", "width", "height", "score", "name"
 _MOT_CLASSES = (
     "pedestrian, person on vehicle, car, bicycle, motorbike, non-motorized vehicle, static person, "
     "distractor, occluder, occluder on ground, occluder full, reflection, crowd"
@@ -47,17 +50,9 @@ def find_columns(titles: Sequence[str]) -> dict[str, int]:
         name: [words.index(w) for w in known.split() if w in words] for name, known in _COLUMNS.items()
     }
     at = {name: places[0] for name, places in present.items() if places}
-    sizes = [pair for pair in (("right", "bottom"), ("width", "height")) if at.keys() >= set(pair)]
-    starts = [
-        pair for pair in (("left", "top"), ("center_x", "center_y"), ("x", "y")) if at.keys() >= set(pair)
-    ]
-    if not sizes or not starts:
-        return {}
-    return {
-        name: at[name]
-        for name in ("frame", "track", "score", "name", "number", *starts[0], *sizes[0])
-        if name in at
-    }
+    starts, sizes = ([pair for pair in pairs if at.keys() >= set(pair)] for pairs in (_STARTS, _SIZES))
+    chosen = (*starts[0], *sizes[0], "frame", *_DETAILS) if starts and sizes else ()
+    return {name: at[name] for name in chosen if name in at}
 
 
 def parse_whole(text: str, what: str, least: int) -> int:
@@ -78,18 +73,14 @@ def parse_score(text: str) -> float | None:
 
 def parse_row(row: Sequence[str], at: dict[str, int]) -> Row:
     """Parse a row with the columns of `find_columns`. The columns "x" and "y" are taken for the corner."""
-    x, y, *ends = (float(row[at[key]]) for key in _EDGES if key in at)
+    x, y, *ends = (float(row[at[key]]) for pair in (*_STARTS, *_SIZES) for key in pair if key in at)
     if "center_x" in at:
         x, y = (2 * x - ends[0], 2 * y - ends[1]) if "right" in at else (x - ends[0] / 2, y - ends[1] / 2)
     box = make_box(x, y, *ends) if "right" in at else make_box(x, y, x + ends[0], y + ends[1])
-    name, number, score, track = (
-        row[at[key]] if at.get(key, len(row)) < len(row) else ""
-        for key in ("name", "number", "score", "track")
-    )
+    name, number, score, track = (row[at[k]] if at.get(k, len(row)) < len(row) else "" for k in _DETAILS)
     name, number = (re.sub(r"^-1(\.0*)?$|\.0+$", "", text) for text in (name or number, number))
-    detection = Detection(
-        box, name, parse_score(score), parse_whole(track or "-1", "track id", -1), number=number
-    )
+    track_id = parse_whole(track or "-1", "track id", -1)
+    detection = Detection(box, name, parse_score(score), track_id, number=number)
     return parse_whole(row[at["frame"]], "frame", 0) if "frame" in at else None, detection
 
 
@@ -97,17 +88,14 @@ def parse_mots(row: Sequence[str]) -> Row:
     """Parse a frame, a track id, a class, and the size and run lengths of a mask."""
     name = {"1": "car", "2": "pedestrian", "10": "ignore"}.get(row[2], row[2])
     found = run_length_detection(parse_whole(row[3], "height", 1), parse_whole(row[4], "width", 1), row[5])
-    return parse_whole(row[0], "frame", 0), found._replace(
-        name=name, track=parse_whole(row[1], "track id", -1)
-    )
+    found = found._replace(name=name, track=parse_whole(row[1], "track id", -1))
+    return parse_whole(row[0], "frame", 0), found
 
 
 def mot_columns(rows: Sequence[Sequence[str]]) -> tuple[str, dict[str, int]]:
     """Return the kind and the columns of a MOT file, whose seventh column is a score, a flag or a class."""
     width = len(rows[0])
-    at = dict(
-        zip(("frame", "track", "left", "top", "width", "height", "score", "name"), range(width), strict=False)
-    )
+    at = {name: column for column, name in enumerate(_MOT_COLUMNS[:width])}
     rows = [row for row in rows if len(row) == width > 6 and all(map(NUMBER.fullmatch, (row[1], *row[6:8])))]
     seventh, eighth = ({float(row[column]) for row in rows if column < width} for column in (6, 7))
     has_classes = bool(eighth) and all(value >= 0 and value.is_integer() for value in eighth)
@@ -117,8 +105,9 @@ def mot_columns(rows: Sequence[Sequence[str]]) -> tuple[str, dict[str, int]]:
         del at["score"]  # MOTChallenge clears the flag of everything but pedestrians.
         return list(MOT_TRUTHS)[0 in seventh and eighth <= set(range(1, 14))], at
     by_track = {(float(row[1]), float(row[6])) for row in rows if float(row[1]) >= 0}
-    is_steady = len(by_track) == len(dict(by_track)) if by_track else 0 in seventh
-    if is_steady and not has_classes and seventh - {1} and all(v >= 0 and v.is_integer() for v in seventh):
+    # Scores in percent are whole numbers too, but they are never 0, and they vary along a track.
+    is_class = 0 in seventh or 0 < len(by_track) == len(dict(by_track))
+    if is_class and not has_classes and seventh - {1} and all(v >= 0 and v.is_integer() for v in seventh):
         at["name"] = at.pop("score")
         has_scores = bool(eighth) and all(0 <= value <= 1 for value in eighth)
         return "MOT with the class in column 7", at | ({"score": 7} if has_scores else {})

@@ -32,7 +32,7 @@ from semraft.sample import DamagedFile, spread
 CLASS_LISTS = ("classes.txt", "obj.names", "labels.txt", "class_names.txt", "data.yaml", "dataset.yaml")
 SAMPLED_FRAMES = 8
 """The number of frames, spread over the input, from which the encoding is recognized."""
-MIN_GROUPED_FRAC = 0.9
+MAX_UNGROUPED_FRAC = 0.1
 """labelme's groups join the parts of an object. They are track ids only if nearly every object has one."""
 
 
@@ -50,9 +50,7 @@ def naming(path: Path) -> Iterator[None]:
 class DetectionFiles:
     """Text or JSON files, each for one frame or for a whole sequence."""
 
-    def __init__(
-        self, folder: Path, files: Sequence[Path], options: ObjectOptions, size: Size | None
-    ) -> None:
+    def __init__(self, folder: Path, files: list[Path], options: ObjectOptions, size: Size | None) -> None:
         self.options, self.formats, self.classes = options, dict[str, None](), _read_classes(folder, files)
         self.yolo = find_yolo_layout(files, options.objects_format)
         self.files: dict[str, Path] = {}
@@ -60,8 +58,8 @@ class DetectionFiles:
         """The detections of files that hold many frames. Other files are read again when they are needed."""
         self.counts: dict[str, tuple[int, int]] = {}
         """The number of detections under each name, before and after filtering by score and class."""
-        self.found_classes, self.tally, self.first = Counter[str](), Counter[str](), dict[str, str]()
-        """The classes in the files, and how often and where first each oddity occurs."""
+        self.found_classes = Counter[str]()
+        empty, shared, tally = list[str](), list[str](), Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
@@ -81,25 +79,24 @@ class DetectionFiles:
                     raise ValueError(
                         f"both {self.files[name]} and {file} have the frame {name}: pass one of them"
                     )
-                kept = self._count(name, file.name if key is None else f"frame {key} of {file.name}", found)
-                self.files[name] = file
+                kept, place = self._select(found), file.name if key is None else f"frame {key} of {file.name}"
+                self.files[name], self.counts[name] = file, (sum(one.has_area for one in found), len(kept))
+                self.found_classes.update(one.name for one in found)
+                tally["reversed"] += sum(one.is_reversed for one in found)
+                tally["untracked"] += sum(one.track < 0 for one in found)
+                empty += [place for one in found if not one.has_area]
+                shared += [place] * len(remove_repeats(kept)[1])
                 plain += [one.box for one in kept if content.has_plain_xy]
                 if key is not None:
                     self.held[name] = kept
         self.names = LabelNames(list(self.files), are_rows, first_number)
-        total, tally = self.found_classes.total(), self.tally
-        require_ordered(tally["reversed"], total)
-        self.are_centers = bool(plain) and _are_centers(
-            np.array(plain), size, options.objects_format, files[0]
-        )
-        self.has_tracks = "labelme" not in self.formats or tally["tracked"] >= MIN_GROUPED_FRAC * total
-        if tally["empty"]:
-            warn(f"{tally['empty']} detections without area are left out, first in {self.first['empty']}")
-        if tally["shared"] and self.has_tracks:
-            warn(
-                f"several objects have the same track id, first in {self.first['shared']}. In the "
-                f"{tally['shared']} such cases, they get their ids from their motion"
-            )
+        require_ordered(tally["reversed"], total := self.found_classes.total())
+        self.are_centers = bool(plain) and _are_centers(np.array(plain), size, options, files[0])
+        self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
+        if empty:
+            warn(f"detections without area are left out: {len(empty)} of {total}, first in {empty[0]}")
+        if shared and self.has_tracks:
+            warn(f"objects with the same track id get new ids: {len(shared)} times, first in {shared[0]}")
 
     def _read(self, file: Path) -> DetectionFile:
         """Read a file, and name the classes that it only numbers."""
@@ -119,27 +116,8 @@ class DetectionFiles:
     def _select(self, found: list[Detection]) -> list[Detection]:
         least = MIN_SCORE if self.options.min_score is None else self.options.min_score
         classes = self.options.object_classes
-        return [
-            one
-            for one in found
-            if one.has_area
-            and (one.score is None or one.score >= least)
-            and (is_wanted(one.name, classes) or one.number in classes)
-        ]
-
-    def _count(self, name: str, place: str, found: list[Detection]) -> list[Detection]:
-        """Record what is odd about the detections of a frame, and return those that the options keep."""
-        kept, empty = self._select(found), sum(not one.has_area for one in found)
-        self.counts[name] = len(found) - empty, len(kept)
-        self.found_classes.update(one.name for one in found)
-        self.tally.update(
-            reversed=sum(one.is_reversed for one in found), tracked=sum(one.track >= 0 for one in found)
-        )
-        for oddity, count in (("empty", empty), ("shared", len(remove_repeats(kept)[1]))):
-            if count:
-                self.tally[oddity] += count
-                self.first.setdefault(oddity, place)
-        return kept
+        found = [one for one in found if one.has_area and (one.score is None or one.score >= least)]
+        return [one for one in found if is_wanted(one.name, classes) or one.number in classes]
 
     def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
         """Return the frames to sample and a description."""
@@ -151,17 +129,14 @@ class DetectionFiles:
         if kept < total:
             flags = f"{option('min_score')} or {option('object_classes')}"
             classes = ", ".join(name or "none" for name, _ in self.found_classes.most_common(12))
-            description += (
-                f" ({total - kept} of {total} left out by {flags}; the files have the classes {classes})"
-            )
+            description += f" ({total - kept} of {total} left out by {flags}; all classes: {classes})"
         filled = [frame for frame, names in labels.items() if self.counts[names[0]][1]]
         return spread(filled, SAMPLED_FRAMES), description
 
     def detections(self, name: str) -> list[Detection]:
         """Return the detections under a name that the options keep."""
-        found = (
-            self.held[name] if name in self.held else self._select(self._read(self.files[name]).frames[None])
-        )
+        if (found := self.held.get(name)) is None:
+            found = self._select(self._read(self.files[name]).frames[None])
         if self.are_centers:
             found = [one._replace(box=tuple(_centered(np.array([one.box]))[0])) for one in found]
         return remove_repeats(found)[0] if self.has_tracks else [one._replace(track=-1) for one in found]
@@ -195,10 +170,10 @@ def _centered(boxes: np.ndarray) -> np.ndarray:
     return np.asarray(boxes - np.tile(boxes[:, 2:] - boxes[:, :2], 2) / 2)
 
 
-def _are_centers(boxes: np.ndarray, size: Size | None, stated: str, file: Path) -> bool:
+def _are_centers(boxes: np.ndarray, size: Size | None, options: ObjectOptions, file: Path) -> bool:
     """Decide whether the columns x and y are centers, and report the reading unless it is stated."""
-    if stated in ("corners", "centers"):
-        return stated == "centers"
+    if options.objects_format in ("corners", "centers"):
+        return options.objects_format == "centers"
     moved = _centered(boxes)
     # Only the right reading gives whole pixels, or boxes that a detector has clipped at the frame's edge.
     are_centers = abs(moved - moved.round()).max() < 0.01 < abs(boxes - boxes.round()).max()

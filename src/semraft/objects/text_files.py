@@ -112,11 +112,9 @@ def _read_lines(path: Path, is_yolo: bool) -> tuple[list[str], list[tuple[int, s
     ]
     if long := [number for number, line in lines if len(line) > MAX_LINE_LENGTH]:
         raise DamagedFile(path, f"line {long[0]}: has more than {MAX_LINE_LENGTH:,} characters")
-    starts = (
-        at
-        for at, (_, line) in enumerate(lines[:MAX_TITLE_LINES])
-        if _is_row(line) or (is_yolo and all(map(NUMBER.fullmatch, line.split())))
-    )
+    # In a set of YOLO files, a row of a mask without points may have fewer than four numbers.
+    is_row = (lambda line: _is_row(line) or all(map(NUMBER.fullmatch, line.split()))) if is_yolo else _is_row
+    starts = (at for at, (_, line) in enumerate(lines[:MAX_TITLE_LINES]) if is_row(line))
     if (start := next(starts, None)) is None:
         for number, line in lines:
             if line[0] != "#" and not _header(line):
@@ -165,11 +163,8 @@ def _require_known_titles(titles: Sequence[str], width: int) -> None:
     """Reject a header whose columns are unknown, and a first row that is broken and so looks like a title."""
     for line in titles:
         cells = _splitter(line)(line)
-        if (
-            line[0] != "#"
-            and not _header(line)
-            and (len(cells) == width or all(map(NUMBER.fullmatch, cells)))
-        ):
+        is_like_a_row = len(cells) == width or all(map(NUMBER.fullmatch, cells))
+        if line[0] != "#" and not _header(line) and is_like_a_row:
             raise ValueError(
                 f"follows {line[:60]!r}, which is neither a detection nor a header with the columns frame, "
                 "left, top, width and height"
@@ -195,9 +190,8 @@ def _is_yolo(rows: Sequence[list[str]], columns: dict[str, int], stated: str) ->
     if len(known) < len(numbers) or (columns and not is_centered):
         return False
     is_short_mot = len(rows[0]) == 6 and known[1].is_integer() and known[5] > 1
-    return all(abs(number) <= 2 for number in known[1:5]) or (
-        len(rows[0]) <= 6 and not (columns or is_short_mot)
-    )
+    is_relative = all(abs(number) <= 2 for number in known[1:5])
+    return is_relative or (len(rows[0]) <= 6 and not (columns or is_short_mot))
 
 
 def _choose_parser(
@@ -211,12 +205,10 @@ def _choose_parser(
         return "a table of boxes", lambda row: parse_row(row, columns), None
     cells, is_word = rows[0], [number is None for number in _medians(rows)]
     if stated in ("auto", "kitti") and len(cells) >= 8 and (is_word[0] or is_word[2]):
-        columns = {"name": 0, "left": 4, "top": 5, "right": 6, "bottom": 7} | (
-            {"score": 15} if len(cells) == 16 else {}
-        )
+        columns = {"name": 0, "left": 4, "top": 5, "right": 6, "bottom": 7}
+        columns |= {"score": 15} if len(cells) == 16 + 2 * is_word[2] else {}
         if is_word[2]:
             columns = {name: at + 2 for name, at in columns.items()} | {"frame": 0, "track": 1}
-            columns |= {"score": 17} if len(cells) == 18 else {}
         return "KITTI", lambda row: parse_row(_as_long(row, cells), columns), 0
     if stated != "kitti" and is_word == [False] * 5 + [True]:
         return "MOTS", parse_mots, None

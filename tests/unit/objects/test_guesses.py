@@ -142,6 +142,11 @@ def test_a_stride_is_noticed_and_can_be_stated(name, first, labeled, tmp_path):
         assert np.mean(found != true * (at >= labeled[0])) <= 0.1 * np.mean(true > 0) * (at not in labeled)
 
 
+def test_class_0_in_column_7_is_no_score_even_if_a_track_changes_its_class(tmp_path):
+    rows = lines("1,{id},{},{},{},{},0,-1,-1,-1", SIZED) + "2,5,0,0,9,9,7,-1,-1,-1"
+    assert read(tmp_path, {"a.txt": rows}).classes == ("0", "0")
+
+
 def test_the_classes_of_mot_are_chosen_by_name_or_number(tmp_path):
     files = {"gt.txt": lines("1,{id},{},{},{},{},0,3,1", SIZED) + "1,9,0,0,9,20,1,1,1\n1,8,60,0,9,9,0,10,1"}
     assert read(tmp_path, files).classes == ("car", "car", "pedestrian")
@@ -159,7 +164,7 @@ def test_the_names_in_data_yaml(names, tmp_path):
 
 
 def test_the_notice_of_no_object_lists_the_classes(tmp_path):
-    with pytest.warns(SemraftWarning, match=r"classes 2\).*no object"):
+    with pytest.warns(SemraftWarning, match=r"classes: 2\).*no object"):
         read(tmp_path, {"0.txt": TRACKED}, object_classes=("car",))
 
 
