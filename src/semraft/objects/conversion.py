@@ -167,9 +167,9 @@ def _fields(found: Any, size: Size) -> dict[str, Any] | None:
     if isinstance(found, Mapping):  # torchvision's and transformers' detectors.
         if not {"boxes", "masks"} & found.keys():
             raise ValueError(f"expected a dictionary with `boxes` or `masks`, got the keys {list(found)}")
-        boxes = _boxes(found["boxes"], _array(found["boxes"])) if "boxes" in found else {}
+        corners = _boxes(found["boxes"], _array(found["boxes"])) if "boxes" in found else {}
         given = {"masks": found.get("masks"), "scores": found.get("scores"), "classes": found.get("labels")}
-        return given | boxes | {"min_score": MIN_SCORE}
+        return given | corners | {"min_score": MIN_SCORE}
     if hasattr(found, "class_id") and hasattr(found, "xyxy"):  # supervision's Detections.
         names = (getattr(found, "data", None) or {}).get("class_name", found.class_id)
         given = {"masks": getattr(found, "mask", None), "scores": getattr(found, "confidence", None)}

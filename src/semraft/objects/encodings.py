@@ -148,7 +148,7 @@ def _void_candidates(values: set[int]) -> list[int]:
 
 
 def _outline_px(image: np.ndarray) -> float:
-    return OUTLINE_FRAC * max(image.shape) + 2
+    return OUTLINE_FRAC * int(max(image.shape)) + 2
 
 
 def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:

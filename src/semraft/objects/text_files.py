@@ -91,7 +91,7 @@ def explain(error: Exception) -> str:
 
 def find_yolo_layout(files: Sequence[Path], stated: str) -> YoloLayout | None:
     """Return the layout that a set of text files shares, or None if most of them are not YOLO's."""
-    rows, others = [], 0
+    rows, others = list[list[str]](), 0
     for file in spread(files, SAMPLED_FILES):
         if file.suffix.lower() == ".json" or file.stat().st_size > MAX_LINE_LENGTH:
             continue
