@@ -142,7 +142,9 @@ def flags_of(name: str, hint: Any, default: Any) -> dict[str, list[str]]:
     name = name.replace("_", "-")
     if dataclasses.is_dataclass(default):
         flags = {}
-        for field, field_hint in typing.get_type_hints(hint).items():
+        if any(getattr(extra, "name", None) == "" for extra in getattr(hint, "__metadata__", ())):
+            name = ""  # tyro gives the options of this group no prefix.
+        for field, field_hint in typing.get_type_hints(type(default)).items():
             flags |= flags_of(f"{name}.{field}".lstrip("."), field_hint, getattr(default, field))
         return flags
     if isinstance(default, bool):
@@ -162,7 +164,7 @@ def command_line() -> dict[str, dict[str, list[str]]]:
             continue
         if command == "study run":
             function = inspect.getmodule(function).RunOptions
-        hints, flags = typing.get_type_hints(function), {}
+        hints, flags = typing.get_type_hints(function, include_extras=True), {}
         for position, p in enumerate(inspect.signature(function).parameters.values()):
             found = flags_of(p.name, hints[p.name], p.default)
             is_positional = p.kind is p.POSITIONAL_ONLY or p.name == "study"
