@@ -20,6 +20,7 @@ from types import NoneType, UnionType
 from typing import Any, Literal
 
 import torch
+import tyro
 
 import semraft
 
@@ -148,6 +149,8 @@ def flags_of(name: str, hint: Any, default: Any) -> dict[str, list[str]]:
             flags |= flags_of(f"{name}.{field}".lstrip("."), field_hint, getattr(default, field))
         return flags
     if isinstance(default, bool):
+        if tyro.conf.FlagCreatePairsOff in getattr(hint, "__metadata__", ()):
+            return {f"--{name}": [""]}
         group, dot, last = name.rpartition(".")
         return {f"--{name}": [""], f"--{group}{dot}no-{last}": [""]}
     return {f"--{name}": [text or "''" for text in example_values(hint, default)]}
