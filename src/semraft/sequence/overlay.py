@@ -32,7 +32,7 @@ ENCODER_OPTIONS = {
 """Options for fast encoding at a constant quality. No frames are reordered, so that parts can be joined."""
 BT601 = 6
 """FFmpeg's number for the BT.601 color matrix (AVCOL_SPC_SMPTE170M)."""
-TINT_FRAC = 0.5
+FLOW_FRAC = 0.6
 """The strength of the flow's colors. They tint the grayscale frame and leave its brightness as it is."""
 COMMENT = "semraft overlay"
 """The comment in the file's metadata, which keeps an overlay from being taken for an input."""
@@ -48,8 +48,8 @@ WHEEL_RADIUS = 256
 def _wheel(side: int) -> Image:
     """Return the color wheel with the brightness of a middle gray everywhere."""
     colors = color_wheel_legend(side).astype(np.float32)
-    tints = TINT_FRAC * (colors - cv2.cvtColor(colors, cv2.COLOR_RGB2GRAY)[..., None])
-    return np.asarray(128 + tints.round(), np.uint8)
+    tints = FLOW_FRAC * (colors - cv2.cvtColor(colors, cv2.COLOR_RGB2GRAY)[..., None])
+    return np.asarray((128 + tints).round().clip(0, 255), np.uint8)
 
 
 class Overlay:
