@@ -13,9 +13,9 @@ _LIDAR = changed(
     data={"train": "kitti-raw", "validation": ("kitti", "kitti-2012"), "crop": (128, 384), "truth_frac": 1.0},
     model=ModelConfig(arch="small", weights="raft-small", recompute="nothing"),
     loss={"terms": ()},
-    optim=OptimConfig(steps=80, batch=1, learning_rate=1.5e-4, ema=0.985),
+    optim=OptimConfig(steps=200, batch=1, learning_rate=1.5e-4, ema=0.994),
     num_updates=6,
-    validate_every=80,
+    validate_every=200,
     validate_start=False,  # The study scores the initial weights once for all runs.
 )
 _CENSUS = changed(_LIDAR, data={"truth_frac": 0.0}, loss=_FRAMES.loss)
