@@ -95,12 +95,15 @@ def _fit_fundamental(
 ) -> tuple[Matrix, float]:
     """Return the fundamental matrix (RANSAC, then reweighted least squares) and its inlier fraction."""
     equations = (second[:, None] * first[None]).reshape(9, -1).T
-    samples = equations[np.random.default_rng(0).integers(len(equations), size=(HYPOTHESES, 8))]
+    # A guess needs only a few rivals.
+    samples = equations[
+        np.random.default_rng(0).integers(len(equations), size=(HYPOTHESES // (1 + 4 * len(guesses)), 8))
+    ]
     matrices = _with_rank_two(np.linalg.qr(samples.transpose(0, 2, 1), "complete")[0][..., -1])
     some = np.s_[:, :: max(1, len(equations) // 300)]
     distances, _ = _sampson_distances(matrices, first[some], second[some])
     # Several hypotheses are refined, because the best fit to eight noisy points may lead to a local minimum.
-    best = np.argsort(np.minimum(distances, 2 * tolerance).sum(axis=1), kind="stable")[: 4 - len(guesses)]
+    best = np.argsort(np.minimum(distances, 2 * tolerance).sum(axis=1), kind="stable")[: 4 - 3 * len(guesses)]
     matrices = np.concatenate([guesses, matrices[best]])
     for _ in range(10):
         distances, norms = _sampson_distances(matrices, first, second)
@@ -121,6 +124,7 @@ def _sampson_distances(
     matrices: Float[np.ndarray, "M 3 3"], first: Rays, second: Rays
 ) -> tuple[Float[np.ndarray, "M N"], Float[np.ndarray, "M N"]]:
     """Compute the Sampson distance of each match for each fundamental matrix, and its normalizing factor."""
-    lines2, lines1 = matrices @ first, matrices.transpose(0, 2, 1) @ second
-    norms = np.sqrt((lines2[:, :2] ** 2).sum(axis=1) + (lines1[:, :2] ** 2).sum(axis=1) + 1e-30)
-    return np.abs((lines2 * second).sum(axis=1)) / norms, norms
+    lines2 = (matrices.reshape(-1, 3) @ first).reshape(len(matrices), 3, -1)
+    lines1 = (matrices[..., :2].transpose(0, 2, 1).reshape(-1, 3) @ second).reshape(len(matrices), 2, -1)
+    norms = np.sqrt(lines2[:, 0] ** 2 + lines2[:, 1] ** 2 + lines1[:, 0] ** 2 + lines1[:, 1] ** 2 + 1e-30)
+    return np.abs(np.einsum("mkn,kn->mn", lines2, second)) / norms, norms

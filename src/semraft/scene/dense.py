@@ -46,7 +46,8 @@ def dense_inverse_search(
     first: Any = None if start is None else start.copy()
     search = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
     if is_rough:
-        search.setPatchStride(4)
+        search.setPatchStride(5)
+        search.setGradientDescentIterations(12)
         search.setVariationalRefinementIterations(3)
     return np.asarray(search.calc(gray1, gray2, first), np.float32)
 

@@ -46,7 +46,7 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
     # Several proposals may be the same array, whose evidence is computed once.
     distinct = {id(dense): dense for dense in proposals.candidates}
     best_arrivals = np.ones_like(gray)
-    found, costs = {}, {}
+    found, flows, costs = {}, {}, {}
     for key, dense in distinct.items():
         targets = np.ascontiguousarray(dense[:, *corners])
         flow = targets - pixels
@@ -66,13 +66,16 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
             _log(length(flow)) / 2 - 1,
             np.arcsinh((parallax - road) * px_per_unit / 2) / 2,
         ]
-        found[key] = flow, own, at, smooth, inside
-    channels, flows = [], []
-    for flow, own, at, smooth, inside in (found[id(dense)] for dense in proposals.candidates):
+        flows[key], found[key] = flow, (own, at, smooth, inside)
+    for own, at, smooth, inside in found.values():
         # A point is occluded if another point matches its target better, under any proposal.
-        channels += [*own, 5 * (smooth - sample(best_arrivals, at)).clip(0) * inside]
-        flows.append(flow)
-    channels += [_log(length(one - other)) / 1.5 for one, other in combinations(flows, 2)]
+        own.append(5 * np.maximum(smooth - sample(best_arrivals, at), 0) * inside)
+    keys = [id(dense) for dense in proposals.candidates]
+    apart = {
+        frozenset(two): _log(length(flows[two[0]] - flows[two[1]])) / 1.5 for two in combinations(flows, 2)
+    }
+    channels, same = [channel for key in keys for channel in found[key][0]], np.zeros_like(gray)
+    channels += [apart.get(frozenset(two), same) for two in combinations(keys, 2)]
     masks = proposals.objects > 0, proposals.matched, proposals.has_object_motion, proposals.hulls
     ones = np.ones_like(gray)
     channels += [
@@ -89,7 +92,7 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
         / 2
         - 2,
     ]
-    return np.stack(channels), [costs[id(dense)] for dense in proposals.candidates]
+    return np.stack(channels), [costs[key] for key in keys]
 
 
 def _compare_images(pair: ImagePair, targets: Positions) -> tuple[Map, Map, Map, Map]:

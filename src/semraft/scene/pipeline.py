@@ -11,10 +11,10 @@ from semraft.sample import Flow, Image
 from semraft.scene.bars import find_picture
 from semraft.scene.dense import refine_variationally
 from semraft.scene.matches import ObjectIds
-from semraft.scene.matching import Box, Map, Positions
+from semraft.scene.matching import Box, Region
 from semraft.scene.moving import find_moving, static_parallax
-from semraft.scene.proposals import propose
-from semraft.scene.selection import select
+from semraft.scene.proposals import Proposals, propose
+from semraft.scene.selection import Selection, select
 
 
 def refine_scene(
@@ -61,46 +61,72 @@ def _refine(
         hints.resized(size, small),
         options,
     )
-    selection = select(proposals, resize_flow(start, size) if flow is None else flow, objects)
-    refined = selection.flow
-    if options.subpixel:  # A network's flow that the selector prefers has its own detail.
-        # On a road, occlusions and reflections make further iterations useless.
-        iterations = 5 if proposals.geometry.road is None else 2
-        change = refine_variationally(image1, image2, refined.copy(), iterations) - refined
-        refined += change if flow is None else change * cv2.merge([1 - selection.given_share] * 2)
-
-    pair, geometry = proposals.pair, proposals.geometry
+    if flow is None and objects is None and proposals.is_road_known:
+        # No proposal has more detail than the half grid, and a median does most of what the refinement would.
+        selection = select(proposals, resize_flow(start, (small[0] // 2, small[1] // 2)), None)
+        refined = resize_flow(cv2.medianBlur(selection.flow, 5), size)
+    else:
+        selection = select(proposals, resize_flow(start, size) if flow is None else flow, objects)
+        refined = selection.flow
+        if options.subpixel:
+            refined = _add_subpixel_detail(image1, image2, selection, proposals, keeps_given=flow is not None)
     if hints.veiled is not None and options.road:
-        veiled = hints.veiled if objects is None else hints.veiled & (objects == 0)
-        road = _to_full_grid(cv2.merge(tuple(proposals.candidates.road - pair.pixels)), small)
-        cv2.copyTo(resize_flow(road, size), veiled.astype(np.uint8), refined)
-    targets = pair.targets_of(resize_flow(refined, small))
+        _unveil_road(refined, proposals, hints.veiled if objects is None else hints.veiled & (objects == 0))
+    return _describe(refined, proposals, selection, objects)
+
+
+def _add_subpixel_detail(
+    image1: Image, image2: Image, selection: Selection, proposals: Proposals, keeps_given: bool
+) -> Flow:
+    """Refine the selected flow. A network's flow that the selector prefers has its own detail."""
+    # On a road, occlusions and reflections make further iterations useless.
+    iterations = 5 if proposals.geometry.road is None else 2
+    refined = refine_variationally(image1, image2, selection.flow.copy(), iterations)
+    if keeps_given:
+        refined += (selection.flow - refined) * cv2.merge([selection.given_share] * 2)
+    return refined
+
+
+def _unveil_road(flow: Flow, proposals: Proposals, veiled: Region) -> None:
+    """Give the road's flow to the pixels that show mainly reflections."""
+    road = _to_full_grid(
+        cv2.merge(tuple(proposals.candidates.road - proposals.pair.pixels)), proposals.pair.size
+    )
+    cv2.copyTo(resize_flow(road, flow.shape), veiled.astype(np.uint8), flow)
+
+
+def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds | None) -> Scene:
+    """Find what moves under the final flow and the depth of the rest, and return both at the flow's size."""
+    pair, geometry, small = proposals.pair, proposals.geometry, proposals.pair.size
+    targets = pair.targets_of(resize_flow(flow, small))
     moving = np.zeros(pair.texture.shape, bool)
     if geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
     parallax = static_parallax(proposals, targets, moving)
-    static: Positions = geometry.camera.targets(parallax) - pair.pixels
+    static = cv2.merge(tuple(geometry.camera.targets(parallax) - pair.pixels))
     scene = Scene(
-        flow=refined,
+        flow=flow,
         confidence=_to_full_grid(selection.confidence, small),
-        moving=_to_full_grid((moving & (proposals.objects == 0)).astype(np.float32), small) > 0.4,
+        moving=_to_full_grid(np.uint8(255) * (moving & (proposals.objects == 0)), small) > 100,
         status=geometry.status,
         reason=geometry.reason,
         has_road=geometry.road is not None,
         camera=geometry.motion,
         inverse_depth=_to_full_grid(parallax, small) if geometry.status == "driving" else None,
-        static_flow=_to_full_grid(cv2.merge(tuple(static)), small) if geometry.motion else refined.copy(),
-    )
-    scene = scene.resized(size)
+        static_flow=_to_full_grid(static, small) if geometry.motion else flow.copy(),
+    ).resized(flow.shape[:2])
     if objects is not None:  # A labeled object keeps its exact outline.
         is_moving = np.bincount(proposals.objects[moving], minlength=objects.max() + 1) > 0
         np.copyto(scene.moving, is_moving[objects], where=objects > 0)
     return scene
 
 
-def _to_full_grid(values: Map | Flow, size: tuple[int, int]) -> np.ndarray:
-    doubling = np.array([[2.0, 0, 0], [0, 2, 0]])
-    return np.asarray(cv2.warpAffine(values, doubling, size[::-1], borderMode=cv2.BORDER_REPLICATE))
+def _to_full_grid(values: np.ndarray, size: tuple[int, int]) -> np.ndarray:
+    """Interpolate bilinearly, as the mean of 2 x 2 repeated points, which is faster than a warp."""
+    doubled = cv2.resize(values, None, fx=2, fy=2, interpolation=cv2.INTER_NEAREST)[: size[0], : size[1]]
+    return np.asarray(
+        cv2.sepFilter2D(doubled, -1, (0.5, 0.5), (0.5, 0.5), anchor=(0, 0), borderType=cv2.BORDER_REPLICATE)
+    )
 
 
 def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:

@@ -20,6 +20,9 @@ NEAREST = 1.6
 """The upper end of the sweep, as a multiple of the 99th percentile of the known parallax."""
 MAX_LEVELS = 128
 """Maximum number of parallax levels. Within this limit, levels are 1 px of flow apart."""
+FEW_LEVELS, WIDE_PX = 64, 2.5
+"""The limit if the road is known, unless levels would be farther apart than this. Only the search for the
+road needs the finer levels."""
 STEP_COST, JUMP_COST = 0.5, 3.0
 """Smoothness penalties for a change of one level and for a larger jump, in units of the matching cost."""
 PULL_COST, BELOW_ROAD_COST = 0.03, 0.2
@@ -45,6 +48,7 @@ def sweep(
     known: Region,
     lowest: Map,
     affinities: Affinities,
+    is_road_known: bool,
 ) -> tuple[Map, Region]:
     """Match every pixel of the half grid along its epipolar line.
 
@@ -56,18 +60,17 @@ def sweep(
         known: Where the given parallax is trusted. It sets the range of the sweep and breaks ties.
         lowest: The smallest plausible parallax of each pixel.
         affinities: The affinities of the grid.
+        is_road_known: Whether the road comes from a sequence.
 
     Returns:
         The parallax of the best match, and where that match is reliable.
     """
-    levels = _choose_levels(parallax[known], px_per_unit)
+    levels = _choose_levels(parallax[known], px_per_unit, is_road_known)
     spacing = levels[1] - levels[0]
     costs = np.empty((*known.shape, len(levels)), np.uint8)
     codes = _to_codes(pair.sources), _to_codes(pair.features[1])
-    spans = np.zeros((2, *known.shape), np.int32)
-    spans[1] = len(levels) // 16
     sweep_numba.sweep_costs(
-        *codes, camera.at_infinity, camera.epipole, levels, spans, int(OUTSIDE_COST * _UNIT), _UNIT, costs
+        *codes, camera.at_infinity, camera.epipole, levels, int(OUTSIDE_COST * _UNIT), _UNIT, costs
     )
     pull, below = known * np.float32(PULL_COST * _UNIT), np.float32(BELOW_ROAD_COST * _UNIT)
     expected, floor = ((one - levels[0]) / spacing for one in (parallax, lowest))
@@ -91,14 +94,17 @@ def sweep(
     return found, patches > 0
 
 
-def _choose_levels(known_parallax: np.ndarray, px_per_unit: Map) -> np.ndarray:
+def _choose_levels(known_parallax: np.ndarray, px_per_unit: Map, is_road_known: bool) -> np.ndarray:
     """Return evenly spaced values of parallax. Their number is a multiple of 16, which suits SIMD."""
     typical_px = float(np.percentile(px_per_unit[::4, ::4], 90))
     low, high = np.percentile(known_parallax[::4], [1, 99])
     top = max(NEAREST * float(high), 4 / typical_px)
     # The assumed rotation is not exact, so the horizon can have a slightly negative parallax.
     bottom = max(min(float(low), 0.0), -top) - 0.05 * top
-    count = 16 * int(np.clip(np.ceil((top - bottom) * typical_px / 16), 1, MAX_LEVELS // 16))
+    wanted = (top - bottom) * typical_px
+    if is_road_known:
+        wanted = max(min(wanted, FEW_LEVELS), wanted / WIDE_PX)
+    count = sweep_numba.LANES * int(np.ceil(min(wanted, MAX_LEVELS) / sweep_numba.LANES))
     return np.linspace(bottom, top, count, dtype=np.float32)
 
 

@@ -88,9 +88,7 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
 
 def _to_lanes(maps: list[Map]) -> Float32[np.ndarray, "_ _ lanes"]:
     """Put the values of all proposals at a point next to each other, and pad them with zeros."""
-    lanes = np.zeros((*maps[0].shape, scene_numba.LANES), np.float32)
-    scene_numba.interleave(tuple(one.ravel() for one in maps), lanes.reshape(-1, scene_numba.LANES))
-    return lanes
+    return np.asarray(cv2.merge(maps + [np.zeros_like(maps[0])] * (scene_numba.LANES - len(maps))))
 
 
 def _to_half_grid(cells: Map, size: tuple[int, ...]) -> Map:

@@ -49,7 +49,16 @@ def solve_static_scene(
     if known.sum() < MIN_KNOWN_POINTS:
         return camera.targets(np.maximum(given, lowest)), known, road
 
-    found, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, matches.affinities)
+    found, reliable = sweep(
+        pair,
+        camera,
+        given,
+        px_per_unit,
+        known,
+        lowest,
+        matches.affinities,
+        road is not None and not search_road,
+    )
     confirmed = known & (np.abs(found - given) * px_per_unit < SAME_PX)
     parallax, known = np.where(confirmed, given, found), confirmed | (reliable & matches.usable)
     targets = camera.targets(parallax)

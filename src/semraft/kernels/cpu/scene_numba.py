@@ -95,17 +95,6 @@ def weigh_proposals(cells, fits, weights):
 
 @kernel
 @no_type_check
-def interleave(planes, out):
-    """Copy a tuple of flat arrays into the first lanes of `out` (`N LANES`)."""
-    for start in range(0, len(out), 512):
-        for k in range(len(planes)):
-            plane = planes[k][start : start + 512]
-            for at in range(len(plane)):
-                out[np.uint32(start + at), k] = plane[at]
-
-
-@kernel
-@no_type_check
 def blend_proposals(given, xs, ys, weights, columns, rows, scale, objects, grid_objects, out, given_share):
     """Write the weighted mean of each pixel's heaviest group of proposals within 1 px + 3 % of one of them.
 

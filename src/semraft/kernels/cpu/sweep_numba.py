@@ -17,38 +17,30 @@ _LARGE = 16000
 
 @kernel
 @no_type_check
-def sweep_costs(codes1, codes2, far, epipole, levels, spans, outside_cost, max_cost, costs):
+def sweep_costs(codes1, codes2, far, epipole, levels, outside_cost, max_cost, costs):
     """Write the matching cost of each pixel of `codes1` at each level of parallax.
 
     A code packs three features of 8 bits, and the cost is the sum of their absolute differences. A pixel is
-    compared with the pixel of `codes2` that is nearest to `far + level * epipole`. Only the groups of `LANES`
-    levels from `spans[0]` to below `spans[1]` are compared, and the others count as outside the image.
+    compared with the pixel of `codes2` that is nearest to `far + level * epipole`.
     """
     height, width = codes2.shape
     flat, count = codes2.reshape(-1), len(levels)
     places, matches = np.zeros(count, np.int32), np.zeros(count, np.uint32)
     along_x, along_y, along_z = levels * epipole[0], levels * epipole[1], levels * epipole[2]
-    outside = np.full(LANES, outside_cost, np.uint8)
     for y in range(codes1.shape[0]):
         for x in range(codes1.shape[1]):
             far_x, far_y, far_z, code = far[0, y, x], far[1, y, x], far[2, y, x], codes1[y, x]
-            first, last, at = (
-                LANES * spans[0, y, x],
-                LANES * spans[1, y, x],
-                (y * codes1.shape[1] + x) * count,
-            )
+            at = (y * codes1.shape[1] + x) * count
             for k in range(0, count, LANES):
-                store(costs, at + k, load(outside, 0, LANES))
-            for k in range(first, last, LANES):
                 scale = 1 / max(load(along_z, k, LANES) + far_z, 0.3)
                 u, v = (load(along_x, k, LANES) + far_x) * scale, (load(along_y, k, LANES) + far_y) * scale
                 inside = min(min(u, v), min(width - 1 - u, height - 1 - v)) >= 0
                 place = convert(v + 0.5, np.int32) * width + convert(u + 0.5, np.int32)
                 store(places, k, where(inside, place, -1))
-            for k in range(first, last, LANES):
+            for k in range(0, count, LANES):
                 for lane in range(LANES):
                     matches[np.uint32(k + lane)] = flat[np.uint32(max(places[np.uint32(k + lane)], 0))]
-            for k in range(first, last, LANES):
+            for k in range(0, count, LANES):
                 match = load(matches, k, LANES)
                 one, other = view(match, np.uint8), view((match & 0) + code, np.uint8)
                 apart = view(max(one, other) - min(one, other), np.int32)

@@ -14,15 +14,11 @@ def test_sweep_costs(rng):
     epipole, levels = np.array([4, -2, 0], np.float32), np.arange(LEVELS, dtype=np.float32) / 32
     costs = np.empty((HEIGHT, WIDTH, LEVELS), np.uint8)
     codes = (features.view(np.uint32)[..., 0] for features in (features1, features2))
-    spans = np.sort(rng.integers(0, 4, (2, HEIGHT, WIDTH), np.int32), axis=0)
-    sweep_numba.sweep_costs(*codes, far, epipole, levels, spans, 33, 72, costs)
+    sweep_numba.sweep_costs(*codes, far, epipole, levels, 33, 72, costs)
     x, y = far[:2, ..., None] + epipole[:2, None, None, None] * levels
     matches = features2[np.rint(y).astype(int).clip(0, HEIGHT - 1), np.rint(x).astype(int).clip(0, WIDTH - 1)]
     distance = np.abs(matches.astype(int) - features1[:, :, None])[..., :3].sum(axis=3)
     inside = (x >= 0) & (y >= 0) & (x <= WIDTH - 1) & (y <= HEIGHT - 1)
-    inside &= (np.arange(LEVELS) // 16 >= spans[0, ..., None]) & (
-        np.arange(LEVELS) // 16 < spans[1, ..., None]
-    )
     np.testing.assert_array_equal(costs, np.where(inside, np.minimum(distance, 72), 33))
 
 
