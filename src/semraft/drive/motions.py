@@ -1,23 +1,16 @@
-"""The motion of each object of a frame: its flow, whether it moves, and its time to collision."""
+"""The motion of each object of a frame: its flow, its distance, its speed and its time to collision."""
 
 from dataclasses import dataclass, field
 
 import cv2
 import numpy as np
 
-from semraft.drive.approach import Approach, update_approach
+from semraft.drive.tracks import Reading, View
 from semraft.geometry.types import Scene
 from semraft.objects import Instances
 
 MAX_SAMPLED_SIDE = 64
 """An object is sampled on a grid with at most about this many points per side."""
-BORDER_FRAC = 0.01
-"""A label within this fraction of the width from the image's border may be cut by that border."""
-MAX_COVERED_FRAC = 0.15
-"""An object is partly hidden if nearer objects fill more than this fraction of its box."""
-
-Approaches = dict[int, Approach]
-"""What the pairs so far tell about the approach of each id."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -39,7 +32,7 @@ class ObjectMotion:
     relative_flow: tuple[float, float] | None
     """The median difference from the flow that the object would have if it were static."""
     is_moving: bool | None
-    """Whether the object moves in the scene. Like `relative_flow`, it is None for a rejected pair."""
+    """Whether the object is known to move in the scene. It is None if a rejected pair leaves that open."""
     time_to_collision_frames: float | None
     """The time until the object reaches the camera's plane at the present speed, if it approaches."""
     time_to_collision_s: float | None
@@ -47,31 +40,34 @@ class ObjectMotion:
     distance_m: float | None = None
     """The depth of the object's nearest side."""
     speed_m_s: float | None = None
-    """The object's own speed over the ground."""
+    """The object's own speed over the ground, which is 0 if it is known to stand."""
+    is_motion_known: bool = True
+    """False if it cannot be told yet whether the object moves. `is_moving` is then not True either."""
 
 
-def measure_objects(
-    objects: Instances, scene: Scene, frames_per_s: float | None, earlier: Approaches, is_labeled: bool = True
-) -> tuple[list[ObjectMotion], Approaches]:
-    """Return the motion of each object of the scene's first frame, and the next value of `earlier`."""
-    motions, later = [], {}
-    for at, (left, top, right, bottom) in enumerate(objects.boxes.tolist()):
+def describe_objects(
+    objects: Instances, readings: list[Reading], scene: Scene, view: View, is_labeled: bool = True
+) -> list[ObjectMotion]:
+    """Return the motion of each object of the scene's first frame."""
+    motions = []
+    for at, ((left, top, right, bottom), reading) in enumerate(
+        zip(objects.boxes.tolist(), readings, strict=True)
+    ):
         mask = objects.ids[top:bottom, left:right] == at + 1
         step = max(min(mask.shape) // MAX_SAMPLED_SIDE, 1)
         grid = slice(top, bottom, step), slice(left, right, step)
         inside = _interior(mask[::step, ::step])
         if not inside.any():
             continue
-        flow = scene.flow[grid]
-        is_moving = bool(scene.moving[grid][inside].mean() > 0.5)
-        number = at + 1 if objects.track_ids is None else int(objects.track_ids[at])
-        is_whole = is_labeled and _is_whole(objects, at)  # The outline of a discovered object is too rough.
-        later[number], frames = update_approach(
-            earlier.get(number, Approach()), flow[..., 1], mask, step, is_whole
-        )
+        flow, moves, time_s = scene.flow[grid], reading.moves, reading.time_to_collision_s
+        if not is_labeled:
+            moves = None if moves is False else True
+        elif view.translation_m is None and not view.is_repeated:
+            moves = _moves_in_pair(scene, scene.moving[grid][inside])
+        has_seconds = view.travel.duration_s is not None
         motions.append(
             ObjectMotion(
-                id=number,
+                id=at + 1 if objects.track_ids is None else int(objects.track_ids[at]),
                 is_labeled=is_labeled,
                 class_name=objects.classes[at] if objects.classes else "",
                 box=(left, top, right, bottom),
@@ -80,22 +76,22 @@ def measure_objects(
                 relative_flow=None
                 if scene.is_rejected
                 else _median((flow - scene.static_flow[grid])[inside]),
-                is_moving=None if scene.is_rejected else is_moving,
-                time_to_collision_frames=frames,
-                time_to_collision_s=frames / frames_per_s if frames and frames_per_s else None,
+                is_moving=None if scene.is_rejected and moves is None else bool(moves),
+                time_to_collision_frames=time_s and time_s / (view.frame_s or view.duration_s),
+                time_to_collision_s=time_s if has_seconds else None,
+                distance_m=reading.distance_m,
+                speed_m_s=reading.speed_m_s if has_seconds and moves is not None else None,
+                is_motion_known=moves is not None,
             )
         )
-    return motions, later
+    return motions
 
 
-def _is_whole(objects: Instances, at: int) -> bool:
-    """Return whether neither the image's border nor a nearer object hides a part of an object."""
-    (left, top, right, bottom), (height, width) = objects.boxes[at], objects.ids.shape
-    is_nearer = np.r_[False, objects.boxes[:, 3] > bottom]
-    covered = is_nearer[objects.ids[top:bottom, left:right]].mean()
-    return bool(
-        min(left, top, width - right, height - bottom) > BORDER_FRAC * width and covered <= MAX_COVERED_FRAC
-    )
+def _moves_in_pair(scene: Scene, moving: np.ndarray) -> bool | None:
+    """Decide by the flow alone. Without a road, traffic along the camera's path looks static."""
+    if moving.mean() > 0.5:
+        return True
+    return False if scene.status == "standing" or scene.has_road else None
 
 
 def _interior(mask: np.ndarray) -> np.ndarray:

@@ -7,6 +7,7 @@ from typing import Literal
 import numpy as np
 from jaxtyping import Bool, Float, Float32
 
+from semraft.geometry.body import Body
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.sizes import Matrix, resize, resize_flow, resize_mask, scaling
 
@@ -119,6 +120,8 @@ class Hints:
     """The pixels of that road that show mainly reflections. Unless labeled, they get the road's flow."""
     is_standing: bool = False
     """Whether a sequence shows that the camera stands, whatever the traffic suggests."""
+    bodies: tuple[Body | None, ...] = ()
+    """The motion that a sequence expects of each labeled object, from object 1 on."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""
@@ -136,6 +139,7 @@ class Hints:
             fixed=None if self.fixed is None else warp(self.fixed),
             veiled=None if self.veiled is None else warp(self.veiled),
             road=self.road and replace(self.road, camera=self.road.camera.warped(pixel_map)),
+            bodies=tuple(one and one._replace(intrinsics=pixel_map @ one.intrinsics) for one in self.bodies),
         )
 
 

@@ -32,10 +32,16 @@ def find_affinities(colors: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndar
     affinities, decay = [], np.full((1, 3), 1 / (3 * EDGE_LEVELS), np.float32)
     for one, other in _NEIGHBORS:
         difference = cv2.absdiff(colors[one], colors[other]).astype(np.float32)
-        affinity = np.exp(-2 / REACH_PX - cv2.transform(difference, decay))
+        affinities.append(np.exp(-2 / REACH_PX - cv2.transform(difference, decay)))
+    found = Affinities(*affinities)
+    cut_outlines(found, objects)
+    return found
+
+
+def cut_outlines(affinities: Affinities, objects: Integer[np.ndarray, "h w"]) -> None:
+    """Weaken the affinities across the outlines of objects, in place."""
+    for affinity, (one, other) in zip(affinities, _NEIGHBORS, strict=True):
         affinity[objects[one] != objects[other]] *= OUTLINE_AFFINITY
-        affinities.append(affinity)
-    return Affinities(*affinities)
 
 
 def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], least: float) -> Affinities:

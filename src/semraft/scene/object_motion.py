@@ -7,6 +7,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
+from semraft.geometry.body import Body
 from semraft.ops.bounds import in_frame
 from semraft.scene.matching import SLOPE_GAIN, Box, Features, ImagePair, Region, sample
 
@@ -76,6 +77,8 @@ class Motion(NamedTuple):
     center: Float32[np.ndarray, " 2"]
     radius_px: float
     """The terms are relative to the object, so that all have the same unit and can share a damping factor."""
+    base: Body | None = None
+    """An expected motion to which the polynomial is added."""
 
     def terms(self, pixels: Float32[np.ndarray, "2 ..."]) -> np.ndarray:
         """Evaluate 1, x, y and the quadratic terms."""
@@ -85,7 +88,8 @@ class Motion(NamedTuple):
 
     def targets(self, pixels: Float32[np.ndarray, "2 ..."]) -> np.ndarray:
         """Apply the motion."""
-        return np.tensordot(self.coefficients.astype(np.float32), self.terms(pixels), 1)
+        targets = np.tensordot(self.coefficients.astype(np.float32), self.terms(pixels), 1)
+        return targets if self.base is None else targets + self.base.targets(*pixels)
 
     def as_quadratic(self) -> "Motion":
         """Return an affine motion with quadratic terms of zero."""
@@ -107,10 +111,11 @@ def align(motion: Motion, points: Points, scales: Sequence[tuple[Features, Featu
         scales: The features of both images, from the most blurred to the sharpest.
     """
     terms, coefficients = motion.terms(points), motion.coefficients.copy()
+    base = np.float32(0) if motion.base is None else motion.base.targets(*points)
     for features1, features2 in scales:
         wanted = sample(features1, points[:, None])[0, :, 0]
         for _ in range(8):
-            targets = coefficients.astype(np.float32) @ terms
+            targets = coefficients.astype(np.float32) @ terms + base
             brightness, slope_x, slope_y, _ = sample(features2, targets[:, None])[0].T
             jacobian = np.vstack([slope_x * terms, slope_y * terms]) / SLOPE_GAIN
             residual, inside = wanted - brightness, in_frame(targets[0], targets[1], features2.shape[:2])

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from semraft.geometry.body import Body
 from semraft.scene.camera import Camera
 from semraft.scene.matches import Matches, ObjectIds
 from semraft.scene.matching import (
@@ -21,16 +22,26 @@ from semraft.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 
 _SCALES = (3.0, 21), (1.0, 9)
 """The blur and window size of the features at each level of the alignment, from coarse to fine."""
+TRACK_BONUS = 0.1, 0.08
+"""Subtracted from the costs of a track's motion, as expected and as aligned. Where an object leaves the image
+or has little texture, a wrong motion matches about as well."""
 _FIT_PX, _MIN_MATCHES, _MAX_POINTS = 2.0, 10, 2000
 
 
 def move_objects(
-    pair: ImagePair, matches: Matches, camera: Camera, static: Positions, near_objects: bool
+    pair: ImagePair,
+    matches: Matches,
+    camera: Camera,
+    static: Positions,
+    near_objects: bool,
+    bodies: tuple[Body | None, ...],
+    core: Region,
 ) -> tuple[Positions, Positions, Region]:
     """Propose two motions for each object.
 
     Three initial motions are aligned to the images: a fit to the object's trusted matches, a fit to all its
-    matches, and a search that ignores them. The best one is the start of the rigid body.
+    matches, and a search that ignores them. The best one is the start of the rigid body. In a
+    sequence, the motion of the object's track in `bodies` competes with them. Only `core` is fitted.
 
     Returns:
         The targets under the affine motions and as rigid bodies, which equal `static` outside
@@ -39,7 +50,8 @@ def move_objects(
     first, second = ([contrast_features(gray, *scale) for scale in _SCALES] for gray in pair.grays)
     scales = list(zip(first, second, strict=True))
     affine, near, has_motion = static.copy(), static.copy(), np.zeros(static.shape[1:], bool)
-    for box, mask in object_masks(matches.objects):
+    for box, whole in object_masks(matches.objects):
+        mask = whole & core[box] if (whole & core[box]).sum() >= _MIN_MATCHES else whole
         pixels, targets, trusted = pair.pixels[:, *box], matches.targets[:, *box], matches.trusted[box] & mask
         starts = [
             fit_affine(pixels[:, part], targets[:, part], _FIT_PX)
@@ -50,17 +62,25 @@ def move_objects(
         points = pixels[:, mask]
         some = np.ascontiguousarray(points[:, :: -(-points.shape[1] // _MAX_POINTS)])
         motions = [align(to_motion(start, some), some, scales) for start in starts if start is not None]
+        costs, number = [_mean_cost(pair, some, motion) for motion in motions], matches.objects[box][mask][0]
+        if number <= len(bodies) and bodies[number - 1] is not None:
+            expected = to_motion(np.zeros((2, 3)), some)._replace(base=bodies[number - 1])
+            motions += [expected, align(expected, some, scales)]
+            costs += [
+                _mean_cost(pair, some, one) - bonus
+                for one, bonus in zip(motions[-2:], TRACK_BONUS, strict=True)
+            ]
         if not motions:
             continue
-        motion = motions[np.argmin([_mean_cost(pair, some, motion) for motion in motions])]
+        motion = motions[np.argmin(costs)]
         proposed = motion.targets(pixels)
-        np.copyto(affine[:, *box], proposed, where=mask)
+        np.copyto(affine[:, *box], proposed, where=whole)
         if near_objects and mask.sum() >= NEAR_POINTS:
             proposed = fit_rigid_body(
                 pair, camera, box, mask & matches.usable[box], align(motion.as_quadratic(), some, scales)
             )
-        np.copyto(near[:, *box], proposed, where=mask)
-        has_motion[box] |= mask
+        np.copyto(near[:, *box], proposed, where=whole)
+        has_motion[box] |= whole
     return affine, near, has_motion
 
 

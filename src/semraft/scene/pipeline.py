@@ -118,6 +118,8 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
     if objects is not None:  # A labeled object keeps its exact outline.
         is_moving = np.bincount(proposals.objects[moving], minlength=objects.max() + 1) > 0
         np.copyto(scene.moving, is_moving[objects], where=objects > 0)
+        if proposals.behind.any():
+            scene.moving[resize_mask(proposals.behind, objects.shape)] = False
     return scene
 
 

@@ -6,7 +6,8 @@ import numpy as np
 
 from semraft.geometry.types import Hints, SceneOptions
 from semraft.sample import Flow, Image
-from semraft.scene.affinities import Affinities, add_local_offset
+from semraft.scene.affinities import Affinities, add_local_offset, cut_outlines
+from semraft.scene.boxes import find_background, rate_boxes
 from semraft.scene.dense import dense_inverse_search, opencv_flow
 from semraft.scene.matches import ObjectIds, find_matches
 from semraft.scene.matching import HALF, ImagePair, Positions, Region, local_mean, prepare_pair
@@ -46,6 +47,8 @@ class Proposals(NamedTuple):
     affinities: Affinities
     is_road_known: bool
     """Whether the road comes from the hints."""
+    behind: Region
+    """The background inside the labels that are boxes, which is not part of `objects`."""
 
 
 def propose(
@@ -73,7 +76,10 @@ def propose(
         fixed = fixed | (hints.veiled[HALF] & (ids == 0))
     ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
 
-    matches = find_matches(pair, given, dis, ids, fixed, options.min_texture)
+    # The static scene continues behind the outline of a box, but nothing in a box has a vote.
+    boxed, prior = rate_boxes(ids)
+    matches = find_matches(pair, given, dis, ids * ~boxed, fixed, options.min_texture)
+    matches = matches._replace(voters=matches.voters & ~boxed)
     geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
     static, matched = dis, nowhere
     if options.static_scene and geometry.status == "driving":
@@ -89,9 +95,22 @@ def propose(
             np.zeros_like(pair.texture) if geometry.road is None else geometry.road.clip(0)
         )
 
-    affine, near, has_motion, hulls = static, static, nowhere, nowhere
+    affine, near, has_motion, hulls, behind = static, static, nowhere, nowhere, nowhere
     if options.object_motion and ids.any():
-        affine, near, has_motion = move_objects(pair, matches, geometry.camera, static, options.near_objects)
+        affine, near, has_motion = move_objects(
+            pair,
+            matches._replace(objects=ids),
+            geometry.camera,
+            static,
+            options.near_objects,
+            hints.bodies,
+            prior > 0,
+        )
+        if boxed.any():
+            behind = find_background(pair, matches.affinities, boxed, prior, static, near)
+            affine, near = np.where(behind, static, affine), np.where(behind, static, near)
+            ids, has_motion = ids * ~behind, has_motion & ~behind
+            cut_outlines(matches.affinities, ids * boxed)
     if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
         explained = static
         if has_motion.any():
@@ -106,5 +125,5 @@ def propose(
     candidates = Candidates(given, dis, static, road, affine, near)
     is_road_known = hints.road is not None and geometry.road is not None
     return Proposals(
-        pair, geometry, candidates, ids, matched, has_motion, hulls, matches.affinities, is_road_known
+        pair, geometry, candidates, ids, matched, has_motion, hulls, matches.affinities, is_road_known, behind
     ), flow

@@ -232,7 +232,7 @@ class Job:
                 f"{len(found.flows)} (error {undone.best_residual:.1f} against {undone.last_residual:.1f} "
                 f"gray levels): try {option('num_updates')} {undone.best}"
             )
-        motions = steps.conclude(task, found, regions, self.clip.frames_per_s)
+        motions = steps.conclude(task, found, regions)
         outcomes, rows, path = ["cut"] if task.step.is_cut else [], dict[str, bytes](), progress.path
         captions: Captions = ()
         if found.scene is not None:  # A network whose flow is not finite has no scene.

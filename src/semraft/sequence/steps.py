@@ -12,10 +12,14 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.drive.adoption import adopt_travel
 from semraft.drive.camera_state import Drive, DriveState, Step, learn_mounting
-from semraft.drive.motions import Approaches, ObjectMotion, measure_objects
+from semraft.drive.motions import ObjectMotion, describe_objects
+from semraft.drive.object_flow import mark_moving, moving_labels
 from semraft.drive.persistence import confirm_moving
 from semraft.drive.preceding import use_preceding
+from semraft.drive.tracks import Reading, Tracks, View, follow_objects
+from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Hints, Scene
 from semraft.inference.api import to_hints
@@ -41,7 +45,8 @@ class StepsState:
     drive: DriveState | None = None
     labeled: dict[str, np.ndarray] = field(default_factory=Tracker().state)
     discovered: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
-    approaches: Approaches = field(default_factory=dict)
+    labeled_tracks: Tracks = field(default_factory=dict)
+    discovered_tracks: Tracks = field(default_factory=dict)
     scene: Scene | None = None
     """The scene of the pair alone, without the help of its preceding pair."""
     start: np.ndarray | None = None
@@ -56,8 +61,12 @@ class Task:
     step: Step
     follows: bool
     """Whether the pair continues the preceding pair, without a gap or a cut."""
+    is_drive: bool
+    """Whether the pair is part of a drive, and is neither a cut nor solved alone."""
     settings: Settings
     objects: Instances | None
+    readings: list[Reading]
+    """What the tracks tell about `objects`. It is empty for a pair that is solved alone."""
     preceding: Future[Scene | None] | None
     scene: Future[Scene | None]
     """`solve` sets this to the `preceding` of the next task."""
@@ -90,6 +99,7 @@ class Steps:
         self.uses_sequence = settings.finish == "rigid" and not options.independent
         self.drive_state, self._next_name, self._was_cut = state.drive, state.next_name, state.was_cut
         self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
+        self._tracks = state.labeled_tracks
         self._last: Future[Scene | None] = Future()
         self._last.set_result(state.scene)
         self._size: tuple[int, ...] = ()
@@ -145,13 +155,20 @@ class Steps:
             settings = replace(settings, start=self.state.start)
         follows, self._was_cut = follows and not (step.is_cut or self._was_cut), step.is_cut
         preceding, self._last = self._last if follows and self.uses_sequence else None, Future()
-        state = StepsState(self._next_name, step.is_cut, self.drive_state, self._labeled.state())
-        return Task(pair, step, follows, settings, objects, preceding, self._last, state)
+        readings, self._tracks = list[Reading](), self._tracks if follows else {}
+        is_drive = self.uses_sequence and not (is_alone or step.is_cut)
+        if objects is not None and is_drive:
+            images = pair.image1, pair.image2
+            readings, self._tracks = follow_objects(self._tracks, objects, images, self._view(pair, step))
+        state = StepsState(
+            self._next_name, step.is_cut, self.drive_state, self._labeled.state(), labeled_tracks=self._tracks
+        )
+        return Task(pair, step, follows, is_drive, settings, objects, readings, preceding, self._last, state)
 
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
         image1, image2 = task.pair.image1, task.pair.image2
-        ids = None if task.objects is None else task.objects.ids
+        ids = moving_labels(task.objects, task.readings)
         try:
             found = estimate_pair(
                 self.network,
@@ -159,45 +176,67 @@ class Steps:
                 image2,
                 task.settings,
                 objects=ids,
-                hints=task.step.hints,
+                hints=replace(task.step.hints, bodies=tuple(one.body for one in task.readings)),
                 keep="all" if keeps_all else "last",
                 backward=backward,
             )
+            scene = found.scene
+            if scene is not None and task.objects is not None and task.readings and not scene.is_rejected:
+                scene = mark_moving(scene, task.objects, task.readings)
         except BaseException:
             task.scene.set_result(None)  # The next task must not wait forever.
             raise
-        task.scene.set_result(found.scene)
+        task.scene.set_result(scene)
         preceding = None if task.preceding is None else task.preceding.result()
-        if found.scene is None or preceding is None:
+        if scene is None:
             return found
-        scene = confirm_moving(preceding, use_preceding(preceding, found.scene, image1, image2), ids)
+        if preceding is not None:
+            scene = confirm_moving(preceding, use_preceding(preceding, scene, image1, image2), ids)
+        if task.is_drive and not task.step.is_repeated:
+            scene = adopt_travel(scene, task.step.travel)
         moving = None if found.moving1 is None else scene.moving
         return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)
 
-    def conclude(
-        self, task: Task, found: Estimate, regions: Instances | None, frames_per_s: float | None
-    ) -> list[ObjectMotion]:
+    def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
-        motions, approaches = list[ObjectMotion](), Approaches()
-        earlier = self.state.approaches if task.follows and self.uses_sequence else {}
-        if regions is not None and found.scene is not None:
-            if not task.follows:
-                self._discovered.reset()
-            flow = None if self.state.scene is None else self.state.scene.flow
-            regions = self._discovered.update(task.pair.image1, regions, flow)
-            for objects in (task.objects, regions):
-                if objects is not None and not task.step.is_cut:
-                    is_labeled = objects is not regions
-                    some, later = measure_objects(objects, found.scene, frames_per_s, earlier, is_labeled)
-                    motions, approaches = motions + some, approaches | later
+        motions, scene, images = list[ObjectMotion](), found.scene, (task.pair.image1, task.pair.image2)
+        tracks = self.state.discovered_tracks if task.follows and self.uses_sequence else {}
+        if not task.follows:
+            self._discovered.reset()
+        if regions is not None and scene is not None and not task.step.is_cut:
+            view = self._view(task.pair, task.step)
+            if view.travel.camera is None:
+                view = view._replace(travel=replace(view.travel, camera=scene.camera))
+            if task.objects is not None:
+                readings = task.readings or follow_objects({}, task.objects, images, view, scene.flow)[0]
+                motions += describe_objects(task.objects, readings, scene, view)
+            if not task.step.is_repeated:
+                flow = None if self.state.scene is None else self.state.scene.flow
+                regions = self._discovered.update(task.pair.image1, regions, flow)
+                readings, tracks = follow_objects(tracks, regions, images, view, scene.flow, is_labeled=False)
+                motions += describe_objects(regions, readings, scene, view, is_labeled=False)
         self.state = replace(
             task.state,
             discovered=self._discovered.state(),
-            approaches=approaches,
+            discovered_tracks=tracks,
             scene=task.scene.result() if self.uses_sequence else None,
             start=carried_forward(found.flows[-1]) if self.options.start == "previous" else None,
         )
         return motions
+
+    def _view(self, pair: FramePair, step: Step) -> View:
+        road, camera, intrinsics = step.hints.road, step.travel.camera, step.hints.intrinsics
+        if intrinsics is None:
+            intrinsics = centered_intrinsics(pair.image1.shape) if camera is None else camera.intrinsics
+        return View(
+            travel=replace(step.travel, duration_s=step.travel.duration_s or pair.duration_s),
+            intrinsics=intrinsics,
+            down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),
+            height_m=self.options.height_m,
+            is_height_stated=self.options.camera_height is not None,
+            is_repeated=step.is_repeated,
+            frame_s=pair.duration_s,
+        )
 
 
 def discover(task: Task, found: Estimate) -> Instances | None:

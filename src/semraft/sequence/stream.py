@@ -182,8 +182,7 @@ class Stream:
 
     def _predict(self, task: Task, number: int) -> StreamResult:
         found, step, travel = self._steps.solve(task), task.step, measured_travel(task.step)
-        duration_s = travel.duration_s or task.pair.duration_s
-        motions = self._steps.conclude(task, found, discover(task, found), duration_s and 1 / duration_s)
+        motions = self._steps.conclude(task, found, discover(task, found))
         scene = deepcopy(found.scene)  # The steps keep its arrays for the next pair.
         was_rejected, self._was_rejected = self._was_rejected, scene is not None and scene.is_rejected
         if scene is not None and scene.is_rejected and not was_rejected:

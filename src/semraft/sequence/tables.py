@@ -77,7 +77,8 @@ def _object_rows(facts: PairFacts) -> list[Row]:
         [
             *(one.id, "labeled" if one.is_labeled else "discovered", one.class_name, *one.box, *one.flow),
             *(one.relative_flow or (None, None)),
-            *(one.is_moving, one.time_to_collision_frames, one.time_to_collision_s),
+            one.is_moving if one.is_motion_known else None,
+            *(one.time_to_collision_frames, one.time_to_collision_s),
             *(one.distance_m, one.speed_m_s),
         ]
         for one in facts.objects

@@ -7,10 +7,7 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.drive.motions import measure_objects
-from semraft.geometry.types import CameraMotion, Scene
 from semraft.notices import SemraftWarning
-from semraft.objects import Instances
 from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs
 
 
@@ -58,35 +55,3 @@ def test_a_stream_survives_wrong_frames_and_warns_once_of_rejected_pairs():
         stream.push(blank)
     (found,) = stream.push(blank).objects
     assert (found.is_moving, found.relative_flow) == (None, None)
-
-
-@pytest.mark.parametrize(("depth_ratio", "frames"), [(0.95, 20), (1.0, None), (1.05, None)])
-def test_the_motion_of_an_object_with_a_rough_label(depth_ratio, frames):
-    y, x = np.indices((60, 80), np.float32)
-    static = np.dstack([x - 40, y - 30]) / 10
-    flow, moving, ids = static.copy(), np.zeros((60, 80), bool), np.zeros((60, 80), np.int32)
-    moving[20:41, 10:31], ids[18:43, 8:33] = True, 1
-    # The horizontal flow is stretched as on the side of a vehicle, which must not change the time.
-    flow[moving] = np.dstack([3 + (x - 20) / 4, (y - 30) * (1 / depth_ratio - 1)])[moving]
-    scene = Scene(
-        flow=flow,
-        confidence=np.ones_like(x),
-        moving=moving,
-        status="driving",
-        reason="",
-        has_road=True,
-        camera=CameraMotion(np.eye(3), np.eye(3), np.array([0, 0, -1.0])),
-        inverse_depth=np.full_like(x, 1 / 11),
-        static_flow=static,
-    )
-    objects = Instances(ids, ("car",), track_ids=np.array([7]))
-    (found,), _ = measure_objects(objects, scene, 10.0, {})
-    assert (found.id, found.class_name, found.box, found.is_moving) == (7, "car", (8, 18, 33, 43), True)
-    assert (*found.flow, *found.relative_flow) == pytest.approx((3, 0, 5, 0), abs=1e-4)
-    assert found.time_to_collision_s == (frames and pytest.approx(frames / 10, rel=1e-3))
-    # A label's size counts only if nothing hides a part of it.
-    for nearer, is_measured in ((np.s_[45:55, 5:35], True), (np.s_[30:55, 20:35], False)):
-        both = ids.copy()
-        both[nearer] = 2
-        assert bool(measure_objects(Instances(both), scene, 10.0, {})[1][1].sizes[-1]) == is_measured
-    assert measure_objects(Instances(np.roll(ids, -8, axis=1)), scene, 10.0, {})[1][1].sizes == (0,)

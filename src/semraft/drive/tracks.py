@@ -1,0 +1,320 @@
+"""The state of each object over a drive: its distance and its velocity, with their uncertainty.
+
+A Kalman filter keeps the velocity relative to the camera, divided by the depth. The images measure this rate
+without any scale, so the time to collision does not depend on the camera's speed. The depth follows from the
+usual height of the class and from the contact with the ground. The errors of both last as long as the track,
+so they are part of the state, and do not average out.
+"""
+
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from jaxtyping import Float
+
+from semraft.drive.texture import measure_shift, shift_of_flow
+from semraft.drive.travel import MAX_DEPTH_M, Travel
+from semraft.geometry.body import Body, Vector
+from semraft.geometry.sizes import Matrix
+from semraft.objects import Instances
+from semraft.objects.labeling.class_names import common_class
+from semraft.ops.classes import CLASSES
+from semraft.sample import Flow, Image
+
+
+class Kind(NamedTuple):
+    """The usual size of a class, the relative spread of its height, and its usual speed if it moves."""
+
+    height_m: float
+    spread: float
+    length_m: float
+    speed_m_s: float
+
+
+KINDS = {
+    "car": Kind(1.5, 0.1, 4.0, 10.0),
+    "van": Kind(2.1, 0.17, 4.8, 10.0),
+    "large_vehicle": Kind(3.0, 0.3, 8.0, 10.0),
+    "person": Kind(1.7, 0.1, 0.5, 1.5),
+    "two_wheeler": Kind(1.15, 0.2, 1.7, 6.0),
+    "": Kind(1.6, 0.3, 3.0, 10.0),
+}
+RATE, APPROACH, DEPTH, HEIGHT, TILT, SCALE = slice(0, 3), 2, 3, 4, 5, 6
+"""The parts of the state: the rate per second, and its part along the camera's axis; the logarithms of the
+depth and of the height; the slope of the ground toward the object; the logarithm of the camera's true height
+divided by the assumed one, by which its speed is wrong too."""
+ACCELERATION_M_S = np.array([1.0, 0.3, 1.0])
+"""How much the relative velocity changes in one second."""
+TILT_RAD, OUTLINE_PX, OUTLINE_FRAC, ROTATION_RAD = 0.02, 1.0, 0.03, 4e-4
+"""The errors of the ground's slope, of a label's height, and of the camera's rotation in a pair."""
+USUAL_PAIR_S, MAX_UNSEEN_S = 1 / 15, 1.0
+"""The duration that is assumed if the frame rate is unknown, and the time after which a lost track ends."""
+MOVING_ODDS, STANDING_ODDS = 10.0, 2.0
+"""The ratio of the likelihoods that decides. Calling a parked car moving is the more harmful mistake."""
+HEIGHT_SPREADS = {True: 0.05, False: 0.2}
+"""The relative error of the camera's height and speed, depending on whether the height was stated."""
+MAX_STANDING_FRAC = 0.4
+"""An object is known to stand only if the error of its speed is below this share of its usual speed."""
+CROSSING_FRAC = 0.3
+"""The share of the moving objects that do not move along the camera's axis."""
+MAX_DEPTH_SPREAD = 0.3
+MIN_HEIGHT_PX, MIN_DEPTH_M = 12, 1.0
+BORDER_FRAC = 0.01
+"""A label within this fraction of the width from the image's border may be cut by that border."""
+
+
+@dataclass(frozen=True)
+class Track:
+    """A normal distribution over the state of one object."""
+
+    mean: np.ndarray
+    covariance: np.ndarray
+    unseen_s: float = 0.0
+    passed_m: float = 0.0
+    """The length that has passed `MIN_DEPTH_M`. The state describes the rest of the object."""
+    was_whole: bool = False
+    """Whether the object has shown its whole height. Until then, its depth is a guess."""
+    moves: bool | None = None
+    speed_m_s: float | None = None
+    """The latest reading's values, which a repeated pair reports again."""
+
+    def updated(self, misses: np.ndarray, rows: np.ndarray, noise: np.ndarray) -> "Track":
+        """Add a measurement that misses its prediction. One that misses it by far counts less."""
+        expected = rows @ self.covariance @ rows.T
+        surprise = misses @ np.linalg.solve(expected + noise, misses) / (3 + 2 * len(misses))
+        gain = np.linalg.solve(expected + noise * max(surprise, 1), rows @ self.covariance).T
+        covariance = self.covariance - gain @ rows @ self.covariance
+        return replace(self, mean=self.mean + gain @ misses, covariance=(covariance + covariance.T) / 2)
+
+    def advanced(self, duration_s: float) -> "Track":
+        """Predict the state after a time, at a constant velocity."""
+        mean, step = self.mean.copy(), np.eye(7)
+        depth_m = np.exp(mean[DEPTH])
+        reached_m = depth_m * (1 + mean[APPROACH] * duration_s)
+        ratio = np.clip(reached_m, MIN_DEPTH_M, MAX_DEPTH_M) / depth_m
+        mean[RATE] /= ratio
+        mean[DEPTH] += np.log(ratio)
+        step[RATE, RATE] /= ratio
+        step[RATE, APPROACH] -= mean[RATE] * duration_s / ratio
+        step[DEPTH, APPROACH] = duration_s / ratio
+        drift = np.r_[ACCELERATION_M_S / np.exp(mean[DEPTH]), 0.02, 0.02, TILT_RAD, 0]
+        covariance = step @ self.covariance @ step.T + np.diag(drift**2 * duration_s)
+        passed_m, unseen_s = self.passed_m + max(MIN_DEPTH_M - reached_m, 0), self.unseen_s + duration_s
+        return replace(self, mean=mean, covariance=covariance, unseen_s=unseen_s, passed_m=float(passed_m))
+
+
+Tracks = dict[int, Track]
+"""The state of each id."""
+
+
+class View(NamedTuple):
+    """What is known about the camera in one pair."""
+
+    travel: Travel
+    intrinsics: Matrix
+    down: Vector | None
+    """The normal of the road."""
+    height_m: float
+    is_height_stated: bool
+    is_repeated: bool = False
+    frame_s: float | None = None
+    """The time between the two frames of the input. After a repeated frame, the travel lasts longer."""
+
+    @property
+    def duration_s(self) -> float:
+        """The measured or else the usual duration."""
+        return self.travel.duration_s or USUAL_PAIR_S
+
+    @property
+    def translation_m(self) -> Vector | None:
+        """The translation of the static scene relative to the camera."""
+        camera, distance_m = self.travel.camera, self.travel.distance_m
+        if distance_m == 0:
+            return np.zeros(3)
+        return None if camera is None or distance_m is None else distance_m * camera.translation
+
+
+class Reading(NamedTuple):
+    """What a track tells about its object in one pair. None means that a value is not known."""
+
+    moves: bool | None
+    seems_static: bool
+    """Whether standing explains the object better than moving does, even if that is not certain."""
+    distance_m: float | None
+    speed_m_s: float | None
+    time_to_collision_s: float | None
+    body: Body | None
+    """The expected motion, if it is known well enough to be proposed."""
+
+
+def follow_objects(
+    earlier: Tracks,
+    objects: Instances,
+    images: tuple[Image, Image],
+    view: View,
+    flow: Flow | None = None,
+    is_labeled: bool = True,
+) -> tuple[list[Reading], Tracks]:
+    """Measure the objects of a pair's first frame. Return a reading of each, and the next value of `earlier`.
+
+    A `flow` gives a first guess of each motion. The outlines of objects without a label count little.
+    """
+    pyramids = [_halve_repeatedly(image) for image in images] if objects.count else []
+    readings, later = [], dict(earlier)
+    for at, box in enumerate(objects.boxes):
+        number = at + 1 if objects.track_ids is None else int(objects.track_ids[at])
+        kind = _kind_of(objects.classes[at] if objects.classes else "")
+        mask = objects.ids[box[1] : box[3], box[0] : box[2]] == at + 1
+        track = earlier.get(number)
+        if track is None or not (track.was_whole or view.is_repeated):
+            track = _start_track(kind, len(mask), view, track)
+        if not view.is_repeated and _is_whole(objects.ids, box, mask):
+            track = replace(_add_outline(track, box, view, not is_labeled), was_whole=True)
+        body = _body_of(track, kind, box, view)
+        if not view.is_repeated and len(mask) >= MIN_HEIGHT_PX:
+            guesses = [body.shift]
+            if flow is not None:
+                guesses.insert(0, shift_of_flow(flow, box, mask, body))
+            elif view.translation_m is not None:
+                guesses += [view.translation_m / body.depth_m, np.zeros(3)]
+            if shift := measure_shift(pyramids, box, mask, body, guesses):
+                track = _add_shift(track, shift.mean, shift.covariance, view)
+        readings.append(_read(track, kind, body, view))
+        later[number] = replace(
+            track, unseen_s=0.0, moves=readings[-1].moves, speed_m_s=readings[-1].speed_m_s
+        )
+    if view.is_repeated:
+        return readings, earlier
+    return readings, {
+        n: one.advanced(view.duration_s) for n, one in later.items() if one.unseen_s < MAX_UNSEEN_S
+    }
+
+
+def _halve_repeatedly(image: Image) -> list[np.ndarray]:
+    levels = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)]
+    while min(levels[-1].shape) > 100:
+        levels.append(cv2.pyrDown(levels[-1]))
+    return levels
+
+
+def _kind_of(name: str) -> Kind:
+    common = {entry.id: entry.name for entry in CLASSES}.get(common_class(name), "")
+    return KINDS.get(name.lower(), KINDS.get(common, KINDS[""]))
+
+
+def _start_track(kind: Kind, height_px: int, view: View, guessed: Track | None) -> Track:
+    """Return a track that knows only the class, and roughly the rate of an earlier track without a depth."""
+    depth_m = max(view.intrinsics[1, 1] * kind.height_m / height_px, 1)
+    spreads = np.r_[
+        np.array([8, 2, 30]) / depth_m, 0.6, kind.spread, TILT_RAD, HEIGHT_SPREADS[view.is_height_stated]
+    ]
+    track = Track(np.r_[0, 0, 0, np.log([depth_m, kind.height_m]), 0, 0], np.diag(spreads**2))
+    if guessed is None:
+        return track
+    rate = guessed.mean[RATE]
+    noise = guessed.covariance[RATE, RATE] + 0.2**2 * np.outer(rate, rate)
+    return track.updated(rate, np.eye(3, 7), noise)
+
+
+def _is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray) -> bool:
+    """Return whether neither the image's border nor another object hides the height of an object."""
+    (left, top, right, bottom), (height, width) = box, ids.shape
+    if min(left, top, width - right, height - bottom) <= BORDER_FRAC * width:
+        return False
+    return bool((ids[bottom, left:right][mask[-1]] > 0).mean() < 0.9)
+
+
+def _add_outline(track: Track, box: np.ndarray, view: View, is_rough: bool) -> Track:
+    """Measure the depth by the height of the box, and by the row in which it meets the ground."""
+    height_px, focal_px = box[3] - box[1], view.intrinsics[1, 1]
+    noise = (
+        np.hypot(OUTLINE_PX / height_px, 0.5 if is_rough else OUTLINE_FRAC) * (0.1 / view.duration_s) ** 0.5
+    )
+    row = np.zeros((1, 7))
+    row[0, [HEIGHT, DEPTH]] = 1, -1
+    track = track.updated(np.log(height_px / focal_px) - row @ track.mean, row, np.array([[noise**2]]))
+    if view.down is None:
+        return track
+    below = view.down @ np.linalg.solve(view.intrinsics, [(box[0] + box[2]) / 2, box[3] - 0.5, 1])
+    expected, row = view.height_m * np.exp(track.mean[SCALE] - track.mean[DEPTH]), np.zeros((1, 7))
+    row[0, [SCALE, DEPTH, TILT]] = expected, -expected, 1
+    variance = (noise * height_px / focal_px) ** 2 + (
+        TILT_RAD**2 + (0.2 * expected) ** 2
+    ) * 0.1 / view.duration_s
+    return track.updated(np.array([below - expected - track.mean[TILT]]), row, np.array([[variance]]))
+
+
+def _body_of(track: Track, kind: Kind, box: np.ndarray, view: View) -> Body:
+    left, right = (box[::2] - view.intrinsics[0, 2]) / view.intrinsics[0, 0]
+    rotation = np.eye(3) if view.travel.camera is None else view.travel.camera.rotation
+    inner = float(np.clip(0, left, right))
+    return Body(
+        view.intrinsics,
+        rotation,
+        track.mean[RATE] * view.duration_s,
+        float(np.exp(track.mean[DEPTH])),
+        max(kind.length_m - track.passed_m, 0.1),
+        inner,
+    )
+
+
+def _add_shift(track: Track, shift: Vector, covariance: Matrix, view: View) -> Track:
+    turn_rad = 0.3 * view.duration_s if view.travel.camera is None else ROTATION_RAD
+    # The points may all lie a little nearer or farther than the body has them.
+    noise = covariance + np.diag([turn_rad**2, turn_rad**2, 0]) + 0.03**2 * np.outer(shift, shift)
+    rows = view.duration_s * np.eye(3, 7)
+    return track.updated(shift - rows @ track.mean, rows, noise)
+
+
+def _read(track: Track, kind: Kind, body: Body, view: View) -> Reading:
+    """Decide whether the object moves. If it stands, its parallax also measures its depth."""
+    moves, speed_m_s = (track.moves, track.speed_m_s) if view.is_repeated else (None, None)
+    evidence = 0.0
+    if view.translation_m is not None and not view.is_repeated:
+        depth_m = np.exp(track.mean[DEPTH])
+        relative, static = (
+            depth_m * track.mean[RATE],
+            np.exp(track.mean[SCALE]) * view.translation_m / view.duration_s,
+        )
+        own, rows = relative - static, depth_m * np.eye(3, 7)
+        rows[:, DEPTH] = (relative + static) / 2  # The slope midway between the two hypotheses.
+        rows[:, SCALE] = -rows[:, DEPTH]
+        ahead = static / max(np.linalg.norm(static), 1e-6)
+        noise = ((view.travel.distance_std_m or 0) / view.duration_s) ** 2 * np.outer(ahead, ahead)
+        noise += (0.15**2 + 0.02**2 * static @ static) * np.eye(3)
+        if_standing = rows @ track.covariance @ rows.T + noise
+        # Vehicles drive about as fast as the traffic around them.
+        usual = max(kind.speed_m_s, float(np.linalg.norm(static)) * (kind.speed_m_s >= 10))
+        along, across = (
+            _log_likelihood(own, if_standing + np.diag(usual * np.array([sideways, 0.02, 1])) ** 2)
+            for sideways in (0.04, 1)
+        )
+        if_moving = np.logaddexp(along + np.log(1 - CROSSING_FRAC), across + np.log(CROSSING_FRAC))
+        evidence = if_moving - _log_likelihood(own, if_standing)
+        is_sharp = np.trace(if_standing) < (MAX_STANDING_FRAC * usual) ** 2
+        moves = (
+            True
+            if evidence > np.log(MOVING_ODDS)
+            else False
+            if evidence < -np.log(STANDING_ODDS) and is_sharp
+            else None
+        )
+        if moves is False:
+            track, speed_m_s = track.updated(-own, rows, noise), 0.0
+        elif moves:
+            speed_m_s = float(np.hypot(own[0], own[2]))
+    spreads = np.sqrt(track.covariance.diagonal())
+    is_known = np.linalg.norm(spreads[RATE]) < 0.2 * np.linalg.norm(track.mean[RATE]) + 0.1
+    return Reading(
+        moves,
+        moves is False or (evidence < 0 and kind.speed_m_s >= 10),
+        float(np.exp(track.mean[DEPTH])) if spreads[DEPTH] < MAX_DEPTH_SPREAD else None,
+        speed_m_s,
+        float(-1 / track.mean[APPROACH]) if track.mean[APPROACH] < -2 * spreads[APPROACH] else None,
+        body._replace(shift=track.mean[RATE] * view.duration_s) if is_known else None,
+    )
+
+
+def _log_likelihood(value: Vector, covariance: Float[np.ndarray, "3 3"]) -> float:
+    return float(-(value @ np.linalg.solve(covariance, value) + np.linalg.slogdet(covariance)[1]) / 2)

@@ -1,0 +1,40 @@
+"""Labels that are boxes, which hold some background besides their object."""
+
+import numpy as np
+
+from semraft.scene.affinities import Affinities, spread
+from semraft.scene.matches import ObjectIds
+from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, local_mean
+from semraft.scene.objects import object_masks
+
+MIN_FILLED_FRAC = 0.97
+"""A label is a box if it fills this fraction of its bounding box, together with the labels that cover it."""
+PRIOR_WEIGHT = 0.1
+"""The difference of matching costs that the position in a box is worth."""
+
+
+def rate_boxes(objects: ObjectIds) -> tuple[Region, Map]:
+    """Return the points of the boxes, and how likely each is on its object, from 1 in the middle to -1."""
+    boxed, prior = np.zeros(objects.shape, bool), np.ones(objects.shape, np.float32)
+    for box, mask in object_masks(objects):
+        if (objects[box] > 0).mean() >= MIN_FILLED_FRAC:
+            y, x = (np.abs(np.linspace(-1, 1, side + 2)[1:-1]) ** 3 for side in mask.shape)
+            # An object that the image's border cuts reaches that border.
+            for distance, part, side in zip((y, x), box, objects.shape, strict=True):
+                distance[: len(distance) // 2] *= part.start > 1
+                distance[len(distance) // 2 :] *= part.stop < side - 1
+            np.copyto(prior[box], (1 - 2 * (x + y[:, None])).clip(-1), "unsafe", mask)
+            boxed[box] |= mask
+    return boxed, prior
+
+
+def find_background(
+    pair: ImagePair, affinities: Affinities, boxed: Region, prior: Map, static: Positions, moved: Positions
+) -> Region:
+    """Return the points of the boxes that follow the static scene, and not the motion of their object."""
+    # Background near the rim, which the object is about to cover, matches under neither motion.
+    gain = np.minimum(local_mean(pair.cost(static), 3), NEUTRAL_COST + prior.clip(0) / 4) - local_mean(
+        pair.cost(moved), 3
+    )
+    gain += PRIOR_WEIGHT * prior
+    return np.asarray(boxed & (spread(gain[None], boxed, affinities)[0] < 0))
