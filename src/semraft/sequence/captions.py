@@ -40,15 +40,19 @@ def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:
 
 
 def draw_captions(image: Image, captions: Captions) -> None:
-    """Draw each text on a dark plate inside the image, unless it would cover an earlier text."""
+    """Draw each text on a dark plate inside the image, where it covers no earlier text, if there is room."""
     scale, taken = max(min(image.shape[:2]) / 800, 0.35), list[tuple[int, int, int, int]]()
     font, pad = (cv2.FONT_HERSHEY_SIMPLEX, scale), round(8 * scale)
     for text, x, y, is_urgent in captions:
         width, height = (side + 2 * pad for side in cv2.getTextSize(text, *font, round(scale + 0.5))[0])
-        left, top = max(min(x, image.shape[1] - width), 0), max(min(y, image.shape[0]) - height, 0)
-        right, bottom = left + width, top + height
-        if not any(left < r and x0 < right and top < b and y0 < bottom for x0, y0, r, b in taken):
+        for aside, above in ((0, 1), (width // 2, 1), (0, 2), (0, 0)):
+            left = max(min(x - aside, image.shape[1] - width), 0)
+            top = max(min(y, image.shape[0]) - above * height, 0)
+            right, bottom = left + width, top + height
+            if any(left < r and x0 < right and top < b and y0 < bottom for x0, y0, r, b in taken):
+                continue
             taken.append((left, top, right, bottom))
             image[top:bottom, left:right] = (170, 0, 0) if is_urgent else (20, 20, 20)
             corner = left + pad, bottom - pad
             cv2.putText(image, text, corner, *font, (255, 255, 255), round(scale + 0.5), cv2.LINE_AA)
+            break

@@ -270,7 +270,8 @@ def test_the_overlay_labels_what_moves():
     draw_captions(both, captions[1:])
     draw_captions(first, captions[1:2])
     draw_captions(moved, (Caption(captions[1].text, 199, 0, True),))
-    assert (both == first).all()
+    assert (both == first)[first != 128].all()
+    assert (both != first).sum() > 500
     assert (first != 128).sum() == (moved != 128).sum() > 500
 
 
