@@ -82,7 +82,7 @@ def measure_shift(
     return best
 
 
-def shift_of_flow(flow: Flow, box: np.ndarray, mask: Mask, body: Body) -> Vector:
+def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
     """Return the shift that fits the flow of an object's pixels."""
     pixels = np.argwhere(mask)[:: 1 + mask.sum() // MAX_POINTS, ::-1] + box[:2]
     return _fit_shift(body, pixels, pixels + flow[pixels[:, 1], pixels[:, 0]], 1.0).mean
