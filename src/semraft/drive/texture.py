@@ -85,7 +85,7 @@ def measure_shift(
 def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
     """Return the shift that fits the flow of an object's pixels."""
     pixels = np.argwhere(mask)[:: 1 + mask.sum() // MAX_POINTS, ::-1] + box[:2]
-    return _fit_shift(body, pixels, pixels + flow[pixels[:, 1], pixels[:, 0]], 1.0).mean
+    return _fit_shift(body, pixels.astype(float), pixels + flow[pixels[:, 1], pixels[:, 0]], 1.0).mean
 
 
 def _patch(gray: np.ndarray, at: np.ndarray) -> np.ndarray:
