@@ -10,7 +10,7 @@ from semraft.notices import option
 
 DETECTOR = "facebook/detr-resnet-50"
 """The detector that finds the bounding boxes of people and vehicles."""
-MASK_MODEL = "facebook/sam-vit-base"
+MASK_MODEL = "facebook/sam2.1-hiera-tiny"
 """The model that turns the bounding boxes into masks."""
 
 MaskFormat = Literal["mask", "inverted-mask", "instances", "classes"]

@@ -8,7 +8,9 @@ import torch
 import semraft
 from semraft import SceneOptions, SemraftWarning
 from semraft.inference import estimate, finishing, settings
-from tests.unit.scene.street import CROSSING, HEIGHT, LENS, WIDTH, degraded, street
+from semraft.scene import CameraMotion, Hints, RoadMotion
+from semraft.scene.pipeline import refine_scene
+from tests.unit.scene.street import CAMERA_HEIGHT_M, CROSSING, HEIGHT, LENS, WIDTH, degraded, street
 
 
 def test_depth_and_static_flow_place_a_moving_car_on_the_road():
@@ -28,6 +30,22 @@ def test_fixed_pixels_get_zero_flow_and_do_not_move():
     assert not found.flow[-24:].any()
     assert not found.moving[-24:].any()
     assert np.median(scene.errors(found.flow)[:-40]) < 0.3
+
+
+def test_a_veiled_road_gets_the_flow_of_the_road():
+    scene, veiled = street(), np.zeros((HEIGHT, WIDTH), bool)
+    veiled[110:150, 130:260] = True
+    image2 = np.where(veiled[..., None], scene.image1, scene.image2)  # A reflection does not move.
+    camera = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))
+    road = RoadMotion(camera, np.array([0, 0.8 / CAMERA_HEIGHT_M, 0]))
+    plain, unveiled = (
+        scene.errors(refine_scene(scene.image1, image2, None, hints=Hints(road=road, veiled=mask)).flow)[
+            veiled
+        ]
+        for mask in (None, veiled)
+    )
+    assert plain.mean() > 3
+    assert unveiled.mean() < 0.3
 
 
 def test_black_bars_do_not_change_the_flow_of_the_picture():

@@ -8,13 +8,14 @@ import numpy as np
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
-from torch.nn import functional as F
 
 from semraft.objects.labeling.pretrained import Pretrained
 from semraft.sample import Image, Mask
 
 CONTEXT_FRAC = 0.04
 """The model sees this fraction of the image's width above and below the boxes."""
+WINDOW_CELLS = 6
+"""The decoder reads the features of a box and of this many cells of 16 x 16 input pixels around it."""
 _MEAN, _STD = np.array([[123.675, 116.28, 103.53], [58.395, 57.12, 57.375]], np.float32)
 """The statistics of ImageNet, by which SAM 2 normalizes its input."""
 
@@ -28,27 +29,50 @@ def masks_of_boxes(sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"
         top, bottom = np.clip([boxes[:, 1].min(), boxes[:, 3].max()], 0, size[0]).tolist()
         rows = slice(int(max(top - margin, 0)), int(bottom + margin))
     image, boxes = image[rows], boxes - (0, rows.start) * 2
-    embedding: Tensor | list[Tensor]
     if sam.processor is None:
-        embedding, height, width = _embed_with_sam2(sam.model, image, side)
+        levels, height, width = _embed_with_sam2(sam.model, image, side)
     else:
         inputs = sam.processor(images=image, return_tensors="pt", input_data_format="channels_last")
         pixels = inputs["pixel_values"].to(sam.model.device)
         height, width = inputs["reshaped_input_sizes"][0].tolist()
-        embedding = _embed_without_padding(sam.model.vision_encoder, pixels, height, width)
+        levels = [_embed_without_padding(sam.model.vision_encoder, pixels, height, width)]
+    positions = sam.model.get_image_wide_positional_embeddings()
+    cell_px = side // positions.shape[3]
     for box in boxes * ((width / image.shape[1], height / image.shape[0]) * 2):
-        prompt = torch.tensor(box, dtype=torch.float32, device=sam.model.device).view(1, 1, 4)
-        logits = sam.model(image_embeddings=embedding, input_boxes=prompt, multimask_output=False).pred_masks
-        padded = F.interpolate(logits[0], (side, side), mode="bilinear")
+        logits = _decode(sam.model, levels, positions, box, cell_px)
+        logits = cv2.resize(logits, None, fx=cell_px / 4, fy=cell_px / 4)[:height, :width]
         mask = np.zeros(size, bool)
-        mask[rows] = cv2.resize(padded[0, 0, :height, :width].cpu().numpy(), image.shape[1::-1]) > 0
+        mask[rows] = cv2.resize(logits, image.shape[1::-1]) > 0
         yield mask
+
+
+def _decode(model: Any, levels: list[Tensor], positions: Tensor, box: np.ndarray, cell_px: int) -> np.ndarray:
+    """Return 4 x 4 logits of a box's mask for each cell. Decoding all cells would take most of the time."""
+    rows, columns = levels[-1].shape[2:]
+    left, top = np.clip(box[:2] // cell_px - WINDOW_CELLS, 0, (columns - 1, rows - 1)).astype(int)
+    right, bottom = np.clip(
+        box[2:] // cell_px + WINDOW_CELLS + 1, (left + 1, top + 1), (columns, rows)
+    ).astype(int)
+
+    def window(values: Any, k: int = 1) -> Any:
+        return values[..., k * top : k * bottom, k * left : k * right]
+
+    prompt = torch.tensor(box, dtype=torch.float32, device=model.device).view(1, 1, 4)
+    sparse, dense = model.prompt_encoder(None, None, prompt, None)
+    *fine, coarse = (window(level, level.shape[2] // rows).contiguous() for level in levels)
+    details = {"high_resolution_features": fine} if fine else {}
+    masks = model.mask_decoder(
+        coarse, window(positions), sparse, window(dense), multimask_output=False, **details
+    )[0]
+    logits = np.full((4 * rows, 4 * columns), -20, np.float32)
+    window(logits, 4)[:] = masks[0, 0, 0].cpu().numpy()
+    return logits
 
 
 def _embed_with_sam2(model: Any, image: Image, side: int) -> tuple[list[Tensor], int, int]:
     """Return SAM 2's features of an image, and the height and width that it has in the model's square.
 
-    The image keeps its aspect ratio and only the features are padded, which saves most of the encoder's time.
+    The image keeps its aspect ratio and is not padded, which saves most of the encoder's time.
     """
     height, width = (-(-length * side // (32 * max(image.shape[:2]))) * 32 for length in image.shape[:2])
     resized = cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA)
@@ -60,16 +84,12 @@ def _embed_with_sam2(model: Any, image: Image, side: int) -> tuple[list[Tensor],
         decoder.conv_s1(middle),
         coarse + model.no_memory_embedding.view(-1, 1, 1),
     ]
-    padded = [
-        F.pad(level, (0, columns - level.shape[3], 0, rows - level.shape[2]), mode="replicate")
-        for level, (rows, columns) in zip(levels, model.backbone_feature_sizes, strict=True)
-    ]
-    return padded, height, width
+    return levels, height, width
 
 
 def _embed_without_padding(
     encoder: Any, pixels: Float[Tensor, "1 3 S S"], height: int, width: int
-) -> Float[Tensor, "1 C s s"]:
+) -> Float[Tensor, "1 C h w"]:
     """Run the image encoder only on the part of the padded square that holds the image.
 
     A driving image fills a third of the square, and the encoder takes nearly all of the model's time.
@@ -90,4 +110,4 @@ def _embed_without_padding(
             }
         tokens = torch.func.functional_call(layer, cropped, (tokens,))
     neck: nn.Module = encoder.neck
-    return F.pad(neck(tokens), (0, side - columns, 0, side - rows), mode="replicate")
+    return torch.as_tensor(neck(tokens))

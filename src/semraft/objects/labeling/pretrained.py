@@ -14,6 +14,7 @@ import torch
 from safetensors import SafetensorError
 
 from semraft.extras import install_command
+from semraft.kernels.conv2d import Convolution, in_fast_format
 from semraft.notices import inform
 
 Task = Literal["detection", "semantic", "panoptic", "masks"]
@@ -170,7 +171,24 @@ def _load(transformers: Any, name: str, place: str, device: torch.device) -> Pre
         processor = transformers.AutoImageProcessor.from_pretrained(place, trust_remote_code=False)
     if task in _POST_PROCESSING and not hasattr(processor, _POST_PROCESSING[task]):
         raise ValueError(f"the model {name} is not supported: its processor has no {_POST_PROCESSING[task]}")
+    if keys:
+        _fold_norms(model)
     return Pretrained(model.to(device).eval(), processor, task)
+
+
+@torch.no_grad()
+def _fold_norms(model: torch.nn.Module) -> None:
+    """Merge each frozen norm of DETR's ResNet into its convolution, and use semraft's faster convolutions."""
+    layer: Any
+    for layer in [one for one in model.modules() if hasattr(one, "convolution")]:
+        old, norm = layer.convolution, layer.normalization
+        with torch.device("meta"):
+            new = Convolution(old.in_channels, old.out_channels, old.kernel_size, old.stride[0])
+        statistics = norm.running_mean, norm.running_var, 1e-5, norm.weight, norm.bias
+        new.weight, new.bias = torch.nn.utils.fuse_conv_bn_weights(old.weight, None, *statistics)
+        layer.convolution, layer.normalization = new, torch.nn.Identity()
+        if old.in_channels == 3:
+            layer.register_forward_pre_hook(lambda _, inputs: in_fast_format(inputs[0]))
 
 
 def _first_sentence(error: Exception) -> str:

@@ -16,8 +16,8 @@ from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, write_image
 from semraft.objects import InputFrames, ObjectOptions, open_objects
 from semraft.objects.detections import Detection
-from semraft.objects.labeling import pretrained
-from semraft.objects.labeling.box_masks import _embed_with_sam2, _embed_without_padding
+from semraft.objects.labeling import box_masks, pretrained
+from semraft.objects.labeling.box_masks import _decode, _embed_with_sam2, _embed_without_padding
 from semraft.objects.labeling.class_names import class_lookup
 from semraft.objects.labeling.labeler import Labeler, without_duplicates
 from tests.helpers import PATIENCE_S, REAL_DATA, needs_real_data
@@ -189,6 +189,40 @@ def test_sam2_gives_masks_from_the_features_of_the_library(models, families, rng
     expected = model.get_image_embeddings(pixels.permute(2, 0, 1)[None])
     torch.testing.assert_close(_embed_with_sam2(model, square, 128)[0], expected, atol=1e-4, rtol=1e-3)
     assert (labeler(street().image1).instances > 0).sum() != 80 * 96
+
+
+@pytest.mark.parametrize("family", ["sam", "sam2"])
+def test_a_mask_is_that_of_the_library_and_ends_with_its_window(
+    family, models, families, monkeypatch, generator
+):
+    folder = models / "sam" if family == "sam" else families / "sam2"
+    model = pretrained.load_pretrained(str(folder), torch.device("cpu")).model.requires_grad_(False)
+    side, positions = (
+        model.config.prompt_encoder_config.image_size,
+        model.get_image_wide_positional_embeddings(),
+    )
+    features = model.get_image_embeddings(torch.randn(1, 3, side, side, generator=generator))
+    levels, box = [features] if family == "sam" else features, np.array([20.0, 36, 60, 44])
+    expected = model(
+        image_embeddings=features, input_boxes=torch.tensor(box).float()[None, None], multimask_output=False
+    )
+    whole = _decode(model, levels, positions, box, 16)
+    np.testing.assert_allclose(whole, expected.pred_masks[0, 0, 0], atol=1e-3 * np.abs(whole).max())
+    monkeypatch.setattr(box_masks, "WINDOW_CELLS", 0)
+    rows, columns = np.nonzero(_decode(model, levels, positions, box, 16) > -20)
+    assert (rows.min(), rows.max(), columns.min(), columns.max()) == (8, 11, 4, 15)
+
+
+def test_folding_the_norms_of_detr_keeps_its_features(models, generator):
+    backbone = Labeler(str(models / "detector"), None).pretrained.model.model.backbone.model
+    for values in backbone.buffers():
+        values.uniform_(0.5, 1.5, generator=generator)
+    pixels = torch.randn(1, 3, 64, 96, generator=generator)
+    expected = backbone(pixels).feature_maps[-1]
+    pretrained._fold_norms(backbone)
+    torch.testing.assert_close(
+        backbone(pixels).feature_maps[-1], expected, rtol=1e-3, atol=1e-4 * expected.max().item()
+    )
 
 
 @pytest.mark.parametrize("family", ["eomt", "oneformer"])
