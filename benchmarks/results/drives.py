@@ -1,4 +1,4 @@
-"""Score real drives as sequences and as independent pairs, for docs/scene-geometry.md.
+"""Score real drives as sequences and as independent pairs, for docs/drives.md.
 
     python -m benchmarks.results.drives --data FOLDER [--fast] [--whole-clip]
 
@@ -29,43 +29,58 @@ from semraft import runtime
 from semraft.data.files.pictures import read_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.dashcam import Dashcam, draw_cockpit
-from semraft.drive.camera_state import WARM_UP_PAIRS
+from semraft.drive.camera_state import ENOUGH_PAIRS
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene
 from semraft.sample import FlowSample, Image, Mask
 from semraft.sequence.options import StreamOptions
-from semraft.sequence.steps import Steps
+from semraft.sequence.steps import Handover, Steps
+
+HIGHWAY_RATE, CAMERAS_RATE = 25.0, 10.0
 
 
-def solve(frames: Sequence[Image], wanted: Container[int], options: StreamOptions) -> Iterator[Scene]:
-    """Yield the scenes of the wanted pairs. Of the others, only those that precede one are refined."""
+def to_pairs(frames: Sequence[Image], rate: float) -> list[FramePair]:
+    return [
+        FramePair(str(at), *images, str(at + 1), at, at / rate, 1 / rate)
+        for at, images in enumerate(pairwise(frames))
+    ]
+
+
+def solve(
+    frames: Sequence[Image], wanted: Container[int], options: StreamOptions, rate: float = HIGHWAY_RATE
+) -> Iterator[Scene]:
+    """Yield the scenes of the wanted pairs. Of the others, only the two before one are refined."""
     network = semraft.load()
-    steps = Steps(network, options, options.resolve(network, ""))
-    pairs = [FramePair(str(at), *images, str(at + 1)) for at, images in enumerate(pairwise(frames))]
+    steps, pairs = Steps(network, options, options.resolve(network, "")), to_pairs(frames, rate)
     if steps.uses_sequence:
         steps.warm_up(pairs, frames[0].shape)
     for number, pair in enumerate(pairs):
         task = steps.prepare(pair)
         if number in wanted:
             yield steps.solve(task).scene
-        elif number + 1 in wanted and steps.uses_sequence:
+        elif any(number + ahead in wanted for ahead in (1, 2)) and steps.uses_sequence:
             steps.solve(task)
         else:
-            task.scene.set_result(None)
+            task.handover.set_result(Handover())
 
 
 def behind_a_windshield(frames: Sequence[Image]) -> tuple[list[Image], Mask]:
     """Add reflections, text, bars and a glossy hood, compress with H.264, and return the opaque parts."""
     dashcam = Dashcam(hood=True, reflections=0.35, text=True, bars=True)
-    cockpit, file = draw_cockpit(random.Random(21), dashcam, frames[0].shape[:2]), io.BytesIO()
-    with av.open(file, "w", "mp4") as video:
-        stream = video.add_stream("libx264", 25, {"crf": "26", "preset": "veryfast"})
+    cockpit = draw_cockpit(random.Random(21), dashcam, frames[0].shape[:2])
+    covered = (cockpit.cover(frame.astype(np.float32)).clip(0, 255).astype(np.uint8) for frame in frames)
+    return compress([cockpit.record(image) for image in covered], quality=26), cockpit.fixed
+
+
+def compress(frames: Sequence[Image], quality: int) -> list[Image]:
+    """Pass frames through H.264 with a constant rate factor."""
+    with av.open(file := io.BytesIO(), "w", "mp4") as video:
+        stream = video.add_stream("libx264", 25, {"crf": str(quality), "preset": "veryfast", "threads": "1"})
         stream.height, stream.width = frames[0].shape[:2]
         for frame in frames:
-            image = cockpit.record(cockpit.cover(frame.astype(np.float32)).clip(0, 255).astype(np.uint8))
-            video.mux(stream.encode(av.VideoFrame.from_ndarray(image, format="rgb24")))
+            video.mux(stream.encode(av.VideoFrame.from_ndarray(frame, format="rgb24")))
         video.mux(stream.encode(None))
-    return decode(io.BytesIO(file.getvalue())), cockpit.fixed
+    return decode(io.BytesIO(file.getvalue()))
 
 
 def decode(file: str | io.BytesIO) -> list[Image]:
@@ -83,10 +98,10 @@ def read_mask(path: Path, size: tuple[int, ...]) -> Mask:
 
 def score_highway(clip: list[Image], truths: list[FlowSample], options: StreamOptions) -> dict[str, str]:
     first = int(truths[0].scene)
-    frames = clip[first - WARM_UP_PAIRS : first + len(truths) + 1]
+    frames = clip[first - ENOUGH_PAIRS : first + len(truths) + 1]
     covered, fixed = behind_a_windshield(frames)
     plain, veiled = (
-        list(solve(images, range(WARM_UP_PAIRS, len(frames)), options)) for images in (frames, covered)
+        list(solve(images, range(ENOUGH_PAIRS, len(frames)), options)) for images in (frames, covered)
     )
 
     def road_error(scenes: list[Scene], visible: Mask | bool) -> str:
@@ -127,7 +142,7 @@ def score_cameras(data: Path, options: StreamOptions) -> dict[str, str]:
     on_hood = np.mean([mean_length(scene.flow, hood) for scene in solve(frames, range(len(frames)), options)])
     samples, outliers, marked, found = list(ddad_pairs(data)), [], [], 0.0
     for first, second in zip(samples[::2], samples[1::2], strict=True):
-        (scene,) = solve([first.image1, second.image1, second.image2], {1}, options)
+        (scene,) = solve([first.image1, second.image1, second.image2], {1}, options, CAMERAS_RATE)
         folder, size = data / "cameras" / second.scene, second.valid.shape
         if "standing" in second.scene:
             found = 100 * scene.moving[read_mask(max(folder.glob("moving/*.png")), size)].mean()

@@ -14,7 +14,7 @@ from semraft.drive import speed
 from semraft.drive.clock import ASSUMED_STEP_S, Clock, is_repeat, measure_change
 from semraft.drive.corners import Gray, View, track_corners
 from semraft.drive.heading import Heading, observe_heading
-from semraft.drive.measurements import Sight, measure_pair, weigh_distances
+from semraft.drive.measurements import DRAG_M_S, Sight, measure_pair, weigh_distances
 from semraft.drive.mounting import Exposure, Mounting, Region, find_veiled_road, learn_fixed_parts
 from semraft.drive.odometry import Odometry, Prior, distance_ratio
 from semraft.drive.road import LEVELS, Tilt, road_motion
@@ -189,10 +189,11 @@ def _update(
     if not is_mounting_known:
         heading = observe_heading(heading, view, step_s, distance_m, state.is_standing)
     prior = Prior(heading.direction, heading.std, distance_m, state.belief.below(SLOW_M_S) > 0.05)
-    sight = measure_pair(view, prior, state.tilt, state.exposure, state.is_standing)
+    sight = measure_pair(view, prior, state.tilt, state.exposure, state.is_standing, height_m)
     ratio = state.odometry and sight.odometry and distance_ratio(state.odometry, sight.odometry)
     belief = speed.predict(state.belief, step_s, state.clock.frozen_s, ratio)
-    belief = speed.update(belief, height_m * LEVELS, weigh_distances(sight, height_m, step_s))
+    evidence = weigh_distances(sight, height_m, step_s, state.belief.below(DRAG_M_S) > CERTAIN)
+    belief = speed.update(belief, height_m * LEVELS, evidence)
     clock = state.clock.advance(change, step_s, belief.duration_s)
     state = replace(
         state, heading=heading.facing(sight.odometry), belief=belief, clock=clock, odometry=sight.odometry
@@ -239,7 +240,7 @@ def _travel(state: DriveState, sight: Sight, is_timed: bool) -> Travel:
     return Travel(
         camera=sight.camera,
         distance_m=known.speed_m_s * seconds,
-        distance_std_m=known.std_m_s * seconds,
+        distance_std_m=float(np.hypot(known.std_m_s, known.speed_m_s * state.tilt.distance_std)) * seconds,
         duration_s=duration_s,
     )
 

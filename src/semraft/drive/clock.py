@@ -58,5 +58,5 @@ def is_repeat(clock: Clock, grays: list[Gray], change: float, tracks: Tracks, is
     """Return whether image 2 is a copy of image 1. A standing camera's images may be equal by themselves."""
     if not is_standing and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
         return True
-    is_frozen = clock.change > MIN_CHANGE and change < REPEAT_FRAC * clock.change
+    is_frozen = clock.change > MIN_CHANGE and change < REPEAT_FRAC ** (1 + is_standing) * clock.change
     return is_frozen and tracks.moves.sum() <= MAX_MOVING_FRAC * len(tracks.starts)

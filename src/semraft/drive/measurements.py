@@ -44,7 +44,7 @@ class Sight(NamedTuple):
 
 
 def measure_pair(
-    view: View, prior: Prior, tilt: Tilt, exposure: Exposure | None, was_standing: bool
+    view: View, prior: Prior, tilt: Tilt, exposure: Exposure | None, was_standing: bool, height_m: float
 ) -> Sight:
     """Measure the camera's rotation and direction, the road, and what stays in its place."""
     odometry = fit_odometry(view, prior)
@@ -65,7 +65,7 @@ def measure_pair(
             else exposure.gray * np.float32(min(exposure.frames // 4 * 4 / MEAN_FRAMES, 1))
         )
         images = [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in view.grays]
-        road = match_road(images, view.ignored, camera, tilt)
+        road = match_road(images, view.ignored, camera, tilt, height_m)
     is_enough = still >= (KEPT_LANDMARKS if was_standing else MIN_LANDMARKS)
     return Sight(
         camera,
@@ -77,8 +77,8 @@ def measure_pair(
     )
 
 
-def weigh_distances(sight: Sight, height_m: float, step_s: float) -> Values:
-    """Return the log-likelihood of each of `LEVELS`."""
+def weigh_distances(sight: Sight, height_m: float, step_s: float, was_slow: bool) -> Values:
+    """Return the log-likelihood of each of `LEVELS`. `was_slow` says that the speed was below `DRAG_M_S`."""
     distances_m, evidence = height_m * LEVELS, np.zeros(len(LEVELS))
     least = 0.0 if sight.odometry is None else sight.odometry.least_speed()
     if sight.road is not None:
@@ -89,7 +89,7 @@ def weigh_distances(sight: Sight, height_m: float, step_s: float) -> Values:
             if least < LEVELS[-1]
             else 0 * road
         )
-        if sight.odometry is None and sight.landmarks < MIN_LANDMARKS + 2:
+        if sight.odometry is None and sight.landmarks < (KEPT_LANDMARKS if was_slow else MIN_LANDMARKS + 2):
             road *= np.clip(2 * distances_m / (DRAG_M_S * step_s) - 2, 0, 1)
         road *= np.clip(2 * LEVELS / (least + 1e-9) - 1, 0, 1)
         evidence += road * MAX_EVIDENCE / max(road.max(), MAX_EVIDENCE)

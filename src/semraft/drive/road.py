@@ -34,8 +34,8 @@ MIN_SLOPE = 0.5
 NOISE, MISFIT, SHARPNESS = 1.0, 0.06, 3
 """A true match differs by this noise in gray levels and this fraction of the patch's variance. The
 likelihood falls with this power of the difference."""
-LANE = 1.5
-"""The distance to the side, in camera heights, at which the odds that a patch is road are halved."""
+LANE_M = 2.2
+"""The distance to the side at which the odds that a patch is road are halved."""
 USUAL_TILT, TILT_MEMORY_S = np.array([0.01, 0.025]), 5.0
 """The standard deviation of a `Tilt`, and the time in which it changes."""
 MIN_FORWARD_COSINE = 0.8
@@ -62,17 +62,21 @@ class Tilt:
     angles: Values = field(default_factory=lambda: np.zeros(2))
     covariance: Float[np.ndarray, "2 2"] = field(default_factory=lambda: np.diag(USUAL_TILT**2))
 
+    @property
+    def distance_std(self) -> float:
+        """The relative error that the doubt about the tilt causes in a distance measured on the near road."""
+        return 5 * float(self.covariance[0, 0]) ** 0.5
+
     def corrected(self, matches: RoadMatches, level: float, duration_s: float) -> "Tilt":
         """Add the patches that agree with a distance. A wrong tilt makes theirs vary with the place."""
         offsets = np.log((LEVELS + 1e-6) / level)
         is_near = np.abs(offsets) < 0.25
         near = matches.odds[:, is_near]
         misses = near**4 @ offsets[is_near] / ((near**4).sum(axis=1) + 1e-30)
-        weights = (
-            near.max(axis=1, initial=0) / (2 + matches.odds.max(axis=1)) / _patch_errors(matches.places) ** 2
-        )
+        widths = (near * (offsets[is_near] - misses[:, None]) ** 2).sum(axis=1) / (near.sum(axis=1) + 1e-30)
+        weights = near.max(axis=1, initial=0) / (2 + matches.odds.max(axis=1)) / (widths + LEVEL_STEP**2)
         # The patches share their errors, so that many count as a few.
-        weights *= 1 / (1 + (misses / 0.1) ** 2) / max(2, len(weights) / 8)
+        weights *= 1 / (1 + (misses / 0.1) ** 2) / max(2, len(weights) / 16)
         places = matches.places - weights @ matches.places / (weights.sum() + 1e-9)
         keep = np.exp(-duration_s / TILT_MEMORY_S)
         prior = keep**2 * self.covariance + (1 - keep**2) * np.diag(USUAL_TILT**2)
@@ -108,7 +112,7 @@ def ground_axes(camera: CameraMotion, tilt: Tilt) -> Matrix:
 
 
 def match_road(
-    images: Sequence[Map], ignored: Bool[np.ndarray, "_ _"], camera: CameraMotion, tilt: Tilt
+    images: Sequence[Map], ignored: Bool[np.ndarray, "_ _"], camera: CameraMotion, tilt: Tilt, height_m: float
 ) -> RoadMatches:
     """Match the patches of the road of two smoothed gray images at all `LEVELS`."""
     (near, far), axes, rotation, translation = (
@@ -129,7 +133,7 @@ def match_road(
         )
     to_ground, epipole = axes.T @ np.linalg.inv(camera.intrinsics), camera.intrinsics @ translation
     focus = camera.intrinsics @ axes[:, 0]
-    centers, priors = _choose_patches(near, far, ignored, to_ground, focus[:2] / focus[2])
+    centers, priors = _choose_patches(near, far, ignored, to_ground, focus[:2] / focus[2], LANE_M / height_m)
     if not len(centers):
         return RoadMatches(np.zeros((0, len(LEVELS))), np.zeros((0, 2)))
     along = (centers - focus[:2] / focus[2]).T[..., None, None]
@@ -160,7 +164,7 @@ def match_road(
 
 
 def _choose_patches(
-    near: Map, far: Map, ignored: Bool[np.ndarray, "_ _"], to_ground: Matrix, focus: Values
+    near: Map, far: Map, ignored: Bool[np.ndarray, "_ _"], to_ground: Matrix, focus: Values, lane: float
 ) -> tuple[Float[np.ndarray, "P 2"], Values]:
     """Return the places of the most telling patches of the road, and the prior odds that each is road."""
     height, width = near.shape
@@ -176,7 +180,11 @@ def _choose_patches(
     # A line that runs almost along the flow matches wherever the car's sway puts it.
     along = cv2.blur(along - 0.1 * (x * x + y * y), (3, 3))
     slopes = np.minimum(along, 4 * cv2.blur((near[grid] - far[grid]) ** 2, (3, 3)))
-    priors = 1 / (1 + np.square(np.square(aside / (LANE * np.maximum(dip, MIN_DIP)))))
+    priors = 1 / (1 + np.square(np.square(np.square(aside / (lane * np.maximum(dip, MIN_DIP))))))
+    # Perspective flattens what lies on the road, so upright edges belong to fences, poles and vehicles.
+    upright = cv2.blur(x * x, (5, 3)) / (cv2.blur(x * x + y * y, (5, 3)) + 1e-3)
+    lane_line = np.maximum(dip * dip / (dip * dip + aside * aside + 1e-9), 0.3)
+    priors *= np.clip(1 - 4 * (upright - lane_line - 0.1), 0, 1)
     is_clear = cv2.dilate(ignored[grid].astype(np.uint8), np.ones((7, 7), np.uint8)) == 0
     scores = (
         np.log(np.maximum(slopes / MIN_SLOPE**2, 1)) * priors * (is_clear & (dip > MIN_DIP) & (priors > 0.02))

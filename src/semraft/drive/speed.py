@@ -16,7 +16,7 @@ SPEEDS = np.expm1(np.linspace(0, np.log(101), 280))
 """In meters per second. The range allows for a wrong lens, height or frame rate."""
 _WIDTHS = np.gradient(SPEEDS)
 _ANY_SPEED = np.r_[0.3, 0.7 * np.ones(len(SPEEDS) - 1) / (len(SPEEDS) - 1)]
-DRIFT = 1.0
+DRIFT = 1.25
 """The standard deviation of the change of the speed within a second, in meters per second."""
 START_RATE = 0.2
 """The probability per second that a standing vehicle starts."""
@@ -26,7 +26,7 @@ WRONG_RATIO = 0.003
 """The likelihood of a ratio of distances that fits no duration, relative to one that fits."""
 DROPPED_ODDS = (1, 0.01, 0.003)
 """The prior odds that a pair spans one, two and three intervals of its stamps."""
-BIAS = 0.025
+BIAS = 0.02
 """The relative error that remains after many pairs, because the road is no plane."""
 
 

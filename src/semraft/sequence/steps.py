@@ -14,10 +14,10 @@ from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.drive.adoption import adopt_travel
 from semraft.drive.camera_state import Drive, DriveState, Step, learn_mounting
+from semraft.drive.depth import KnownDepth, use_known_depth
 from semraft.drive.motions import ObjectMotion, describe_objects
 from semraft.drive.object_flow import mark_moving, moving_labels
 from semraft.drive.persistence import confirm_moving
-from semraft.drive.preceding import use_preceding
 from semraft.drive.tracks import Reading, Tracks, View, follow_objects
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.sizes import resize_mask
@@ -37,6 +37,15 @@ LARGE_PIXELS = 4_000_000
 
 
 @dataclass(frozen=True)
+class Handover:
+    """What `solve` passes from one pair to the next."""
+
+    scene: Scene | None = None
+    """The scene before `confirm_moving`."""
+    depth: KnownDepth | None = None
+
+
+@dataclass(frozen=True)
 class StepsState:
     """What the pairs up to one pair leave for the next. No part of it is changed in place."""
 
@@ -47,8 +56,7 @@ class StepsState:
     discovered: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
     labeled_tracks: Tracks = field(default_factory=dict)
     discovered_tracks: Tracks = field(default_factory=dict)
-    scene: Scene | None = None
-    """The scene of the pair alone, without the help of its preceding pair."""
+    handover: Handover = Handover()
     start: np.ndarray | None = None
     """The warm start of the next pair."""
 
@@ -67,8 +75,8 @@ class Task:
     objects: Instances | None
     readings: list[Reading]
     """What the tracks tell about `objects`. It is empty for a pair that is solved alone."""
-    preceding: Future[Scene | None] | None
-    scene: Future[Scene | None]
+    preceding: Future[Handover] | None
+    handover: Future[Handover]
     """`solve` sets this to the `preceding` of the next task."""
     state: StepsState
     """The state after `prepare`, which `conclude` completes."""
@@ -100,8 +108,8 @@ class Steps:
         self.drive_state, self._next_name, self._was_cut = state.drive, state.next_name, state.was_cut
         self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
         self._tracks = state.labeled_tracks
-        self._last: Future[Scene | None] = Future()
-        self._last.set_result(state.scene)
+        self._last: Future[Handover] = Future()
+        self._last.set_result(state.handover)
         self._size: tuple[int, ...] = ()
         self._hints, self._is_warm = Hints(), False
 
@@ -168,7 +176,8 @@ class Steps:
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
         image1, image2 = task.pair.image1, task.pair.image2
-        ids = moving_labels(task.objects, task.readings)
+        ids, handover = moving_labels(task.objects, task.readings), Handover()
+        hints = replace(task.step.hints, bodies=tuple(one.body for one in task.readings))
         try:
             found = estimate_pair(
                 self.network,
@@ -176,23 +185,24 @@ class Steps:
                 image2,
                 task.settings,
                 objects=ids,
-                hints=replace(task.step.hints, bodies=tuple(one.body for one in task.readings)),
+                hints=hints,
                 keep="all" if keeps_all else "last",
                 backward=backward,
             )
-            scene = found.scene
-            if scene is not None and task.objects is not None and task.readings and not scene.is_rejected:
+            before = Handover() if task.preceding is None else task.preceding.result()
+            if (scene := found.scene) is None:
+                return found
+            if task.objects is not None and task.readings and not scene.is_rejected:
                 scene = mark_moving(scene, task.objects, task.readings)
-        except BaseException:
-            task.scene.set_result(None)  # The next task must not wait forever.
-            raise
-        task.scene.set_result(scene)
-        preceding = None if task.preceding is None else task.preceding.result()
-        if scene is None:
-            return found
-        if preceding is not None:
-            scene = confirm_moving(preceding, use_preceding(preceding, scene, image1, image2), ids)
+            if task.step.is_repeated:
+                handover = before
+            elif task.is_drive:
+                scene, depth = use_known_depth(before.depth, scene, image1, image2)
+                handover = Handover(scene, depth)
+        finally:
+            task.handover.set_result(handover)  # The next task must not wait forever, also after an error.
         if task.is_drive and not task.step.is_repeated:
+            scene = scene if before.scene is None else confirm_moving(before.scene, scene, ids)
             scene = adopt_travel(scene, task.step.travel)
         moving = None if found.moving1 is None else scene.moving
         return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)
@@ -211,7 +221,7 @@ class Steps:
                 readings = task.readings or follow_objects({}, task.objects, images, view, scene.flow)[0]
                 motions += describe_objects(task.objects, readings, scene, view)
             if not task.step.is_repeated:
-                flow = None if self.state.scene is None else self.state.scene.flow
+                flow = self.state.handover.scene and self.state.handover.scene.flow
                 regions = self._discovered.update(task.pair.image1, regions, flow)
                 readings, tracks = follow_objects(tracks, regions, images, view, scene.flow, is_labeled=False)
                 motions += describe_objects(regions, readings, scene, view, is_labeled=False)
@@ -219,7 +229,7 @@ class Steps:
             task.state,
             discovered=self._discovered.state(),
             discovered_tracks=tracks,
-            scene=task.scene.result() if self.uses_sequence else None,
+            handover=task.handover.result(),
             start=carried_forward(found.flows[-1]) if self.options.start == "previous" else None,
         )
         return motions

@@ -10,11 +10,13 @@ import pytest
 
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
+from semraft.drive.adoption import adopt_travel
 from semraft.drive.camera_state import Drive, learn_mounting
+from semraft.drive.depth import use_known_depth
 from semraft.drive.mounting import KEPT_SEARCHES, find_mounting
 from semraft.drive.persistence import confirm_moving
-from semraft.drive.preceding import use_preceding
 from semraft.drive.road import road_homography
+from semraft.drive.travel import Travel, metric_depth
 from semraft.geometry.types import CameraMotion, Scene
 
 SIZE = (180, 320)
@@ -36,12 +38,12 @@ def film(kind):
 
 
 def to_pairs(frames):
-    return [FramePair("", *images) for images in pairwise(frames)]
+    return [FramePair("", *images, duration_s=0.05) for images in pairwise(frames)]
 
 
-def observe(frames, learner=None):
+def observe(frames, learner=None, rate=20):
     learner = learner or Drive()
-    return [learner.observe(*images) for images in pairwise(frames)]
+    return [learner.observe(*images, True, 1 / rate) for images in pairwise(frames)]
 
 
 def road_error(step, pair):
@@ -87,7 +89,7 @@ def dark_road(travelled, truck_x=None):
 
 
 def test_the_marks_of_a_dark_road_show_that_the_camera_drives():
-    hints = observe([dark_road(0.4 * frame) for frame in range(13)])[-1].hints
+    hints = observe([dark_road(0.4 * frame) for frame in range(13)], rate=30)[-1].hints
     assert np.linalg.norm(hints.road.plane) == pytest.approx(0.4, rel=0.1)
     assert hints.road.camera.focus_of_expansion == pytest.approx((170, 80), abs=4)
     assert hints.fixed is None
@@ -166,20 +168,51 @@ def true_scene(pair):
     )
 
 
-def test_the_preceding_pair_gives_the_flow_of_pixels_without_a_match():
-    before, pair = film("turning")[0][2:4]
-    truth, lost = true_scene(pair), pair.sample.occluded1 & ~pair.sample.moving1
-    depth = np.where(lost, truth.inverse_depth / 2, truth.inverse_depth)
+def with_half_depth(pair, wrong):
+    truth = true_scene(pair)
+    depth = np.where(wrong, truth.inverse_depth / 2, truth.inverse_depth)
     rays = np.dstack([PIXELS, np.ones(SIZE)]) @ (pair.rotation @ np.linalg.inv(pair.intrinsics)).T
     ends = (rays + depth[..., None] * truth.camera.translation) @ pair.intrinsics.T
-    flow = np.where(lost[..., None], ends[..., :2] / ends[..., 2:] - PIXELS, truth.flow).astype(np.float32)
-    scene = replace(truth, flow=flow, static_flow=flow, inverse_depth=depth)
-    images = pair.sample.image1, pair.sample.image2
-    corrected = use_preceding(true_scene(before), scene, *images)
-    old, new = (np.linalg.norm(one.flow - truth.flow, axis=2) for one in (scene, corrected))
-    assert new[lost].mean() < 0.2 * old[lost].mean()
-    assert new[~lost].mean() < 0.05
-    assert use_preceding(replace(scene, inverse_depth=None), scene, *images) is scene
+    flow = np.where(wrong[..., None], ends[..., :2] / ends[..., 2:] - PIXELS, truth.flow).astype(np.float32)
+    confidence = np.where(wrong, np.float32(0.02), truth.confidence)
+    return replace(truth, flow=flow, static_flow=flow, inverse_depth=depth, confidence=confidence)
+
+
+def test_depth_that_was_measured_two_pairs_ago_fills_a_hole():
+    first, *later = film("turning")[0][1:4]
+    _, known = use_known_depth(None, true_scene(first), first.sample.image1, first.sample.image2)
+    for pair in later:
+        hole = (PIXELS[..., 0] > 250) & (PIXELS[..., 1] > 100) & ~pair.sample.moving1
+        scene = with_half_depth(pair, hole)
+        corrected, known = use_known_depth(known, scene, pair.sample.image1, pair.sample.image2)
+    old, new = (np.linalg.norm(one.flow - pair.sample.flow, axis=2) for one in (scene, corrected))
+    assert new[hole].mean() < 0.2 * old[hole].mean()
+    assert new[~hole].mean() < 0.1
+
+
+def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
+    pair = film("turning")[0][2]
+    truth, distance_m = true_scene(pair), float(np.linalg.norm(pair.translation_m))
+    skewed = (0.8 * truth.inverse_depth + 1e-5 * PIXELS[..., 0]) * (truth.inverse_depth > 0)
+    scene = replace(
+        truth,
+        camera=replace(truth.camera, rotation=np.eye(3)),
+        inverse_depth=skewed,
+        moving=0 * truth.moving > 0,
+    )
+    travel = Travel(camera=truth.camera, distance_m=distance_m)
+    adopted, road = adopt_travel(scene, travel), pair.sample.labels1 == 0
+    assert adopted.camera is truth.camera
+    assert np.median(np.abs(metric_depth(adopted, travel) * pair.inverse_depth - 1)[road]) < 0.03
+    np.testing.assert_array_equal(adopted.confidence, scene.confidence)
+
+
+def test_without_a_speed_a_still_scene_is_unknown_and_its_road_is_doubtful():
+    scene = replace(true_scene(film("turning")[0][2]), status="standing", inverse_depth=None)
+    assert adopt_travel(scene, Travel(distance_m=0.0)).status == "standing"
+    doubted = adopt_travel(scene, Travel())
+    assert doubted.status == "unknown"
+    assert doubted.confidence[-20:][~scene.moving[-20:]].max() < 0.3 < doubted.confidence[:20].max()
 
 
 def test_a_region_is_moving_only_if_it_also_moved_in_the_preceding_pair():

@@ -85,7 +85,7 @@ def test_an_interrupted_job_with_other_workers_ends_with_the_same_files(street, 
     def stop_once(self, task, **options):
         solved.append(task.pair.name)
         if solved.count("f3") == 1 and task.pair.name == "f3":
-            task.scene.set_result(None)
+            task.handover.set_result(steps.Handover())
             raise KeyboardInterrupt
         return solve(self, task, **options)
 

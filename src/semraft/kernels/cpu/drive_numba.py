@@ -13,7 +13,8 @@ def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
     """Write the mean squared difference of each patch (P, lines, samples) at each level to `costs` (P, L).
 
     A sample is compared with `image` at `far + level * dip * epipole`, and the mean difference of each line
-    is removed. Levels that are less than `step_px` apart in the image are interpolated.
+    is removed. The result is scaled as if both had the contrast of the patch, so that flat places are not
+    preferred. Levels that are less than `step_px` apart in the image are interpolated.
     """
     lines, samples = patches.shape[1:]
     right, bottom = np.float32(image.shape[1] - 1.001), np.float32(image.shape[0] - 1.001)
@@ -29,9 +30,9 @@ def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
             )
             if (center_x - last_x) ** 2 + (center_y - last_y) ** 2 < step_px**2 and at < len(levels) - 1:
                 continue
-            total = np.float32(0)
+            total, energy, own = np.float32(0), np.float32(0), np.float32(0)
             for line in range(lines):
-                first, second = np.float32(0), np.float32(0)
+                a, b, aa, ab, bb = np.float32(0), np.float32(0), np.float32(0), np.float32(0), np.float32(0)
                 for sample in range(samples):
                     move = levels[at] * dips[patch, line, sample]
                     scale = np.float32(1) / (far[2, patch, line, sample] + move * epipole[2])
@@ -47,10 +48,12 @@ def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
                     lower = image[row + one, column] + x * (
                         image[row + one, column + one] - image[row + one, column]
                     )
-                    difference = upper + y * (lower - upper) - patches[patch, line, sample]
-                    first, second = first + difference, second + difference * difference
-                total += second - first * first / np.float32(samples)
-            costs[patch, at] = total / (lines * samples)
+                    here, there = patches[patch, line, sample], upper + y * (lower - upper)
+                    a, b = a + here, b + there
+                    aa, ab, bb = aa + here * here, ab + here * there, bb + there * there
+                aa, ab, bb = aa - a * a / samples, ab - a * b / samples, bb - b * b / samples
+                total, energy, own = total + aa - 2 * ab + bb, energy + aa + bb, own + aa
+            costs[patch, at] = 2 * own * total / (energy + 1e-3) / (lines * samples)
             for between in range(last + 1, at):
                 share = (levels[between] - levels[last]) / (levels[at] - levels[last])
                 costs[patch, between] = costs[patch, last] + share * (costs[patch, at] - costs[patch, last])

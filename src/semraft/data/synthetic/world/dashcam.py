@@ -19,6 +19,7 @@ class Dashcam:
         hood: Whether a glossy hood covers the bottom of the image.
         body: Whether a part of the car's body covers a side or a corner.
         reflections: The brightness of the dashboard's reflection in the windshield, from 0 to 1.
+        drops: The number of raindrops on the windshield.
         text: Whether a time stamp is printed on the image.
         bars: Whether the image has black bars along two edges.
         quality: The JPEG quality from 1 to 100, or None for no compression.
@@ -27,6 +28,7 @@ class Dashcam:
     hood: bool = False
     body: bool = False
     reflections: float = 0.0
+    drops: int = 0
     text: bool = False
     bars: bool = False
     quality: int | None = None
@@ -44,6 +46,8 @@ class Cockpit(NamedTuple):
     text: Mask
     bars: Mask
     quality: int | None
+    drops: Float32[np.ndarray, "H W 1"]
+    """The factor on the light, which is not 1 where a drop is dark at its top and bright below."""
 
     @property
     def fixed(self) -> Mask:
@@ -52,6 +56,7 @@ class Cockpit(NamedTuple):
 
     def cover(self, color: Float32[np.ndarray, "H W 3"]) -> Float32[np.ndarray, "H W 3"]:
         """Put the car and the windshield in front of the street's light."""
+        color = color * self.drops
         if self.car.any():
             mirrored = cv2.remap(color, self.mirror, None, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REFLECT)  # type: ignore[call-overload]
             paint = self.paint * np.float32(color[::8, ::8].mean() / 128) + np.float32(self.gloss) * mirrored
@@ -88,9 +93,16 @@ def draw_cockpit(rng: random.Random, dashcam: Dashcam, size: tuple[int, int]) ->
         cv2.putText(text, stamp, place, cv2.FONT_HERSHEY_SIMPLEX, width / 1100, (255,), max(width // 400, 1))
     if dashcam.bars:
         bars = np.abs(rng.choice((x, y)) - 0.5) > rng.uniform(0.41, 0.47)
-    return Cockpit(
-        car, paint, mirror, rng.uniform(0.05, 0.5), reflection[..., None], text > 127, bars, dashcam.quality
-    )
+    gloss, drops = rng.uniform(0.05, 0.5), np.zeros(size, np.float32)
+    for _ in range(dashcam.drops):
+        center, radius = (
+            (rng.randrange(width), rng.randrange(height)),
+            max(round(width * rng.uniform(0.003, 0.012)), 1),
+        )
+        for start, value in ((0, 0.25), (180, -0.5)):
+            cv2.ellipse(drops, center, (radius + 1, radius), 0, start, start + 180, (value,), -1)
+    drops = 1 + cv2.GaussianBlur(drops, (3, 3), 0.6)[..., None]
+    return Cockpit(car, paint, mirror, gloss, reflection[..., None], text > 127, bars, dashcam.quality, drops)
 
 
 def _shapes(rng: random.Random, size: tuple[int, int], count: int) -> Float32[np.ndarray, "H W"]:

@@ -129,6 +129,7 @@ def drive(
     looks = photograph.draw(rng, patches)._replace(gloss=footage.gloss)
     if footage.flat_asphalt:
         looks.contrast[patches["label"] == ROAD] = rng.uniform(0, 0.06)
+    if footage.flat_asphalt or footage.motion.slope:  # Shadows fall on level ground only.
         looks = looks._replace(shadow_left=1.0)
     if footage.plain_sky:
         looks.contrast[patches["label"] == SKY] = rng.uniform(0, 0.1)

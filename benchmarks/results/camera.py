@@ -1,0 +1,313 @@
+"""Score the camera's state on real and synthetic drives, for docs/drives.md.
+
+    python -m benchmarks.results.camera real --data FOLDER [--plot speeds.png]
+    python -m benchmarks.results.camera steps [--seed N]
+
+`real` needs `kitti_raw`, `kitti_odometry_01`, `dashcams`, `jam`, `drives` and `cameras` in FOLDER.
+`steps` renders drives, compresses them with H.264, and turns off one step at a time.
+"""
+
+import argparse
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from itertools import islice, pairwise
+from pathlib import Path
+from typing import NamedTuple
+from unittest.mock import patch
+
+os.environ.setdefault("OMP_NUM_THREADS", "1")
+
+import av
+import cv2
+import numpy as np
+import torch
+from benchmarks.results.drives import compress, solve, to_pairs
+from benchmarks.results.scene_geometry import print_header, print_row
+
+import semraft
+from semraft.data.datasets import kitti_raw
+from semraft.data.files.pictures import read_image
+from semraft.data.synthetic.world.drive import Dashcam, DrivePair, Footage, Motion, drive
+from semraft.drive.camera_state import Drive, Step, learn_mounting
+from semraft.drive.road import road_homography
+from semraft.geometry.lens import CAMERA_HEIGHT_M
+from semraft.geometry.types import RoadMotion
+from semraft.sample import Image
+from semraft.sequence.options import StreamOptions
+
+KITTI_HEIGHT_M, KITTI_RATE = 1.65, 10.0
+DASHCAM_FRAMES, GRAVITY = 481, 9.81
+SIZE, FRAMES = (216, 384), 41
+KINDS = {
+    "town": Footage(frames_per_s=10.0),
+    "highway": Footage(
+        motion=Motion(speed=30.0), frames_per_s=30.0, flat_asphalt=True, dashcam=Dashcam(hood=True, text=True)
+    ),
+    "night": Footage(
+        motion=Motion(speed=22.0), frames_per_s=30.0, flat_asphalt=True, condition="night", plain_sky=True
+    ),
+    "drops": Footage(
+        motion=Motion(speed=25.0),
+        frames_per_s=30.0,
+        flat_asphalt=True,
+        plain_sky=True,
+        dashcam=Dashcam(drops=400),
+    ),
+    "reflections": Footage(
+        motion=Motion(speed=25.0),
+        frames_per_s=25.0,
+        flat_asphalt=True,
+        dashcam=Dashcam(hood=True, reflections=0.35),
+    ),
+    "stop": Footage(motion=Motion(speed=7.0, acceleration=-3.5), frames_per_s=15.0),
+    "turn": Footage(motion=Motion(speed=8.0, turn_rate=0.3), frames_per_s=10.0),
+    "slope": Footage(motion=Motion(slope=0.06), frames_per_s=10.0),
+}
+STEPS = {
+    "none": {},
+    "ratio of the corners' depths": {"semraft.drive.camera_state.distance_ratio": lambda *_: None},
+    "least speed from the corners": {"semraft.drive.odometry.Odometry.least_speed": lambda _: 1e-4},
+    "road's tilt": {"semraft.drive.road.Tilt.corrected": lambda tilt, *_: tilt},
+    "lane's direction": {"semraft.drive.heading.find_lane_direction": lambda *_: None},
+    "landmarks": {"semraft.drive.measurements.count_still_landmarks": lambda *_: (0, 0)},
+    "fixed parts": {"semraft.drive.mounting.find_mounting": lambda _, __, before: before},
+    "road behind reflections": {"semraft.drive.camera_state.find_veiled_road": lambda *_: None},
+    "carried depth": {"semraft.sequence.steps.use_known_depth": lambda _, scene, *__: (scene, None)},
+    "confirmation of what moves": {"semraft.sequence.steps.confirm_moving": lambda _, scene, *__: scene},
+}
+"""What replaces a function to turn each step off."""
+
+
+class Clip(NamedTuple):
+    frames: list[Image]
+    rate: float
+    intrinsics: np.ndarray | None = None
+    height_m: float = CAMERA_HEIGHT_M
+    poses: np.ndarray | None = None
+    """The map from each camera's coordinates to the world's."""
+
+
+def follow(clip: Clip) -> list[Step]:
+    """Follow the camera's state through a clip as a job does, without the flow."""
+    pairs = to_pairs(clip.frames, clip.rate)
+    state = learn_mounting(pairs, None, clip.intrinsics, clip.height_m)
+    learner = Drive(None, clip.intrinsics, state, clip.height_m)
+    return [learner.observe(pair.image1, pair.image2, True, pair.duration_s) for pair in pairs]
+
+
+def speeds_of(steps: Sequence[Step]) -> np.ndarray:
+    """Return each pair's speed and its standard deviation, or NaN."""
+    return np.array([(step.travel.speed_m_s, step.travel.speed_std_m_s) for step in steps], float).T
+
+
+def read_folder(folder: Path) -> list[Image]:
+    return [read_image(path) for path in sorted(folder.glob("*.[jp][pn]g")) if path.stem != "ego"]
+
+
+def kitti_drives(data: Path) -> dict[str, Path]:
+    return {folder.name.split("_")[-2]: folder for folder in sorted(data.glob("kitti_raw/*/*_sync"))}
+
+
+def kitti_clips(data: Path) -> Iterator[tuple[str, Clip]]:
+    for name, folder in kitti_drives(data).items():
+        truth, frames = kitti_raw.Drive(folder), read_folder(folder / "image_02/data")
+        poses = [np.eye(4)]
+        for number, images in enumerate(pairwise(frames)):
+            poses.append(poses[-1] @ np.linalg.inv(truth.flow(number, *images).motion))
+        yield name, Clip(frames, KITTI_RATE, truth.intrinsics, KITTI_HEIGHT_M, np.array(poses)[:, :3])
+    folder = data / "kitti_odometry_01"
+    intrinsics = np.loadtxt(folder / "calib.txt", usecols=range(1, 13))[0].reshape(3, 4)[:, :3]
+    poses = np.loadtxt(folder / "poses.txt").reshape(-1, 3, 4)
+    yield "turn", Clip(read_folder(folder / "image_0"), KITTI_RATE, intrinsics, KITTI_HEIGHT_M, poses)
+
+
+def score_kitti(data: Path, curves: dict[str, np.ndarray]) -> None:
+    print_header(
+        "drive",
+        "speed: median error; 90th percentile, %",
+        "within two standard deviations, %",
+        "rotation, degrees",
+        "end of the path, %",
+    )
+    for name, clip in kitti_clips(data):
+        steps, poses = follow(clip), clip.poses
+        truth = clip.rate * np.linalg.norm(np.diff(poses[:, :, 3], axis=0), axis=1)
+        speeds, stds = speeds_of(steps)
+        errors, pose, angles = 100 * np.nan_to_num(np.abs(speeds / truth - 1), nan=1), np.eye(4), []
+        for step, (before, after) in zip(steps, pairwise(poses), strict=True):
+            motion = np.eye(4)
+            if camera := step.travel.camera:
+                motion[:3] = np.c_[camera.rotation, camera.translation * (step.travel.distance_m or 0)]
+            pose = pose @ np.linalg.inv(motion)
+            angles.append(np.linalg.norm(cv2.Rodrigues(motion[:3, :3] @ before[:, :3].T @ after[:, :3])[0]))
+        miss = np.linalg.norm(pose[:3, 3] - poses[0, :, :3].T @ (poses[-1, :, 3] - poses[0, :, 3]))
+        print_row(
+            name,
+            f"{np.median(errors):.1f}; {np.quantile(errors, 0.9):.1f}",
+            f"{100 * np.mean(np.abs(speeds - truth) <= 2 * stds):.0f}",
+            f"{np.degrees(np.median(angles)):.3f}",
+            f"{100 * miss * clip.rate / truth.sum():.1f}",
+        )
+        curves[name] = np.stack([speeds, truth])
+
+
+def count_aligned(frames: Sequence[Image], steps: Sequence[Step], window: int) -> float:
+    """Return the percentage of the windows in which the lane's marks align best at the reported speed.
+
+    Its rivals are a quarter and a half slower, and a third and a half faster.
+    """
+    grays = np.array([cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in frames])
+    marks = np.array([cv2.morphologyEx(gray, cv2.MORPH_TOPHAT, np.ones((1, 31), np.uint8)) for gray in grays])
+    (height, width), wins, rows = grays.shape[1:], [], np.indices(grays.shape[1:])[0]
+    for start in range(0, len(steps) - window + 1, window):
+        mean, scores = marks[start : start + window + 1].mean(axis=0, dtype=np.float32), np.zeros(5)
+        for number in range(start, start + window):
+            if steps[number].travel.speed_m_s and (road := steps[number].hints.road):
+                first, second = (np.maximum(one - mean - 8, 0) for one in marks[number : number + 2])
+                x, y = road.camera.focus_of_expansion
+                second *= (rows > y + 0.08 * height) & (np.abs(np.arange(width) - x) < 2.2 * (rows - y))
+                for at, factor in enumerate((1, 0.5, 0.75, 1.33, 1.5)):
+                    warp = road_homography(RoadMotion(road.camera, factor * road.plane))
+                    scores[at] += np.minimum(cv2.warpPerspective(first, warp, (width, height)), second).sum()
+        if scores.max() > 20 * window:  # Some windows show no mark.
+            wins.append(scores.argmax() == 0)
+    return 100 * np.mean(wins) if wins else np.nan
+
+
+def score_dashcams(data: Path, curves: dict[str, np.ndarray]) -> None:
+    print_header(
+        "clip",
+        "pairs without a speed, %",
+        "standing, %",
+        "half seconds above 1 g, %",
+        "half seconds whose marks align, %",
+    )
+    for path in sorted(data.glob("dashcams/*.mp4")):
+        with av.open(str(path)) as video:
+            rate = float(video.streams.video[0].average_rate)
+            frames = [one.to_ndarray(format="rgb24") for one in islice(video.decode(video=0), DASHCAM_FRAMES)]
+        for first in (0, 398) if path.stem in ("city", "reflections") else (0,):
+            steps, half = follow(Clip(frames[first:], rate)), round(rate / 2)
+            speeds, name = speeds_of(steps)[0], path.stem + (f" from frame {first}" if first else "")
+            is_sudden = np.abs(speeds[half:] - speeds[:-half]) * rate / half > GRAVITY
+            shares = (f"{100 * one.mean():.1f}" for one in (np.isnan(speeds), speeds == 0, is_sudden))
+            print_row(name, *shares, f"{count_aligned(frames[first:], steps, half):.0f}".replace("nan", ""))
+            curves[name] = speeds[None]
+
+
+def score_standing(data: Path, curves: dict[str, np.ndarray]) -> None:
+    crossing = read_folder(data / "drives/crossing")
+    speeds = {
+        "crossing": np.concatenate(
+            [
+                speeds_of(follow(Clip(crossing[at : at + 2], KITTI_RATE)))[0]
+                for at in range(0, len(crossing), 2)
+            ]
+        ),
+        "DDAD": speeds_of(follow(Clip(read_folder(data / "cameras/ddad_standing_front_left"), 10.0)))[0],
+    }
+    curves["jam"] = speeds_of(follow(Clip(read_folder(data / "jam/frames"), KITTI_RATE)))[:1]
+    print_header("standing camera", "pairs that are standing")
+    for name, values in (speeds | {"jam, from frame 53": curves["jam"][0, 53:]}).items():
+        print_row(name, f"{(values == 0).sum()} of {len(values)}")
+
+
+def score_flow(data: Path) -> None:
+    print_header("drive", "DIS", "semraft")
+    for name, folder in kitti_drives(data).items():
+        dataset, frames = semraft.open_dataset("kitti-raw", folder), read_folder(folder / "image_02/data")
+        options = StreamOptions(
+            fast=True, intrinsics=kitti_raw.Drive(folder).intrinsics, camera_height=KITTI_HEIGHT_M
+        )
+        dis, scores = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM), []
+        for number, scene in enumerate(solve(frames, range(len(frames)), options, KITTI_RATE)):
+            if number % 2 == 0:
+                sample = dataset[number]
+                grays = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (sample.image1, sample.image2))
+                found = (
+                    semraft.evaluate_flow(flow, sample.flow, sample.valid)
+                    for flow in (dis.calc(*grays, None), scene.flow)
+                )
+                scores.append([(one["epe"], one["fl"]) for one in found])
+        print_row(name, *(f"{epe:.1f} / {fl:.1f}" for epe, fl in np.mean(scores, axis=0)))
+
+
+def plot(curves: dict[str, np.ndarray], path: Path) -> None:
+    """Draw each clip's speed over its pairs in black, and the ground truth in red."""
+    panels = []
+    for name, rows in curves.items():
+        panel, top = np.full((120, 960, 3), 255, np.uint8), 1.2 * np.nanmax(np.r_[rows.ravel(), 1])
+        for values, color in zip(rows, ((0, 0, 0), (0, 0, 255)), strict=False):
+            for at in np.flatnonzero(np.isfinite(values)):
+                cv2.circle(
+                    panel, (round(960 * at / len(values)), round(115 - 115 * values[at] / top)), 1, color, -1
+                )
+        panel[-1] = 128
+        panels.append(cv2.putText(panel, f"{name}, 0 to {top:.0f} m/s", (5, 14), 0, 0.45, (160, 80, 0)))
+    cv2.imwrite(str(path), np.vstack(panels))
+
+
+def render(seed: int) -> Iterator[tuple[Clip, list[DrivePair]]]:
+    for index, footage in enumerate(KINDS.values()):
+        pairs = list(drive(seed, index, SIZE, "val", frames=FRAMES, footage=footage))
+        frames = compress([pairs[0].sample.image1, *(pair.sample.image2 for pair in pairs)], quality=28)
+        height_m = float(1 / np.linalg.norm(pairs[0].road_plane))
+        yield Clip(frames, footage.frames_per_s, pairs[0].intrinsics, height_m), pairs
+
+
+def score_steps(seed: int) -> None:
+    drives = list(render(seed))
+    print_header(
+        "step turned off",
+        "speed, mean error, %",
+        "pairs without a speed, %",
+        "EPE / Fl",
+        "static pixels marked as moving, %",
+    )
+    for name, replaced in STEPS.items():
+        errors, flows = [], []
+        with ExitStack() as stack:
+            for target, replacement in replaced.items():
+                stack.enter_context(patch(target, replacement))
+            for clip, pairs in drives:
+                truth = np.array([clip.rate * np.linalg.norm(pair.translation_m) for pair in pairs])
+                errors += [np.abs(speeds_of(follow(clip))[0] - truth) / np.maximum(truth, 2)]
+                options = StreamOptions(fast=True, intrinsics=clip.intrinsics, camera_height=clip.height_m)
+                wanted = range(len(pairs) - 24, len(pairs) - 16)
+                for number, scene in zip(wanted, solve(clip.frames, wanted, options, clip.rate), strict=True):
+                    sample = pairs[number].sample
+                    found = semraft.evaluate_flow(scene.flow, sample.flow, sample.valid)
+                    flows.append((found["epe"], found["fl"], 100 * scene.moving[~sample.moving1].mean()))
+        epe, fl, marked = np.mean(flows, axis=0)
+        print_row(
+            name,
+            f"{100 * np.nanmean(errors):.1f}",
+            f"{100 * np.isnan(errors).mean():.1f}",
+            f"{epe:.2f} / {fl:.1f}",
+            f"{marked:.2f}",
+        )
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("part", choices=("real", "steps"))
+    parser.add_argument("--data", type=Path)
+    parser.add_argument("--plot", type=Path, help="draw the speeds over time to this image file")
+    parser.add_argument("--seed", type=int, default=2, help="the settings were checked on the seeds 0 and 1")
+    arguments = parser.parse_args()
+    torch.set_num_threads(1), cv2.setNumThreads(1)
+    if arguments.part == "steps":
+        return score_steps(arguments.seed)
+    if arguments.data is None:
+        parser.error("real needs --data")
+    curves: dict[str, np.ndarray] = {}
+    for score in (score_kitti, score_dashcams, score_standing):
+        score(arguments.data, curves)
+    if arguments.plot:
+        plot(curves, arguments.plot)
+    score_flow(arguments.data)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,155 @@
+"""The depth that earlier pairs have measured, for static pixels that this pair cannot match.
+
+A pixel that leaves the image or becomes hidden usually had a match some frames before. Each pair keeps the
+more trustworthy of that depth and its own, and passes it on.
+"""
+
+from dataclasses import dataclass, replace
+
+import cv2
+import numpy as np
+
+from semraft.geometry.sizes import reduced_size, resize, resize_flow
+from semraft.geometry.types import CameraMotion, Scene
+from semraft.sample import Image, required
+from semraft.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
+
+GRID_PIXELS = 52_000
+"""The depth is carried on a grid of at most this size."""
+STATIC_PX, STATIC_FRAC = 1.5, 0.05
+"""Flow is static within this distance of the static flow: a constant, plus a fraction of its length."""
+MIN_TRUST, GOOD_TRUST = 0.05, 0.4
+"""The trust below which a depth is forgotten, and from which it helps to convert between two pairs."""
+MIN_AGREEING_FRAC = 0.6
+"""The fraction of the points that both pairs have matched whose depths must agree."""
+MISMATCH = 18.0
+"""The mean difference of gray levels that halves the trust in a pair's own match. Carried depth, which is
+less exact, may differ by twice as much."""
+FADING, UNSEEN, NOT_STATIC = 0.9, 0.1, 0.3
+"""The factors on the trust for each pair that a depth is carried, for a flow that leaves the image, and for
+one that is off its epipolar line."""
+LEAVING = 3.0
+"""The factor in favor of a carried depth that leaves the image, where any match of the pair is false."""
+
+
+@dataclass(frozen=True, slots=True)
+class KnownDepth:
+    """The inverse depth of a pair's image 2 in that pair's units, and the trust in it from 0 to 1."""
+
+    inverse_depth: Map
+    trust: Map
+
+
+def use_known_depth(
+    known: KnownDepth | None, scene: Scene, image1: Image, image2: Image
+) -> tuple[Scene, KnownDepth | None]:
+    """Correct a scene with the depth of its image 1, and return it with the depth of its image 2."""
+    if scene.inverse_depth is None:
+        return scene, known if scene.status != "not rigid" else None
+    full = scene.moving.shape
+    size = reduced_size(full, GRID_PIXELS)
+    now, static_px = scene.resized(size), STATIC_PX * size[1] / full[1]
+    camera, depth = required(now.camera), required(now.inverse_depth)
+    pixels = np.ascontiguousarray(np.indices(size, np.float32)[::-1])
+    static, targets = (pixels + flow.transpose(2, 0, 1) for flow in (now.static_flow, now.flow))
+    is_fixed = (now.flow[..., 0] == 0) & (now.flow[..., 1] == 0) & (depth == 0)
+    usable = ~now.moving & ~is_fixed
+    grays = [
+        resize(cv2.cvtColor(one, cv2.COLOR_RGB2GRAY), size).astype(np.float32) for one in (image1, image2)
+    ]
+    trust = now.confidence * usable * _rate_match(grays, targets, is_fixed, MISMATCH, UNSEEN)
+    tolerance_px = static_px + STATIC_FRAC * length(static - pixels)
+    is_static = length(targets - static) < tolerance_px
+
+    if known is not None and known.trust.shape == size:
+        epipole = (camera.intrinsics @ camera.translation).astype(np.float32)
+        along, ratio = epipole[:2, None, None] - static * epipole[2], _depth_ratio(camera, pixels, depth)
+        both = np.minimum(known.trust, trust) > GOOD_TRUST
+        expected = _align(
+            known.inverse_depth, depth, tolerance_px * ratio / (length(along) + 1e-3), pixels, both
+        )
+        if expected is not None:
+            change = expected - depth
+            proposed = static + change * along / np.maximum(ratio + change * epipole[2], np.float32(0.2))
+            rating = _rate_match(grays, proposed, is_fixed, 2 * MISMATCH, LEAVING)
+            better = usable & (known.trust > MIN_TRUST) & (FADING * known.trust * rating > trust)
+            scene = _paste(scene, better, proposed - pixels, expected)
+            trust = np.where(better, FADING * known.trust * np.minimum(rating, 1), trust)
+            depth, static = np.where(better, expected, depth), np.where(better, proposed, static)
+            is_static |= better
+    trust = np.where(is_static, trust, NOT_STATIC * trust)
+    return scene, _carry_forward(depth / _depth_ratio(camera, pixels, depth), trust, static)
+
+
+def _rate_match(
+    grays: list[Map], targets: Positions, is_fixed: Region, mismatch: float, unseen: float
+) -> Map:
+    """Rate each match from 0 to 1 by its gray levels, or as `unseen` if it is not in image 2."""
+    difference = sample(grays[1], np.ascontiguousarray(targets)) - grays[0]
+    misses = local_mean(np.abs(difference - local_mean(difference, 7)), 5) / np.float32(mismatch)
+    is_visible = cv2.remap((~is_fixed).view(np.uint8), targets[0], targets[1], cv2.INTER_NEAREST) > 0
+    return np.where(is_visible, 1 / (1 + misses * misses), np.float32(unseen))
+
+
+def _paste(scene: Scene, region: Region, flow: Positions, inverse_depth: Map) -> Scene:
+    """Replace the static pixels of a scene with values from a region of the coarse grid."""
+    # The flow of the other points may differ widely, so the interpolation leaves them out.
+    weight, full = region.astype(np.float32), scene.moving.shape
+    values = cv2.merge([*(flow * weight), inverse_depth * weight, weight])
+    around = cv2.blur(values, (3, 3))
+    values = np.where(region[..., None], values, around / np.maximum(around[..., 3:], np.float32(1e-3)))
+    use = ((resize(weight, full) > 0.5) & ~scene.moving).view(np.uint8)
+    use &= cv2.inRange(scene.flow, (0, 0), (0, 0)) == 0
+    large = resize_flow(np.ascontiguousarray(values[..., :2]), full)
+    return replace(
+        scene,
+        flow=cv2.copyTo(large, use, scene.flow.copy()),
+        static_flow=cv2.copyTo(large, use, scene.static_flow.copy()),
+        inverse_depth=cv2.copyTo(
+            resize(values[..., 2].copy(), full), use, required(scene.inverse_depth).copy()
+        ),
+    )
+
+
+def _depth_ratio(camera: CameraMotion, pixels: Positions, inverse_depth: Map) -> Map:
+    """Return each static point's depth in image 2, divided by its depth in image 1."""
+    turned = transform((camera.rotation @ np.linalg.inv(camera.intrinsics))[2:], pixels)[0]
+    return np.asarray(np.maximum(turned + inverse_depth * np.float32(camera.translation[2]), np.float32(0.2)))
+
+
+def _carry_forward(depth: Map, trust: Map, targets: Positions) -> KnownDepth:
+    """Move the inverse depth and the trust to their targets. Where nothing lands, the trust is 0."""
+    x, y = np.rint(targets).astype(np.int32)
+    inside = (x >= 0) & (x < depth.shape[1]) & (y >= 0) & (y < depth.shape[0]) & (trust > MIN_TRUST)
+    # Each key holds a point's nearness above its index, so the largest key names the point in front.
+    keys = np.rint(1e5 * (depth[inside].clip(-1, 9).astype(float) + 2)) * depth.size + np.flatnonzero(inside)
+    landed, square = np.zeros(depth.shape), np.ones((3, 3), np.uint8)
+    np.maximum.at(landed.reshape(-1), y[inside] * depth.shape[1] + x[inside], keys)
+    # A near surface grows, and what lies behind it must not show through the gaps between its points.
+    landed = cv2.morphologyEx(landed, cv2.MORPH_CLOSE, square)
+    landed = np.where(landed > 0, landed, cv2.dilate(landed, square))
+    sources = landed.astype(np.int64) % depth.size
+    return KnownDepth(
+        cv2.medianBlur(depth.ravel()[sources], 5), cv2.medianBlur(trust.ravel()[sources] * (landed > 0), 5)
+    )
+
+
+def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Region) -> Map | None:
+    """Convert the carried depth to this pair's, or return None if the two disagree.
+
+    The factor is the ratio of the speeds. A plane is added, which absorbs the errors of both rotations.
+    """
+    terms = np.stack([carried, *(pixels / np.float32(max(both.shape))), np.ones_like(depth)])
+    some = np.flatnonzero(both)[:: 1 + both.sum() // 2000]
+    if len(some) < 100:
+        return None
+    limits = tolerance.ravel()[some].astype(float)
+    rows, wanted = terms.reshape(4, -1)[:, some] / limits, depth.ravel()[some] / limits
+    misses = wanted - rows[0]
+    for softness in (8, 4, 2, 1, 0.5, 0.5):
+        weighted = rows / (1 + (misses / softness) ** 2)
+        factors = np.linalg.solve(weighted @ rows.T + 1e-3 * np.eye(4), weighted @ wanted)
+        misses = wanted - factors @ rows
+    if (np.abs(misses) < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
+        return None
+    return np.asarray(np.tensordot(factors.astype(np.float32), terms, 1))
