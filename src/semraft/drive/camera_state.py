@@ -162,7 +162,7 @@ def learn_mounting(
     for view, duration_s in reversed(views):
         back = replace(back, odometry=None, heading=state.heading)
         back, _ = _update(back, view, duration_s, height_m, is_mounting_known=True)
-    return replace(back, odometry=None, clock=replace(back.clock, frozen_s=0.0))
+    return replace(back, odometry=None, clock=replace(state.clock, frozen_s=0.0, change=back.clock.change))
 
 
 def _view(state: DriveState, grays: list[Gray], given: Hints, full: tuple[int, ...]) -> View:
@@ -189,7 +189,9 @@ def _update(
     if not is_mounting_known:
         heading = observe_heading(heading, view, step_s, distance_m, state.is_standing)
     prior = Prior(heading.direction, heading.std, distance_m, state.belief.below(SLOW_M_S) > 0.05)
-    sight = measure_pair(view, prior, state.tilt, state.exposure, state.is_standing, height_m)
+    sight = measure_pair(
+        view, prior, state.tilt, state.exposure, state.belief.below(SLOW_M_S) > CERTAIN, height_m
+    )
     ratio = state.odometry and sight.odometry and distance_ratio(state.odometry, sight.odometry)
     belief = speed.predict(state.belief, step_s, state.clock.frozen_s, ratio)
     evidence = weigh_distances(sight, height_m, step_s, state.belief.below(DRAG_M_S) > CERTAIN)
@@ -199,7 +201,8 @@ def _update(
         state, heading=heading.facing(sight.odometry), belief=belief, clock=clock, odometry=sight.odometry
     )
     state, road = _find_road(state, sight, height_m)
-    if not is_mounting_known and (road is not None or sight.odometry is not None):
+    # In a slow drive, distant buildings stay as sharp in the mean image as the hood does.
+    if not is_mounting_known and (road or sight.odometry) and belief.below(SLOW_M_S) < 0.5:
         exposure, mounting = learn_fixed_parts(state.exposure, state.mounting, view.grays, sight.camera, road)
         state = replace(state, exposure=exposure, mounting=mounting)
     veiled = road and state.exposure and find_veiled_road(state.mounting, state.exposure, view.grays[0], road)

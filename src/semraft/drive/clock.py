@@ -11,9 +11,9 @@ ASSUMED_STEP_S = 1 / 15
 """The time of a pair whose time is unknown. It only scales the accelerations that are allowed."""
 SAME_LEVELS = 2
 """Two images are copies if no gray level differs by more."""
-MIN_CHANGE, REPEAT_FRAC, MAX_MOVING_FRAC = 8.0, 0.25, 0.2
-"""After a pair with at least this change, one with a fraction of it and with few moving tracks is a lossy
-copy."""
+MIN_CHANGE, REPEAT_FRAC, NOISE_PX = 8.0, 0.25, 0.3
+"""After a pair with at least this change, one with a fraction of it is a lossy copy if three quarters of its
+tracks are shorter than the noise."""
 MEMORY_S = 4.0
 
 
@@ -36,7 +36,7 @@ class Clock:
 
     def repeat(self, step_s: float) -> "Clock":
         """Count a repeat. The change fades, so that a scene that comes to rest is not taken as frozen."""
-        return replace(self, change=0.9 * self.change, frozen_s=self.frozen_s + step_s)
+        return replace(self, change=0.7 * self.change, frozen_s=self.frozen_s + step_s)
 
     def advance(self, change: float, step_s: float, duration_s: float) -> "Clock":
         """Count a pair that is no repeat, and whose motion took `duration_s`."""
@@ -58,5 +58,8 @@ def is_repeat(clock: Clock, grays: list[Gray], change: float, tracks: Tracks, is
     """Return whether image 2 is a copy of image 1. A standing camera's images may be equal by themselves."""
     if not is_standing and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
         return True
-    is_frozen = clock.change > MIN_CHANGE and change < REPEAT_FRAC ** (1 + is_standing) * clock.change
-    return is_frozen and tracks.moves.sum() <= MAX_MOVING_FRAC * len(tracks.starts)
+    strictness = 4 if is_standing else 1  # Traffic that leaves the image also ends the change.
+    is_frozen = clock.change > strictness * MIN_CHANGE and strictness * change < REPEAT_FRAC * clock.change
+    return is_frozen and 4 * (np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX).sum() <= len(
+        tracks.starts
+    )

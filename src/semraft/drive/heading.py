@@ -17,8 +17,9 @@ SIGHT_STD = 0.02
 STREAK_PAIRS, STREAK_GAIN = 16, 12
 LONG_PX = 4.0
 """A measurement has a weight of 1 if its tracks are this long, and no track disagrees."""
-LANE_WEIGHT = 0.4
-"""The weight of the lane's direction, which differs from the heading in a bend and when changing lanes."""
+MIN_AGREEING_FRAC, LANE_WEIGHT = 0.5, 0.3
+"""If fewer tracks show one motion, the lane's direction is added with this weight. It differs from the
+heading in a bend and when changing lanes."""
 MIN_GRADIENT, MAX_EDGES = 1.5, 600
 """The gradient of a line's edge in gray levels per pixel, and the number of edges that vote."""
 MIN_VOTES = 8.0
@@ -50,7 +51,7 @@ class Heading:
 def observe_heading(
     before: Heading, view: View, step_s: float, distance_m: float, is_standing: bool
 ) -> Heading:
-    """Measure the heading if that is due: from the tracks, and where they are short, from the lane.
+    """Measure the heading if that is due: from the tracks, and where they disagree, from the lane.
 
     The lane shows in the mean difference of the frames, in which dashes join and reflections vanish.
     """
@@ -61,13 +62,14 @@ def observe_heading(
     heading = replace(before, streaks=streaks, age_s=before.age_s + step_s)
     if len(before.sights) >= FIRST_SIGHTS and heading.age_s < SIGHT_EVERY_S:
         return heading
-    odometry, weight = search_odometry(view, distance_m), 0.0
+    odometry, agreeing = search_odometry(view, distance_m), 0.0
     if odometry is not None and odometry.is_driving:
-        weight = min(float(np.median(np.linalg.norm(odometry.ends - odometry.starts, axis=1))) / LONG_PX, 1)
-        weight *= (len(odometry.starts) / len(view.tracks.starts)) ** 2
+        agreeing = len(odometry.starts) / len(view.tracks.starts)
+        length_px = np.median(np.linalg.norm(odometry.ends - odometry.starts, axis=1))
+        weight = agreeing**2 * min(length_px / LONG_PX, 1) ** 0.5
         heading = add_sight(heading, weight * mounted_heading(odometry, distance_m))
-    if weight < LANE_WEIGHT and not is_standing:
-        picture = cv2.addWeighted(streaks, 1, view.grays[0], 0.5 * (weight == 0), 0)
+    if agreeing < MIN_AGREEING_FRAC and not is_standing:
+        picture = cv2.addWeighted(streaks, 1, view.grays[0], 0.5 * (agreeing == 0), 0)
         if (lane := find_lane_direction(picture, view.intrinsics)) is not None:
             heading = add_sight(heading, LANE_WEIGHT * lane)
     return replace(heading, age_s=0.0)

@@ -12,13 +12,13 @@ from semraft.drive.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, ma
 from semraft.drive.standing import count_still_landmarks
 from semraft.geometry.types import CameraMotion
 
-MAX_EVIDENCE, CHANCE = 5.0, 1.5
+MAX_EVIDENCE, CHANCE = 5.0, 1.0
 """The largest logarithm of a likelihood ratio from the road of one pair, whose patches share their errors,
 and the part of it that chance explains."""
-TRAFFIC = 5.0
-"""What traffic explains in addition at low speeds, where the road itself shows clearly."""
+TRAFFIC, TRAFFIC_M_S = 6.0, 4.0
+"""What traffic explains in addition at low speeds, where the road shows clearly, and the scale of those."""
 MIN_LANDMARKS, KEPT_LANDMARKS = 6, 4
-"""The regions with still landmarks that show that a camera stands, and that it still does."""
+"""The regions with still landmarks that show that a camera stands, and that show it if it was slow before."""
 CREEP_M = 0.012
 """The distance that moves landmarks by as much as the noise of their tracks."""
 DRAG_M_S = 8.0
@@ -44,16 +44,19 @@ class Sight(NamedTuple):
 
 
 def measure_pair(
-    view: View, prior: Prior, tilt: Tilt, exposure: Exposure | None, was_standing: bool, height_m: float
+    view: View, prior: Prior, tilt: Tilt, exposure: Exposure | None, was_slow: bool, height_m: float
 ) -> Sight:
-    """Measure the camera's rotation and direction, the road, and what stays in its place."""
+    """Measure the camera's rotation and direction, the road, and what stays in its place.
+
+    `was_slow` says that the camera is known to have stood or crept in the pair before.
+    """
     odometry = fit_odometry(view, prior)
     odometry = odometry if odometry is not None and odometry.is_driving else None
     rotation, still, moving = np.eye(3), 0, 0
     if odometry is None or prior.may_reverse:
         rotation, misses_px = fit_rotation(view.tracks, view.intrinsics)
-        still, moving = count_still_landmarks(view, misses_px, prior.heading)
-        if was_standing and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
+        still, moving = count_still_landmarks(view, rotation, misses_px, prior.heading)
+        if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None
     camera = CameraMotion(view.intrinsics, rotation, -prior.heading) if odometry is None else odometry.camera
     road = None
@@ -66,7 +69,7 @@ def measure_pair(
         )
         images = [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in view.grays]
         road = match_road(images, view.ignored, camera, tilt, height_m)
-    is_enough = still >= (KEPT_LANDMARKS if was_standing else MIN_LANDMARKS)
+    is_enough = still >= MIN_LANDMARKS or (was_slow and still >= max(KEPT_LANDMARKS, 2 * moving))
     return Sight(
         camera,
         CameraMotion(view.intrinsics, rotation, np.zeros(3)),
@@ -77,19 +80,21 @@ def measure_pair(
     )
 
 
-def weigh_distances(sight: Sight, height_m: float, step_s: float, was_slow: bool) -> Values:
-    """Return the log-likelihood of each of `LEVELS`. `was_slow` says that the speed was below `DRAG_M_S`."""
+def weigh_distances(sight: Sight, height_m: float, step_s: float, was_below_drag: bool) -> Values:
+    """Return the log-likelihood of each of `LEVELS`."""
     distances_m, evidence = height_m * LEVELS, np.zeros(len(LEVELS))
     least = 0.0 if sight.odometry is None else sight.odometry.least_speed()
     if sight.road is not None:
         road = sight.road.log_likelihood()
-        chance = CHANCE + TRAFFIC * np.exp(-distances_m / (DRAG_M_S * step_s))
+        chance = CHANCE + TRAFFIC * np.exp(-distances_m / (TRAFFIC_M_S * step_s))
         road = (
             np.maximum(road - np.median(road[least / 2 <= LEVELS]) - chance, 0)
             if least < LEVELS[-1]
             else 0 * road
         )
-        if sight.odometry is None and sight.landmarks < (KEPT_LANDMARKS if was_slow else MIN_LANDMARKS + 2):
+        if sight.odometry is None and sight.landmarks < (
+            KEPT_LANDMARKS if was_below_drag else MIN_LANDMARKS + 2
+        ):
             road *= np.clip(2 * distances_m / (DRAG_M_S * step_s) - 2, 0, 1)
         road *= np.clip(2 * LEVELS / (least + 1e-9) - 1, 0, 1)
         evidence += road * MAX_EVIDENCE / max(road.max(), MAX_EVIDENCE)

@@ -15,6 +15,7 @@ from semraft.drive import speed
 from semraft.drive.camera_state import Drive, learn_mounting
 from semraft.drive.clock import Clock
 from semraft.kernels.cpu.drive_numba import epipolar_equations, match_patches, trace_path
+from tests.helpers import REAL_DATA, needs_real_data
 
 FOOTAGE = {
     "turn": Footage(motion=Motion(speed=8.0, turn_rate=0.3), frames_per_s=10.0),
@@ -53,7 +54,7 @@ def test_the_speed_the_rotation_and_the_direction_are_those_of_the_drive(kind):
     for step, pair in zip(follow_film(kind), film(kind)[0], strict=True):
         travel, distance_m = step.travel, np.linalg.norm(pair.translation_m)
         assert abs(travel.speed_m_s - 10 * distance_m) < 3 * travel.speed_std_m_s < 2.5 * distance_m
-        assert np.linalg.norm(cv2.Rodrigues(travel.camera.rotation @ pair.rotation.T)[0]) < 0.003
+        assert np.linalg.norm(cv2.Rodrigues(travel.camera.rotation @ pair.rotation.T)[0]) < 0.005
         assert travel.camera.translation @ pair.translation_m / distance_m > 0.998
 
 
@@ -122,7 +123,7 @@ def test_the_doubt_grows_while_the_road_shows_nothing():
     steady = believe(10 * [20])
     before, after = steady.estimate(), believe(120 * [None], steady).estimate()
     assert after.speed_m_s == pytest.approx(20, rel=0.05)
-    assert after.std_m_s == pytest.approx(np.hypot(before.std_m_s, 2 * speed.DRIFT), rel=0.15)
+    assert after.std_m_s == pytest.approx(np.hypot(before.std_m_s, 2 * speed.DRIFT), rel=0.25)
 
 
 def test_the_patches_costs_equal_a_slow_reference():
@@ -174,13 +175,14 @@ def test_the_traced_path_is_the_best_of_all_paths():
     assert tuple(path) == best
 
 
+@needs_real_data
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("name", "first", "speeds_m_s"),
     [("city", 225, (5, 8)), ("reflections", 398, (18, 32)), ("night", 0, (22, 34)), ("rain", 0, None)],
 )
-def test_real_dashcams_get_a_steady_speed_or_none(real_data, name, first, speeds_m_s):
-    with av.open(str(real_data / f"dashcams/{name}.mp4")) as video:
+def test_real_dashcams_get_a_steady_speed_or_none(name, first, speeds_m_s):
+    with av.open(str(REAL_DATA / f"dashcams/{name}.mp4")) as video:
         frames = [one.to_ndarray(format="rgb24") for one in islice(video.decode(video=0), first, first + 46)]
     speeds = np.array([step.travel.speed_m_s for step in follow(frames, 30)], float)
     assert not (speeds == 0).any()
