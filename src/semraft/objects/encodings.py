@@ -13,8 +13,8 @@ from semraft.config.data import ID_TABLES
 from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import read_ids
 from semraft.data.labels.label_images import count_colors, identify_classes, is_panoptic
-from semraft.data.labels.public_classes import BDD100K_PANOPTIC_CLASSES
-from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, VIPER_CLASSES, read_source_ids, viper_instances
+from semraft.data.labels.public_classes import BDD100K_PANOPTIC_CLASSES, CITYSCAPES_CLASSES
+from semraft.data.labels.taxonomy import VIPER_CLASSES, read_source_ids, viper_instances
 from semraft.notices import option, warn
 from semraft.objects.detections import MAX_OBJECTS
 from semraft.objects.instances import Instances, number_parts, number_values, split_into_parts
@@ -264,14 +264,10 @@ def _dataset_reader(
     values, table = np.unique(np.concatenate([np.unique(image) for image in images])), options.label_table
     zeros, top = np.mean([np.mean(image == 0) for image in images]), values.max()
     cityscapes = partial(_coded, names=_thing_names(CITYSCAPES_CLASSES))
-    if (
-        top >= COLOR
-        and (table == "viper-ids" or "inst" in files[0].parts)
-        and is_panoptic(count_colors(files[:2]))
-    ):
-        return lambda file: _coded(
-            viper_instances(file), 1 << 16, _thing_names(VIPER_CLASSES)
-        ), "VIPER's instances"
+    is_named_viper = table == "viper-ids" or "inst" in files[0].parts
+    if top >= COLOR and is_named_viper and is_panoptic(count_colors(files[:2])):
+        things = _thing_names(VIPER_CLASSES)
+        return lambda file: _coded(viper_instances(file), 1 << 16, things), "VIPER's instances"
     if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and top < 34 * 256:
         return lambda file: cityscapes(read_ids(file), 256), "KITTI's instances (256 x class + number)"
     is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))

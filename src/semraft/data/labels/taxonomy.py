@@ -14,6 +14,7 @@ from jaxtyping import Int32, Integer, UInt8
 from semraft.data.files.channels import read_channels
 from semraft.data.files.pictures import holds_ids, read_colors, read_ids
 from semraft.data.labels import public_classes
+from semraft.data.labels.public_classes import CITYSCAPES_CLASSES
 from semraft.ops.classes import CLASSES as CLASSES
 from semraft.ops.classes import THINGS, CommonClass
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FramePart, LabelTable, OwnTable, SourceClass
@@ -75,45 +76,6 @@ VIRTUAL_KITTI_CLASSES = (
     SourceClass(14, "Undefined", (0, 0, 0), 255),
 )
 """The classes of Virtual KITTI 2 (`colors.txt`). Its files hold colors, so the ids are row numbers."""
-
-CITYSCAPES_CLASSES = (
-    SourceClass(0, "unlabeled", (0, 0, 0), 255),
-    SourceClass(1, "ego vehicle", (0, 0, 0), 255),
-    SourceClass(2, "rectification border", (0, 0, 0), 255),
-    SourceClass(3, "out of roi", (0, 0, 0), 255),
-    SourceClass(4, "static", (0, 0, 0), 255),
-    SourceClass(5, "dynamic", (111, 74, 0), 255),
-    SourceClass(6, "ground", (81, 0, 81), 0),
-    SourceClass(7, "road", (128, 64, 128), 0),
-    SourceClass(8, "sidewalk", (244, 35, 232), 1),
-    SourceClass(9, "parking", (250, 170, 160), 0),
-    SourceClass(10, "rail track", (230, 150, 140), 0),
-    SourceClass(11, "building", (70, 70, 70), 3),
-    SourceClass(12, "wall", (102, 102, 156), 3),
-    SourceClass(13, "fence", (190, 153, 153), 4),
-    SourceClass(14, "guard rail", (180, 165, 180), 4),
-    SourceClass(15, "bridge", (150, 100, 100), 3),
-    SourceClass(16, "tunnel", (150, 120, 90), 3),
-    SourceClass(17, "pole", (153, 153, 153), 5),
-    SourceClass(18, "polegroup", (153, 153, 153), 5),
-    SourceClass(19, "traffic light", (250, 170, 30), 5),
-    SourceClass(20, "traffic sign", (220, 220, 0), 5),
-    SourceClass(21, "vegetation", (107, 142, 35), 6),
-    SourceClass(22, "terrain", (152, 251, 152), 2),
-    SourceClass(23, "sky", (70, 130, 180), 7),
-    SourceClass(24, "person", (220, 20, 60), 8),
-    SourceClass(25, "rider", (255, 0, 0), 8),
-    SourceClass(26, "car", (0, 0, 142), 10),
-    SourceClass(27, "truck", (0, 0, 70), 11),
-    SourceClass(28, "bus", (0, 60, 100), 11),
-    SourceClass(29, "caravan", (0, 0, 90), 11),
-    SourceClass(30, "trailer", (0, 0, 110), 11),
-    SourceClass(31, "train", (0, 80, 100), 11),
-    SourceClass(32, "motorcycle", (0, 0, 230), 9),
-    SourceClass(33, "bicycle", (119, 11, 32), 9),
-    SourceClass(255, "license plate", (0, 0, 142), 255),
-)
-"""The labelIds of Cityscapes, which KITTI uses too. The license plate's id of -1 is 255 in uint8."""
 
 _TRAINED = (7, 8, 11, 12, 13, 17, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 31, 32, 33)
 _BY_LABEL_ID = {entry.id: entry for entry in CITYSCAPES_CLASSES}
