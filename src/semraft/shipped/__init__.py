@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.shipped import public
-from semraft.storage.records import read_json
+from semraft.storage.records import file_sha256, read_json
 
 HERE = Path(__file__).parent
 DEFAULT = "small"
@@ -79,7 +79,7 @@ def weights_table() -> dict[str, dict[str, Any]]:
     """
     rows: dict[str, dict[str, Any]] = {}
     for name in shipped_names():
-        digest = public.file_sha256(HERE / f"{name}.safetensors")
+        digest = file_sha256(HERE / f"{name}.safetensors")
         rows[name] = {"shipped": True, "sha256": digest, **card(name)}
     files = {known.file: known for known in (*public.PRINCETON_FILES, *public.TORCHVISION_FILES)}
     for name, known in (public.NAMED | files).items():

@@ -1,6 +1,5 @@
 """Public RAFT weights: their names, their training data, and their download into torch's cache."""
 
-import hashlib
 import os
 import socket
 import sys
@@ -10,16 +9,13 @@ from pathlib import Path
 from urllib.error import HTTPError
 
 from semraft.notices import inform
+from semraft.storage.records import file_sha256
 
 TORCHVISION_URL = "https://download.pytorch.org/models"
 MIRROR_VARIABLE = "SEMRAFT_WEIGHTS_URL"
 """Environment variable with the address of a mirror that replaces `TORCHVISION_URL`."""
 TIMEOUT_S = 15.0
 """Seconds to wait for an answer. Firewalls of compute nodes often drop packets instead of rejecting them."""
-
-_CHAIRS = ("flying-chairs",)
-_THINGS = (*_CHAIRS, "flying-things", "flying-things-subset")
-_SINTEL = (*_THINGS, "sintel", "sintel-final", "kitti", "hd1k")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,19 +35,22 @@ class PublicWeights:
         return "small" if "small" in self.file else "large"
 
 
-def _torchvision(stem: str, sha256: str, about: str, trained_on: tuple[str, ...]) -> PublicWeights:
-    return PublicWeights(f"{stem}-{sha256}.pth", sha256, about, trained_on)
+def _torchvision(stem: str, sha256: str, trained: tuple[str, tuple[str, ...]]) -> PublicWeights:
+    return PublicWeights(f"{stem}-{sha256}.pth", sha256, *trained)
 
 
-_ON_THINGS = "trained on FlyingChairs and FlyingThings3D"
-_ON_SINTEL = f"{_ON_THINGS}, then on Sintel, KITTI 2015 and HD1K"
-_ON_KITTI = f"{_ON_SINTEL}, then on KITTI 2015 only"
+# The description and the datasets of each stage of RAFT's training.
+_ON_CHAIRS = "trained on FlyingChairs", ("flying-chairs",)
+_ON_THINGS = f"{_ON_CHAIRS[0]} and FlyingThings3D", (*_ON_CHAIRS[1], "flying-things", "flying-things-subset")
+_SINTEL = (*_ON_THINGS[1], "sintel", "sintel-final", "kitti", "hd1k")
+_ON_SINTEL = f"{_ON_THINGS[0]}, then on Sintel, KITTI 2015 and HD1K", _SINTEL
+_ON_KITTI = f"{_ON_SINTEL[0]}, then on KITTI 2015 only", _SINTEL
 
 NAMED = {
-    "raft-things": _torchvision("raft_large_C_T_V1", "22a6c225", _ON_THINGS, _THINGS),
-    "raft-large": _torchvision("raft_large_C_T_SKHT_V2", "ff5fadd5", _ON_SINTEL, _SINTEL),
-    "raft-kitti": _torchvision("raft_large_C_T_SKHT_K_V2", "b5c70766", _ON_KITTI, _SINTEL),
-    "raft-small": _torchvision("raft_small_C_T_V2", "01064c6d", _ON_THINGS, _THINGS),
+    "raft-things": _torchvision("raft_large_C_T_V1", "22a6c225", _ON_THINGS),
+    "raft-large": _torchvision("raft_large_C_T_SKHT_V2", "ff5fadd5", _ON_SINTEL),
+    "raft-kitti": _torchvision("raft_large_C_T_SKHT_K_V2", "b5c70766", _ON_KITTI),
+    "raft-small": _torchvision("raft_small_C_T_V2", "01064c6d", _ON_THINGS),
 }
 """The weights that are downloaded by name.
 
@@ -59,44 +58,22 @@ NAMED = {
 
 TORCHVISION_FILES = (
     *NAMED.values(),
-    _torchvision("raft_large_C_T_V2", "1bb1363a", _ON_THINGS, _THINGS),
-    _torchvision("raft_large_C_T_SKHT_V1", "0b8c9e55", _ON_SINTEL, _SINTEL),
-    _torchvision("raft_large_C_T_SKHT_K_V1", "4a6a5039", _ON_KITTI, _SINTEL),
-    _torchvision("raft_small_C_T_V1", "ad48884c", _ON_THINGS, _THINGS),
+    _torchvision("raft_large_C_T_V2", "1bb1363a", _ON_THINGS),
+    _torchvision("raft_large_C_T_SKHT_V1", "0b8c9e55", _ON_SINTEL),
+    _torchvision("raft_large_C_T_SKHT_K_V1", "4a6a5039", _ON_KITTI),
+    _torchvision("raft_small_C_T_V1", "ad48884c", _ON_THINGS),
 )
 """All RAFT weights of torchvision. Each can also be downloaded by its file name."""
 
-PRINCETON_FILES = (
-    PublicWeights(
-        "raft-small.pth",
-        "c7d41b9cc88442bb8aa911dbb33086dac55a226394b142937ff22d5578717332",
-        _ON_THINGS,
-        _THINGS,
-    ),
-    PublicWeights(
-        "raft-chairs.pth",
-        "c6c75465cf995d137f89ca2e2d08594ed390befbb8859f7f65c48bcc8feb0fd7",
-        "trained on FlyingChairs",
-        _CHAIRS,
-    ),
-    PublicWeights(
-        "raft-things.pth",
-        "fcfa4125d6418f4de95d84aec20a3c5f4e205101715a79f193243c186ac9a7e1",
-        _ON_THINGS,
-        _THINGS,
-    ),
-    PublicWeights(
-        "raft-sintel.pth",
-        "90630d2e7d488a0d3ccb5e8194524850c4c05c732ea4ff99799822c7fa5c5cbf",
-        _ON_SINTEL,
-        _SINTEL,
-    ),
-    PublicWeights(
-        "raft-kitti.pth",
-        "b9d170362415e1a27bd8402ee966a3ddf0d60df9b2df2c0b4949f5ced490a9e6",
-        _ON_KITTI,
-        _SINTEL,
-    ),
+PRINCETON_FILES = tuple(
+    PublicWeights(f"raft-{name}.pth", sha256, *trained)
+    for name, sha256, trained in (
+        ("small", "c7d41b9cc88442bb8aa911dbb33086dac55a226394b142937ff22d5578717332", _ON_THINGS),
+        ("chairs", "c6c75465cf995d137f89ca2e2d08594ed390befbb8859f7f65c48bcc8feb0fd7", _ON_CHAIRS),
+        ("things", "fcfa4125d6418f4de95d84aec20a3c5f4e205101715a79f193243c186ac9a7e1", _ON_THINGS),
+        ("sintel", "90630d2e7d488a0d3ccb5e8194524850c4c05c732ea4ff99799822c7fa5c5cbf", _ON_SINTEL),
+        ("kitti", "b9d170362415e1a27bd8402ee966a3ddf0d60df9b2df2c0b4949f5ced490a9e6", _ON_KITTI),
+    )
 )
 """The files of the RAFT authors. semraft reads them but does not download them."""
 
@@ -115,12 +92,6 @@ def identify(name: str) -> PublicWeights | None:
     digest = file_sha256(Path(name))
     known = (*NAMED.values(), *TORCHVISION_FILES, *PRINCETON_FILES)
     return next((weights for weights in known if digest.startswith(weights.sha256)), None)
-
-
-def file_sha256(path: Path) -> str:
-    """Compute the SHA-256 digest of a file, in hexadecimal digits."""
-    with open(path, "rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def url_of(weights: PublicWeights) -> str:

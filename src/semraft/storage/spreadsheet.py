@@ -29,9 +29,8 @@ def decode_text(content: bytes) -> tuple[str, str]:
     if content.startswith(_WORKBOOKS):
         raise ValueError("is a workbook, not a text file: save it as CSV")
     encodings = [name for mark, name in _BYTE_ORDER_MARKS.items() if content.startswith(mark)][:1]
-    if (
-        not encodings and content.count(0) > len(content) / 8
-    ):  # In UTF-16, every other byte of ASCII text is zero.
+    # In UTF-16, every other byte of ASCII text is zero.
+    if not encodings and content.count(0) > len(content) / 8:
         encodings = ["utf-16-le" if content[1::2].count(0) > content[::2].count(0) else "utf-16-be"]
     for encoding in encodings or ("utf-8", "cp1252"):
         try:

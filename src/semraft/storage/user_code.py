@@ -95,11 +95,8 @@ def report_errors(
     try:
         yield
     except Exception as error:
-        # torch's OutOfMemoryError is compared by name, because importing torch is slow.
-        if (
-            isinstance(error, (PluginError, MemoryError, *passes))
-            or type(error).__name__ == "OutOfMemoryError"
-        ):
+        is_full = type(error).__name__ == "OutOfMemoryError"  # By name, because importing torch is slow.
+        if is_full or isinstance(error, (PluginError, MemoryError, *passes)):
             raise
         message = error.msg if isinstance(error, SyntaxError) else " ".join(str(error).split())
         cause = f"{type(error).__name__}: {message}" if message else type(error).__name__

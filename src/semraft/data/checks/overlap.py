@@ -14,6 +14,7 @@ from jaxtyping import Bool, Float32
 from semraft.data.files.locate import fold_name
 from semraft.data.files.pictures import read_full_depth
 from semraft.sample import DamagedFile, FlowDataset, Pair, spread
+from semraft.storage.records import file_sha256
 
 THUMBNAIL_SIZE = (64, 48)
 """Width and height at which frames are compared."""
@@ -37,28 +38,18 @@ def split_overlaps(
     """
     training = [dataset for dataset in training if dataset.pairs and dataset.pairs[0].files]
     trained = {(dataset.name, pair.id): pair.scene for dataset in training for pair in dataset.pairs}
-    indices = [
-        k
-        for k in indices
-        if trained.get((validation.name, validation.pairs[k].id)) != validation.pairs[k].scene
-    ]
+    pairs = validation.pairs
+    indices = [k for k in indices if trained.get((validation.name, pairs[k].id)) != pairs[k].scene]
     trained_scenes = set(map(fold_name, set(trained.values())))
     warnings = []
-    if shared := [
-        validation.pairs[k].scene for k in indices if fold_name(validation.pairs[k].scene) in trained_scenes
-    ]:
+    if shared := [pairs[k].scene for k in indices if fold_name(pairs[k].scene) in trained_scenes]:
         scenes = list(dict.fromkeys(shared))
         more = f" and {len(scenes) - 3} more" if len(scenes) > 3 else ""
         warnings.append(
             f"{len(shared)} of {len(indices)} validation pairs belong to a scene that is in both splits "
             f"({', '.join(scenes[:3])}{more}), so the validation error is optimistic: hold out whole scenes"
         )
-    own = [
-        pair
-        for dataset in training
-        if dataset.name == "files" and not dataset.origin
-        for pair in dataset.pairs
-    ]
+    own = [pair for one in training if one.name == "files" and not one.origin for pair in one.pairs]
     if own and not validation.origin and (twins := list(_twins(own, validation, indices))):
         pair, twin = twins[0]
         warnings.append(
@@ -90,11 +81,6 @@ def flow_varies(flow: Float32[np.ndarray, "H W 2"], valid: Bool[np.ndarray, "H W
     return bool(valid.any() and np.ptp(flow[valid], axis=0).any())
 
 
-def file_digest(path: Path) -> bytes:
-    """Return the SHA-256 hash of a file."""
-    return hashlib.sha256(path.read_bytes()).digest()
-
-
 def _twins(
     training: Sequence[Pair], validation: FlowDataset, indices: Sequence[int]
 ) -> Iterator[tuple[Pair, Pair]]:
@@ -106,10 +92,10 @@ def _twins(
                 by_block[_middle_block(path)].append((pair, path))
 
     @functools.cache
-    def by_digest(block: tuple[int, bytes]) -> dict[bytes, list[Pair]]:
+    def by_digest(block: tuple[int, bytes]) -> dict[str, list[Pair]]:
         found = defaultdict(list)
         for pair, path in by_block.get(block, ()):
-            found[file_digest(path)].append(pair)
+            found[file_sha256(path)].append(pair)
         return found
 
     look = functools.lru_cache(2 * MAX_COMPARED)(appearance)
@@ -119,7 +105,7 @@ def _twins(
             path = _ground_truth(pair)
             if path is None or not (similar := by_digest(_middle_block(path))):
                 continue
-            if not (twins := similar.get(file_digest(path))):
+            if not (twins := similar.get(file_sha256(path))):
                 continue
             sample = validation[index]
             if not flow_varies(sample.flow, sample.valid):

@@ -15,10 +15,11 @@ import numpy as np
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
-from semraft.data.checks.overlap import MIN_CORRELATION, appearance, file_digest, flow_varies
+from semraft.data.checks.overlap import MIN_CORRELATION, appearance, flow_varies
 from semraft.data.datasets.pair_table import SPLITS
 from semraft.data.describe.pairing import Candidate, Fit, Pairs
 from semraft.sample import DamagedFile
+from semraft.storage.records import file_sha256
 
 HELD_OUT_FRAC = 0.2
 """Fraction of the pairs that are used for validation if no folder is named after a split."""
@@ -66,13 +67,11 @@ def assign_splits(pairs: Sequence[Candidate], scene_of: dict[str, str]) -> list[
     Folders named after splits decide. Otherwise whole scenes with about a fifth of the pairs are held out,
     starting from the last. If there is only one scene, the end of each of its sequences is held out.
     """
-    by_name = [
-        next((SPLITS[part] for part in map(str.lower, pair.image1.parts) if part in SPLITS), "train")
-        for pair in pairs
-    ]
+    named = [[SPLITS[part] for part in map(str.lower, pair.image1.parts) if part in SPLITS] for pair in pairs]
+    by_name = [splits[0] if splits else "train" for splits in named]
     if "val" in by_name:
         return by_name
-    if "test" in by_name and any(_is_named_train(pair) for pair in pairs):
+    if "test" in by_name and any("train" in splits for splits in named):
         return ["val" if split == "test" else split for split in by_name]
     sizes = Counter(scene_of[pair.scene] for pair in pairs)
     if len(sizes) == 1:
@@ -88,10 +87,6 @@ def assign_splits(pairs: Sequence[Candidate], scene_of: dict[str, str]) -> list[
             missing -= size
     held_out = held_out or {min(reversed(sizes), key=sizes.__getitem__)}
     return ["val" if scene_of[pair.scene] in held_out else "train" for pair in pairs]
-
-
-def _is_named_train(pair: Candidate) -> bool:
-    return any(SPLITS.get(part.lower()) == "train" for part in pair.image1.parts)
 
 
 def _split_by_time(pairs: Sequence[Candidate]) -> Iterator[tuple[Candidate, str]]:
@@ -123,11 +118,11 @@ def _links_by_content(folder: Path, sequences: _Sequences, fit: Fit | None) -> I
     firsts = [pairs[0] for pairs in sequences.values()]
     looks = np.stack([appearance(folder / pair.image1) for pair, _ in firsts])
     yield from enumerate(np.argmax(looks @ looks.T + np.eye(len(looks)) >= MIN_CORRELATION, axis=1).tolist())
-    seen: dict[bytes, int] = {}
+    seen: dict[str, int] = {}
     for number, (_, flow) in enumerate(firsts):
         with suppress(DamagedFile, OSError):
             if fit and flow:
-                other = seen.setdefault(file_digest(folder / flow), number)
+                other = seen.setdefault(file_sha256(folder / flow), number)
                 if other != number and flow_varies(*fit.units.read(folder / flow)):
                     yield other, number
 
