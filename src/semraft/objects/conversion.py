@@ -7,7 +7,6 @@ keys, so that none of these libraries is imported.
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,10 +20,10 @@ from semraft.objects.detections import (
     MIN_SCORE,
     Detection,
     box_around,
-    box_of_mask,
     has_same_aspect,
     is_wanted,
     make_box,
+    mask_detection,
     paint,
     remove_repeats,
     require_ordered,
@@ -69,11 +68,9 @@ def to_instances(objects: AnyObjects, size: Size) -> Instances:
         return source.instances(0, np.empty(size[:2], np.uint8))
     try:
         found = _convert(objects, size)
-        return (
-            found
-            if found.ids.shape == size[:2]
-            else replace(found, ids=resize_labels(found.ids, size)).select()
-        )
+        if found.ids.shape == size[:2]:
+            return found
+        return replace(found, ids=resize_labels(found.ids, size)).select()
     except ValueError as error:
         raise ValueError(f"objects: {error}") from error
 
@@ -84,17 +81,15 @@ def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[In
     A batch takes a list with an entry for each pair, or a tensor (B, H, W) or (B, N, H, W). Anything else
     applies to all pairs.
     """
-    is_list = isinstance(objects, list | tuple) and not any(
-        isinstance(one, list | tuple) and np.ndim(one) == 1 and len(one) for one in objects
-    )
+    is_list = isinstance(objects, list | tuple) and not any(map(_is_row, objects))
     is_stack = isinstance(objects, np.ndarray | Tensor) and objects.ndim >= 3
-    is_batch = (
-        (is_list or is_stack)
-        and len(objects) == len(sizes)
-        and (len(sizes) > 1 or not is_list or objects[0] is None)
-    )
-    each = list(objects) if is_batch else [objects] * len(sizes)
+    is_batch = is_stack or (is_list and (len(sizes) > 1 or (len(objects) == 1 and objects[0] is None)))
+    each = list(objects) if is_batch and len(objects) == len(sizes) else [objects] * len(sizes)
     return [None if one is None else to_instances(one, size) for one, size in zip(each, sizes, strict=True)]
+
+
+def _is_row(value: Any) -> bool:
+    return isinstance(value, list | tuple) and np.ndim(value) == 1 and len(value) > 0
 
 
 def _array(value: Any) -> np.ndarray:
@@ -108,18 +103,15 @@ def _array(value: Any) -> np.ndarray:
 
 def _convert(objects: Any, size: Size) -> Instances:
     if isinstance(objects, Instances):
-        if (
-            objects.ids.ndim != 2
-            or objects.ids.dtype.kind not in "biu"
-            or not 0 <= objects.ids.min() <= objects.ids.max() <= objects.ids.size
-        ):
+        ids = objects.ids
+        if ids.ndim != 2 or ids.dtype.kind not in "biu" or not 0 <= ids.min() <= ids.max() <= ids.size:
             raise ValueError("`ids` must be an integer array (H, W) that numbers the objects from 1")
         details = objects.classes, objects.scores, objects.track_ids
         if any(field is not None and len(field) < objects.count for field in details):
             raise ValueError(
                 f"`classes`, `scores` and `track_ids` need an entry for each of {objects.count} objects"
             )
-        return replace(objects, ids=objects.ids.astype(np.int32, copy=False)).select()
+        return replace(objects, ids=ids.astype(np.int32, copy=False)).select()
     if isinstance(objects, list | tuple) and len(objects) == 1 and _fields(objects[0], size) is not None:
         objects = objects[0]  # Detectors return a list with a result for each image.
     if (fields := _fields(objects, size)) is not None:
@@ -225,10 +217,7 @@ def _from_fields(
             raise ValueError(f"expected masks (N, {size[0]}, {size[1]}), got shape {stack.shape}")
         # Logits are cut at 0, and probabilities and gray levels in the middle.
         cut = 0 if stack.min(initial=0) < 0 else 127 if stack.max(initial=0) == 255 else 0.5
-        found = [
-            Detection(box_of_mask(mask), outline=partial(np.asarray, mask), canvas=mask.shape)
-            for mask in stack > cut
-        ]
+        found = [mask_detection(mask) for mask in stack > cut]
     elif polygons is not None:
         shapes = [
             _array(points).reshape(-1, 2) * 1.0 if len(points) else np.zeros((1, 2)) for points in polygons
@@ -245,11 +234,8 @@ def _from_fields(
             require_ordered(sum(one.is_reversed for one in found), len(found))
         except ValueError as error:
             raise ValueError(f"{error} (left, top, right, bottom)") from error
-    for field, values, convert in (
-        ("score", scores, float),
-        ("name", classes, _class_name),
-        ("track", tracks, int),
-    ):
+    details = ("score", scores, float), ("name", classes, _class_name), ("track", tracks, int)
+    for field, values, convert in details:
         if values is not None:
             if len(values) != len(found):
                 raise ValueError(f"has {len(found)} objects, but {len(values)} values of their {field}")

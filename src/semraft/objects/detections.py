@@ -78,10 +78,8 @@ def remove_repeats(detections: list[Detection]) -> tuple[list[Detection], list[i
     kept = []
     for one in detections:
         earlier = seen.setdefault(one.track, []) if one.track >= 0 else []
-        if (
-            not earlier
-            or box_overlaps(np.array([one.box], float), np.array(earlier, float)).max() <= DUPLICATE_OVERLAP
-        ):
+        overlaps = box_overlaps(np.array([one.box], float), np.array(earlier, float)) if earlier else 0
+        if np.max(overlaps) <= DUPLICATE_OVERLAP:
             earlier.append(one.box)
             kept.append(one)
     shared = [track for track, boxes in seen.items() if len(boxes) > 1]
@@ -97,6 +95,11 @@ def box_of_mask(mask: Mask) -> Box:
     """Return the bounding box of a mask."""
     left, top, width, height = map(float, cv2.boundingRect(mask.astype(np.uint8, order="C")))
     return left, top, left + width, top + height
+
+
+def mask_detection(mask: Mask) -> Detection:
+    """Return the detection of a mask that covers the whole frame."""
+    return Detection(box_of_mask(mask), outline=lambda: mask, canvas=mask.shape)
 
 
 def has_same_aspect(own: Size, size: Size) -> bool:

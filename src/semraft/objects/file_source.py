@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import get_args
 
@@ -18,7 +17,7 @@ from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import IMAGES, files_below, single_frames
 from semraft.notices import option, warn
 from semraft.objects.detection_files import SAMPLED_FRAMES, DetectionFiles, check_boxes, naming
-from semraft.objects.detections import Detection, box_of_mask, is_wanted, paint, resize_labels
+from semraft.objects.detections import Detection, is_wanted, mask_detection, paint, resize_labels
 from semraft.objects.encodings import choose_reader, read_own_instances
 from semraft.objects.instances import Instances, Size
 from semraft.objects.masks import NotAMask, read_pixels, to_values
@@ -88,7 +87,7 @@ class MaskFiles:
                 f"several files fit its frame, but {file.name} is not the mask of one object: pass a folder "
                 "with one label image for each frame"
             )
-        return Detection(box_of_mask(mask), outline=partial(np.asarray, mask), canvas=mask.shape)
+        return mask_detection(mask)
 
 
 class FileSource:
@@ -126,12 +125,8 @@ class FileSource:
 
     def _match(self, path: Path, frames: InputFrames, options: ObjectOptions) -> Match:
         names = self.files.names
-        if (
-            path.is_file()
-            and len(names.names) == 1
-            and len(frames.used) == 1
-            and not (names.are_rows and frames.video)
-        ):
+        is_single = len(names.names) == len(frames.used) == 1 and not (names.are_rows and frames.video)
+        if path.is_file() and is_single:
             return Match({frames.used[0]: list(names.names)}, "")
         if path.is_file() and path.suffix.lower() in MASK_SUFFIXES:
             raise ValueError("is one image, but there are several pairs: pass a folder")
@@ -177,29 +172,23 @@ def _list_files(path: Path, frames: InputFrames, stated: str) -> tuple[Path, lis
     suffixes = (MASK_SUFFIXES if stated not in get_args(TextFormat) else ()) + (
         TEXT_SUFFIXES if stated not in get_args(MaskFormat) else ()
     )
+    # The frames may lie among their labels.
+    images = [frame for frame in frames.all if isinstance(frame, Path)] if frames.video is None else []
+    places = {image.parent for image in images}
+    are_among = any(place.resolve().is_relative_to(folder.resolve()) for place in places)
+    own = {image.resolve() for image in images if are_among}
     by_suffix = defaultdict(list)
-    for file in files_below(folder):
+    for file in (folder / name for name in files_below(folder)):
         suffix = file.suffix.lower()
-        if suffix in suffixes and not (suffix in TEXT_SUFFIXES and _OTHER_FILES.match(file.name)):
-            by_suffix[suffix].append(folder / file)
-    places = (
-        {frame.parent for frame in frames.all if isinstance(frame, Path)} if frames.video is None else set()
-    )
-    if any(place.resolve().is_relative_to(folder.resolve()) for place in places):
-        own = {Path(str(frame)).resolve() for frame in frames.all}
-        by_suffix = defaultdict(
-            list,
-            {key: [file for file in files if file.resolve() not in own] for key, files in by_suffix.items()},
-        )
-    kinds = sorted(
-        filter(by_suffix.get, by_suffix), key=lambda key: (-len(by_suffix[key]), suffixes.index(key))
-    )
+        is_other = suffix in TEXT_SUFFIXES and _OTHER_FILES.match(file.name)
+        if suffix in suffixes and not is_other and not (own and file.resolve() in own):
+            by_suffix[suffix].append(file)
+    kinds = sorted(by_suffix, key=lambda key: (-len(by_suffix[key]), suffixes.index(key)))
     if not kinds:
         hint = f". {NOT_XML}" if any(folder.rglob("*.xml")) else ""
         raise ValueError(f"holds no label files ({', '.join(suffixes)}){hint}")
-    files = by_suffix[
-        next((key for key in kinds if len(kinds) > 1 and not _is_photograph(by_suffix[key][0])), kinds[0])
-    ]
+    labels = (key for key in kinds if len(kinds) > 1 and not _is_photograph(by_suffix[key][0]))
+    files = by_suffix[next(labels, kinds[0])]
     # Cityscapes keeps three label images of each frame in one folder.
     return folder, [file for file in files if file.stem.endswith("_instanceIds")] or files
 

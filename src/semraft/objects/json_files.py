@@ -13,7 +13,7 @@ import numpy as np
 from semraft.objects.box_rows import find_columns, parse_row
 from semraft.objects.detections import NO_BOX, Detection, box_around, make_box, paint
 from semraft.objects.run_lengths import run_length_detection
-from semraft.objects.text_files import DetectionFile, explain, read_user_text
+from semraft.objects.text_files import DetectionFile, FrameDetections, explain, read_user_text
 from semraft.sample import Mask
 from semraft.storage.npz import MAX_PIXELS
 from semraft.storage.records import Count, DamagedFile
@@ -99,7 +99,7 @@ def read_json_file(path: Path) -> DetectionFile:
 
 def _rows(path: Path, rows: list[dict[str, Any]]) -> DetectionFile:
     """Read objects whose keys are the titles of a table. Ultralytics nests the box, and may add a polygon."""
-    frames: dict[int | str | None, list[Detection]] = {}
+    frames: FrameDetections = {}
     columns_of, columns = cache(find_columns), {}
     for at, row in enumerate(rows):
         row = row | row["box"] if isinstance(row.get("box"), dict) else row
@@ -119,12 +119,10 @@ def _rows(path: Path, rows: list[dict[str, Any]]) -> DetectionFile:
     )
 
 
-def _coco(path: Path, document: _Document, place: str) -> dict[int | str | None, list[Detection]]:
+def _coco(path: Path, document: _Document, place: str) -> FrameDetections:
     names = {str(category.id): category.name for category in document.categories}
     images = {str(image.id): image for image in document.images}
-    frames: dict[int | str | None, list[Detection]] = {
-        image.file_name or image.id: [] for image in images.values()
-    }
+    frames: FrameDetections = {image.file_name or image.id: [] for image in images.values()}
     for at, entry in enumerate(document.annotations or ()):
         try:
             found, image = _annotation(entry), images.get(str(entry.image_id))
@@ -132,11 +130,8 @@ def _coco(path: Path, document: _Document, place: str) -> dict[int | str | None,
                 raise ValueError(f"no image has the id {entry.image_id!r}")
         except ValueError as error:
             raise DamagedFile(path, f"{error} - at `{place}[{at}]`") from error
-        tracks = (
-            entry.track_id,
-            entry.instance_id,
-            isinstance(entry.attributes, dict) and entry.attributes.get("track_id"),
-        )
+        attributes = entry.attributes if isinstance(entry.attributes, dict) else {}
+        tracks = entry.track_id, entry.instance_id, attributes.get("track_id")
         category = str(entry.category_id)
         frames.setdefault(image.file_name or image.id if image else entry.image_id, []).append(
             found._replace(
@@ -185,12 +180,9 @@ def _labelme(path: Path, document: _Document) -> list[Detection]:
         except ValueError as error:
             raise DamagedFile(path, f"{error} - at `$.shapes[{at}]`") from error
         if (before := groups.get(key)) and before.has_area:
-            both = before.outline, found.outline
-            outline = (
-                both[0] + both[1]
-                if isinstance(both[0], list) and isinstance(both[1], list)
-                else partial(_unite, before, found)
-            )
+            one, two = before.outline, found.outline
+            united = partial(_unite, before, found)
+            outline = one + two if isinstance(one, list) and isinstance(two, list) else united
             box = box_around(np.reshape([before.box, found.box], (-1, 2)))
             found = found._replace(box=box, outline=outline) if found.has_area else before
         groups[key] = found

@@ -134,9 +134,8 @@ def _path_of(frames: InputFrames, frame: FrameKey) -> str:
 
 def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[str]]:
     """Group the labels by frame name, without export tags. A folder named after a frame is one group."""
-    folders, stems = (
-        {part for path in paths for part in path.split(os.sep)[at]} for at in (slice(-1), slice(-1, None))
-    )
+    folders = {part for path in paths for part in path.split(os.sep)[:-1]}
+    stems = set(map(os.path.basename, paths))
     is_marked = any(map(_EXPORT_MARKS.search, stems))
     groups = defaultdict(list)
     for name in labels.names:
@@ -199,14 +198,10 @@ def _match_numbers(
         return None
     length = min(lengths) if rests else lengths.most_common(1)[0][0]
     pieces = {name: parts for name, parts in pieces.items() if len(parts) == length}
-    at = (
-        length - 2
-        if labels.are_rows
-        else max(
-            range(length - 2, 0, -2),
-            key=lambda at: _rate_column([parts[at] for parts in pieces.values()], sequence),
-        )
-    )
+    at = length - 2
+    if not labels.are_rows:
+        columns = list(zip(*pieces.values(), strict=True))
+        at = max(range(at, 0, -2), key=lambda at: _rate_column(columns[at], sequence))
     # Labels of other sequences have other words before the frame number, or for tables anything else.
     series = {"".join(parts[: at : 1 if labels.are_rows else 2]): name for name, parts in pieces.items()}
     if len(series) > 1:
@@ -254,7 +249,7 @@ def _match_numbers(
     return Match(found, how, frozenset(sequence.frames.values()) - found.keys())
 
 
-def _rate_column(digits: list[str], sequence: _Sequence) -> tuple[bool, bool, bool, int, int]:
+def _rate_column(digits: Sequence[str], sequence: _Sequence) -> tuple[bool, bool, bool, int, int]:
     """Rate how much one of the numbers in the names looks like a frame's, unlike a date or an object's."""
     distinct, last = set(digits), max(sequence.frames) + 1
     is_named = 2 * len(distinct & sequence.digits) > len(distinct)

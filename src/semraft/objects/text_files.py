@@ -24,13 +24,15 @@ MAX_TITLE_LINES = 20
 SAMPLED_FILES, SAMPLED_ROWS = 50, 1000
 NOT_XML = "semraft reads no XML or ZIP files: export from CVAT as COCO, YOLO or MOT, and unpack the archive"
 
+FrameDetections = dict[int | str | None, list[Detection]]
+"""The detections by frame number or image name. The key of a file that holds one frame is None."""
+
 
 class DetectionFile(NamedTuple):
     """The content of a file."""
 
     format: str
-    frames: dict[int | str | None, list[Detection]]
-    """The detections by frame number or image name. The key of a file that holds one frame is None."""
+    frames: FrameDetections
     first_number: int | None = None
     """The number of the first frame, if the format defines it."""
     has_plain_xy: bool = False
@@ -68,7 +70,7 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
         return DetectionFile("", {None: []})
     split = next((_splitter(line) for _, line in lines if _is_row(line)), str.split)
     number = lines[0][0]
-    found: dict[int | str | None, list[Detection]] = defaultdict(list)
+    found: FrameDetections = defaultdict(list)
     columns = next(filter(None, map(_header, titles)), {})
     try:
         _require_known_titles(titles, len(split(lines[0][1])))
@@ -143,12 +145,8 @@ def _splitter(line: str) -> Callable[[str], list[str]]:
 
     def split(text: str) -> list[str]:
         text = text.rstrip(delimiter + " ")
-        cells = (
-            next(csv.reader([text], delimiter=delimiter, skipinitialspace=True))
-            if '"' in text
-            else text.split(delimiter)
-        )
-        cells = [cell.strip() for cell in cells]
+        quoted = csv.reader([text], delimiter=delimiter, skipinitialspace=True) if '"' in text else None
+        cells = [cell.strip() for cell in (next(quoted) if quoted else text.split(delimiter))]
         return [cell.replace(",", ".") if "," in cell and NUMBER.fullmatch(cell) else cell for cell in cells]
 
     return split
