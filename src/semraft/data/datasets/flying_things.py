@@ -45,11 +45,8 @@ def index(
         frames, flows = images[rendering] / place / camera, sequence / f"into_{direction}" / camera
         prefix, suffix = f"OpticalFlowInto{direction.capitalize()}_", f"_{camera[0].upper()}.pfm"
         numbers = frame_numbers(listing, frames, r"(\d{4})\.(?:png|webp)")
-        kind = (
-            "webp"
-            if {Path(name).suffix for name in listing(frames)} & {".png", ".webp"} == {".webp"}
-            else "png"
-        )
+        suffixes = {Path(name).suffix for name in listing(frames)}
+        kind = "webp" if ".webp" in suffixes and ".png" not in suffixes else "png"
         numbers |= frame_numbers(listing, flows, rf"{prefix}(\d{{4}}){suffix}")
         for frame in sorted(numbers)[:-1] if step > 0 else sorted(numbers)[1:]:
             files = {

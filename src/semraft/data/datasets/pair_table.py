@@ -88,12 +88,8 @@ def read_pair_table(path: Path) -> dict[str, PairRow]:
         rows.append(PairRow(paths, storage, scene or Path(pair[0]).parent.as_posix(), split))
     stems = [Path(row.paths["image1"]).with_suffix("").as_posix() for row in rows]
     uses = Counter(stems)
-    return {
-        stem
-        if uses[stem] == 1
-        else "+".join(unprotect_path(row.paths[name]) for name in ("image1", "image2")): row
-        for stem, row in zip(stems, rows, strict=True)
-    }
+    both = ("+".join(unprotect_path(row.paths[name]) for name in ("image1", "image2")) for row in rows)
+    return {stem if uses[stem] == 1 else long: row for stem, long, row in zip(stems, both, rows, strict=True)}
 
 
 def _read_storage(row: Row) -> Storage:

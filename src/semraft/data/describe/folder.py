@@ -55,7 +55,8 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     ground_truth = {path: kind for path, kind in kinds.items() if kind.name not in ("frames", "other")}
     families, orphans = families_of(ground_truth, frames)
     deep_frames = [frame for frame in frames if kinds[frame].has_16_bits]
-    bits = (stated.bits or _bits_used(folder, deep_frames)) if deep_frames else None
+    largest = max((int(image.max()) for image in _sampled_frames(folder, deep_frames)), default=0)
+    bits = (stated.bits or used_bits(largest)) if deep_frames else None
     flows = [
         one for one in families if one.kind.name == "flow" and (one.kind.stated or not stated.has("flow"))
     ]
@@ -82,6 +83,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     unused += _unused_series(series, paired)
     if orphans:
         unused.append(f"{len(orphans)} files that belong to no frame, such as {orphans[0]}")
+    shapes = [MAX_CROP, *(image.shape for image in _sampled_frames(folder, sorted(paired)))]
     return Description(
         folder=folder,
         files=len(kinds),
@@ -96,7 +98,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         ],
         unused=unused,
         has_unfit_flow=bool(sizes) and fit is None,
-        crop=_largest_crop(folder, sorted(paired)),
+        crop=(min(shape[0] for shape in shapes) // 8 * 8, min(shape[1] for shape in shapes) // 8 * 8),
     )
 
 
@@ -124,11 +126,8 @@ def _classify(folder: Path, stated: Stated) -> _Series:
         if kind.name in ("frames", "preview") and stated.has("frames") and not kind.stated:
             series[number] = Kind("other", "not selected by --frames"), members
         elif kind.name == "preview":
-            other = Kind(
-                "other",
-                "the name suggests images of labels or measurements; pass --frames if they are frames",
-            )
-            series[number] = other if has_frames else kind._replace(name="frames"), members
+            why = "the name suggests images of labels or measurements; pass --frames if they are frames"
+            series[number] = Kind("other", why) if has_frames else kind._replace(name="frames"), members
     return series
 
 
@@ -162,29 +161,18 @@ def _size_mismatch(folder: Path, flows: Family) -> str:
     return ""
 
 
+def _sampled_frames(folder: Path, frames: Sequence[Path]) -> Iterator[np.ndarray]:
+    """Yield a sample of the frames in their full depth, without those that can't be read."""
+    for frame in spread(frames, FRAMES_LOOKED_AT):
+        with suppress(DamagedFile, OSError):
+            yield read_full_depth(folder / frame)
+
+
 def _low_contrast(folder: Path, frames: Sequence[Path]) -> Iterator[Guess]:
-    with suppress(DamagedFile, OSError):
-        if frames and (narrow := narrow_range([read_full_depth(folder / frames[0])])):
+    for image in _sampled_frames(folder, frames[:1]):
+        if narrow := narrow_range([image]):
             why = "training keeps few of these levels: stretch the frames to 8 bits first"
             yield Guess("contrast", f"{frames[0]} holds values from {narrow[0]} to {narrow[1]}", "sure", why)
-
-
-def _bits_used(folder: Path, frames: Sequence[Path]) -> int:
-    """Return the smallest common bit depth that holds the values in a sample of 16-bit frames."""
-    largest = 0
-    for frame in spread(frames, FRAMES_LOOKED_AT):
-        with suppress(DamagedFile, OSError):
-            largest = max(largest, int(read_full_depth(folder / frame).max()))
-    return used_bits(largest)
-
-
-def _largest_crop(folder: Path, frames: Sequence[Path]) -> tuple[int, int]:
-    height, width = MAX_CROP
-    for frame in spread(frames, FRAMES_LOOKED_AT):
-        with suppress(DamagedFile, OSError):
-            rows, columns = read_full_depth(folder / frame).shape[:2]
-            height, width = min(height, rows // 8 * 8), min(width, columns // 8 * 8)
-    return height, width
 
 
 def _is_sparse(folder: Path, fit: Fit) -> bool:
@@ -205,25 +193,18 @@ def _unused_series(series: _Series, paired: set[Path]) -> Iterator[str]:
             yield f"{series_name(paths[0])}: {len(left)} of {len(paths)} frames are unpaired, e.g. {left[0]}"
 
 
-def _scene_changes(folder: Path, pairs: Pairs, bits: int) -> list[Guess]:
-    """Check a sample of pairs, and return a finding if the frames of any pair show different scenes."""
+def _scene_changes(folder: Path, pairs: Pairs, bits: int) -> Iterator[Guess]:
+    """Check a sample of pairs, and yield a finding if the frames of any pair show different scenes."""
     sample, changes = spread(pairs, FRAMES_LOOKED_AT), []
     for pair, _ in sample:
         with suppress(DamagedFile, OSError):
             image1, image2 = (read_frame(folder / path, bits) for path in (pair.image1, pair.image2))
             if image1.shape == image2.shape and is_scene_change(image1, image2):
                 changes.append(pair)
-    if not changes:
-        return []
-    found = f"{len(changes)} of {len(sample)} sampled pairs show two different scenes"
-    return [
-        Guess(
-            "cuts",
-            found,
-            "likely",
-            f"for example {changes[0].image1} and {changes[0].image2}: delete such rows",
-        )
-    ]
+    if changes:
+        found = f"{len(changes)} of {len(sample)} sampled pairs show two different scenes"
+        why = f"for example {changes[0].image1} and {changes[0].image2}: delete such rows"
+        yield Guess("cuts", found, "likely", why)
 
 
 def _rows(
@@ -232,6 +213,7 @@ def _rows(
     files: dict[Role, dict[Path, Path]] = defaultdict(dict)
     files |= {role: choice.family.of_frame() for role, choice in roles.chosen.items()}
     scale_u, scale_v = fit.units.scale if fit and fit.units.scale != (1, 1) else (None, None)
+    holds_occlusion = fit is not None and fit.family.kind.holds_occlusion
     splits = assign_splits([pair for pair, _ in pairs], scene_of)
     for (pair, flow), split in zip(pairs, splits, strict=True):
         cells = {
@@ -244,9 +226,7 @@ def _rows(
             "labels2": files["labels"].get(pair.image2),
             "instances1": files["instances"].get(pair.image1),
             "instances2": files["instances"].get(pair.image2),
-            "occlusion": flow
-            if fit and fit.family.kind.holds_occlusion
-            else files["occlusion"].get(pair.image1),
+            "occlusion": flow if holds_occlusion else files["occlusion"].get(pair.image1),
             "encoding": fit and fit.units.encoding,
             "scale_u": scale_u,
             "scale_v": scale_v,

@@ -5,6 +5,7 @@
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -84,9 +85,8 @@ def kind_of(paths: Sequence[Path], name: Path | None = None, stated: tuple[Role,
     try:
         kind = _stated_kind(paths, stated) if stated else _guessed_kind(paths, name)
     except (DamagedFile, OSError) as error:
-        return (
-            kind_of(paths[1:], name, stated) if len(paths) > 1 else Kind("other", f"cannot be read: {error}")
-        )
+        unreadable = Kind("other", f"cannot be read: {error}")
+        return kind_of(paths[1:], name, stated) if len(paths) > 1 else unreadable
     return kind._replace(hint=name_hint(name), stated=stated)
 
 
@@ -144,8 +144,10 @@ def _guessed_kind(paths: Sequence[Path], name: Path) -> Kind:
         try:
             return _flow(paths[0])
         except DamagedFile:
-            if suffix in ARRAY_SUFFIXES and _is_mask_array(paths[0]):
-                return Kind("mask", f"{suffix} files with one whole number per pixel")
+            if suffix in ARRAY_SUFFIXES:
+                with suppress(DamagedFile):
+                    read_mask_file(paths[0], role="occlusion")
+                    return Kind("mask", f"{suffix} files with one whole number per pixel")
             raise
     if suffix == ".png":
         return _kind_of_png(paths, name)
@@ -158,14 +160,6 @@ def _flow(path: Path) -> Kind:
     if key == "mask" and marks_leaving_pixels(read_mask_file(path), flow, valid):
         return Kind("flow", why, holds_occlusion=True)
     return Kind("flow", f"{why}; their array `{key}` marks the valid pixels" if key else why)
-
-
-def _is_mask_array(path: Path) -> bool:
-    try:
-        read_mask_file(path, role="occlusion")
-    except DamagedFile:
-        return False
-    return True
 
 
 def _png_encoding(samples: Integer[np.ndarray, "H W C"]) -> Encoding | None:

@@ -110,12 +110,8 @@ def _choose_labels(
         )
         is_known = classes.sure != "guess"
         if is_known or kind.stated or kind.hint != "instances":
-            rank = (
-                _coverage(family, frames),
-                is_known,
-                kind.hint == "labels",
-                not (classes.by_color or classes.channel),
-            )
+            holds_ids = not (classes.by_color or classes.channel)
+            rank = _coverage(family, frames), is_known, kind.hint == "labels", holds_ids
             ranked.append((rank, family, classes))
     if not ranked:
         return None

@@ -179,10 +179,8 @@ def _times_as_numbers(stems: list[str]) -> list[str]:
     if _have_stamps(stems):
         return _most_regular_reading(stems, UNPADDED_TIME_STAMP)
     if all(map(SECONDS.fullmatch, stems)):
-        times, lengths = (
-            _most_regular_reading(stems, SECONDS),
-            {len(stem.partition(".")[2]) for stem in stems},
-        )
+        times = _most_regular_reading(stems, SECONDS)
+        lengths = {len(stem.partition(".")[2]) for stem in stems}
         # `0.05, 0.1, 0.15` are times, but `1.9, 1.10, 1.11` are a scene and its frames.
         is_counter = max(lengths) < 6 and any(re.search(r"\.\d+0$", stem) for stem in stems)
         if len(lengths) == 1 or (not is_counter and _unevenness(times) < 0.25):

@@ -136,9 +136,8 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
             if packet is None:
                 index.truncated = True
                 break
-            if position and (packet.pos or 0) - end_byte > max(
-                MAX_HEADER_BYTES, min(last_size, packet.size) // 2
-            ):
+            unused_bytes = (packet.pos or 0) - end_byte
+            if position and unused_bytes > max(MAX_HEADER_BYTES, min(last_size, packet.size) // 2):
                 after_unused_bytes.add(position)
             end_byte = max(end_byte, packet.pos or 0) + packet.size
             if packet.stream_index != stream.index:
@@ -348,9 +347,8 @@ def _decode(
     packets = (packet for packet in _packets(container) if packet and packet.stream_index == stream.index)
     for position, packet in enumerate(chain(islice(packets, start, None), [None]), start):
         if packet is not None:
-            if (
-                position in index.holes
-            ):  # The hole counts as one lost frame, and starts in the previous packet.
+            # A hole counts as one lost frame, and starts in the previous packet.
+            if position in index.holes:
                 waiting[-position] = group
                 first_error.setdefault(group, position - 1)
             group = position if packet.is_keyframe else group
