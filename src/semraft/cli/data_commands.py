@@ -149,12 +149,8 @@ def describe(
     from semraft.data.describe.stated import Stated
     from semraft.data.files.flow_units import FlowUnits
 
-    require(
-        all(0 < abs(factor) < math.inf for factor in flow_scale),
-        "flow-scale",
-        flow_scale,
-        "two nonzero numbers",
-    )
+    is_usable = all(0 < abs(factor) < math.inf for factor in flow_scale)
+    require(is_usable, "flow-scale", flow_scale, "two nonzero numbers")
     require(bits is None or 8 <= bits <= 16, "bits", bits, "8 to 16")
     stated = Stated(
         patterns={
@@ -222,14 +218,6 @@ def pack(
             refuse_doubtful_table(found)
         return found
 
-    counts = write(
-        source,
-        root,
-        out,
-        split,
-        images=images,
-        workers=workers,
-        damaged=damaged,
-        progress=partial(tqdm, unit="pair"),
-    )
+    bar = partial(tqdm, unit="pair")
+    counts = write(source, root, out, split, images=images, workers=workers, damaged=damaged, progress=bar)
     print(f"pack: {out} ({', '.join(f'{count} {name} pairs' for name, count in counts.items())})")

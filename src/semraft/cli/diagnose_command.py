@@ -41,11 +41,10 @@ def diagnose(
             raise ValueError(f"--out writes a single page, but {run} is a folder of runs: pass a single run")
         return _diagnose_all(run, runs, against, json, checks)
     found, page = _diagnose_one(run, against, out)
-    print(
-        dumps(_as_json(found, page), indent=2)
-        if json
-        else f"{as_text(found, checks)}\n\npage: {page.resolve()}"
-    )
+    if json:
+        print(dumps(_as_json(found, page), indent=2))
+    else:
+        print(f"{as_text(found, checks)}\n\npage: {page.resolve()}")
     return 0
 
 

@@ -1,6 +1,5 @@
 """The commands `convert`, `export`, `submit` and `view`."""
 
-import sys
 from pathlib import Path
 from typing import Literal
 
@@ -20,7 +19,7 @@ from semraft.cli.options import (
     selects_kernels,
 )
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
-from semraft.notices import inform
+from semraft.notices import inform, warn
 
 
 def convert(
@@ -53,7 +52,7 @@ def convert(
         model = mix_weights(model, load(mix_with), mix_frac)
     difference_px, lost = convert_weights(model, out, layout)
     if lost:
-        print(f"! {lost}", file=sys.stderr)
+        warn(lost)
     print(f"weights: {out} (flow on a synthetic pair differs by {difference_px:.1g} px)")
 
 
@@ -87,10 +86,7 @@ def export(
     print(f"network: {out} ({updates} iterations, {compared})")
     own = f"--start {model.validation_start} --finish {model.validation_finish}"
     if own != (alone := "--start zero --finish none"):
-        print(
-            f"! the graph contains only the network ({alone}), but predict uses {own} by default",
-            file=sys.stderr,
-        )
+        warn(f"the graph contains only the network ({alone}), but predict uses {own} by default")
 
 
 @selects_kernels

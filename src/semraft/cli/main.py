@@ -148,11 +148,8 @@ def main() -> None:
     """Run the command in `sys.argv` and exit with its exit code."""
     if not sys.stderr.isatty():
         os.environ.setdefault("TQDM_MININTERVAL", "10")  # Keep progress bars from flooding a log file.
-    if sys.argv[1:2] not in (
-        ["train"],
-        ["adapt"],
-        ["study"],
-    ):  # Small training steps are faster with spinning threads.
+    # Small training steps are faster with spinning threads.
+    if sys.argv[1:2] not in (["train"], ["adapt"], ["study"]):
         # Let idle threads sleep. On a busy machine, spinning threads slow a prediction down many times.
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
     if sys.argv[1:2] != ["train"]:  # Training installs a handler that saves a checkpoint.
@@ -185,14 +182,10 @@ def run(arguments: Sequence[str]) -> int:
     try:
         plugins, options = split_plugins(arguments[words:])
         with command_messages(), command_plugins(command, plugins, options):
+            function = COMMANDS[command]
             if command in ("train", "study run"):  # These options depend on the recipe or study.
-                return COMMANDS[command](options) or 0
-            return (
-                tyro.cli(
-                    COMMANDS[command], args=options, prog=f"semraft {command}", registry=plain_metavars()
-                )
-                or 0
-            )
+                return function(options) or 0
+            return tyro.cli(function, args=options, prog=f"semraft {command}", registry=plain_metavars()) or 0
     except KeyboardInterrupt:
         print("semraft: stopped", file=sys.stderr)
         return 1

@@ -151,10 +151,9 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
     registry.primitive_rule(lambda info: term if info.type is TermConfig else None)
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
     config = apply_retired_options(config, retired)
-    names_arch = any(word.partition("=")[0] == "--model.arch" for word in options)
-    if config.model.weights not in ("", default.model.weights) and not (
-        names_arch and config.model.arch != "auto"
-    ):
+    given = {word.partition("=")[0] for word in options}
+    has_arch = "--model.arch" in given and config.model.arch != "auto"
+    if config.model.weights not in ("", default.model.weights) and not has_arch:
         # The recipe's architecture applies to random weights. Given weights determine the architecture.
         config = replace(config, model=replace(config.model, arch="auto"))
         if config.model.weights in shipped_names() or Path(config.model.weights).exists():
@@ -162,5 +161,4 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
 
             # Parsing downloads nothing: other weights are read when the run starts.
             config = replace(config, model=resolve_arch(config.model))
-    names_terms = any(word.partition("=")[0] == "--loss.terms" for word in options)
-    return config if names_terms else skip_raft_terms(default, config)
+    return config if "--loss.terms" in given else skip_raft_terms(default, config)

@@ -55,14 +55,10 @@ def train_help(recipe: str, config: RunConfig, everything: bool = False) -> str:
     others: dict[str, list[Option]] = {}
     for option in options.values() if everything else ():
         others.setdefault(option.name.rpartition(".")[0] or "other", []).append(option)
-    lines = [
-        f"usage: semraft train {recipe} [--OPTION VALUE ...]",
-        "",
-        "Each option is shown with the recipe's value.",
-    ]
-    for title, members in (
-        groups | {f"{group} (advanced)": found for group, found in others.items()}
-    ).items():
+    groups |= {f"{group} (advanced)": found for group, found in others.items()}
+    usage = f"usage: semraft train {recipe} [--OPTION VALUE ...]"
+    lines = [usage, "", "Each option is shown with the recipe's value."]
+    for title, members in groups.items():
         lines += ["", f"{title}:"]
         for option in members:
             lines.append(f"  --{option.name} {option.value}".rstrip())

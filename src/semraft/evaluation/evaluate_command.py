@@ -237,9 +237,8 @@ def table(evaluations: dict[str, Evaluation]) -> str:
             row = "".join(f"{first.metrics[f'{metric}_{stratum}']:10.4f}" for metric in ("epe", "fl", "1px"))
             lines.append(f"  {stratum:22}{row}{first.metrics[f'valid_{stratum}']:12.0f}")
         if steps := [value for name, value in first.metrics.items() if name.startswith("epe_iter_")]:
-            last = {"fused": ", the last one fused", "rigid": ", the last one refined"}.get(
-                first.finish or "", ""
-            )
+            finish = {"fused": "fused", "rigid": "refined"}.get(first.finish or "")
+            last = f", the last one {finish}" if finish else ""
             lines += ["", f"epe by iteration{last}: {' '.join(f'{epe:.3f}' for epe in steps)}"]
             if min(steps) < FEWER_FRAC * steps[-1]:
                 count = steps.index(min(steps)) + 1

@@ -27,8 +27,9 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     Raises:
         ValueError: The folder does not exist, a pair has no file or several, or a file matches several pairs.
     """
+    given = option("flow", folder)
     if not folder.is_dir():
-        raise ValueError(f"{option('flow', folder)}: no such folder")
+        raise ValueError(f"{given}: no such folder")
     frames = {pair.id: pair.files.get("image1", Path(pair.id)).absolute() for pair in dataset.pairs}
     above = os.path.commonpath([frame.parent for frame in frames.values()])
     names = {pair_id: frame.relative_to(above) for pair_id, frame in frames.items()}
@@ -37,22 +38,17 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     for path in _usable(folder):
         owners = known.of(path)
         if len(owners) > 1:
-            raise ValueError(
-                f"{option('flow', folder)}: {path} matches both {owners[0]} and {owners[1]}: add scene "
-                "folders"
-            )
+            raise ValueError(f"{given}: {path} matches both {owners[0]} and {owners[1]}: add scene folders")
         for owner in owners:
             if owner in found:
                 raise ValueError(
-                    f"{option('flow', folder)}: {found[owner].relative_to(folder)} and {path} both match "
-                    f"{owner}: give a folder with one flow file for each pair"
+                    f"{given}: {found[owner].relative_to(folder)} and {path} both match {owner}: give a "
+                    "folder with one flow file for each pair"
                 )
             found[owner] = folder / path
     if missing := [pair_id for pair_id in wanted if names[pair_id] not in found]:
-        raise ValueError(
-            f"{option('flow', folder)}: no flow for {len(missing)} of {len(wanted)} pairs, the first "
-            f"{missing[0]} ({frames[missing[0]]})"
-        )
+        first = f"{missing[0]} ({frames[missing[0]]})"
+        raise ValueError(f"{given}: no flow for {len(missing)} of {len(wanted)} pairs, the first {first}")
 
     def predict(sample: FlowSample) -> list[Float32[np.ndarray, "H W 2"]]:
         path = found[names[sample.id]]

@@ -54,12 +54,10 @@ def open_sample_objects(
 
     def objects_of(sample: FlowSample) -> ObjectIds:
         if sample.id not in compressed:
-            compressed[sample.id] = zlib.compress(
-                source.instances(paths[sample.id], sample.image1).ids.tobytes(), 1
-            )
-        return np.frombuffer(bytearray(zlib.decompress(compressed[sample.id])), np.int32).reshape(
-            sample.valid.shape
-        )
+            ids = source.instances(paths[sample.id], sample.image1).ids
+            compressed[sample.id] = zlib.compress(ids.tobytes(), 1)
+        content = bytearray(zlib.decompress(compressed[sample.id]))
+        return np.frombuffer(content, np.int32).reshape(sample.valid.shape)
 
     return SampleObjects(objects_of, source.description, source)
 

@@ -158,10 +158,8 @@ def write_validation(
         if score := score_of(step, split, values):
             scores.append(score)
         for problem in evaluation.skipped:
-            directory.append_line(
-                run / directory.SKIPPED,
-                {"step": step, "id": problem.pair_id, "path": str(problem.path), "reason": problem.detail},
-            )
+            line = {"step": step, "id": problem.pair_id, "path": str(problem.path), "reason": problem.detail}
+            directory.append_line(run / directory.SKIPPED, line)
     if not evaluations:
         return math.inf
     write_per_sample(run / directory.PER_SAMPLE, evaluations)

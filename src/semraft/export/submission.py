@@ -172,10 +172,8 @@ def _find_test_pairs(benchmark: Benchmark, root: Path, partial: bool) -> list[Wa
 
 def _begin(folder: Path, call: list[Any], is_refined: bool) -> None:
     """Create the folder of a submission, or check that the existing folder was written by the same call."""
-    record, text = (
-        folder / ".semraft.json",
-        json.dumps([*call, {"revision": METHOD_REVISION}] if is_refined else call),
-    )
+    record = folder / ".semraft.json"
+    text = json.dumps([*call, {"revision": METHOD_REVISION}] if is_refined else call)
     if record.exists() and record.read_text() == text:
         return
     if folder.exists() and any(folder.iterdir()):

@@ -46,6 +46,5 @@ def label(
     if others:
         raise ValueError("image: expected one image, got a batch")
     classes = (object_classes,) if isinstance(object_classes, str) else tuple(object_classes)
-    return shared_labeler(model, mask_model, runtime.choose_device(str(device)), min_score, classes).run(
-        array
-    )[0]
+    labeler = shared_labeler(model, mask_model, runtime.choose_device(str(device)), min_score, classes)
+    return labeler.run(array)[0]

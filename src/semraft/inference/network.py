@@ -3,13 +3,13 @@
 from dataclasses import replace
 from typing import Any, Literal
 
-import cv2
 import numpy as np
 import torch
 from jaxtyping import Float, Float32, Shaped
 from torch.nn import functional as F
 
 from semraft.config import Precision
+from semraft.geometry.sizes import resize
 from semraft.inference.settings import Start, TopPadding, resolve_start
 from semraft.kernels.conv2d import autocast
 from semraft.models.encoder import STRIDE
@@ -75,13 +75,11 @@ def run_model(
     if isinstance(begins, np.ndarray):  # Copy the array, because torch rejects negative strides.
         first = on_cells(torch.from_numpy(np.array(begins, order="C")).permute(2, 0, 1)[None])
     elif begins == "coarse" and min(half) >= MIN_SIZE_PX:
-        halves: list[Any] = [
-            cv2.resize(image, half[::-1], interpolation=cv2.INTER_AREA) for image in (image1, image2)
-        ]
+        half1, half2 = (resize(image, half) for image in (image1, image2))
         coarse = run_model(
             model,
-            halves[0],
-            halves[1],
+            half1,
+            half2,
             min(num_updates, EARLY_UPDATES),
             precision=precision,
             keep="last",

@@ -121,11 +121,8 @@ def precision_of(model: FlowNetwork, name: str) -> Precision:
     device = reference_tensor(model).device
     if name == "as-validated":
         stored = model.validation_precision
-        is_fast = (
-            device.type != "cpu"
-            if stored == "float16"
-            else stored == runtime.choose_precision("auto", device)
-        )
+        native = runtime.choose_precision("auto", device)
+        is_fast = device.type != "cpu" if stored == "float16" else stored == native
         name = stored if is_fast else "float32"
     return runtime.choose_precision(name, device)
 

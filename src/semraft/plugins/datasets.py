@@ -1,6 +1,5 @@
 """Wrappers that validate the datasets of plugins and make them usable in loader workers."""
 
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -17,26 +16,18 @@ _FUNCTIONS = ("read", "read_window", "hide", "origin")
 """The fields of a FlowDataset that hold functions."""
 
 
-def checked_dataset(plugin: Plugin, name: str, index: object) -> Callable[[Path | None, str], FlowDataset]:
-    """Return a function that opens a plugin's dataset and checks every sample that is read from it.
-
-    Raises:
-        PluginError: The entry is not a function.
-    """
-    if not callable(index):
-        where = plugin.locate_entry("DATASETS", name)
-        raise PluginError(
-            f"{where}: dataset {name!r} must be a function of (root, split), got {type(index).__name__}"
-        )
-    return PluginIndex(plugin, name, index)
-
-
 class PluginIndex:
-    """The index function of a plugin's dataset. Unlike the built-in ones, it may be called without a root."""
+    """The index function of a plugin's dataset, which checks every sample that is read from the dataset.
+
+    Unlike the built-in ones, it may be called without a root. An entry that is no function is a PluginError.
+    """
 
     needs_root = False
 
-    def __init__(self, plugin: Plugin, name: str, index: Callable[..., object]) -> None:
+    def __init__(self, plugin: Plugin, name: str, index: object) -> None:
+        if not callable(index):
+            where, kind = plugin.locate_entry("DATASETS", name), type(index).__name__
+            raise PluginError(f"{where}: dataset {name!r} must be a function of (root, split), got {kind}")
         self.plugin, self.name, self.index = plugin, name, index
         self.__doc__ = (index.__doc__ or f"from the plugin {plugin.name}").strip()
 
@@ -66,14 +57,8 @@ class PluginIndex:
             replace(pair, files={role: Path(path) for role, path in pair.files.items()}) for pair in pairs
         )
         # Runs refer to a dataset by its key in DATASETS, whatever name the function gave it.
-        return replace(
-            dataset,
-            name=self.name,
-            split=split,
-            pairs=pairs,
-            provides=frozenset(dataset.provides),
-            **functions,
-        )
+        provides = frozenset(dataset.provides)
+        return replace(dataset, name=self.name, split=split, pairs=pairs, provides=provides, **functions)
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,9 +19,8 @@ from semraft.storage.user_code import PluginRecord, describe_change, describe_mi
 
 def parts_of(config: RunConfig) -> list[tuple[str, str]]:
     """List the loss terms, datasets and architecture of a configuration as (kind, name)."""
-    datasets = dict.fromkeys(
-        [*(name for name, _ in parse_mixture(config.data.train)), *config.data.validation]
-    )
+    trained = [name for name, _ in parse_mixture(config.data.train)]
+    datasets = dict.fromkeys([*trained, *config.data.validation])
     return [
         *(("TERMS", term.name) for term in config.loss.terms),
         *(("DATASETS", name) for name in datasets),
@@ -33,9 +32,8 @@ def used_plugins(config: RunConfig) -> list[PluginRecord]:
     """Return the records of the active plugins whose terms, datasets or networks a configuration uses."""
     records = []
     for plugin in active_plugins():
-        if parts := [
-            f"{KINDS[kind]} {name}" for kind, name in parts_of(config) if name in plugin.parts[kind]
-        ]:
+        parts = [f"{KINDS[kind]} {name}" for kind, name in parts_of(config) if name in plugin.parts[kind]]
+        if parts:
             records.append(PluginRecord(name=plugin.name, sha256=plugin.sha256, parts=parts))
     return records
 

@@ -59,7 +59,7 @@ def _register(plugin: Plugin, kind: str, name: Any, part: object, stack: ExitSta
     """Check one part and add it to its registry until `stack` closes."""
     # These modules import torch, which commands without a plugin may not need.
     from semraft.models.custom import CUSTOM_ARCHITECTURES
-    from semraft.plugins.datasets import checked_dataset
+    from semraft.plugins.datasets import PluginIndex
     from semraft.plugins.parts import checked_architecture, checked_term
 
     where, built_in = plugin.locate_entry(kind, name), registries()[kind]
@@ -72,6 +72,6 @@ def _register(plugin: Plugin, kind: str, name: Any, part: object, stack: ExitSta
     if name in built_in or name in registry or (kind, name) == ("ARCHITECTURES", "auto"):
         owner = next((other.name for other in _active if name in other.parts[kind]), "semraft")
         raise PluginError(f"{where}: {KINDS[kind]} {name!r} is already defined by {owner}: rename it")
-    check = {"TERMS": checked_term, "DATASETS": checked_dataset, "ARCHITECTURES": checked_architecture}
+    check = {"TERMS": checked_term, "DATASETS": PluginIndex, "ARCHITECTURES": checked_architecture}
     registry[name] = check[kind](plugin, name, part)
     stack.callback(registry.pop, name)
