@@ -74,13 +74,9 @@ def changes_labels(run: Run, reference: Run) -> bool:
 
 def find_control(run: Run, reference: Run, candidates: Mapping[str, Run]) -> str | None:
     """Return the candidate that uses labels as `reference` does, and equals `run` in everything else."""
+    ignored = {"recipe", "loss.terms", "model.heads", "model.conditioning"}
     for name, other in candidates.items():
-        fields = differences([run, other]).keys() - {
-            "recipe",
-            "loss.terms",
-            "model.heads",
-            "model.conditioning",
-        }
+        fields = differences([run, other]).keys() - ignored
         if not (changes_labels(other, reference) or fields) and _equal_without_labels(run, other):
             return name
     return None
@@ -133,11 +129,8 @@ def _with_labels(run: Run) -> tuple[Any, ...]:
     """Return the settings of a run that use labels."""
     terms = {n: t if _is_label_term(run, n) else _label_options(t) for n, t in _terms(run).items()}
     decoders = [head for head in run.config.get("model.heads", ()) if head.startswith("decoder")]
-    return (
-        {name: term for name, term in terms.items() if term},
-        decoders,
-        run.config.get("model.conditioning"),
-    )
+    used = {name: term for name, term in terms.items() if term}
+    return used, decoders, run.config.get("model.conditioning")
 
 
 def _equal_without_labels(one: Run, two: Run) -> bool:

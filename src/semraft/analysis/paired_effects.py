@@ -102,15 +102,13 @@ def _over_scenes(
     for column, count in enumerate(statistics.scene_counts(variant, base, parts).astype(int).tolist()):
         error, freedom = float(crossed.error[column]), float(crossed.freedom[column])
         without = {"scene": scenes[best[column]], **_numbers(rest, column, "difference", "low", "high", "p")}
+        ends = _numbers(of_chance, column, "low", "high")
         by_scene = {
             "scenes": {"count": count, **_numbers(interval, column, "low", "high")},
             "crossed": _numbers(crossed, column, "low", "high", "p", "error", "freedom"),
             "smallest_visible": statistics.smallest_visible(error, freedom),
             "without_best_scene": without if count > 1 else None,
-            "probability": {
-                "value": number(mean_chance[column]),
-                **_numbers(of_chance, column, "low", "high"),
-            },
+            "probability": {"value": number(mean_chance[column]), **ends},
         }
         yield by_scene if count else unknown
 

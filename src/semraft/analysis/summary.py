@@ -196,12 +196,9 @@ def _complete_answer(numbers: dict[str, Any]) -> None:
     has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())
     found["checks_fit"] = has_one_seed and any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
     comparing = [] if found["checks_fit"] else [found["answer"]]
-    found["sentences"] = [
-        *(comparing if len(numbers["variants"]) > 1 else []),
-        *found["initial"],
-        *found["labels"],
-    ]
-    found["answer"] = " ".join([*comparing, *found["initial"], *found["labels"]])
+    further = [*found["initial"], *found["labels"]]
+    found["sentences"] = comparing + further if len(numbers["variants"]) > 1 else further
+    found["answer"] = " ".join(comparing + further)
     found["text"] = " ".join([*([r["text"] for r in found["results"]] or [found["text"]]), *found["initial"]])
 
 

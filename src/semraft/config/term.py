@@ -3,6 +3,7 @@
 import dataclasses
 import math
 import typing
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
@@ -61,13 +62,8 @@ class TermConfig:
         option = f"loss.terms {self.name}"
         require(self.share is None or self.share > 0, f"{option} share", self.share, "above 0")
         for name, default in (("weight", 1), ("modulation", "none")):
-            value = getattr(self, name)
-            require(
-                self.share is None or value == default,
-                f"{option} {name}",
-                value,
-                "the default if share is set",
-            )
+            is_unset = self.share is None or getattr(self, name) == default
+            require(is_unset, f"{option} {name}", getattr(self, name), "the default if share is set")
         require(math.isfinite(self.weight), f"{option} weight", self.weight, "a number")
         require_range(self, f"{option} ", 0, math.inf, "measure_after", "measure_again", "ramp")
 
@@ -148,8 +144,6 @@ def _from_text(kind: Any, text: str, what: str) -> Any:
 def _plain(text: str) -> str | int | float:
     """Convert text to an int or a float if possible, and otherwise return it unchanged."""
     for number in (int, float):
-        try:
+        with suppress(ValueError):
             return number(text)
-        except ValueError:
-            continue
     return text

@@ -159,6 +159,7 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
     """
     config, data, rate = record.config, record.config.data, record.config.optim.learning_rate
     acting = record.pulse.finite("rate_ratio")[1]
+    of_limit = (largest_update(record) or 0) / update_limit(record)
     on_purpose = "This reproduces the fault on purpose. If the run fails in the same way, this was the cause."
     settles = "If the error stays low in the new run, this was the cause."
     match cause:
@@ -175,9 +176,7 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
         case "learning-rate" if len(acting) and acting[-1] > 0 and acting[-1] != 1:
             suffix, options = _at_rate(rate / float(acting[-1]))
             settles = "This compensates for the wrong rate. If the error stays low, the rate was the cause."
-        case "rate-too-high" if (
-            of_limit := (largest_update(record) or 0) / update_limit(record)
-        ) > LARGE_UPDATE_FRAC:
+        case "rate-too-high" if of_limit > LARGE_UPDATE_FRAC:
             suffix, options = _at_rate(float(f"{rate * USUAL_UPDATE_FRAC / of_limit:.1g}"))
         case "half-overflow" | "skipped-steps" | "half-precision" | "learning-rate" | "rate-too-high":
             suffix, options = _at_rate(rate / LOWER)
@@ -218,10 +217,8 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
                 suffix, options = "all-pairs", ["--data.train-pairs", "None"]
             settles = "If the validation error does not increase in the new run, this was the cause."
         case _:  # The remaining causes compare the best and the last checkpoint on the first training set.
-            name, files = (
-                training_sets(data)[0],
-                [run / "checkpoints" / file for file in ("best.pt", "last.pt")],
-            )
+            name = training_sets(data)[0]
+            files = [run / "checkpoints" / file for file in ("best.pt", "last.pt")]
             if cause == "overfitting":
                 settles = "If the last checkpoint is better on the training pairs, the run was overfitting."
                 return evaluate_command(data, name, "train", *files), settles
@@ -230,16 +227,8 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
             )
             return evaluate_command(data, name, "val", *files), settles
     folder = run if run.name else run.resolve()
-    return shell_command(
-        "semraft",
-        "train",
-        "--from",
-        folder,
-        *options,
-        "--output",
-        f"{folder}-{suffix}",
-        *plugin_options_of(run),
-    ), settles
+    options += ["--output", f"{folder}-{suffix}", *plugin_options_of(run)]
+    return shell_command("semraft", "train", "--from", folder, *options), settles
 
 
 def _at_rate(rate: float) -> tuple[str, list[str]]:

@@ -88,6 +88,7 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
     # Only verdict.json records that training was stopped.
     given = run / VERDICT
     verdict = judge(record, given.is_file() and read_json(given, VerdictFile)["state"] == "stopped")
+    rollbacks = [rollback.text() for rollback in read_rollbacks(run)]
     return Diagnosis(
         run=run,
         record=record,
@@ -95,12 +96,7 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
         causes=ranked_causes(record, verdict, run, compared),
         against=compared,
         other=other,
-        notes=(
-            *(rollback.text() for rollback in read_rollbacks(run)),
-            *validation_notes(run),
-            *lacks,
-            *_learning_notes(record, verdict),
-        ),
+        notes=(*rollbacks, *validation_notes(run), *lacks, *_learning_notes(record, verdict)),
     )
 
 

@@ -162,10 +162,7 @@ def numeric_precision(record: Record) -> Iterator[Fact]:
     yield Fact(f"the network runs in {precision}", precision in ("float16", "bfloat16"))
     if precision != "float16":
         return
-    largest, scale = (
-        series.known(name)[1]
-        for series, name in ((record.pulse, "correlation_abs_max"), (record.health, "loss_scale"))
-    )
+    largest, scale = record.pulse.known("correlation_abs_max")[1], record.health.known("loss_scale")[1]
     if len(largest):
         text = f"correlations reach {largest.max():.3g}, and the float16 maximum is {HALF_RANGE:.0f}"
         yield Fact(text, bool(largest.max() > NEAR_RANGE_FRAC * HALF_RANGE))
@@ -198,10 +195,9 @@ def agreement(record: Record, term: str) -> Iterator[Fact]:
     for module, place in (("update", "update block"), ("network", "whole network")):
         cosine = record.health.known(f"cosine_{term}_{module}")[1]
         if len(cosine) and abs(cosine[-1]) > COSINE:
-            works = (
-                f"{'opposes' if cosine[-1] < 0 else 'agrees with'} the flow loss (cosine {cosine[-1]:.2f})"
-            )
-            yield Fact(f"in the {place}, the gradient of {term} {works}", bool(cosine[-1] < 0))
+            opposes = bool(cosine[-1] < 0)
+            works = f"{'opposes' if opposes else 'agrees with'} the flow loss (cosine {cosine[-1]:.2f})"
+            yield Fact(f"in the {place}, the gradient of {term} {works}", opposes)
 
 
 def lengths(record: Record, onset: int | None) -> Iterator[Fact]:

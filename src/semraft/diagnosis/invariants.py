@@ -170,27 +170,15 @@ def invalid_zeros(record: Record) -> Check | None:
 def swapped_flow(record: Record) -> Check | None:
     """Check that the ground truth aligns the images better as given than with u and v swapped."""
     how = "align their images better with u and v swapped"
-    return _samples(
-        record,
-        "swapped_samples",
-        SWAPPED_FRACS,
-        SWAPPED_ALARM,
-        how,
-        "the flow is stored or read in the wrong order",
-    )
+    why = "the flow is stored or read in the wrong order"
+    return _samples(record, "swapped_samples", SWAPPED_FRACS, SWAPPED_ALARM, how, why)
 
 
 def flow_scale(record: Record) -> Check | None:
     """Check that the ground truth aligns the images better at its given scale than at another scale."""
     how = "align their images better with rescaled flow"
-    return _samples(
-        record,
-        "scaled_samples",
-        SCALED_FRACS,
-        SCALED_ALARM,
-        how,
-        "the flow does not have the scale of the images",
-    )
+    why = "the flow does not have the scale of the images"
+    return _samples(record, "scaled_samples", SCALED_FRACS, SCALED_ALARM, how, why)
 
 
 def label_resize(record: Record) -> Check | None:

@@ -182,10 +182,8 @@ def _rate_too_high(
     """
     if _has_oversized_updates(verdict):  # The symptom states the size, and applies from the first step on.
         return _facts_of([*unstable, *poor])
-    size, steps = (
-        list(evidence.update_size(record)),
-        list(evidence.step_statistics(record, verdict.first_step)),
-    )
+    size = list(evidence.update_size(record))
+    steps = list(evidence.step_statistics(record, verdict.first_step))
     if unstable or (poor and any(fact.supports for fact in size)):
         return [*_facts_of([*unstable, *poor]), *size, *steps]
     learned = [] if poor else list(evidence.beats_zero_flow(record))

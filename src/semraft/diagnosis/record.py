@@ -33,13 +33,9 @@ class Series:
 
     def __add__(self, later: "Series") -> "Series":
         """Concatenate two series."""
-        return Series(
-            steps=np.concatenate([self.steps, later.steps]),
-            values={
-                name: np.concatenate([self.get(name), later.get(name)])
-                for name in {**self.values, **later.values}
-            },
-        )
+        names = {**self.values, **later.values}
+        values = {name: np.append(self.get(name), later.get(name)) for name in names}
+        return Series(steps=np.append(self.steps, later.steps), values=values)
 
     def between(self, first: int, last: int) -> "Series":
         """Select the lines from step `first` to step `last`, inclusive."""
@@ -164,16 +160,14 @@ def series(lines: Iterable[Line]) -> Series:
     """Convert lines to arrays. A JSON null becomes infinity."""
     lines = list(lines)
     names = dict.fromkeys(name for line in lines for name in line if name not in ("step", "split"))
-    return Series(
-        steps=np.array([line["step"] for line in lines], np.int64),
-        values={
-            name: np.array([_number(line[name]) if name in line else math.nan for line in lines])
-            for name in names
-        },
-    )
+    values = {name: np.array([_number(line, name) for line in lines]) for name in names}
+    return Series(steps=np.array([line["step"] for line in lines], np.int64), values=values)
 
 
-def _number(value: Any) -> float:
+def _number(line: Line, name: str) -> float:
+    if name not in line:
+        return math.nan
+    value = line[name]
     return float(value) if isinstance(value, int | float) and not math.isnan(value) else math.inf
 
 

@@ -72,9 +72,8 @@ def compare_records(record: Record, other: Record, name: str) -> Comparison:
     for quantity in OF_DATA:
         steps, own, others = _shared(record.pulse.known(quantity), other.pulse.known(quantity))
         counts.append(len(steps))
-        others_at += steps[
-            np.abs(own - others) > SAME_BATCH * np.maximum(np.abs(others), SAME_BATCH)
-        ].tolist()
+        differs = np.abs(own - others) > SAME_BATCH * np.maximum(np.abs(others), SAME_BATCH)
+        others_at += steps[differs].tolist()
     other_batches = min(others_at, default=None) if any(counts) else 1
     parted = parting(record, other, paired=other_batches is None)
     until = parted.step if parted else record.last_step

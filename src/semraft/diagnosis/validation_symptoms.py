@@ -42,10 +42,8 @@ def validation_worsening(record: Record) -> Iterator[Finding]:
             usual = max(float(np.median(np.abs(changes[:before]))), MIN_CHANGE)
             if np.log(epe_px[before : last + 1] / level_px).min() > apart * usual:
                 best = int(np.flatnonzero(epe_px[:before] <= level_px)[-1])
-                was, now = (
-                    f"{epe_px[best]:.2f} px at step {steps[best]}",
-                    f"{epe_px[last]:.2f} at step {steps[last]}",
-                )
+                was = f"{epe_px[best]:.2f} px at step {steps[best]}"
+                now = f"{epe_px[last]:.2f} at step {steps[last]}"
                 yield Finding("validation-worsening", int(steps[best]) + 1, f"{split}: EPE {was}, {now}")
                 break
 

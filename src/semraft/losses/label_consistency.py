@@ -1,5 +1,6 @@
 """Label consistency losses: the flow should move each pixel to a pixel with the same label in frame 2."""
 
+from functools import partial
 from typing import Literal
 
 import torch
@@ -107,32 +108,25 @@ def _signed_distance(inputs: TermInputs, *, radius_px: int = RADIUS_PX) -> Loss:
     return signed_distance(inputs.flows, inputs.segments1, inputs.segments2, inputs.acting, radius_px, None)
 
 
-LABEL_WARP = Term(
+_matching_labels = partial(Term, needs=("labels1", "labels2"), place=SEGMENTS, mask="exact")
+
+LABEL_WARP = _matching_labels(
     values=_label_warp,
     scalar="label_warp_loss",
     about="1 minus the probability of a pixel's class at its flow target",
     source="the original study",
-    needs=("labels1", "labels2"),
-    place=SEGMENTS,
-    mask="exact",
 )
-LABEL_DISTANCE = Term(
+LABEL_DISTANCE = _matching_labels(
     values=_label_distance,
     scalar="label_distance_loss",
     about="distance from a pixel's flow target to the nearest pixel of its class",
     source="label-warp with a gradient of longer range",
-    needs=("labels1", "labels2"),
-    place=SEGMENTS,
-    mask="exact",
 )
-SIGNED_DISTANCE = Term(
+SIGNED_DISTANCE = _matching_labels(
     values=_signed_distance,
     scalar="signed_distance_loss",
     about="change of a pixel's signed distance to its class boundary along the flow",
     source="label-distance extended to the inside of a class",
-    needs=("labels1", "labels2"),
-    place=SEGMENTS,
-    mask="exact",
 )
 
 

@@ -48,14 +48,7 @@ def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
         title, *lines = beside(diagnosis.against)
         blocks.append(_block(title, lines))
     if losses := _losses(diagnosis):
-        lines = [
-            f"{loss}: "
-            + "; ".join(
-                f"{own[0].y[at]:.3g} to {own[-1].y[at]:.3g} at step {own[0].x[at]}"
-                for at in sorted({0, len(own[0].x) - 1})
-            )
-            for loss, own in losses.items()
-        ]
+        lines = [f"{loss}: {_first_and_last(own)}" for loss, own in losses.items()]
         blocks.append(_block("Losses from the first to the last iteration (the page plots all)", lines))
     if not checks:
         counts = f"{len(diagnosis.ruled_out)} causes were ruled out and {len(diagnosis.not_judged)}"
@@ -66,6 +59,12 @@ def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
         names = ", ".join(cause.title for cause in diagnosis.not_judged)
         blocks.append(_wrapped(f"Not enough evidence to check: {names}"))
     return "\n\n".join(blocks)
+
+
+def _first_and_last(curves: Sequence[Curve]) -> str:
+    first, last = curves[0], curves[-1]
+    ends = sorted({0, len(first.x) - 1})
+    return "; ".join(f"{first.y[at]:.3g} to {last.y[at]:.3g} at step {first.x[at]}" for at in ends)
 
 
 def overview(folder: Path, diagnoses: Sequence[Diagnosis]) -> str:
@@ -181,12 +180,7 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
         (quantity.replace("_", " "), "", "", _by_run(names, pulses, quantity)),
         ("training error", "epe", "", _by_run(names, pulses, "epe_px")),
         ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, known, *LENGTHS)),
-        (
-            "error of the last / first iteration",
-            "",
-            "below 1 is better",
-            _by_run(names, pulses, *ERRORS),
-        ),
+        ("error of the last / first iteration", "", "below 1 is better", _by_run(names, pulses, *ERRORS)),
         ("fraction of the gradient", "", "percent", _of_health(record.health, "share_pct_")),
         ("update norm / weight norm", "", "", _of_health(record.health, "moved_")),
     ]

@@ -40,9 +40,8 @@ def gallery_page(folder: Path, files: Sequence[Path], report_link: str = "") -> 
     """Return the page of a folder's files, with a heading for each kind and an optional link to a report."""
     kinds: dict[str, list[Path]] = {"Flow": [], "Images": [], "Videos": []}
     for path in files:
-        kinds["Videos" if path.suffix.lower() in VIDEOS else "Flow" if _is_flow(path) else "Images"].append(
-            path
-        )
+        kind = "Videos" if path.suffix.lower() in VIDEOS else "Flow" if _is_flow(path) else "Images"
+        kinds[kind].append(path)
     wheel = f'<img src="{data_uri(color_wheel_legend(64), "flat")}" alt="Flow color wheel">'
     legend = f"<p>{wheel} Hue is direction and saturation is speed. Black pixels have no valid flow.</p>"
     parts = [f'<p><a href="{report_link}">Report of the runs in this folder</a></p>'] if report_link else []

@@ -7,6 +7,7 @@ import base64
 import colorsys
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
@@ -131,14 +132,9 @@ def pair_pictures(
 
 def main_comparisons(numbers: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the comparisons behind the verdict: decided ones first, then by the size of the change."""
-    keys = {
-        (result["variant"], result["split"], result["metric"]) for result in numbers["verdict"]["results"]
-    }
-    found = [
-        entry
-        for entry in numbers["comparisons"]
-        if (entry["variant"], entry["split"], entry["metric"]) in keys
-    ]
+    key = itemgetter("variant", "split", "metric")
+    decisive = set(map(key, numbers["verdict"]["results"]))
+    found = [entry for entry in numbers["comparisons"] if key(entry) in decisive]
     return sorted(
         found, key=lambda entry: (entry["state"] == "undecided", -abs(entry["relative_pct"][0] or 0))
     )

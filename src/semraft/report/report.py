@@ -126,6 +126,7 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         for run in group
         if (health := health_of(run)).first_step is not None
     ]
+    logs = {name: [run.logged.get("train", {}) for run in group] for name, group in groups.items()}
     values = {
         "setting": short_setting,
         "metric_label": metric_label,
@@ -161,15 +162,8 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
             (table.split, list(_validation_charts(groups, table, marks, scored))) for table in found
         ],
         "iterations": [
-            (
-                name,
-                list(
-                    iteration_charts(
-                        losses_by_iteration([run.logged.get("train", {}) for run in group], color)
-                    )
-                ),
-            )
-            for color, (name, group) in enumerate(groups.items())
+            (name, list(iteration_charts(losses_by_iteration(logs[name], color))))
+            for color, name in enumerate(groups)
         ],
         "health": [health_of(run) for run in runs],
         "highlight": choose_highlight(runs, numbers, scored),

@@ -89,37 +89,22 @@ def _table(numbers: dict[str, Any], split: str) -> Table:
     metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *found)) if metric in found]
     starts = [entry for entry in numbers["initial"]["means"] if entry["split"] == split]
     best = {metric: _best(metric, [*starts, *means]) for metric in metrics if is_comparable}
-    rows = [
-        Row(
-            start["variant"],
-            INITIAL_COLOR,
-            seeds=[],
-            step=0,
-            metrics=_known(start["metrics"]),
-            is_variant=True,
-            spread=_known(start["spread"]),
-            best=[metric for metric, names in best.items() if start["variant"] in names],
-            is_initial=True,
-        )
-        for start in starts
-    ]
+
+    def mean_row(mean: dict[str, Any], color: int, seeds: list[int], step: int) -> Row:
+        leads = [metric for metric, names in best.items() if mean["variant"] in names]
+        values, spread = _known(mean["metrics"]), _known(mean["spread"])
+        return Row(mean["variant"], color, seeds, step, values, is_variant=True, spread=spread, best=leads)
+
+    rows = [mean_row(start, INITIAL_COLOR, [], 0)._replace(is_initial=True) for start in starts]
     for mean in means:
         variant, color = mean["variant"], [*numbers["variants"]].index(mean["variant"])
         runs, compared = (
             [entry for entry in numbers[name] if entry["variant"] == variant and entry["split"] == split]
             for name in ("runs", "comparisons")
         )
-        of_variant = Row(
-            variant,
-            color,
-            seeds=[run["seed"] for run in runs if run["counted"]],
-            step=max(run["step"] for run in runs),
-            metrics=_known(mean["metrics"]),
-            is_variant=True,
-            spread=_known(mean["spread"]),
-            best=[metric for metric, names in best.items() if variant in names],
-            differences={entry["metric"]: entry["difference"] for entry in compared},
-        )
+        seeds, step = [run["seed"] for run in runs if run["counted"]], max(run["step"] for run in runs)
+        differences = {entry["metric"]: entry["difference"] for entry in compared}
+        of_variant = mean_row(mean, color, seeds, step)._replace(differences=differences)
         of_runs = [
             Row(variant, color, [run["seed"]], run["step"], _known(run["metrics"]), counted=run["counted"])
             for run in runs

@@ -115,12 +115,8 @@ def run_jobs(jobs: Sequence[Job], base: str, engine: Engine) -> dict[str, str]:
     with engine() as submit:
         futures = {submit(job): job for job in missing}
         _watch(jobs, futures, base)
-    failed = {_title(job): _failure(future, job) for future, job in futures.items()}
-    return {name: why for name, why in failed.items() if why}
-
-
-def _title(job: Job) -> str:
-    return job.name if job.steps else f"{INITIAL}/{job.name}"
+    failed = {job: why for future, job in futures.items() if (why := _failure(future, job))}
+    return {job.name if job.steps else f"{INITIAL}/{job.name}": why for job, why in failed.items()}
 
 
 def _finished_line(job: Job, has_failed: bool) -> str:
@@ -175,16 +171,12 @@ def local_engine(
     for number in range(jobs):
         free.put({"CUDA_VISIBLE_DEVICES": gpus[number % len(gpus)]} if gpus else {})
 
+    start = partial(run_job, directory=Path.cwd(), launcher=launcher, stopped=stop.is_set)
+
     def run(job: Job) -> int:
         gpu = free.get()
         try:
-            return run_job(
-                job,
-                environment={**threads, **gpu},
-                directory=Path.cwd(),
-                launcher=launcher,
-                stopped=stop.is_set,
-            )
+            return start(job, environment={**threads, **gpu})
         finally:
             free.put(gpu)
 

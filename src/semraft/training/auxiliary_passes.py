@@ -34,13 +34,9 @@ def add_passes(
         assert isinstance(model, FlowNetwork)
         model.eval()  # Batch norm uses its running statistics.
         with record_function("backward flow"), autocast(device, config.precision):
+            labels = batch.labels1, batch.labels2
             prediction.backward_flow = model.backward_flow(
-                batch.image2,
-                prediction,
-                config.num_updates,
-                batch.labels1,
-                batch.labels2,
-                image1=batch.image1,
+                batch.image2, prediction, config.num_updates, *labels, image1=batch.image1
             )
         model.train()
     if not needed & {"still", "viewed"}:

@@ -47,13 +47,8 @@ def fingerprints(
     """
     lengths = [len(dataset) for dataset in datasets]
     order = [sample_address(number, draw_seed, lengths, shares) for number in range(ADDRESSES)]
-    first = training_batches(
-        datasets,
-        shares,
-        replace(config.data, workers=0),
-        draw_seed,
-        OptimConfig(steps=BATCHES, batch=1),
-    )
+    data, one_by_one = replace(config.data, workers=0), OptimConfig(steps=BATCHES, batch=1)
+    first = training_batches(datasets, shares, data, draw_seed, one_by_one)
     batches = {
         f"{number} {field}": value
         for number, (batch, _) in enumerate(first)

@@ -150,74 +150,44 @@ def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:
 
 def training_draws(config: DataConfig, training: list[FlowDataset]) -> Validation:
     """Return the training pairs that `validate_on_train` scores, by split name (`viper-train`)."""
-    return {
-        dataset.name + TRAIN_SUFFIX: (
-            dataset,
-            validation_draw(dataset, config.validation_pairs, config.draw_seed),
-        )
-        for dataset in training
-        if config.validate_on_train and dataset.name not in config.pictures_only
-    }
+    scored = [one for one in training if config.validate_on_train and one.name not in config.pictures_only]
+    pairs, seed = config.validation_pairs, config.draw_seed
+    return {one.name + TRAIN_SUFFIX: (one, validation_draw(one, pairs, seed)) for one in scored}
 
 
-def data_record(
-    training: list[FlowDataset],
-    validation: Validation,
-    left_out: list[str],
-) -> dict[str, Any]:
+def data_record(training: list[FlowDataset], validation: Validation, left_out: list[str]) -> dict[str, Any]:
     """Describe the training and validation data of a run for environment.json.
 
     `trained_on` is the number of validation pairs that are also training pairs.
     """
     identity = functools.partial(_identity, functools.cache(_resolve_folder))
     trained = {identity(dataset, pair) for dataset in training for pair in dataset.pairs}
-    trained_on = {
-        split: sum(identity(dataset, dataset.pairs[index]) in trained for index in indices)
-        for split, (dataset, indices) in validation.items()
-    }
     every = (*training, *(dataset for dataset, _ in validation.values()))
+    train = [
+        {"name": one.name, "pairs": len(one), "problems": len(one.problems), "fingerprint": fingerprint(one)}
+        for one in training
+    ]
+    warnings = [
+        f"{dataset.name} {dataset.split}: {len(dataset.problems)} files cannot be used, for example "
+        f"{dataset.problems[0].path}: {dataset.problems[0].kind} (semraft data check lists them)"
+        for dataset in every
+        if dataset.problems
+    ]
+    draws, overlaps = {}, []
+    for split, (dataset, indices) in validation.items():
+        pairs = [dataset.pairs[index] for index in indices]
+        ids, count = [pair.id for pair in pairs], sum(identity(dataset, pair) in trained for pair in pairs)
+        draws[split] = {"ids": ids, "fingerprint": fingerprint(dataset), "trained_on": count}
+        overlaps += [f"{split}: {line}" for line in split_overlaps(training, dataset, indices)]
+        if count and not split.endswith(TRAIN_SUFFIX):
+            warnings.append(
+                f"{split}: {count} of {len(pairs)} validation pairs are also training pairs, so its scores "
+                f"include training errors ({option('data.split')} holds out pairs)"
+            )
     return {
-        "data": {
-            "train": [
-                {
-                    "name": dataset.name,
-                    "pairs": len(dataset),
-                    "problems": len(dataset.problems),
-                    "fingerprint": fingerprint(dataset),
-                }
-                for dataset in training
-            ],
-            "validation": {
-                split: {
-                    "ids": [dataset.pairs[index].id for index in indices],
-                    "fingerprint": fingerprint(dataset),
-                    "trained_on": trained_on[split],
-                }
-                for split, (dataset, indices) in validation.items()
-            },
-            "left_out": left_out,
-        },
+        "data": {"train": train, "validation": draws, "left_out": left_out},
         "classes": [{"id": c.id, "name": c.name, "color": list(c.color)} for c in CLASSES],
-        "warnings": [
-            *(
-                f"{dataset.name} {dataset.split}: {len(dataset.problems)} files cannot be used, for example "
-                f"{dataset.problems[0].path}: {dataset.problems[0].kind} (semraft data check lists them)"
-                for dataset in every
-                if dataset.problems
-            ),
-            *(
-                f"{split}: {count} of {len(validation[split][1])} validation pairs are also training pairs, "
-                f"so its scores include training errors ({option('data.split')} holds out pairs)"
-                for split, count in trained_on.items()
-                if count and not split.endswith(TRAIN_SUFFIX)
-            ),
-            *(
-                f"{split}: {line}"
-                for split, (dataset, indices) in validation.items()
-                for line in split_overlaps(training, dataset, indices)
-            ),
-            *filter(None, map(doubtful_table, every)),
-        ],
+        "warnings": [*warnings, *overlaps, *filter(None, map(doubtful_table, every))],
     }
 
 

@@ -122,11 +122,9 @@ class Session:
         for problem in self.skipped:  # Each process records the pairs that it skipped.
             directory.append_line(self.run / directory.SKIPPED, {"step": step, **problem})
         for name, weight in result.measured.items() if self.processes.is_main else ():
-            directory.append_line(
-                self.run / directory.WEIGHTS, {"step": step, "term": name, "weight": weight}
-            )
-            what = f"loss term {name}: weight {weight:.4g}, measured up to step {step}"
-            inform(what)
+            line = {"step": step, "term": name, "weight": weight}
+            directory.append_line(self.run / directory.WEIGHTS, line)
+            inform(f"loss term {name}: weight {weight:.4g}, measured up to step {step}")
         add_step(self.state.window, result, config.loss)
         if step % config.log_every == 0 or config.optim.ends_cycle(step):  # All processes take part.
             self._count_idle()
