@@ -8,7 +8,6 @@ from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.config.data import parse_mixture
-from semraft.data import kind_of
 from semraft.plugins.loading import KINDS, registries
 from semraft.plugins.registry import active_plugins
 from semraft.runs.directory import ENVIRONMENT
@@ -58,6 +57,8 @@ def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> N
     Raises:
         ValueError: A part is unknown. The message names the plugin to pass if it was recorded.
     """
+    from semraft.data import kind_of  # It imports torch, which a diagnosis does not need.
+
     for kind, name in parts_of(config):
         known = dict(registries()[kind])
         for plugin in active_plugins():
