@@ -83,20 +83,13 @@ def measure_pair(
 def weigh_distances(sight: Sight, height_m: float, step_s: float, was_below_drag: bool) -> Values:
     """Return the log-likelihood of each of `LEVELS`."""
     distances_m, evidence = height_m * LEVELS, np.zeros(len(LEVELS))
-    least = 0.0 if sight.odometry is None else sight.odometry.least_speed()
+    least = 0.0 if sight.odometry is None else min(sight.odometry.least_speed(), LEVELS[-1])
     if sight.road is not None:
-        road = sight.road.log_likelihood()
-        chance = CHANCE + TRAFFIC * np.exp(-distances_m / (TRAFFIC_M_S * step_s))
-        road = (
-            np.maximum(road - np.median(road[least / 2 <= LEVELS]) - chance, 0)
-            if least < LEVELS[-1]
-            else 0 * road
-        )
-        if sight.odometry is None and sight.landmarks < (
-            KEPT_LANDMARKS if was_below_drag else MIN_LANDMARKS + 2
-        ):
-            road *= np.clip(2 * distances_m / (DRAG_M_S * step_s) - 2, 0, 1)
-        road *= np.clip(2 * LEVELS / (least + 1e-9) - 1, 0, 1)
+        road, speeds = sight.road.log_likelihood(), distances_m / step_s
+        chance = np.median(road[least / 2 <= LEVELS]) + CHANCE + TRAFFIC * np.exp(-speeds / TRAFFIC_M_S)
+        road = np.maximum(road - chance, 0) * np.clip(2 * LEVELS / (least + 1e-9) - 1, 0, 1)
+        if sight.odometry is None and not (was_below_drag and sight.landmarks >= KEPT_LANDMARKS):
+            road *= np.clip(2 * speeds / DRAG_M_S - 2, 0, 1)
         evidence += road * MAX_EVIDENCE / max(road.max(), MAX_EVIDENCE)
     if sight.odometry is not None:
         evidence -= MAX_EVIDENCE * np.clip(1 - 2 * LEVELS / least, 0, 1)

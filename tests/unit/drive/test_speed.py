@@ -65,8 +65,7 @@ def test_a_car_that_brakes_comes_to_stand():
 
 
 def test_drops_on_the_windshield_are_no_evidence_that_the_camera_stands():
-    drops = film("drops")[1][0].copy()
-    drops[:] = 140
+    drops = np.full((180, 320, 3), 140, np.uint8)
     rng = np.random.default_rng(0)
     for x, y in rng.integers(0, (320, 180), (400, 2)).tolist():
         cv2.circle(drops, (x, y), 2, (70, 70, 70), -1)
