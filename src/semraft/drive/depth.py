@@ -9,13 +9,13 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.geometry.sizes import reduced_size, resize, resize_flow
+from semraft.geometry.sizes import reduced_size, resize, resize_flow, shrink
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.sample import Image, required
 from semraft.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
 
-GRID_PIXELS = 52_000
-"""The depth is carried on a grid of at most this size."""
+MIN_GRID_PIXELS, GRID_PIXELS = 20_000, 52_000
+"""Within these limits, the depth is carried on a grid of every third pixel."""
 STATIC_PX, STATIC_FRAC = 1.5, 0.05
 """Flow is static within this distance of the static flow: a constant, plus a fraction of its length."""
 MIN_TRUST, GOOD_TRUST = 0.05, 0.4
@@ -47,7 +47,7 @@ def use_known_depth(
     if scene.inverse_depth is None:
         return scene, known if scene.status != "not rigid" else None
     full = scene.moving.shape
-    size = reduced_size(full, GRID_PIXELS)
+    size = reduced_size(full, np.clip(scene.moving.size / 9, MIN_GRID_PIXELS, GRID_PIXELS))
     now, static_px = scene.resized(size), STATIC_PX * size[1] / full[1]
     camera, depth = required(now.camera), required(now.inverse_depth)
     pixels = np.ascontiguousarray(np.indices(size, np.float32)[::-1])
@@ -55,7 +55,7 @@ def use_known_depth(
     is_fixed = (now.flow[..., 0] == 0) & (now.flow[..., 1] == 0) & (depth == 0)
     usable = ~now.moving & ~is_fixed
     grays = [
-        resize(cv2.cvtColor(one, cv2.COLOR_RGB2GRAY), size).astype(np.float32) for one in (image1, image2)
+        shrink(cv2.cvtColor(one, cv2.COLOR_RGB2GRAY), size).astype(np.float32) for one in (image1, image2)
     ]
     trust = now.confidence * usable * _rate_match(grays, targets, is_fixed, MISMATCH, UNSEEN)
     tolerance_px = static_px + STATIC_FRAC * length(static - pixels)
@@ -97,7 +97,9 @@ def _paste(scene: Scene, region: Region, flow: Positions, inverse_depth: Map) ->
     weight, full = region.astype(np.float32), scene.moving.shape
     values = cv2.merge([*(flow * weight), inverse_depth * weight, weight])
     around = cv2.blur(values, (3, 3))
-    values = np.where(region[..., None], values, around / np.maximum(around[..., 3:], np.float32(1e-3)))
+    values = cv2.copyTo(
+        values, region.view(np.uint8), around / cv2.merge([np.maximum(around[..., 3], 1e-3)] * 4)
+    )
     use = ((resize(weight, full) > 0.5) & ~scene.moving).view(np.uint8)
     use &= cv2.inRange(scene.flow, (0, 0), (0, 0)) == 0
     large = resize_flow(np.ascontiguousarray(values[..., :2]), full)

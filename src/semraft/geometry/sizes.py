@@ -29,11 +29,22 @@ def resize(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
     return np.asarray(cv2.resize(array, (size[1], size[0]), interpolation=method))
 
 
+def interpolate(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Resize bilinearly, also to a smaller size. This is fast, and suits values that have no texture."""
+    return array if array.shape[:2] == size[:2] else np.asarray(cv2.resize(array, (size[1], size[0])))
+
+
+def shrink(image: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
+    """Reduce an image nearly as `resize` does, but faster: OpenCV averages quickly only over whole pixels."""
+    factor = round(image.shape[1] / size[1])
+    return resize(image if factor < 2 else interpolate(image, (factor * size[0], factor * size[1])), size)
+
+
 def resize_flow(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Float32[np.ndarray, "_ _ 2"]:
     """Resize a flow to a height and width, and scale its vectors to the new pixels."""
     if flow.shape[:2] == size[:2]:
         return flow
-    return np.asarray(cv2.transform(resize(flow, size), scaling(flow.shape, size)[:2, :2]))
+    return np.asarray(cv2.transform(interpolate(flow, size), scaling(flow.shape, size)[:2, :2]))
 
 
 def resize_mask(mask: np.ndarray, size: tuple[int, ...]) -> np.ndarray:

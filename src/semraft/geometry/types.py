@@ -9,7 +9,7 @@ from jaxtyping import Bool, Float, Float32
 
 from semraft.geometry.body import Body
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
-from semraft.geometry.sizes import Matrix, resize, resize_flow, resize_mask, scaling
+from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
 
 Status = Literal["driving", "standing", "unknown", "not rigid", "no texture"]
 """How two views are related.
@@ -178,9 +178,9 @@ class Scene:
         return replace(
             self,
             flow=resize_flow(self.flow, size),
-            confidence=resize(self.confidence, size),
+            confidence=interpolate(self.confidence, size),
             moving=resize_mask(self.moving, size),
             camera=self.camera and self.camera.warped(scaling(self.moving.shape, size)),
-            inverse_depth=None if self.inverse_depth is None else resize(self.inverse_depth, size),
+            inverse_depth=None if self.inverse_depth is None else interpolate(self.inverse_depth, size),
             static_flow=resize_flow(self.static_flow, size),
         )

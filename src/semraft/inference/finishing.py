@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 import numpy as np
 
-from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
+from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, shrink
 from semraft.geometry.types import Hints, Scene
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
@@ -44,32 +44,39 @@ def estimate_pair(
     backward: bool = False,
     top_padding: TopPadding = "half",
     labels: tuple[Labels | None, Labels | None] = (None, None),
+    stays_reduced: bool = False,
 ) -> Estimate:
     """Predict one pair without checking the arguments and without warnings. See `estimate` for both.
 
-    `labels` are the classes of both images, for a network that is conditioned on them.
+    `labels` are the classes of both images, for a network that is conditioned on them. With
+    `stays_reduced`, the result has the working size, and the caller passes it to `to_full_size`.
     """
     size = image1.shape[:2]
     working = size
     if settings.max_side is not None:
         working = reduced_size(size, min(size) * settings.max_side**2 // max(size))
-    first, second = resize(image1, working), resize(image2, working)
+    first, second = shrink(image1, working), shrink(image2, working)
     ids = None if objects is None else resize_mask(objects, working)
     small_hints, found = hints.resized(size, working), None
     if settings.fast:
         scene = refine_scene(first, second, None, ids, hints=small_hints)
         if not scene.is_rejected:
             back = _refine_backward(first, second, None, small_hints) if backward else None
-            found = _with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
+            found = with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
     if found is None:
         with nullcontext() if is_reentrant(network) else _NETWORK_TURN:
             found = run_network(network, first, second, settings, keep, backward, top_padding, labels)
         early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
         found = replace(found, flows=found.flows[-1:]) if keep == "last" else found
         found = apply_finish(first, second, found, early, settings.finish, ids, small_hints)
-    if working == size:
+    return found if stays_reduced else to_full_size(found, size, hints)
+
+
+def to_full_size(found: Estimate, size: tuple[int, ...], hints: Hints) -> Estimate:
+    """Resize an estimate from the working size to the height and width of the images."""
+    if found.flows[-1].shape[:2] == size[:2]:
         return found
-    found = _resized(found, size)
+    found = _resized(found, size[:2])
     if found.scene is not None and hints.fixed is not None:  # Interpolation has blurred the mask's outline.
         found.scene.flow[hints.fixed] = 0
     return found
@@ -125,8 +132,10 @@ def _resized(
     others: dict[str, Any] = {
         name: convert(one) for name in names if (one := getattr(found, name)) is not None
     }
-    resized = replace(found, flows=[convert(flow) for flow in found.flows], **others)
-    return resized if found.scene is None else _with_scene(resized, found.scene.resized(size))
+    if found.scene is None:
+        return replace(found, flows=[convert(flow) for flow in found.flows], **others)
+    flows = [*map(convert, found.flows[:-1]), found.scene.flow]
+    return with_scene(replace(found, flows=flows, **others), found.scene.resized(size))
 
 
 def apply_finish(
@@ -160,7 +169,7 @@ def apply_finish(
         return found
     if back is not None and np.isfinite(back).all():
         found = replace(found, backward_flow=_refine_backward(image1, image2, back, hints))
-    return _with_scene(found, refine_scene(image1, image2, last, objects, hints=hints))
+    return with_scene(found, refine_scene(image1, image2, last, objects, hints=hints))
 
 
 def _refine_backward(image1: Image, image2: Image, back: Flow | None, hints: Hints) -> Flow:
@@ -169,6 +178,7 @@ def _refine_backward(image1: Image, image2: Image, back: Flow | None, hints: Hin
     ).flow
 
 
-def _with_scene(found: Estimate, scene: Scene) -> Estimate:
+def with_scene(found: Estimate, scene: Scene) -> Estimate:
+    """Replace the scene of an estimate, and with it the last flow and the moving pixels."""
     moving = None if scene.is_rejected else scene.moving
     return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)

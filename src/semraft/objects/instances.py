@@ -48,17 +48,24 @@ class Instances:
         """The left, top, right and bottom edge of each object. Right and bottom lie just outside it."""
         from scipy import ndimage  # The import takes half a second, and only labeled frames need it.
 
-        found = [box or (slice(0, 0),) * 2 for box in ndimage.find_objects(self.ids)]
-        return np.array([(x.start, y.start, x.stop, y.stop) for y, x in found], np.int64).reshape(-1, 4)
+        left, top, width, height = cv2.boundingRect((self.ids != 0).view(np.uint8))
+        window = self.ids[top : top + max(height, 1), left : left + max(width, 1)]
+        found = [
+            (left + box[1].start, top + box[0].start, left + box[1].stop, top + box[0].stop)
+            if box
+            else (0,) * 4
+            for box in ndimage.find_objects(window)
+        ]
+        return np.array(found, np.int64).reshape(-1, 4)
 
     def select(self, keep: np.ndarray | None = None) -> "Instances":
         """Return the objects that have a pixel and for which `keep` is true, numbered from 1 again."""
-        present = np.bincount(self.ids.ravel())[1:] > 0
+        present = np.bincount(self.ids[self.ids != 0])[1:] > 0
         kept = np.flatnonzero(present if keep is None else present & keep[: len(present)])
         numbers = np.zeros(len(present) + 1, np.int32)
         numbers[kept + 1] = np.arange(1, len(kept) + 1)
         return Instances(
-            numbers[self.ids],
+            self.ids.astype(np.int32) if len(kept) == len(present) else numbers[self.ids],
             None if self.classes is None else tuple(self.classes[at] for at in kept),
             None if self.scores is None else np.asarray(self.scores)[kept],
             None if self.track_ids is None else np.asarray(self.track_ids)[kept],

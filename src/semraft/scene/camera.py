@@ -7,7 +7,8 @@ from jaxtyping import Float, Float32
 
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
-from semraft.scene.matching import Map, Positions, length, transform
+from semraft.kernels.cpu import scene_numba
+from semraft.scene.matching import Map, Positions, transform
 
 Rays = Float[np.ndarray, "3 N"]
 
@@ -31,14 +32,20 @@ class Camera(NamedTuple):
 
     def targets(self, parallax: Map) -> Positions:
         """Compute the targets of static points with the given parallax."""
-        return to_pixels(self.at_infinity + parallax * self.epipole[:, None, None])
+        homogeneous = parallax * self.epipole[:, None, None]
+        homogeneous += self.at_infinity
+        return to_pixels(homogeneous)
 
     def parallax(self, targets: Positions) -> tuple[Map, Map]:
         """Return the parallax that best explains the targets, and the flow per unit of parallax."""
-        along = targets * self.epipole[2] - self.epipole[:2, None, None]
-        offset = self.at_infinity[:2] - targets * self.at_infinity[2]
-        px_per_unit = length(along) + np.float32(1e-3)
-        return (along[0] * offset[0] + along[1] * offset[1]) / px_per_unit**2, px_per_unit
+        found = np.empty((2, *targets.shape[1:]), np.float32)
+        far, points = (
+            np.ascontiguousarray(one, np.float32).reshape(len(one), -1) for one in (self.at_infinity, targets)
+        )
+        scene_numba.parallax_of_targets(
+            far.reshape(3, points.shape[1]), self.epipole, points, found.reshape(2, -1)
+        )
+        return found[0], found[1]
 
     def at(self, rows: slice, columns: slice) -> "Camera":
         """Return the camera for a part of its grid."""
@@ -95,7 +102,7 @@ def _fit_fundamental(
 ) -> tuple[Matrix, float]:
     """Return the fundamental matrix (RANSAC, then reweighted least squares) and its inlier fraction."""
     equations = (second[:, None] * first[None]).reshape(9, -1).T
-    # A guess needs only a few rivals.
+    # A guess needs only a few rivals and iterations.
     samples = equations[
         np.random.default_rng(0).integers(len(equations), size=(HYPOTHESES // (1 + 4 * len(guesses)), 8))
     ]
@@ -105,7 +112,7 @@ def _fit_fundamental(
     # Several hypotheses are refined, because the best fit to eight noisy points may lead to a local minimum.
     best = np.argsort(np.minimum(distances, 2 * tolerance).sum(axis=1), kind="stable")[: 4 - 3 * len(guesses)]
     matrices = np.concatenate([guesses, matrices[best]])
-    for _ in range(10):
+    for _ in range(10 - 4 * len(guesses)):
         distances, norms = _sampson_distances(matrices, first, second)
         weights = 1 / (norms * (1 + (distances / tolerance) ** 2)) ** 2
         matrices = _with_rank_two(np.linalg.eigh((equations.T * weights[:, None]) @ equations)[1][..., 0])

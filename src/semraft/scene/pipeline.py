@@ -34,9 +34,14 @@ def refine_scene(
     if first.shape[:2] != size:
         scene = _with_bars(scene, box, size)
     if hints.fixed is not None:
-        for values in (scene.flow, scene.static_flow, scene.moving, scene.inverse_depth):
-            if values is not None:
-                values[hints.fixed] = 0
+        for values in (
+            scene.flow.view(np.uint64),
+            scene.static_flow.view(np.uint64),
+            scene.moving,
+            scene.inverse_depth,
+        ):
+            if values is not None:  # A flow is seen as one number, because a mask on two axes is slow.
+                values.reshape(size)[hints.fixed] = 0
         scene.confidence[hints.fixed] = 1
     return scene
 

@@ -9,9 +9,9 @@ from jaxtyping import Float32
 
 from semraft.geometry.sizes import scaling
 from semraft.kernels.cpu import scene_numba
-from semraft.sample import Flow
+from semraft.sample import Flow, required
 from semraft.scene.affinities import tie_objects
-from semraft.scene.evidence import COUNT, collect_evidence
+from semraft.scene.evidence import COUNT, collect_evidence, to_cells
 from semraft.scene.matches import ObjectIds
 from semraft.scene.matching import Map, local_mean
 from semraft.scene.proposals import Candidates, Proposals
@@ -48,7 +48,9 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     with torch.inference_mode(), torch.autocast("cpu", enabled=False):
         logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous()
         prior = logits.new_tensor(ROAD_PRIOR)[:, None, None] * (proposals.geometry.road is not None)
-        prior[Candidates._fields.index("road")] += KNOWN_ROAD_PRIOR * proposals.is_road_known
+        if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
+            is_ground = torch.from_numpy(to_cells(required(proposals.geometry.road)) > 0)
+            logits[Candidates._fields.index("road")] += KNOWN_ROAD_PRIOR * is_ground
         cells = _to_lanes(list((logits[:COUNT] + prior).softmax(dim=0).numpy()))
         ratings = [
             _to_half_grid(logits[one].sigmoid().numpy(), pair.texture.shape) for one in (CONFIDENCE, MOVING)

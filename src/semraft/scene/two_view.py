@@ -42,11 +42,10 @@ def estimate_two_view(
     """Estimate the camera's motion and the road from the matches of the points in `voters`."""
     intrinsics = _intrinsics(pair.size, hints, options)
     known = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
-    still = to_camera(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
     if hints.is_standing:
         # Traffic may outvote the background, which a standing camera moves by very little.
         resting = voters & (length(matches - pair.pixels) < ROCKING_PX)
-        standing, _ = _fit_standing(pair, matches, resting, intrinsics, still)
+        standing, _ = _fit_standing(pair, matches, resting, intrinsics)
         return standing._replace(reason="the sequence shows that the camera stands")
     # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
     flowing = voters & (length(matches - pair.pixels) > STILL_PX)
@@ -59,17 +58,18 @@ def estimate_two_view(
             if road is not None:
                 return drive._replace(road=road)
 
+    still = to_camera(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
     drive, inlier_frac = _fit_drive(pair, matches, voters, intrinsics, None)
     if drive is None:
         return TwoView("no texture", "too few textured pixels match between the images", still)
     if inlier_frac < options.min_rigid_frac:
         return TwoView("not rigid", f"only {inlier_frac:.0%} of the matches fit one camera motion", still)
-    standing, plane_frac = _fit_standing(pair, matches, voters, intrinsics, still)
+    standing, plane_frac = _fit_standing(pair, matches, voters, intrinsics)
     return drive if plane_frac < STANDING_FRAC * inlier_frac else standing
 
 
 def _fit_standing(
-    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix, still: Camera
+    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix
 ) -> tuple[TwoView, float]:
     """Fit a camera that only rotates, and return it with the fraction of the matches that fit it."""
     points, homography, plane_frac = _sample_matches(pair, matches, use), np.eye(3), 0.0
@@ -78,7 +78,7 @@ def _fit_standing(
         if found is not None:
             homography, plane_frac = found, float(on_plane.mean())
     rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
-    camera = still._replace(at_infinity=transform(homography, pair.pixels))
+    camera = Camera(transform(homography, pair.pixels), np.zeros(3, np.float32))
     reason = f"{plane_frac:.0%} of the matches fit one homography"
     return TwoView("standing", reason, camera, CameraMotion(intrinsics, rotation, np.zeros(3))), plane_frac
 
@@ -91,9 +91,11 @@ def _intrinsics(size: tuple[int, int], hints: Hints, options: SceneOptions) -> M
     return centered_intrinsics(size, options.field_of_view_deg)
 
 
-def _sample_matches(pair: ImagePair, matches: Positions, use: Region) -> tuple[np.ndarray, np.ndarray]:
-    """Return at most about `MAX_POINTS` of the points in `use` and their matches, as arrays (N, 2)."""
-    step = max(1, round((use.sum() / MAX_POINTS) ** 0.5))
+def _sample_matches(
+    pair: ImagePair, matches: Positions, use: Region, count: int = MAX_POINTS
+) -> tuple[np.ndarray, np.ndarray]:
+    """Return at most about `count` of the points in `use` and their matches, as arrays (N, 2)."""
+    step = max(1, round((np.count_nonzero(use) / count) ** 0.5))
     grid = np.s_[step // 2 :: step, step // 2 :: step]
     first, second = (points[:, *grid][:, use[grid]].T.copy() for points in (pair.pixels, matches))
     return first, second
@@ -103,7 +105,7 @@ def _fit_drive(
     pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix, known: RoadMotion | None
 ) -> tuple[TwoView | None, float]:
     """Fit a translating camera, and return it with the fraction of the matches that fit it."""
-    points = _sample_matches(pair, matches, use)
+    points = _sample_matches(pair, matches, use, MAX_POINTS // 2 if known else MAX_POINTS)
     if len(points[0]) < MIN_POINTS:
         return None, 0.0
     first, second = (np.linalg.solve(intrinsics, np.c_[xy, np.ones(len(xy))].T) for xy in points)
@@ -124,10 +126,14 @@ def _with_known_road(pair: ImagePair, drive: TwoView | None, known: RoadMotion) 
     motion = known.camera
     camera = to_camera(motion.intrinsics, motion.rotation, motion.translation, pair.pixels)
     plane = transform(np.linalg.solve(motion.intrinsics.T, known.plane)[None], pair.pixels)[0]
-    if drive is not None and (plane > 0).any():
+    some = np.s_[::4, ::4]
+    if drive is not None and (is_road := plane[some] > 0).any():
         targets = camera.targets(plane)
         parallax, _ = drive.camera.parallax(targets)
-        apart = length(drive.camera.targets(parallax) - targets) / (1 + 0.05 * length(targets - pair.pixels))
-        if np.percentile(apart[plane > 0][::16], 80) < 1 and np.median(parallax[plane > 0][::16]) > 0:
+        targets, pixels = targets[:, *some], pair.pixels[:, *some]
+        apart = length(drive.camera.at(*some).targets(parallax[some]) - targets) / (
+            1 + 0.05 * length(targets - pixels)
+        )
+        if np.percentile(apart[is_road], 80) < 1 and np.median(parallax[some][is_road]) > 0:
             return drive._replace(road=np.where(plane > 0, parallax, plane))
     return TwoView("driving", "the camera's motion is known from the sequence", camera, motion, plane)

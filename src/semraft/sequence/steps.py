@@ -20,10 +20,10 @@ from semraft.drive.object_flow import mark_moving, moving_labels
 from semraft.drive.persistence import confirm_moving
 from semraft.drive.tracks import Reading, Tracks, View, follow_objects
 from semraft.geometry.lens import centered_intrinsics
-from semraft.geometry.sizes import resize_mask
+from semraft.geometry.sizes import resize_mask, scaling
 from semraft.geometry.types import Hints, Scene
 from semraft.inference.api import to_hints
-from semraft.inference.finishing import estimate_pair
+from semraft.inference.finishing import estimate_pair, to_full_size, with_scene
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
@@ -188,12 +188,14 @@ class Steps:
                 hints=hints,
                 keep="all" if keeps_all else "last",
                 backward=backward,
+                stays_reduced=True,
             )
             before = Handover() if task.preceding is None else task.preceding.result()
             if (scene := found.scene) is None:
-                return found
+                return to_full_size(found, image1.shape, hints)
             if task.objects is not None and task.readings and not scene.is_rejected:
-                scene = mark_moving(scene, task.objects, task.readings)
+                reduced = Instances(resize_mask(task.objects.ids, scene.moving.shape))
+                scene = mark_moving(scene, reduced, task.readings[: reduced.count])
             if task.step.is_repeated:
                 handover = before
             elif task.is_drive:
@@ -202,10 +204,13 @@ class Steps:
         finally:
             task.handover.set_result(handover)  # The next task must not wait forever, also after an error.
         if task.is_drive and not task.step.is_repeated:
-            scene = scene if before.scene is None else confirm_moving(before.scene, scene, ids)
-            scene = adopt_travel(scene, task.step.travel)
-        moving = None if found.moving1 is None else scene.moving
-        return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)
+            labeled = None if ids is None else resize_mask(ids, scene.moving.shape)
+            scene = scene if before.scene is None else confirm_moving(before.scene, scene, labeled)
+            travel, to_working = task.step.travel, scaling(image1.shape, scene.moving.shape)
+            scene = adopt_travel(
+                scene, replace(travel, camera=travel.camera and travel.camera.warped(to_working))
+            )
+        return to_full_size(with_scene(found, scene), image1.shape, hints)
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
@@ -222,6 +227,8 @@ class Steps:
                 motions += describe_objects(task.objects, readings, scene, view)
             if not task.step.is_repeated:
                 flow = self.state.handover.scene and self.state.handover.scene.flow
+                if flow is not None and flow.shape != scene.flow.shape:  # It has the working size.
+                    flow = flow * np.float32(scene.flow.shape[1] / flow.shape[1])
                 regions = self._discovered.update(task.pair.image1, regions, flow)
                 readings, tracks = follow_objects(tracks, regions, images, view, scene.flow, is_labeled=False)
                 motions += describe_objects(regions, readings, scene, view, is_labeled=False)

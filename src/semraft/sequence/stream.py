@@ -183,7 +183,10 @@ class Stream:
     def _predict(self, task: Task, number: int) -> StreamResult:
         found, step, travel = self._steps.solve(task), task.step, measured_travel(task.step)
         motions = self._steps.conclude(task, found, discover(task, found))
-        scene = deepcopy(found.scene)  # The steps keep its arrays for the next pair.
+        # The steps keep these two arrays for the next pair.
+        scene = found.scene and replace(
+            found.scene, flow=found.scene.flow.copy(), moving=found.scene.moving.copy()
+        )
         was_rejected, self._was_rejected = self._was_rejected, scene is not None and scene.is_rejected
         if scene is not None and scene.is_rejected and not was_rejected:
             warn(f"frames {number} and {number + 1} are not refined by the geometry: {scene.reason}")

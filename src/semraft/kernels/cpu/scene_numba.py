@@ -65,6 +65,18 @@ def planes_of_moments(moments, ridge, fit):
 
 @kernel
 @no_type_check
+def parallax_of_targets(far, epipole, targets, out):
+    """Write the parallax that best explains each target (`2 N`), and the flow per unit of parallax."""
+    x, y, z = epipole[0], epipole[1], epipole[2]
+    for at in range(targets.shape[1]):
+        u, v = targets[0, at], targets[1, at]
+        rate = np.sqrt((u * z - x) ** 2 + (v * z - y) ** 2) + np.float32(1e-3)
+        along = (u * z - x) * (far[0, at] - u * far[2, at]) + (v * z - y) * (far[1, at] - v * far[2, at])
+        out[0, at], out[1, at] = along / (rate * rate), rate
+
+
+@kernel
+@no_type_check
 def count_arrivals(targets, cost, cell_px, counts, lowest):
     """Count the targets in each cell of image 2, and write the lowest cost among them."""
     height, width = counts.shape
