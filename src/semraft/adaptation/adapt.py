@@ -32,9 +32,7 @@ from semraft.storage.records import read_json
 
 TARGETS, REQUEST = "targets", "request.json"
 MIN_GAIN = 0.1
-"""The outliers against the targets must fall by this fraction. Smaller changes are within the noise."""
-MAX_SYNTHETIC_RISE = 0.1
-"""A larger relative rise of the outliers on synthetic scenes shows that the network has lost accuracy."""
+"""Both scores must fall by this fraction. A network that lost accuracy on real scenes can keep either one."""
 
 
 class Adaptation(NamedTuple):
@@ -206,12 +204,10 @@ def _judge(run: Path) -> Adaptation:
     held_out, synthetic = ((first[split], last[split]) for split in ("files-val", "world-val"))
     doubt = ""
     if not held_out[1] < (1 - MIN_GAIN) * held_out[0]:
-        doubt = "the adapted network is no better on the held-out pairs: keep the initial weights"
-    elif not synthetic[1] <= (1 + MAX_SYNTHETIC_RISE) * synthetic[0]:
-        doubt = (
-            "the adapted network is worse on scenes with ground truth, so it may have learned errors of its "
-            "targets or suit only these drives: add more varied drives, or keep the initial weights"
-        )
+        doubt = "the adapted network is no better on the held-out pairs, and may be worse elsewhere"
+    elif not synthetic[1] < (1 - MIN_GAIN) * synthetic[0]:
+        doubt = "the adapted network is closer to its targets, but may be worse on other scenes"
     if doubt:
+        doubt += ": keep the initial weights, or add drives in daylight and with large motion"
         warn(doubt)
     return Adaptation(run, held_out, synthetic, doubt)

@@ -1,5 +1,6 @@
 """Turn copied frames into a `files` dataset whose flow is semraft's refined flow, where that is confident."""
 
+import warnings
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,6 +20,7 @@ from semraft.storage.atomic import write_text
 from semraft.storage.spreadsheet import format_csv
 
 TABLE = "pairs.csv"
+_FORMATS = ("kitti", "confidence")
 MIN_PAIRS = 20
 MIN_CONFIDENCE = 0.6
 MIN_CONFIDENT_FRAC = 0.3
@@ -43,10 +45,11 @@ def write_targets(network: FlowNetwork, root: Path, fast: bool) -> None:
     for frames in sorted(root.glob("*/*/frames")):
         folder = frames.parent
         objects = folder / "labels" if (folder / "labels").is_dir() else ""
-        formats = ("kitti", "confidence")
-        pairs += predict_files(
-            network, frames, folder / "flow", formats=formats, finish="rigid", fast=fast, objects=objects
-        ).written
+        with warnings.catch_warnings():  # The gaps are intended, and huge flow is not trained on.
+            warnings.filterwarnings("ignore", "frames are missing|.* pixels beyond")
+            pairs += predict_files(
+                network, frames, folder / "flow", formats=_FORMATS, finish="rigid", fast=fast, objects=objects
+            ).written
         targets += filter(None, (_read_target(root, frame) for frame in sorted(frames.glob("*.png"))))
     moving = sum(target.is_moving for target in targets)
     counts = (
@@ -81,7 +84,7 @@ def write_targets(network: FlowNetwork, root: Path, fast: bool) -> None:
 def _read_target(root: Path, frame: Path) -> _Target | None:
     """Write the mask of the confident pixels of a frame's pair, and return its row if the pair is usable."""
     folder, names = frame.parents[1], (frame.name, f"{int(frame.stem) + 1:06d}.png")
-    endings = FORMATS["kitti"].ending, FORMATS["confidence"].ending, "_valid.png"
+    endings = *(FORMATS[name].ending for name in _FORMATS), "_valid.png"
     flow_file, confidence, valid_file = (folder / "flow" / f"{frame.stem}{ending}" for ending in endings)
     if not confidence.exists():
         return None

@@ -122,7 +122,7 @@ def test_copies_are_reduced_and_keep_their_gaps_and_objects(tmp_path, monkeypatc
 
 @pytest.mark.parametrize(
     ("held_out", "synthetic", "doubt"),
-    [(10, 20, ""), (19.5, 10, "no better"), (10, 40, "worse"), (None, 20, "no better")],
+    [(10, 15, ""), (19.5, 10, "no better"), (10, 19.5, "other scenes"), (None, 20, "no better")],
 )
 def test_a_result_that_is_no_better_is_reported(tmp_path, recwarn, held_out, synthetic, doubt):
     scores = (
