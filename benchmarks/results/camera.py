@@ -29,8 +29,9 @@ import semraft
 from semraft.data.datasets import kitti_raw
 from semraft.data.files.pictures import read_image
 from semraft.data.synthetic.world.drive import Dashcam, DrivePair, Footage, Motion, drive
-from semraft.drive.camera_state import Drive, Step, learn_mounting
+from semraft.drive.camera_state import Drive, learn_mounting
 from semraft.drive.road import road_homography
+from semraft.drive.update import Step
 from semraft.geometry.lens import CAMERA_HEIGHT_M
 from semraft.geometry.types import RoadMotion
 from semraft.sample import Image
@@ -66,13 +67,13 @@ KINDS = {
 }
 STEPS = {
     "none": {},
-    "ratio of the corners' depths": {"semraft.drive.camera_state.distance_ratio": lambda *_: None},
+    "ratio of the corners' depths": {"semraft.drive.update.distance_ratio": lambda *_: None},
     "least speed from the corners": {"semraft.drive.odometry.Odometry.least_speed": lambda _: 1e-4},
     "road's tilt": {"semraft.drive.road.Tilt.corrected": lambda tilt, *_: tilt},
     "lane's direction": {"semraft.drive.heading.find_lane_direction": lambda *_: None},
     "landmarks": {"semraft.drive.measurements.count_still_landmarks": lambda *_: (0, 0)},
     "fixed parts": {"semraft.drive.mounting.find_mounting": lambda _, __, before: before},
-    "road behind reflections": {"semraft.drive.camera_state.find_veiled_road": lambda *_: None},
+    "road behind reflections": {"semraft.drive.update.find_veiled_road": lambda *_: None},
     "carried depth": {"semraft.sequence.steps.use_known_depth": lambda _, scene, *__: (scene, None)},
     "confirmation of what moves": {"semraft.sequence.steps.confirm_moving": lambda _, scene, *__: scene},
 }
@@ -161,17 +162,18 @@ def count_aligned(frames: Sequence[Image], steps: Sequence[Step], window: int) -
     marks = np.array([cv2.morphologyEx(gray, cv2.MORPH_TOPHAT, np.ones((1, 31), np.uint8)) for gray in grays])
     (height, width), wins, rows = grays.shape[1:], [], np.indices(grays.shape[1:])[0]
     for start in range(0, len(steps) - window + 1, window):
-        mean, scores = marks[start : start + window + 1].mean(axis=0, dtype=np.float32), np.zeros(5)
+        mean, misses = marks[start : start + window + 1].mean(axis=0, dtype=np.float32), np.zeros(5)
         for number in range(start, start + window):
             if steps[number].travel.speed_m_s and (road := steps[number].hints.road):
                 first, second = (np.maximum(one - mean - 8, 0) for one in marks[number : number + 2])
                 x, y = road.camera.focus_of_expansion
-                second *= (rows > y + 0.08 * height) & (np.abs(np.arange(width) - x) < 2.2 * (rows - y))
+                in_lane = (rows > y + 0.08 * height) & (np.abs(np.arange(width) - x) < 1.8 * (rows - y))
                 for at, factor in enumerate((1, 0.5, 0.75, 1.33, 1.5)):
                     warp = road_homography(RoadMotion(road.camera, factor * road.plane))
-                    scores[at] += np.minimum(cv2.warpPerspective(first, warp, (width, height)), second).sum()
-        if scores.max() > 20 * window:  # Some windows show no mark.
-            wins.append(scores.argmax() == 0)
+                    warped = cv2.warpPerspective(first, warp, (width, height))
+                    misses[at] += np.square(cv2.GaussianBlur(warped - second, (0, 0), 1.5)[in_lane]).sum()
+        if misses.max() > 1.2 * misses.min():  # Some windows show no mark, and fit every speed.
+            wins.append(misses.argmin() == 0)
     return 100 * np.mean(wins) if wins else np.nan
 
 

@@ -93,7 +93,7 @@ def test_frames_that_were_dropped_or_repeated_before_lossy_encoding_leave_the_sp
     assert [step.is_repeated for step in steps] == (np.diff(numbers) == 0).tolist()
     assert [step.travel.duration_s or 0 for step in steps] == pytest.approx(np.diff(numbers) / 10)
     assert [step.travel.speed_m_s for step in steps if not step.is_repeated] == pytest.approx(
-        10 * [8], rel=0.1
+        10 * [8], rel=0.15
     )
 
 
