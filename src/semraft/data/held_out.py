@@ -83,11 +83,8 @@ class _Names:
             self.ids[fold_name(name)].add(name)
         for pair in dataset.pairs:
             self.exact[pair.scene].add(pair.id)
-            for spelling in (
-                pair.scene,
-                pair.scene.partition("/")[2],
-            ):  # With and without the dataset's name.
-                self.scenes[fold_name(spelling)].add(pair.id)
+            self.scenes[fold_name(pair.scene)].add(pair.id)
+            self.scenes[fold_name(pair.scene.partition("/")[2])].add(pair.id)  # Without the dataset's name.
 
     def find(self, name: str, is_scene: bool = False) -> set[str]:
         """Return the ids of the pairs with this id, first frame or scene. An exact match comes first."""

@@ -228,11 +228,8 @@ def correlation_kernels(features: Tensor) -> ModuleType | None:
         from semraft.kernels.cpu import correlation_numba
 
         return correlation_numba
-    if (
-        features.device.type == "cuda"
-        and features.dtype == torch.float32
-        and not torch.compiler.is_exporting()
-    ):
+    is_supported = features.device.type == "cuda" and features.dtype == torch.float32
+    if is_supported and not torch.compiler.is_exporting():
         return _import_triton_kernels(features.device)
     return None
 

@@ -74,9 +74,8 @@ def _normalized_by_loops(y: Tensor, norm: nn.Module, rectify: bool) -> Tensor:
             cast(Tensor, norm.running_var).lerp_(variance[0] * (count / (count - 1)), momentum)
         return y
     ones = y.new_ones(y.shape[1], dtype=torch.float32)
-    return normalize(
-        y, ones, torch.zeros_like(ones), cast(nn.InstanceNorm2d, norm).eps, True, rectify, inplace
-    )[0]
+    eps = cast(nn.InstanceNorm2d, norm).eps
+    return normalize(y, ones, torch.zeros_like(ones), eps, True, rectify, inplace)[0]
 
 
 def shortcut(x: Float[Tensor, "B C H W"], layers: nn.Module) -> Float[Tensor, "B D h w"]:

@@ -118,9 +118,8 @@ def _first_mismatch(
     with torch.inference_mode(False), torch.enable_grad(), torch.autocast("cpu", enabled=False):
         for name, found, expected in _results(kernels, reference, device, levels, radius, channels):
             for values, wanted in zip(found, expected, strict=True):
-                error = float(
-                    (values.cpu().double().view_as(wanted) - wanted).abs().max() / wanted.abs().max()
-                )
+                difference = values.cpu().double().view_as(wanted) - wanted
+                error = float(difference.abs().max() / wanted.abs().max())
                 if not error <= TOLERANCE:
                     return f"{name} returns wrong values, with a relative error of {error:.2g}"
     return ""

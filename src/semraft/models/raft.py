@@ -112,10 +112,8 @@ class RAFT(FlowNetwork):
         # A CPU encodes one frame at a time, so that the activations fit its caches. Otherwise both frames are
         # batched, which keeps a GPU busy and makes an exported graph smaller.
         if image1.device.type == "cpu" and not torch.compiler.is_exporting():
-            features1, features2 = (
-                checkpoint_ends(self.features, image1),
-                checkpoint_ends(self.features, image2),
-            )
+            features1 = checkpoint_ends(self.features, image1)
+            features2 = checkpoint_ends(self.features, image2)
         else:
             features1, features2 = checkpoint_ends(self.features, torch.cat([image1, image2])).chunk(2)
         prediction = Prediction(flows=[], features1=features1, features2=features2)
@@ -203,10 +201,8 @@ class RAFT(FlowNetwork):
         so only the context of frame 2 is encoded and `image1` is not read.
         """
         height, width = image2.shape[-2:]
-        features1, features2 = (
-            required(prediction.features1).detach(),
-            required(prediction.features2).detach(),
-        )
+        features1 = required(prediction.features1).detach()
+        features2 = required(prediction.features2).detach()
         classes = self.classes(prediction, labels1, labels2)[::-1]
         (pixels,) = self.refinements(
             _prepared(image2), features2, features1, classes, num_updates, flow_init, "last", "nothing"

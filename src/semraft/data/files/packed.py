@@ -172,11 +172,8 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
             path = files[role] = root / place
             found = listing(path.parent).get(path.name)
             if found != size:
-                what = (
-                    "is missing from the pack"
-                    if found is None
-                    else f"has {found} bytes, but {size} were packed"
-                )
+                wrong_size = f"has {found} bytes, but {size} were packed"
+                what = "is missing from the pack" if found is None else wrong_size
                 problems.append(Problem(row["id"], path, "damaged", what))
         if len(problems) == known:
             pairs.append(Pair(id=row["id"], scene=row["scene"], files=files))

@@ -253,8 +253,12 @@ def _write_kitti(
     people."""
     first, second = _frames(sample)
     name = f"{place:06d}_10.png"
-    write_image(_folder(root, "training", "image_2") / name, first.image)
-    write_image(_folder(root, "training", "image_2") / f"{place:06d}_11.png", second.image)
+
+    def folder(modality: str) -> Path:
+        return _folder(root, "training", modality)
+
+    write_image(folder("image_2") / name, first.image)
+    write_image(folder("image_2") / f"{place:06d}_11.png", second.image)
     vehicles = required(sample.moving1) & np.isin(first.labels, (CAR, LARGE_VEHICLE))
     rng = np.random.default_rng((place, split == "val"))
     measured = rng.random(vehicles.shape) < np.where(vehicles, 0.85, 0.45)
@@ -263,16 +267,12 @@ def _write_kitti(
     measured[: len(vehicles) // 3] = False
     valid = sample.valid & measured & (vehicles | ~required(sample.moving1))
     valid &= ((sample.flow >= -512) & (sample.flow <= 511.98)).all(axis=2)
-    write_flow(_folder(root, "training", "flow_occ") / name, sample.flow, valid, "kitti")
-    write_flow(
-        _folder(root, "training", "flow_noc") / name, sample.flow, valid & required(sample.valid_noc), "kitti"
-    )
-    write_ids(
-        _folder(root, "training", "obj_map") / name, np.where(vehicles, first.instances, 0).astype(np.uint8)
-    )
+    write_flow(folder("flow_occ") / name, sample.flow, valid, "kitti")
+    write_flow(folder("flow_noc") / name, sample.flow, valid & required(sample.valid_noc), "kitti")
+    write_ids(folder("obj_map") / name, np.where(vehicles, first.instances, 0).astype(np.uint8))
     ids = _source_ids(first, _CITYSCAPES_IDS, {})
-    write_ids(_folder(root, "training", "semantic") / name, ids)
-    write_ids(_folder(root, "training", "instance") / name, ids.astype(np.int32) * 256 + first.instances)
+    write_ids(folder("semantic") / name, ids)
+    write_ids(folder("instance") / name, ids.astype(np.int32) * 256 + first.instances)
     return valid, common_ids(CITYSCAPES_CLASSES)[ids]
 
 

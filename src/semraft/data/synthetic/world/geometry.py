@@ -148,11 +148,8 @@ def flow_and_occlusion(
     nearest_depth = _nearest_depth(second.planes)
     reach = np.where(nearest_depth > 0, 1.001 / np.maximum(nearest_depth, 1e-9), np.inf)
     size = first.camera.size
-    flow, stretch, occluded = (
-        np.empty((*size, 2), np.float32),
-        np.empty(size, np.float32),
-        np.empty(size, bool),
-    )
+    flow = np.empty((*size, 2), np.float32)
+    stretch, occluded = np.empty(size, np.float32), np.empty(size, bool)
     follow(
         matches, shifts.astype(np.float32), *centred_axes(size), first.patch, second.patch, second.uncertain,
         second.order, reach, second.surfaces, second.boxes, ellipse, flow, stretch, occluded,

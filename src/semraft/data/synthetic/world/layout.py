@@ -101,9 +101,8 @@ def draw_street(rng: random.Random) -> Street:
     width = rng.uniform(3.0, 3.6)
     own = rng.randrange(lanes // 2, lanes)
     left = -(own + 0.5) * width + rng.uniform(-0.3, 0.3)
-    return Street(
-        tuple(left + (lane + 0.5) * width for lane in range(lanes)), own, left, left + lanes * width, width
-    )
+    lane_x = tuple(left + (lane + 0.5) * width for lane in range(lanes))
+    return Street(lane_x, own, left, left + lanes * width, width)
 
 
 def static_body(x: Number, z: Number, label: int) -> Body:
@@ -256,6 +255,5 @@ def sunlight(
     x = outward[:, 0] * np.cos(yaw) + outward[:, 2] * np.sin(yaw)
     z = outward[:, 2] * np.cos(yaw) - outward[:, 0] * np.sin(yaw)
     facing = x * toward_sun[0] + outward[:, 1] * toward_sun[1] + z * toward_sun[2]
-    return np.asarray(
-        ambient + (1 - ambient) * np.where(patches["closed"], np.maximum(facing, 0), np.abs(facing))
-    )
+    lit = np.where(patches["closed"], np.maximum(facing, 0), np.abs(facing))
+    return np.asarray(ambient + (1 - ambient) * lit)

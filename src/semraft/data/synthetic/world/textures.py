@@ -81,16 +81,14 @@ def texture_bank(split: Split) -> TextureBank:
             textures.append(_to_bytes(recipe(rng, split)))
     rows = -(-len(textures) // _COLUMNS)
     atlas = np.zeros((rows * CELL, _COLUMNS * CELL, 3), np.uint8)
-    origins = np.array(
-        [(n % _COLUMNS * CELL, n // _COLUMNS * CELL) for n in range(len(textures))], np.float32
-    )
+    corners = [(n % _COLUMNS * CELL, n // _COLUMNS * CELL) for n in range(len(textures))]
+    origins = np.array(corners, np.float32)
     for (x, y), texture in zip(origins.astype(int), textures, strict=True):
         atlas[y : y + CELL, x : x + CELL] = _all_levels(texture)
     rng = np.random.default_rng((_SEEDS[split], 1_000))
     fine = noise(rng, split, 32)
-    detail = _to_bytes(
-        0.5 + 1.5 * (fine - cv2.GaussianBlur(fine, (0, 0), 2.5, borderType=cv2.BORDER_REFLECT))
-    )
+    blurred = cv2.GaussianBlur(fine, (0, 0), 2.5, borderType=cv2.BORDER_REFLECT)
+    detail = _to_bytes(0.5 + 1.5 * (fine - blurred))
     means = np.array([cv2.mean(texture)[:3] for texture in textures], np.float32)
     return TextureBank(atlas=atlas, detail=_all_levels(detail), origins=origins, means=means, kinds=kinds)
 
@@ -180,9 +178,8 @@ def _road(rng: np.random.Generator, split: Split, lanes: int) -> Texture:
 
 def _slabs(rng: np.random.Generator, split: Split) -> Texture:
     """Generate paving slabs: a square grid for training and offset rows of bricks for validation."""
-    rows, columns = (
-        (rng.choice([4, 8]), rng.choice([4, 8])) if split == "train" else (rng.choice([10, 12]), 6)
-    )
+    rows = rng.choice([4, 8] if split == "train" else [10, 12])
+    columns = rng.choice([4, 8]) if split == "train" else 6
     y, x = np.meshgrid(np.arange(SIDE) * rows / SIDE, np.arange(SIDE) * columns / SIDE, indexing="ij")
     if split == "val":
         x = x + 0.5 * (np.floor(y) % 2)
@@ -228,10 +225,8 @@ def _facade(rng: np.random.Generator, split: Split) -> Texture:
 def _foliage(rng: np.random.Generator, split: Split) -> Texture:
     """Generate foliage as light and dark clumps."""
     clumps = 0.55 * noise(rng, split, 8) + 0.6 * noise(rng, split, 32) - 0.1
-    dark, light = (
-        rng.uniform((0.04, 0.10, 0.02), (0.10, 0.18, 0.06)),
-        rng.uniform((0.5, 0.65, 0.2), (0.8, 0.9, 0.4)),
-    )
+    dark = rng.uniform((0.04, 0.10, 0.02), (0.10, 0.18, 0.06))
+    light = rng.uniform((0.5, 0.65, 0.2), (0.8, 0.9, 0.4))
     return _ramp(np.clip(1.9 * (clumps - 0.5) + 0.45, 0, 1).astype(np.float32), dark, light)
 
 
@@ -242,9 +237,8 @@ def _plain(rng: np.random.Generator, split: Split) -> Texture:
 
 def _sign(rng: np.random.Generator, split: Split) -> Texture:
     """Generate the face of a sign, with a border, a shape and bars that resemble text."""
-    color, other = rng.permutation([[0.8, 0.1, 0.1], [0.1, 0.25, 0.7], [0.95, 0.95, 0.95], [0.95, 0.8, 0.1]])[
-        :2
-    ]
+    colors = [[0.8, 0.1, 0.1], [0.1, 0.25, 0.7], [0.95, 0.95, 0.95], [0.95, 0.8, 0.1]]
+    color, other = rng.permutation(colors)[:2]
     texture = _ramp(noise(rng, split, 8), color * 0.7, color * rng.uniform(0.9, 1.0))
     y, x = np.meshgrid(np.linspace(-1, 1, SIDE), np.linspace(-1, 1, SIDE), indexing="ij")
     distance = np.hypot(x, y) if split == "train" else np.abs(x) + np.abs(y)
@@ -314,9 +308,8 @@ def _cabin(rng: np.random.Generator, split: Split) -> Texture:
     """Generate car windows between pillars, with a reflection."""
     texture = _paint(rng, split)
     glass = _ramp(noise(rng, split, 4), (0.02, 0.03, 0.05), (0.5, 0.56, 0.62))
-    for x0, x1 in (
-        ((0.06, 0.48), (0.53, 0.94)) if split == "train" else ((0.05, 0.3), (0.34, 0.64), (0.68, 0.95))
-    ):
+    windows = ((0.06, 0.48), (0.53, 0.94)) if split == "train" else ((0.05, 0.3), (0.34, 0.64), (0.68, 0.95))
+    for x0, x1 in windows:
         x = slice(round(x0 * SIDE), round(x1 * SIDE))
         texture[30:220, x] = glass[30:220, x]
     return texture
@@ -348,6 +341,5 @@ def _sky(rng: np.random.Generator, split: Split) -> Texture:
     zenith = rng.uniform((0.22, 0.45, 0.78), (0.34, 0.55, 0.9))
     blue = _ramp(height.astype(np.float32), (0.86, 0.9, 0.94), zenith)
     cover = np.clip((noise(rng, split, 4, 1) - rng.uniform(0.35, 0.65)) * 3.5, 0, 1)[..., None]
-    return np.asarray(
-        blue + cover * (0.95 * (0.8 + 0.3 * noise(rng, split, 8)[..., None]) - blue), np.float32
-    )
+    clouds = 0.95 * (0.8 + 0.3 * noise(rng, split, 8)[..., None])
+    return np.asarray(blue + cover * (clouds - blue), np.float32)
