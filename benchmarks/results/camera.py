@@ -158,22 +158,34 @@ def count_aligned(frames: Sequence[Image], steps: Sequence[Step], window: int) -
 
     Its rivals are a quarter and a half slower, and a third and a half faster.
     """
-    grays = np.array([cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in frames])
-    marks = np.array([cv2.morphologyEx(gray, cv2.MORPH_TOPHAT, np.ones((1, 31), np.uint8)) for gray in grays])
-    (height, width), wins, rows = grays.shape[1:], [], np.indices(grays.shape[1:])[0]
+    grays = [cv2.GaussianBlur(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), (0, 0), 1) for frame in frames]
+    marks = [cv2.morphologyEx(gray, cv2.MORPH_TOPHAT, np.ones((1, 21), np.uint8)) for gray in grays]
+    (height, width), wins, rows = grays[0].shape, [], np.indices(grays[0].shape)[0]
     for start in range(0, len(steps) - window + 1, window):
-        mean, misses = marks[start : start + window + 1].mean(axis=0, dtype=np.float32), np.zeros(5)
+        votes = np.zeros(5)
         for number in range(start, start + window):
-            if steps[number].travel.speed_m_s and (road := steps[number].hints.road):
-                first, second = (np.maximum(one - mean - 8, 0) for one in marks[number : number + 2])
-                x, y = road.camera.focus_of_expansion
-                in_lane = (rows > y + 0.08 * height) & (np.abs(np.arange(width) - x) < 1.8 * (rows - y))
-                for at, factor in enumerate((1, 0.5, 0.75, 1.33, 1.5)):
-                    warp = road_homography(RoadMotion(road.camera, factor * road.plane))
-                    warped = cv2.warpPerspective(first, warp, (width, height))
-                    misses[at] += np.square(cv2.GaussianBlur(warped - second, (0, 0), 1.5)[in_lane]).sum()
-        if misses.max() > 1.2 * misses.min():  # Some windows show no mark, and fit every speed.
-            wins.append(misses.argmin() == 0)
+            if not (steps[number].travel.speed_m_s and (road := steps[number].hints.road)):
+                continue
+            x, y = road.camera.focus_of_expansion
+            first, second = (one.astype(np.float32) for one in marks[number : number + 2])
+            in_lane = (rows > y + 0.08 * height) & (np.abs(np.arange(width) - x) < 1.8 * (rows - y))
+            count, parts = cv2.connectedComponents(
+                cv2.dilate(np.uint8((second > 15) & in_lane), np.ones((9, 9)))
+            )
+            warps = (
+                road_homography(RoadMotion(road.camera, factor * road.plane))
+                for factor in (1, 0.5, 0.75, 1.33, 1.5)
+            )
+            guesses = [*(cv2.warpPerspective(first, warp, (width, height)) for warp in warps), first]
+            misses = np.array(
+                [np.bincount(parts.ravel(), np.square(one - second).ravel(), count)[1:] for one in guesses]
+            )
+            # A bright part votes if a road explains most of its change, unlike traffic and reflections.
+            votes += np.bincount(
+                misses[:5].argmin(axis=0)[misses[:5].min(axis=0) < 0.25 * misses[5]], minlength=5
+            )
+        if votes.sum() >= 3:
+            wins.append(votes.argmax() == 0)
     return 100 * np.mean(wins) if wins else np.nan
 
 
