@@ -39,6 +39,7 @@ from semraft.data.files.pictures import read_image
 
 ROOT, RELEASE = Path(__file__).parents[2], "91fde0ab"
 WARM_UP_FRAMES = 5
+COLORS = "#666", "#0072b2", "#009e73", "#d55e00"
 PRESETS = {
     "ultrafast": cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST,
     "fast": cv2.DISOPTICAL_FLOW_PRESET_FAST,
@@ -138,7 +139,7 @@ def versions(with_release: bool, one_thread: bool = True) -> Iterator[list[subpr
 def run_streams(
     processes: list[subprocess.Popen], clip: Clip, warm_up: int = WARM_UP_FRAMES, **options: object
 ) -> list[Cost]:
-    """Push a clip into a stream of each process. A first stream, which is not timed, loads all that it needs."""
+    """Push a clip into a stream of each process. An untimed first stream loads the kernels."""
 
     def send(process: subprocess.Popen, message: object) -> None:
         pickle.dump(message, process.stdin)
@@ -210,8 +211,6 @@ def live(options: argparse.Namespace) -> None:
 
 
 def plot(options: argparse.Namespace) -> None:
-    from matplotlib.figure import Figure
-
     clip, public = next(kitti_drives(options)), options.public and semraft.load(options.public)
     others = {name: Cost([], [], [], []) for name in [*PRESETS, "public"][: 3 + bool(public)]}
     for number in sorted(number for number in clip.references if number + 1 < len(clip.frames)):
@@ -227,34 +226,49 @@ def plot(options: argparse.Namespace) -> None:
             cost.score(flow, clip.references[number])
     others = {name: cost._replace(dis_s=others["medium"].cpu_s) for name, cost in others.items()}
     with versions(with_release=False) as processes:
-        sizes = {
-            f"{side} px": run_streams(processes, clip, max_side=side)[0] for side in (414, 621, 932, 1242)
-        }
+        sizes = {str(side): run_streams(processes, clip, max_side=side)[0] for side in (414, 621, 932, 1242)}
         default = run_streams(processes, clip, fast=False)[0]
     curves = {
         "OpenCV's DIS": {name: others[name] for name in PRESETS},
         "Stream(fast=True), by max_side": sizes,
         "Stream()": {"": default},
     } | ({"public RAFT small, 12 iterations": {"": others["public"]}} if public else {})
-    figure = Figure((6.4, 3.6), layout="constrained")
-    axes = figure.subplots()
     print_header("method", "setting", "time", "EPE / Fl")
     for label, curve in curves.items():
-        points = [(cost.in_dis, np.mean(cost.scores, axis=0)[1]) for cost in curve.values()]
-        axes.plot(*np.transpose(points), "o-", label=label)
-        for (name, cost), point in zip(curve.items(), points, strict=True):
-            axes.annotate(name, point, (4, 4), textcoords="offset points", fontsize=8)
+        for name, cost in curve.items():
             print_row(label, name, f"{cost.in_dis:.2f}", cost.accuracy)
-    axes.set(
-        xscale="log",
-        ylim=0,
-        xlabel="CPU time per pair, in units of DIS (medium)",
-        ylabel=f"Fl on {clip.name}, %",
-    )
-    axes.xaxis.set_major_formatter("{x:g}")
-    axes.grid(alpha=0.3)
-    axes.legend(fontsize=8, loc="lower left")
-    figure.savefig(options.picture, dpi=110)
+    options.picture.write_text(draw(curves, f"Fl on {clip.name}, %"))
+
+
+def draw(curves: dict[str, dict[str, Cost]], title: str) -> str:
+    """Return an SVG plot of the Fl against the time, which has a logarithmic axis."""
+    parts = ['<rect width="720" height="380" fill="white"/>']
+
+    def place(in_dis: float, fl: float) -> tuple[int, int]:
+        return round(50 + 210 * np.log10(in_dis / 0.05)), round(335 - 5 * fl)
+
+    def text(x: int, y: int, words: object, anchor: str = "middle", color: str = "black") -> None:
+        parts.append(f'<text x="{x}" y="{y}" text-anchor="{anchor}" fill="{color}">{words}</text>')
+
+    for tick in (0.1, 0.3, 1, 3, 10, 30):
+        parts.append(f'<path d="M{place(tick, 0)[0]} 35V335" stroke="#ddd"/>')
+        text(place(tick, 0)[0], 352, tick)
+    for tick in range(0, 61, 10):
+        parts.append(f'<path d="M50 {place(1, tick)[1]}H710" stroke="#ddd"/>')
+        text(42, place(1, tick)[1] + 4, tick, "end")
+    text(380, 372, "CPU time per pair, in units of DIS (medium)")
+    text(20, 20, title, "start")
+    for row, ((label, curve), color) in enumerate(zip(curves.items(), COLORS, strict=False)):
+        points = [place(cost.in_dis, np.mean(cost.scores, axis=0)[1]) for cost in curve.values()]
+        line = "L".join(f"{x} {y}" for x, y in points)
+        parts.append(f'<path d="M{line}" stroke="{color}" fill="none"/>')
+        text(705, 52 + 18 * row, label, "end", color)
+        for name, (x, y) in zip(curve, points, strict=True):
+            parts.append(f'<circle cx="{x}" cy="{y}" r="4" fill="{color}"/>')
+            text(x + 3, y - 8, name, "start", color)
+    font = 'font-family="sans-serif" font-size="13"'
+    head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 380" {font}>'
+    return "\n".join([head, *parts, "</svg>\n"])
 
 
 PARTS = {part.__name__: part for part in (stream, job, detect, live, cores, plot)}
@@ -267,7 +281,7 @@ def main() -> None:
     parser.add_argument("--release", action="store_true")
     parser.add_argument("--pairs", type=int, default=220, help="The most pairs to take from a clip.")
     parser.add_argument("--public", default="", help="The public weights of RAFT small.")
-    parser.add_argument("--picture", type=Path, default=ROOT / "docs/pictures/time_and_accuracy.png")
+    parser.add_argument("--picture", type=Path, default=ROOT / "docs/pictures/time_and_accuracy.svg")
     options = parser.parse_args()
     cv2.setNumThreads(1)
     runtime.keep_freed_memory()  # As in the streams. Without it, DIS would be slower.

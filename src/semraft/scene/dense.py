@@ -5,10 +5,13 @@ from typing import Any, Literal
 import cv2
 import numpy as np
 
+from semraft.geometry.sizes import reduced_size, resize_flow, shrink
 from semraft.sample import Flow, Image
 
 _SMOOTHNESS = 40.0
 """The weight of smoothness against brightness constancy in the variational refinement."""
+_ROUGH_PIXELS = 20_000
+"""The size of a rough flow, if that is between a third and a half of the images' sides."""
 
 
 def opencv_flow(
@@ -41,15 +44,19 @@ def opencv_flow(
 def dense_inverse_search(
     gray1: np.ndarray, gray2: np.ndarray, start: Flow | None = None, *, is_rough: bool = False
 ) -> Flow:
-    """Compute the flow of two uint8 gray images with DIS. A rough flow has fewer patches and iterations."""
+    """Compute the flow of two uint8 gray images with DIS. A rough flow takes no `start`."""
     # OpenCV's annotations do not allow None as the initial flow.
     first: Any = None if start is None else start.copy()
     search = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
-    if is_rough:
-        search.setPatchStride(5)
-        search.setGradientDescentIterations(12)
-        search.setVariationalRefinementIterations(3)
-    return np.asarray(search.calc(gray1, gray2, first), np.float32)
+    if not is_rough:
+        return np.asarray(search.calc(gray1, gray2, first), np.float32)
+    search.setFinestScale(0)
+    search.setPatchStride(5)
+    search.setGradientDescentIterations(12)
+    search.setVariationalRefinementIterations(3)
+    size = reduced_size(gray1.shape, np.clip(_ROUGH_PIXELS, gray1.size / 9, gray1.size / 4), 24)
+    flow = search.calc(shrink(gray1, size), shrink(gray2, size), first)
+    return resize_flow(np.asarray(flow, np.float32), gray1.shape)
 
 
 def refine_variationally(image1: Image, image2: Image, flow: Flow, iterations: int = 5) -> Flow:
