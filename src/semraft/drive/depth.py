@@ -97,9 +97,8 @@ def _paste(scene: Scene, region: Region, flow: Positions, inverse_depth: Map) ->
     weight, full = region.astype(np.float32), scene.moving.shape
     values = cv2.merge([*(flow * weight), inverse_depth * weight, weight])
     around = cv2.blur(values, (3, 3))
-    values = cv2.copyTo(
-        values, region.view(np.uint8), around / cv2.merge([np.maximum(around[..., 3], 1e-3)] * 4)
-    )
+    around = np.asarray(around / cv2.merge([np.maximum(around[..., 3], 1e-3)] * 4), np.float32)
+    values = cv2.copyTo(values, region.view(np.uint8), around)
     use = ((resize(weight, full) > 0.5) & ~scene.moving).view(np.uint8)
     use &= cv2.inRange(scene.flow, (0, 0), (0, 0)) == 0
     large = resize_flow(np.ascontiguousarray(values[..., :2]), full)
@@ -125,10 +124,10 @@ def _carry_forward(depth: Map, trust: Map, targets: Positions) -> KnownDepth:
     inside = (x >= 0) & (x < depth.shape[1]) & (y >= 0) & (y < depth.shape[0]) & (trust > MIN_TRUST)
     # Each key holds a point's nearness above its index, so the largest key names the point in front.
     keys = np.rint(1e5 * (depth[inside].clip(-1, 9).astype(float) + 2)) * depth.size + np.flatnonzero(inside)
-    landed, square = np.zeros(depth.shape), np.ones((3, 3), np.uint8)
-    np.maximum.at(landed.reshape(-1), y[inside] * depth.shape[1] + x[inside], keys)
+    nearest, square = np.zeros(depth.shape), np.ones((3, 3), np.uint8)
+    np.maximum.at(nearest.reshape(-1), y[inside] * depth.shape[1] + x[inside], keys)
     # A near surface grows, and what lies behind it must not show through the gaps between its points.
-    landed = cv2.morphologyEx(landed, cv2.MORPH_CLOSE, square)
+    landed = cv2.morphologyEx(nearest, cv2.MORPH_CLOSE, square)
     landed = np.where(landed > 0, landed, cv2.dilate(landed, square))
     sources = landed.astype(np.int64) % depth.size
     return KnownDepth(

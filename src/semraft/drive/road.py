@@ -65,7 +65,7 @@ class Tilt:
     @property
     def distance_std(self) -> float:
         """The relative error that the doubt about the tilt causes in a distance measured on the near road."""
-        return 5 * float(self.covariance[0, 0]) ** 0.5
+        return 5 * float(np.sqrt(self.covariance[0, 0]))
 
     def corrected(self, matches: RoadMatches, level: float, duration_s: float) -> "Tilt":
         """Add the patches that agree with a distance. A wrong tilt makes theirs vary with the place."""
@@ -141,9 +141,11 @@ def match_road(
     x = centers[:, :1, None] + PATCH[0] * along[0] - PATCH[1] * along[1]
     y = centers[:, 1:, None] + PATCH[0] * along[1] + PATCH[1] * along[0]
     points = np.stack([x, y, np.ones_like(x)]).astype(np.float32)
-    maps = points[:2].reshape(2, len(centers), -1)
-    patches = cv2.remap(near, *maps, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE).reshape(x.shape)
-    unmoved = cv2.remap(far, *maps, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE).reshape(x.shape)
+    xs, ys = points[:2].reshape(2, len(centers), -1)
+    patches, unmoved = (
+        cv2.remap(image, xs, ys, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE).reshape(x.shape)
+        for image in (near, far)
+    )
     turn = camera.intrinsics @ rotation @ np.linalg.inv(camera.intrinsics)
     at_infinity, dips = (np.tensordot(one, points, 1).astype(np.float32) for one in (turn, to_ground[2]))
     costs = np.empty((len(centers), len(LEVELS)), np.float32)

@@ -41,7 +41,8 @@ def count_still_landmarks(
     column, row = (tracks.starts // SHRINK).astype(int).T
     # The two sides of a cluster of drops cancel in the mean.
     slopes, changes = (
-        np.abs(cv2.blur(one, (5, 5))[row, column]) for one in (slope, np.float32(cv2.absdiff(small, later)))
+        np.abs(cv2.blur(one, (5, 5))[row, column])
+        for one in (slope, cv2.absdiff(small, later).astype(np.float32))
     )
     # A track may stick to a drop in front of a thing that moves.
     counts, is_still = slopes > MIN_GRADIENT, (misses_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)

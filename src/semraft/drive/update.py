@@ -85,7 +85,7 @@ def update_speed(state: DriveState, view: View, step_s: float, height_m: float) 
     slow, heading = state.belief.below(SLOW_M_S), state.heading
     prior = Prior(heading.direction, heading.std, _rough_distance_m(state, step_s), may_reverse=slow > 0.05)
     sight = measure_pair(view, prior, state.tilt, state.exposure, slow > CERTAIN, height_m)
-    ratio = state.odometry and sight.odometry and distance_ratio(state.odometry, sight.odometry)
+    ratio = distance_ratio(state.odometry, sight.odometry) if state.odometry and sight.odometry else None
     evidence = weigh_distances(sight, height_m, step_s, state.belief.below(DRAG_M_S) > CERTAIN)
     belief = speed.update(
         speed.predict(state.belief, step_s, state.clock.frozen_s, ratio), height_m * LEVELS, evidence
@@ -104,7 +104,9 @@ def _update_fixed_parts(state: DriveState, view: View, sight: Sight, road: RoadM
 
 
 def _hints(state: DriveState, view: View, sight: Sight, road: RoadMotion | None) -> Hints:
-    veiled = road and state.exposure and find_veiled_road(state.mounting, state.exposure, view.grays[0], road)
+    veiled = None
+    if road and state.exposure:
+        veiled = find_veiled_road(state.mounting, state.exposure, view.grays[0], road)
     is_still = state.is_standing and bool(np.trace(sight.still.rotation) > 3 - ROCKING**2)
     return Hints(road=road, veiled=veiled, is_standing=is_still)
 

@@ -72,7 +72,8 @@ def _fit_standing(
     pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix
 ) -> tuple[TwoView, float]:
     """Fit a camera that only rotates, and return it with the fraction of the matches that fit it."""
-    points, homography, plane_frac = _sample_matches(pair, matches, use), np.eye(3), 0.0
+    points, plane_frac = _sample_matches(pair, matches, use), 0.0
+    homography: Matrix = np.eye(3)
     if len(points[0]) >= MIN_POINTS:
         found, on_plane = cv2.findHomography(*points, cv2.RANSAC, PLANE_PX, maxIters=HYPOTHESES)
         if found is not None:

@@ -101,8 +101,10 @@ def draw_cockpit(rng: random.Random, dashcam: Dashcam, size: tuple[int, int]) ->
         )
         for start, value in ((0, 0.25), (180, -0.5)):
             cv2.ellipse(drops, center, (radius + 1, radius), 0, start, start + 180, (value,), -1)
-    drops = 1 + cv2.GaussianBlur(drops, (3, 3), 0.6)[..., None]
-    return Cockpit(car, paint, mirror, gloss, reflection[..., None], text > 127, bars, dashcam.quality, drops)
+    shading = 1 + cv2.GaussianBlur(drops, (3, 3), 0.6)[..., None]
+    return Cockpit(
+        car, paint, mirror, gloss, reflection[..., None], text > 127, bars, dashcam.quality, shading
+    )
 
 
 def _shapes(rng: random.Random, size: tuple[int, int], count: int) -> Float32[np.ndarray, "H W"]:
