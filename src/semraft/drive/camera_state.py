@@ -15,7 +15,7 @@ from semraft.drive.corners import Gray, View, track_corners
 from semraft.drive.mounting import Mounting, Region
 from semraft.drive.update import DriveState, Step, find_road, update_speed, update_state
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
-from semraft.geometry.sizes import Matrix, reduced_size, resize, resize_mask, scaling
+from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints
 from semraft.sample import Image
 
@@ -38,6 +38,7 @@ class Drive:
         intrinsics: The camera matrix, if it is known.
         state: The `state` of another drive to continue from.
         height_m: The camera's height above the road, which is the scale of all distances.
+        max_side: The working size of the pairs, with which the drive's shrinks.
     """
 
     def __init__(
@@ -46,9 +47,10 @@ class Drive:
         intrinsics: Matrix | None = None,
         state: DriveState | None = None,
         height_m: float = CAMERA_HEIGHT_M,
+        max_side: int | None = None,
     ) -> None:
         self._given = Hints(fixed=fixed, intrinsics=intrinsics)
-        self.state, self.height_m = state, height_m
+        self.state, self.height_m, self._max_side = state, height_m, max_side
 
     def observe(
         self, image1: Image, image2: Image, follows: bool = True, duration_s: float | None = None
@@ -56,7 +58,7 @@ class Drive:
         """Learn from the next pair, and report on it. Without `follows`, it comes after a gap."""
         if min(image1.shape[:2]) < MIN_SIDE_PX:
             return Step(self._given, is_repeated=np.array_equal(image1, image2))
-        full, grays = image1.shape[:2], _reduce(image1, image2)
+        full, grays = image1.shape[:2], _reduce(image1, image2, max_side=self._max_side)
         state = (
             self.state
             if self.state and self.state.mounting.fixed.shape == grays[0].shape
@@ -86,6 +88,7 @@ def learn_mounting(
     fixed: Region | None = None,
     intrinsics: Matrix | None = None,
     height_m: float = CAMERA_HEIGHT_M,
+    max_side: int | None = None,
 ) -> DriveState | None:
     """Look ahead at the first pairs of a clip, up to a cut, and return the state to start the clip with.
 
@@ -95,7 +98,7 @@ def learn_mounting(
     for pair in islice(pairs, WARM_UP_PAIRS):
         if min(pair.image1.shape[:2]) < MIN_SIDE_PX:
             break
-        grays = _reduce(pair.image1, pair.image2)
+        grays = _reduce(pair.image1, pair.image2, max_side=max_side)
         state = state or _blank(grays[0].shape)
         if grays[0].shape != state.mounting.fixed.shape:
             break
@@ -132,9 +135,11 @@ def _is_cut(view: View, image1: Image, image2: Image) -> bool:
     return len(view.tracks.starts) <= CUT_FRAC * view.tracks.tried and is_scene_change(image1, image2)
 
 
-def _reduce(*images: Image) -> list[Gray]:
-    size = reduced_size(images[0].shape, WORKING_PIXELS, MIN_SIDE_PX)
-    return [resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in images]
+def _reduce(*images: Image, max_side: int | None) -> list[Gray]:
+    short, long = sorted(images[0].shape[:2])
+    pixels = (0.75 * max_side) ** 2 * short / long if max_side and max_side < long else WORKING_PIXELS
+    size = reduced_size(images[0].shape, np.clip(pixels, WORKING_PIXELS / 2, WORKING_PIXELS), MIN_SIDE_PX)
+    return [shrink(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in images]
 
 
 def _blank(size: tuple[int, ...]) -> DriveState:

@@ -10,7 +10,7 @@ from semraft.drive.corners import Gray, Values, View
 from semraft.drive.odometry import Odometry, mounted_heading, search_odometry
 from semraft.geometry.sizes import Matrix
 
-KEPT_SIGHTS, FIRST_SIGHTS, SIGHT_EVERY_S = 96, 24, 0.25
+KEPT_SIGHTS, FIRST_SIGHTS, SIGHT_EVERY_S = 96, 24, 0.5
 """The number of measurements that are kept. After the first ones, they are taken at this interval."""
 SIGHT_STD = 0.02
 """The error of a good measurement, in radians. Others are outliers, such as the direction of a truck."""

@@ -56,6 +56,7 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
         at = targets / CELL_PX - np.float32(0.5)
         parallax, px_per_unit = camera.parallax(targets)
         off_line = length(camera.targets(parallax) - targets) * np.float32(geometry.motion is not None)
+        above = (parallax - road) * px_per_unit / 2
         own = [
             4 * cost - 1.6,
             _log(brightness) / 1.5 - 1,
@@ -64,7 +65,7 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
             _log(3 * off_line),
             _log(4 * length(flow - np.stack([local_mean(axis, 3) for axis in flow]))),
             _log(length(flow)) / 2 - 1,
-            np.arcsinh((parallax - road) * px_per_unit / 2) / 2,
+            np.copysign(np.log(np.abs(above) + np.sqrt(above * above + 1)), above) / 2,  # A faster arcsinh.
         ]
         flows[key], found[key] = flow, (own, at, smooth, inside)
     for own, at, smooth, inside in found.values():

@@ -128,7 +128,9 @@ class Steps:
     def warm_up(self, pairs: Iterable[FramePair], size: tuple[int, ...]) -> None:
         """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
         hints = self.hints_for(size)
-        self.drive_state = learn_mounting(pairs, hints.fixed, hints.intrinsics, self.options.height_m)
+        self.drive_state = learn_mounting(
+            pairs, hints.fixed, hints.intrinsics, self.options.height_m, self.options.max_side
+        )
         self._is_warm = True
 
     def prepare(self, pair: FramePair, objects: Instances | None = None, is_alone: bool = False) -> Task:
@@ -142,7 +144,9 @@ class Steps:
         follows, self._next_name = pair.name == self._next_name, pair.name2
         hints = self.hints_for(pair.image1.shape)
         if self.uses_sequence and not is_alone:
-            drive = Drive(hints.fixed, hints.intrinsics, self.drive_state, self.options.height_m)
+            drive = Drive(
+                hints.fixed, hints.intrinsics, self.drive_state, self.options.height_m, self.options.max_side
+            )
             step = drive.observe(pair.image1, pair.image2, follows or self._is_warm, pair.duration_s)
             self.drive_state = drive.state
         else:

@@ -139,7 +139,7 @@ def write_flow(
             known[~valid] = 1e10 if suffix == ".flo" else np.nan
             if suffix == ".flo":
                 size = struct.pack("<ii", *reversed(valid.shape))
-                write_bytes(path, b"PIEH" + size + known.astype("<f4").tobytes())
+                write_bytes(path, b"".join([b"PIEH", size, np.ascontiguousarray(known, "<f4").data]))
             elif suffix == ".pfm":
                 write_pfm(path, np.dstack([known, np.zeros(valid.shape, np.float32)]))
             else:
