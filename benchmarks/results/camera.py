@@ -288,7 +288,7 @@ def score_steps(seed: int) -> None:
                 truth = np.array([clip.rate * np.linalg.norm(pair.translation_m) for pair in pairs])
                 errors += [np.abs(speeds_of(follow(clip))[0] - truth) / np.maximum(truth, 2)]
                 options = StreamOptions(fast=True, intrinsics=clip.intrinsics, camera_height=clip.height_m)
-                wanted = range(len(pairs) - 24, len(pairs) - 16)
+                wanted = range(12, 18)
                 for number, scene in zip(wanted, solve(clip.frames, wanted, options, clip.rate), strict=True):
                     sample = pairs[number].sample
                     found = semraft.evaluate_flow(scene.flow, sample.flow, sample.valid)

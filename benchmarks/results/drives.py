@@ -11,7 +11,7 @@ import io
 import os
 import random
 import time
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
@@ -47,14 +47,14 @@ def to_pairs(frames: Sequence[Image], rate: float) -> list[FramePair]:
 
 
 def solve(
-    frames: Sequence[Image], wanted: Container[int], options: StreamOptions, rate: float = HIGHWAY_RATE
+    frames: Sequence[Image], wanted: Collection[int], options: StreamOptions, rate: float = HIGHWAY_RATE
 ) -> Iterator[Scene]:
     """Yield the scenes of the wanted pairs. Of the others, only the two before one are refined."""
     network = semraft.load()
     steps, pairs = Steps(network, options, options.resolve(network, "")), to_pairs(frames, rate)
     if steps.uses_sequence:
         steps.warm_up(pairs, frames[0].shape)
-    for number, pair in enumerate(pairs):
+    for number, pair in enumerate(pairs[: max(wanted) + 1]):
         task = steps.prepare(pair)
         if number in wanted:
             yield steps.solve(task).scene
