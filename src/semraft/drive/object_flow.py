@@ -9,13 +9,19 @@ from semraft.geometry.types import Scene
 from semraft.objects import Instances
 from semraft.scene.matches import ObjectIds
 
+MIN_SHAPED_FRAC = 0.005
+"""A standing object that covers this fraction of the frame gets a smooth shape. A smaller one needs none."""
 
-def moving_labels(objects: Instances | None, readings: list[Reading]) -> ObjectIds | None:
-    """Return the labels without the objects that seem to stand, which belong to the static scene."""
+
+def useful_labels(objects: Instances | None, readings: list[Reading]) -> ObjectIds | None:
+    """Return the labels without the small objects that stand, which the static scene explains as well."""
     if objects is None or not readings:
         return None if objects is None else objects.ids
-    numbers = [0, *(0 if one.seems_static else number for number, one in enumerate(readings, 1))]
-    return np.array(numbers, np.int32)[objects.ids] if any(numbers) else None
+    is_small = (
+        np.prod(objects.boxes[:, 2:] - objects.boxes[:, :2], axis=1) < MIN_SHAPED_FRAC * objects.ids.size
+    )
+    is_kept = np.r_[False, ~(is_small & [one.stands for one in readings])]
+    return (is_kept * np.arange(len(is_kept))).astype(np.int32)[objects.ids] if is_kept.any() else None
 
 
 def mark_moving(scene: Scene, objects: Instances, readings: list[Reading]) -> Scene:
@@ -23,6 +29,6 @@ def mark_moving(scene: Scene, objects: Instances, readings: list[Reading]) -> Sc
     moving = scene.moving.copy()
     for number, ((left, top, right, bottom), one) in enumerate(zip(objects.boxes, readings, strict=True), 1):
         window, mask = moving[top:bottom, left:right], objects.ids[top:bottom, left:right] == number
-        if one.seems_static or (one.moves and not window[mask].any()):
+        if one.stands or (one.moves and not window[mask].any()):
             window[mask] = bool(one.moves)
     return replace(scene, moving=moving)

@@ -57,7 +57,7 @@ def measure_shift(
     # Near the outline, and most of all in the corners of a box, a window also shows the background.
     rim = cv2.distanceTransform(inside, cv2.DIST_L2, 3)
     first = _patch(pyramids[0][level], grid / 2**level)
-    corners = cv2.goodFeaturesToTrack(first, MAX_POINTS, 0.03, 4, mask=(rim > rim.max() / 5).view(np.uint8))
+    corners = cv2.goodFeaturesToTrack(first, MAX_POINTS, 0.03, 4, mask=(rim > rim.max() / 10).view(np.uint8))
     if corners is None or len(corners) < MIN_POINTS:
         return None
     starts, best = grid[0, 0] + step * corners[:, 0], None
@@ -69,17 +69,16 @@ def measure_shift(
         ends, found, _ = cv2.calcOpticalFlowPyrLK(first, second, corners, _NOTHING, **options)
         back, _, _ = cv2.calcOpticalFlowPyrLK(second, first, ends, _NOTHING, **options)
         targets = body.targets(*(grid[0, 0] + step * ends[:, 0]).T).T
-        kept = (found[:, 0] > 0) & (np.abs(back - corners).max(axis=(1, 2)) < 0.5)
-        kept &= ((targets > 2 * step) & (targets < np.array(pyramids[1][0].shape[::-1]) - 2 * step)).all(
-            axis=1
-        )
+        kept = (found[:, 0] > 0) & (np.abs(back - corners).max(axis=(1, 2)) < 1)
+        kept &= (np.minimum(targets, pyramids[1][0].shape[::-1] - targets) > 2 * step).all(axis=1)
         if kept.sum() >= MIN_POINTS:
             shift = _fit_shift(body, starts[kept], targets[kept], POINT_NOISE_PX * max(step, 1))
             if shift.support >= max(MIN_POINTS, len(corners) / 8, best.support if best else 0):
                 best = shift
         if best and best.support > len(corners) / 2:
             break
-    return best
+    # A motion that few of the corners follow may be that of a reflection or of the background.
+    return best and best._replace(covariance=best.covariance * max(len(corners) / best.support / 2, 1) ** 4)
 
 
 def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
@@ -92,9 +91,8 @@ def _patch(gray: np.ndarray, at: np.ndarray) -> np.ndarray:
     """Sample an image and normalize its contrast, which changes as a car drives through shadows."""
     patch = cv2.remap(gray, at, _NOTHING, cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE).astype(np.float32)
     patch = cv2.GaussianBlur(patch, (3, 3), 0.7) - cv2.blur(patch, (11, 11))
-    return np.asarray(
-        cv2.convertScaleAbs(patch / (cv2.blur(np.abs(patch), (11, 11)) + 4), alpha=45, beta=128)
-    )
+    patch /= cv2.blur(np.abs(patch), (11, 11)) + 4
+    return np.asarray(cv2.convertScaleAbs(patch, alpha=45, beta=128))
 
 
 def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> Shift:
@@ -107,24 +105,18 @@ def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> 
     flows, noise = ends * rays[:, 2:] - rays[:, :2], noise_px / body.intrinsics[0, 0]
     length = np.linalg.norm(flows, axis=1, keepdims=True)
     along = np.where(length > 0, flows, (1, 0)) / np.where(length > 0, length, 1)
-    axes = np.stack(
-        [
-            along / np.hypot(noise, length * min(RELIEF_M / body.depth_m, 0.15)),
-            along[:, ::-1] * (1, -1) / np.hypot(noise, 0.01 * length),
-        ],
-        axis=1,
+    relief = min(RELIEF_M / body.depth_m, 0.15)
+    axes = (
+        np.stack([along, along[:, ::-1] * (1, -1)], 1) / np.hypot(noise, length * (relief, 0.01))[..., None]
     )
     rows = body.nearness(starts[:, :1, None]) * np.dstack([axes, -axes @ ends[..., None]])
     wanted = (axes @ flows[..., None])[..., 0]
     # Each pair of points gives a start, so that a minority on the background cannot pull the fit.
     pairs = np.stack([np.arange(len(rows)), np.random.default_rng(0).permutation(len(rows))], axis=1)
     some, values = rows[pairs].reshape(-1, 4, 3), wanted[pairs].reshape(-1, 4, 1)
-    trials = np.linalg.solve(some.transpose(0, 2, 1) @ some + np.eye(3), some.transpose(0, 2, 1) @ values)[
-        ..., 0
-    ]
-    shift = trials[
-        np.square(rows @ trials.T - wanted[..., None]).sum(axis=1).clip(max=9).sum(axis=0).argmin()
-    ]
+    trials = np.linalg.solve(some.swapaxes(1, 2) @ some + np.eye(3), some.swapaxes(1, 2) @ values)[..., 0]
+    costs = np.square(rows @ trials.T - wanted[..., None]).sum(axis=1).clip(max=9).sum(axis=0)
+    shift = trials[costs.argmin()]
     for _ in range(4):
         misses = np.square(rows @ shift - wanted).sum(axis=1)
         weights = 1 / (1 + misses / 9) ** 2

@@ -13,6 +13,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
+from semraft.drive.clock import ASSUMED_STEP_S
 from semraft.drive.texture import measure_shift, shift_of_flow
 from semraft.drive.travel import MAX_DEPTH_M, Travel
 from semraft.geometry.body import Body, Vector
@@ -20,7 +21,7 @@ from semraft.geometry.sizes import Matrix
 from semraft.objects import Instances
 from semraft.objects.labeling.class_names import common_class
 from semraft.ops.classes import CLASSES
-from semraft.sample import Flow, Image
+from semraft.sample import Flow, Image, Mask
 
 
 class Kind(NamedTuple):
@@ -38,8 +39,10 @@ KINDS = {
     "large_vehicle": Kind(3.0, 0.3, 8.0, 10.0),
     "person": Kind(1.7, 0.1, 0.5, 1.5),
     "two_wheeler": Kind(1.15, 0.2, 1.7, 6.0),
+    "slender": Kind(1.6, 0.3, 0.5, 1.5),
     "": Kind(1.6, 0.3, 3.0, 10.0),
 }
+"""The last two are for objects of an unknown class."""
 RATE, APPROACH, DEPTH, HEIGHT, TILT, SCALE = slice(0, 3), 2, 3, 4, 5, 6
 """The parts of the state: the rate per second, and its part along the camera's axis; the logarithms of the
 depth and of the height; the slope of the ground toward the object; the logarithm of the camera's true height
@@ -48,14 +51,20 @@ ACCELERATION_M_S = np.array([1.0, 0.3, 1.0])
 """How much the relative velocity changes in one second."""
 TILT_RAD, OUTLINE_PX, OUTLINE_FRAC, ROTATION_RAD = 0.02, 1.0, 0.03, 4e-4
 """The errors of the ground's slope, of a label's height, and of the camera's rotation in a pair."""
-USUAL_PAIR_S, MAX_UNSEEN_S = 1 / 15, 1.0
-"""The duration that is assumed if the frame rate is unknown, and the time after which a lost track ends."""
+OUTLINE_S = 0.1
+"""The time after which the error of an outline is a new one. More frames per second do not reduce it."""
+STILL_M_S, HEADING_RAD = 0.15, 0.02
+"""The speed that a standing object may seem to have, and the error of the camera's direction."""
+LOST_S = 1.0
+"""A track ends if its object is missing for this time."""
 MOVING_ODDS, STANDING_ODDS = 10.0, 2.0
 """The ratio of the likelihoods that decides. Calling a parked car moving is the more harmful mistake."""
 HEIGHT_SPREADS = {True: 0.05, False: 0.2}
 """The relative error of the camera's height and speed, depending on whether the height was stated."""
 MAX_STANDING_FRAC = 0.4
 """An object is known to stand only if the error of its speed is below this share of its usual speed."""
+GUESSED_SPEEDS = 1.0, 0.0, 0.5, 1.5, 2.0, 2.5, 3.0
+"""The speeds of approach that are tried for a new or lost object, as multiples of the camera's speed."""
 CROSSING_FRAC = 0.3
 """The share of the moving objects that do not move along the camera's axis."""
 MAX_DEPTH_SPREAD = 0.3
@@ -117,6 +126,7 @@ class View(NamedTuple):
     """The normal of the road."""
     height_m: float
     is_height_stated: bool
+    fixed: Mask | None = None
     is_repeated: bool = False
     frame_s: float | None = None
     """The time between the two frames of the input. After a repeated frame, the travel lasts longer."""
@@ -124,7 +134,7 @@ class View(NamedTuple):
     @property
     def duration_s(self) -> float:
         """The measured or else the usual duration."""
-        return self.travel.duration_s or USUAL_PAIR_S
+        return self.travel.duration_s or ASSUMED_STEP_S
 
     @property
     def translation_m(self) -> Vector | None:
@@ -139,13 +149,16 @@ class Reading(NamedTuple):
     """What a track tells about its object in one pair. None means that a value is not known."""
 
     moves: bool | None
-    seems_static: bool
-    """Whether standing explains the object better than moving does, even if that is not certain."""
     distance_m: float | None
     speed_m_s: float | None
     time_to_collision_s: float | None
     body: Body | None
     """The expected motion, if it is known well enough to be proposed."""
+
+    @property
+    def stands(self) -> bool:
+        """Whether the flow treats the object as static."""
+        return self.moves is False or (self.body is not None and self.body.stands)
 
 
 def follow_objects(
@@ -164,31 +177,26 @@ def follow_objects(
     readings, later = [], dict(earlier)
     for at, box in enumerate(objects.boxes):
         number = at + 1 if objects.track_ids is None else int(objects.track_ids[at])
-        kind = _kind_of(objects.classes[at] if objects.classes else "")
         mask = objects.ids[box[1] : box[3], box[0] : box[2]] == at + 1
+        kind = _kind_of(objects.classes[at] if objects.classes else "", len(mask) > 2 * mask.shape[1])
         track = earlier.get(number)
         if track is None or not (track.was_whole or view.is_repeated):
             track = _start_track(kind, len(mask), view, track)
-        if not view.is_repeated and _is_whole(objects.ids, box, mask):
-            track = replace(_add_outline(track, box, view, not is_labeled), was_whole=True)
+        if not view.is_repeated and _is_whole(objects.ids, box, mask, view.fixed):
+            track = _add_outline(track, box, view, not is_labeled)
         body = _body_of(track, kind, box, view)
         if not view.is_repeated and len(mask) >= MIN_HEIGHT_PX:
             guesses = [body.shift]
             if flow is not None:
                 guesses.insert(0, shift_of_flow(flow, box, mask, body))
             elif view.translation_m is not None:
-                guesses += [view.translation_m / body.depth_m, np.zeros(3)]
+                guesses += [view.translation_m / body.depth_m * factor for factor in GUESSED_SPEEDS]
             if shift := measure_shift(pyramids, box, mask, body, guesses):
                 track = _add_shift(track, shift.mean, shift.covariance, view)
-        readings.append(_read(track, kind, body, view))
-        later[number] = replace(
-            track, unseen_s=0.0, moves=readings[-1].moves, speed_m_s=readings[-1].speed_m_s
-        )
-    if view.is_repeated:
-        return readings, earlier
-    return readings, {
-        n: one.advanced(view.duration_s) for n, one in later.items() if one.unseen_s < MAX_UNSEEN_S
-    }
+        readings.append(read := _read(track, kind, body, view))
+        later[number] = replace(track, unseen_s=0.0, moves=read.moves, speed_m_s=read.speed_m_s)
+    later = {number: one.advanced(view.duration_s) for number, one in later.items() if one.unseen_s < LOST_S}
+    return readings, earlier if view.is_repeated else later
 
 
 def _halve_repeatedly(image: Image) -> list[np.ndarray]:
@@ -198,17 +206,16 @@ def _halve_repeatedly(image: Image) -> list[np.ndarray]:
     return levels
 
 
-def _kind_of(name: str) -> Kind:
+def _kind_of(name: str, is_slender: bool) -> Kind:
     common = {entry.id: entry.name for entry in CLASSES}.get(common_class(name), "")
-    return KINDS.get(name.lower(), KINDS.get(common, KINDS[""]))
+    return KINDS.get(name.lower(), KINDS.get(common, KINDS["slender" if is_slender else ""]))
 
 
 def _start_track(kind: Kind, height_px: int, view: View, guessed: Track | None) -> Track:
     """Return a track that knows only the class, and roughly the rate of an earlier track without a depth."""
     depth_m = max(view.intrinsics[1, 1] * kind.height_m / height_px, 1)
-    spreads = np.r_[
-        np.array([8, 2, 30]) / depth_m, 0.6, kind.spread, TILT_RAD, HEIGHT_SPREADS[view.is_height_stated]
-    ]
+    rates = np.array([8, 2, 30]) / depth_m
+    spreads = np.r_[rates, 0.6, kind.spread, TILT_RAD, HEIGHT_SPREADS[view.is_height_stated]]
     track = Track(np.r_[0, 0, 0, np.log([depth_m, kind.height_m]), 0, 0], np.diag(spreads**2))
     if guessed is None:
         return track
@@ -217,46 +224,38 @@ def _start_track(kind: Kind, height_px: int, view: View, guessed: Track | None) 
     return track.updated(rate, np.eye(3, 7), noise)
 
 
-def _is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray) -> bool:
-    """Return whether neither the image's border nor another object hides the height of an object."""
+def _is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray, fixed: Mask | None) -> bool:
+    """Return whether neither the image's border, the hood nor another object hides an object's height."""
     (left, top, right, bottom), (height, width) = box, ids.shape
     if min(left, top, width - right, height - bottom) <= BORDER_FRAC * width:
         return False
-    return bool((ids[bottom, left:right][mask[-1]] > 0).mean() < 0.9)
+    is_hidden = ids[bottom, left:right] > 0
+    if fixed is not None:
+        is_hidden |= fixed[bottom : bottom + 1 + round(BORDER_FRAC * width), left:right].any(axis=0)
+    return bool(is_hidden[mask[-1]].mean() < 0.9)
 
 
 def _add_outline(track: Track, box: np.ndarray, view: View, is_rough: bool) -> Track:
     """Measure the depth by the height of the box, and by the row in which it meets the ground."""
-    height_px, focal_px = box[3] - box[1], view.intrinsics[1, 1]
-    noise = (
-        np.hypot(OUTLINE_PX / height_px, 0.5 if is_rough else OUTLINE_FRAC) * (0.1 / view.duration_s) ** 0.5
-    )
-    row = np.zeros((1, 7))
-    row[0, [HEIGHT, DEPTH]] = 1, -1
-    track = track.updated(np.log(height_px / focal_px) - row @ track.mean, row, np.array([[noise**2]]))
-    if view.down is None:
-        return track
-    below = view.down @ np.linalg.solve(view.intrinsics, [(box[0] + box[2]) / 2, box[3] - 0.5, 1])
-    expected, row = view.height_m * np.exp(track.mean[SCALE] - track.mean[DEPTH]), np.zeros((1, 7))
-    row[0, [SCALE, DEPTH, TILT]] = expected, -expected, 1
-    variance = (noise * height_px / focal_px) ** 2 + (
-        TILT_RAD**2 + (0.2 * expected) ** 2
-    ) * 0.1 / view.duration_s
-    return track.updated(np.array([below - expected - track.mean[TILT]]), row, np.array([[variance]]))
+    height_px, focal_px, rows = box[3] - box[1], view.intrinsics[1, 1], np.zeros((2, 7))
+    expected = view.height_m * np.exp(track.mean[SCALE] - track.mean[DEPTH])
+    rows[0, [HEIGHT, DEPTH]], rows[1, [SCALE, DEPTH, TILT]] = (1, -1), (expected, -expected, 1)
+    noise = np.hypot(OUTLINE_PX / height_px, 0.5 if is_rough else OUTLINE_FRAC)
+    variances = np.diag([noise**2, (noise * height_px / focal_px) ** 2 + TILT_RAD**2 + (0.2 * expected) ** 2])
+    variances *= OUTLINE_S / view.duration_s
+    misses = np.log([height_px / focal_px]) - rows[:1] @ track.mean
+    if view.down is not None:
+        below = view.down @ np.linalg.solve(view.intrinsics, [(box[0] + box[2]) / 2, box[3] - 0.5, 1])
+        misses = np.r_[misses, below - expected - track.mean[TILT]]
+    track = track.updated(misses, rows[: len(misses)], variances[: len(misses), : len(misses)])
+    return replace(track, was_whole=True, passed_m=0.0)
 
 
 def _body_of(track: Track, kind: Kind, box: np.ndarray, view: View) -> Body:
-    left, right = (box[::2] - view.intrinsics[0, 2]) / view.intrinsics[0, 0]
+    inner = float(np.clip(0, *(box[::2] - view.intrinsics[0, 2]) / view.intrinsics[0, 0]))
     rotation = np.eye(3) if view.travel.camera is None else view.travel.camera.rotation
-    inner = float(np.clip(0, left, right))
-    return Body(
-        view.intrinsics,
-        rotation,
-        track.mean[RATE] * view.duration_s,
-        float(np.exp(track.mean[DEPTH])),
-        max(kind.length_m - track.passed_m, 0.1),
-        inner,
-    )
+    depth_m, length_m = float(np.exp(track.mean[DEPTH])), max(kind.length_m - track.passed_m, 0.1)
+    return Body(view.intrinsics, rotation, track.mean[RATE] * view.duration_s, depth_m, length_m, inner)
 
 
 def _add_shift(track: Track, shift: Vector, covariance: Matrix, view: View) -> Track:
@@ -270,49 +269,38 @@ def _add_shift(track: Track, shift: Vector, covariance: Matrix, view: View) -> T
 def _read(track: Track, kind: Kind, body: Body, view: View) -> Reading:
     """Decide whether the object moves. If it stands, its parallax also measures its depth."""
     moves, speed_m_s = (track.moves, track.speed_m_s) if view.is_repeated else (None, None)
-    evidence = 0.0
+    seems_static, is_vehicle = False, kind.speed_m_s >= KINDS["car"].speed_m_s
     if view.translation_m is not None and not view.is_repeated:
-        depth_m = np.exp(track.mean[DEPTH])
-        relative, static = (
-            depth_m * track.mean[RATE],
-            np.exp(track.mean[SCALE]) * view.translation_m / view.duration_s,
-        )
-        own, rows = relative - static, depth_m * np.eye(3, 7)
-        rows[:, DEPTH] = (relative + static) / 2  # The slope midway between the two hypotheses.
+        static = np.exp(track.mean[SCALE]) * view.translation_m / view.duration_s
+        rows, camera_m_s = np.exp(track.mean[DEPTH]) * np.eye(3, 7), float(np.linalg.norm(static))
+        own, ahead = rows @ track.mean - static, static / max(camera_m_s, 1e-6)
+        rows[:, DEPTH] = static + own / 2  # The slope midway between standing and the measured velocity.
         rows[:, SCALE] = -rows[:, DEPTH]
-        ahead = static / max(np.linalg.norm(static), 1e-6)
         noise = ((view.travel.distance_std_m or 0) / view.duration_s) ** 2 * np.outer(ahead, ahead)
-        noise += (0.15**2 + 0.02**2 * static @ static) * np.eye(3)
+        noise += (STILL_M_S**2 + (HEADING_RAD * camera_m_s) ** 2) * np.eye(3)
         if_standing = rows @ track.covariance @ rows.T + noise
-        # Vehicles drive about as fast as the traffic around them.
-        usual = max(kind.speed_m_s, float(np.linalg.norm(static)) * (kind.speed_m_s >= 10))
+        usual = max(kind.speed_m_s, camera_m_s * is_vehicle)  # Vehicles keep up with the traffic.
         along, across = (
             _log_likelihood(own, if_standing + np.diag(usual * np.array([sideways, 0.02, 1])) ** 2)
             for sideways in (0.04, 1)
         )
         if_moving = np.logaddexp(along + np.log(1 - CROSSING_FRAC), across + np.log(CROSSING_FRAC))
         evidence = if_moving - _log_likelihood(own, if_standing)
-        is_sharp = np.trace(if_standing) < (MAX_STANDING_FRAC * usual) ** 2
-        moves = (
-            True
-            if evidence > np.log(MOVING_ODDS)
-            else False
-            if evidence < -np.log(STANDING_ODDS) and is_sharp
-            else None
-        )
-        if moves is False:
-            track, speed_m_s = track.updated(-own, rows, noise), 0.0
-        elif moves:
-            speed_m_s = float(np.hypot(own[0], own[2]))
-    spreads = np.sqrt(track.covariance.diagonal())
-    is_known = np.linalg.norm(spreads[RATE]) < 0.2 * np.linalg.norm(track.mean[RATE]) + 0.1
+        seems_static = bool(evidence < 0 and is_vehicle)
+        if evidence > np.log(MOVING_ODDS):
+            moves, speed_m_s = True, float(np.hypot(own[0], own[2]))
+        elif evidence < -np.log(STANDING_ODDS) and np.trace(if_standing) < (MAX_STANDING_FRAC * usual) ** 2:
+            moves, speed_m_s, track = False, 0.0, track.updated(-own, rows, noise)
+    rate, spreads = track.mean[RATE], np.sqrt(track.covariance.diagonal())
+    is_known = np.linalg.norm(spreads[RATE]) < 0.2 * np.linalg.norm(rate) + 0.1
+    has_depth = spreads[DEPTH] < MAX_DEPTH_SPREAD and not track.passed_m
+    body = body._replace(shift=rate * view.duration_s, stands=seems_static or moves is False)
     return Reading(
         moves,
-        moves is False or (evidence < 0 and kind.speed_m_s >= 10),
-        float(np.exp(track.mean[DEPTH])) if spreads[DEPTH] < MAX_DEPTH_SPREAD else None,
+        float(np.exp(track.mean[DEPTH])) if has_depth else None,
         speed_m_s,
-        float(-1 / track.mean[APPROACH]) if track.mean[APPROACH] < -2 * spreads[APPROACH] else None,
-        body._replace(shift=track.mean[RATE] * view.duration_s) if is_known else None,
+        float(-1 / rate[APPROACH]) if rate[APPROACH] < -2 * spreads[APPROACH] else None,
+        body if is_known else None,
     )
 
 

@@ -22,9 +22,9 @@ from semraft.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 
 _SCALES = (3.0, 21), (1.0, 9)
 """The blur and window size of the features at each level of the alignment, from coarse to fine."""
-TRACK_BONUS = 0.1, 0.08
-"""Subtracted from the costs of a track's motion, as expected and as aligned. Where an object leaves the image
-or has little texture, a wrong motion matches about as well."""
+TRACK_BONUS, LEAVING_BONUS = 0.04, 0.3
+"""Subtracted from the cost of a track's motion: a constant, and a factor for the share of the object that it
+moves out of the image. For such points, any wrong motion within the image finds a better match."""
 _FIT_PX, _MIN_MATCHES, _MAX_POINTS = 2.0, 10, 2000
 
 
@@ -53,22 +53,26 @@ def move_objects(
     for box, whole in object_masks(matches.objects):
         mask = whole & core[box] if (whole & core[box]).sum() >= _MIN_MATCHES else whole
         pixels, targets, trusted = pair.pixels[:, *box], matches.targets[:, *box], matches.trusted[box] & mask
+        number = matches.objects[box][mask][0]
+        body = bodies[number - 1] if number <= len(bodies) else None
+        stands = body is not None and body.stands
         starts = [
             fit_affine(pixels[:, part], targets[:, part], _FIT_PX)
             for part in (trusted, mask)
-            if part.sum() >= _MIN_MATCHES
+            if part.sum() >= _MIN_MATCHES and not stands
         ]
-        starts.append(search_affine(pair, *_to_full_grid(box, mask)))
+        starts.append(None if stands else search_affine(pair, *_to_full_grid(box, mask)))
         points = pixels[:, mask]
         some = np.ascontiguousarray(points[:, :: -(-points.shape[1] // _MAX_POINTS)])
         motions = [align(to_motion(start, some), some, scales) for start in starts if start is not None]
-        costs, number = [_mean_cost(pair, some, motion) for motion in motions], matches.objects[box][mask][0]
-        if number <= len(bodies) and bodies[number - 1] is not None:
-            expected = to_motion(np.zeros((2, 3)), some)._replace(base=bodies[number - 1])
+        costs = [_mean_cost(pair, some, motion) for motion in motions]
+        if body is not None:
+            expected = to_motion(np.zeros((2, 3)), some)._replace(base=body)
             motions += [expected, align(expected, some, scales)]
+            bonus = TRACK_BONUS + LEAVING_BONUS * (1 - pair.contains(expected.targets(some)).mean())
             costs += [
-                _mean_cost(pair, some, one) - bonus
-                for one, bonus in zip(motions[-2:], TRACK_BONUS, strict=True)
+                _mean_cost(pair, some, motions[-2]) - bonus,
+                _mean_cost(pair, some, motions[-1]) - 0.8 * bonus,
             ]
         if not motions:
             continue
@@ -76,9 +80,9 @@ def move_objects(
         proposed = motion.targets(pixels)
         np.copyto(affine[:, *box], proposed, where=whole)
         if near_objects and mask.sum() >= NEAR_POINTS:
-            proposed = fit_rigid_body(
-                pair, camera, box, mask & matches.usable[box], align(motion.as_quadratic(), some, scales)
-            )
+            curved = motion.as_quadratic()
+            curved = curved if motion.base and not stands else align(curved, some, scales)
+            proposed = fit_rigid_body(pair, camera, box, mask & matches.usable[box], curved, stands)
         np.copyto(near[:, *box], proposed, where=whole)
         has_motion[box] |= whole
     return affine, near, has_motion

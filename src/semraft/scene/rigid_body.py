@@ -19,17 +19,26 @@ NEAR_POINTS = 500
 _BORDER_PX, _MIN_MATCHES, _MAX_MATCHES = 16, 50, 1500
 
 
-def fit_rigid_body(pair: ImagePair, camera: Camera, box: Box, mask: Region, motion: Motion) -> Positions:
-    """Return the targets in `box` of a rigid body near a quadratic motion, or of that motion if none fits."""
+def fit_rigid_body(
+    pair: ImagePair, camera: Camera, box: Box, mask: Region, motion: Motion, stands: bool
+) -> Positions:
+    """Return the targets in `box` of a rigid body near a quadratic motion, or of that motion if none fits.
+
+    A body that `stands` has the epipole of the static scene.
+    """
     pixels = pair.pixels[:, *box]
     model, matches = motion.targets(pixels), _match_along(pair, box, motion)
     use = mask & pair.contains(matches) & (local_mean(pair.cost(matches, box), 5) < NEUTRAL_COST)
     use &= length(matches - model) < 4 + 0.15 * length(model - pixels)
+    if motion.base and not stands:  # A track knows more about the points that leave than an extrapolation.
+        leaves = mask & ~pair.contains(model)
+        matches, use = np.where(leaves, model, matches), use | leaves
     if use.sum() < _MIN_MATCHES:
         return model
     camera, some = camera.at(*box), np.s_[..., :: -(-use.sum() // _MAX_MATCHES)]
-    epipole = _fit_epipole(to_pixels(camera.at_infinity)[:, use][some], matches[:, use][some])
-    camera = camera._replace(epipole=epipole)
+    if not stands:
+        starts = to_pixels(camera.at_infinity)[:, use][some]
+        camera = camera._replace(epipole=_fit_epipole(starts, matches[:, use][some]))
     parallax, px_per_unit = camera.parallax(matches)
     use &= length(camera.targets(parallax) - matches) < 1.5
     if use.sum() < _MIN_MATCHES:

@@ -16,7 +16,7 @@ from semraft.drive.adoption import adopt_travel
 from semraft.drive.camera_state import Drive, DriveState, Step, learn_mounting
 from semraft.drive.depth import KnownDepth, use_known_depth
 from semraft.drive.motions import ObjectMotion, describe_objects
-from semraft.drive.object_flow import mark_moving, moving_labels
+from semraft.drive.object_flow import mark_moving, useful_labels
 from semraft.drive.persistence import confirm_moving
 from semraft.drive.tracks import Reading, Tracks, View, follow_objects
 from semraft.geometry.lens import centered_intrinsics
@@ -180,7 +180,7 @@ class Steps:
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
         image1, image2 = task.pair.image1, task.pair.image2
-        ids, handover = moving_labels(task.objects, task.readings), Handover()
+        ids, handover = useful_labels(task.objects, task.readings), Handover()
         hints = replace(task.step.hints, bodies=tuple(one.body for one in task.readings))
         try:
             found = estimate_pair(
@@ -255,6 +255,7 @@ class Steps:
             down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),
             height_m=self.options.height_m,
             is_height_stated=self.options.camera_height is not None,
+            fixed=step.hints.fixed,
             is_repeated=step.is_repeated,
             frame_s=pair.duration_s,
         )

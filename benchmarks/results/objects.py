@@ -1,0 +1,197 @@
+"""Score the labeled objects of real and synthetic drives, for docs/moving-objects.md.
+
+    python -m benchmarks.results.objects --data FOLDER [--cache FOLDER] [--parts drives jam kitti synthetic]
+
+The script searches FOLDER for drives of KITTI raw with a file `tracking*.txt` of the tracking benchmark, for
+KITTI 2015, and for a folder with `frames` and `car_ahead.csv`. A `Stream` with `fast=True` gets the camera's
+intrinsics and height. The detector runs on every fourth frame, and `--cache` keeps its results.
+"""
+
+import argparse
+import tempfile
+import warnings
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from itertools import count, islice
+from pathlib import Path
+
+import numpy as np
+from benchmarks.results import scene_geometry
+from benchmarks.results.scene_geometry import print_header, print_row
+
+import semraft
+from semraft.data.datasets.kitti_raw import IMAGES, Drive
+from semraft.data.lidar import transform
+from semraft.data.synthetic.world.drive import draw_footage, drive
+from semraft.objects import InputFrames, Instances, open_objects
+from semraft.objects.instances import box_overlaps
+from semraft.objects.sources import objects_of_sample
+
+KITTI_LENS = np.array([[721.5, 0, 609.6], [0, 721.5, 172.9], [0, 0, 1]])
+PARKED_M_S, MOVING_M_S, MIN_HEIGHT_PX, MAX_TIME_S = 0.7, 3.0, 25, 6.0
+SEED, SIZE = 54, (288, 512)
+
+
+def follow(frames: list[Path], labels: Iterable[Instances | None]) -> Iterator[semraft.StreamResult]:
+    stream = semraft.Stream(
+        semraft.load(), fast=True, frames_per_s=10, intrinsics=KITTI_LENS, camera_height=1.65
+    )
+    results = (stream.push(semraft.read_image(path), one) for path, one in zip(frames, labels, strict=True))
+    return filter(None, results)
+
+
+def detect(frames: list[Path], cache: Path) -> Iterator[Instances | None]:
+    """Yield the objects of the key frames of `--objects detect`, and None for the other frames."""
+    cache.mkdir(parents=True, exist_ok=True)
+    for number, path in enumerate(frames):
+        if number % semraft.ObjectOptions().detect_every:
+            yield None
+            continue
+        if not (file := cache / f"{number}.npz").exists():
+            found = semraft.label(semraft.read_image(path))
+            np.savez_compressed(file, ids=found.ids, classes=found.classes or ())
+        with np.load(file) as stored:
+            yield Instances(stored["ids"], tuple(stored["classes"].tolist()))
+
+
+def true_objects(folder: Path) -> dict[int, list[tuple[np.ndarray, float, float, float]]]:
+    """Return by frame the box, speed, distance and speed of approach of the objects that are well visible."""
+    truth, found = Drive(folder), defaultdict(list)
+    for line in next(folder.glob("tracking*.txt")).read_text().splitlines():
+        frame, number, _, _, hidden, _, *box = line.split()[:10]
+        frame, box, track = int(frame), np.array(box, float), truth.tracks.get(int(number))
+        around = frame - 2, frame + 2
+        if track is None or int(hidden) > 1 or box[3] - box[1] < MIN_HEIGHT_PX:
+            continue
+        if {frame, *around} <= track.corners.keys() & truth.poses.keys():
+            before, after = (track.corners[at].mean(axis=0) for at in around)
+            moved = transform(truth.poses[around[1]], after) - transform(truth.poses[around[0]], before)
+            distance = track.corners[frame][:, 2].min()
+            found[frame].append((box, np.linalg.norm(moved) / 0.4, distance, (before[2] - after[2]) / 0.4))
+    return found
+
+
+def score_objects(objects: list, truths: list, figures: dict[str, list]) -> None:
+    """Add the figures of one frame. A value that is missing counts as an error of 100 %."""
+    boxes = np.array([one.box for one in objects], float).reshape(-1, 4)
+    for box, speed, distance, approach in truths:
+        overlaps = box_overlaps(box[None], boxes)[0]
+        one = objects[overlaps.argmax()] if overlaps.max(initial=0) > 0.3 else None
+        if not PARKED_M_S <= speed <= MOVING_M_S:
+            figures["parked" if speed < PARKED_M_S else "moving"].append(bool(one and one.is_moving))
+            figures["undecided"].append(bool(one and not one.is_motion_known))
+        if one and distance > 2:
+            figures["distance"].append(abs((one.distance_m or 0) / distance - 1))
+            if speed > MOVING_M_S and one.is_moving:
+                figures["speed"].append(abs((one.speed_m_s or 0) / speed - 1))
+            if distance < MAX_TIME_S * approach:
+                figures["time"].append(abs((one.time_to_collision_s or 0) * approach / distance - 1))
+
+
+def drives(options: argparse.Namespace) -> None:
+    """Score the flow of every second pair, and all objects, without labels, with boxes and with masks."""
+    shares, errors = ("parked", "moving", "undecided"), ("distance", "speed", "time")
+    print_header("drive", "labels", "EPE / Fl", *shares, *errors)
+    for file in sorted(options.data.rglob("*_sync/tracking*.txt")):
+        folder, frames = file.parent, sorted((file.parent / IMAGES).iterdir())
+        pairs, truths = semraft.open_dataset("kitti-raw", folder), true_objects(folder)
+        samples = {number: pairs[number] for number in range(0, len(pairs), 2)}
+        boxes = open_objects(file, InputFrames.of_images(frames, samples[0].valid.shape))
+        for name, labels in {
+            "none": [None] * len(frames),
+            "KITTI's boxes": (boxes.instances(path, samples[0].image1) for path in frames),
+            "`detect`": detect(frames, options.cache / folder.name),
+        }.items():
+            figures, scores = defaultdict(list), []
+            for result in follow(frames, labels):
+                if result.frame in samples:
+                    scores += list(scene_geometry.scores([result.flow], [samples[result.frame]]))
+                if name != "none":
+                    score_objects(result.objects, truths[result.frame], figures)
+            print_row(
+                folder.name.split("_")[-2],
+                name,
+                "{:.2f} / {:.2f}".format(*np.mean(scores, axis=0)),
+                *(f"{sum(figures[key])} of {len(figures[key])}" if figures[key] else "" for key in shares),
+                *(f"{np.median(figures[key]):.1%}" if figures[key] else "" for key in errors),
+            )
+
+
+def jam(options: argparse.Namespace) -> None:
+    """Score the time to collision of the car ahead in the frames 3 to 47, before the jam stops."""
+    file = next(options.data.rglob("car_ahead.csv"))
+    frames, distances = (
+        sorted(file.with_name("frames").iterdir())[:49],
+        np.loadtxt(file, delimiter=",", skiprows=1)[:, 1],
+    )
+    errors = []
+    for result in islice(follow(frames, detect(frames, options.cache / file.parent.name)), 3, None):
+        ahead = [
+            one for one in result.objects if one.is_labeled and one.box[0] < KITTI_LENS[0, 2] < one.box[2]
+        ]
+        time_s = max(ahead, key=lambda one: one.box[3]).time_to_collision_s or np.inf
+        approach = (distances[result.frame - 2] - distances[result.frame + 2]) / 0.4
+        errors.append(abs(time_s * approach / distances[result.frame] - 1))
+    print(f"\njam, time to collision: median error {np.median(errors):.1%}, worst {max(errors):.1%}")
+
+
+def kitti(options: argparse.Namespace) -> None:
+    """Score single pairs of KITTI 2015 with their labels."""
+    samples = scene_geometry.kitti_samples(options.data)
+    flows = [
+        semraft.predict(semraft.load(), one.image1, one.image2, objects=Instances(objects_of_sample(one)))
+        for one in samples
+    ]
+    print(f"\n{len(samples)} pairs of KITTI 2015 with labels: {scene_geometry.cell(flows, samples)}")
+
+
+def synthetic(options: argparse.Namespace) -> None:
+    """Score the pixels of moving objects in drives whose camera looks ahead, with exact labels."""
+    model, wrong, total = semraft.load(), np.zeros(2), 0
+    ahead = (index for index in count() if abs(draw_footage(SEED, index).motion.yaw_deg) < 20)
+    for index in islice(ahead, options.drives):
+        pairs = list(drive(SEED, index, SIZE, "val", frames=13))
+        first, height_m = pairs[0], 1 / np.linalg.norm(pairs[0].road_plane)
+        for independent in (False, True):
+            stream = semraft.Stream(
+                model,
+                fast=True,
+                frames_per_s=first.footage.frames_per_s,
+                intrinsics=first.intrinsics,
+                camera_height=height_m,
+                independent=independent,
+            )
+            stream.push(first.sample.image1, first.sample.instances1)
+            for sample in (pair.sample for pair in pairs):
+                flow, moving = (
+                    stream.push(sample.image2, sample.instances2).flow,
+                    sample.valid & sample.moving1,
+                )
+                if moving.any():
+                    wrong[int(independent)] += (
+                        semraft.evaluate_flow(flow, sample.flow, moving)["fl"] * moving.sum()
+                    )
+                    total += moving.sum() * independent
+    print(
+        "\nsynthetic, Fl on moving objects: {:.1f} in a sequence, {:.1f} independent".format(*wrong / total)
+    )
+
+
+def main() -> None:
+    """Print the figures of the chosen parts."""
+    parts = {part.__name__: part for part in (drives, jam, kitti, synthetic)}
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--data", type=Path, required=True)
+    parser.add_argument("--cache", type=Path, help="folder that keeps the detections")
+    parser.add_argument("--parts", nargs="+", choices=parts, default=list(parts))
+    parser.add_argument("--drives", type=int, default=16, help="number of synthetic drives")
+    options = parser.parse_args()
+    warnings.simplefilter("ignore", semraft.SemraftWarning)
+    with tempfile.TemporaryDirectory() as temporary:
+        options.cache = options.cache or Path(temporary)
+        for name in options.parts:
+            parts[name](options)
+
+
+if __name__ == "__main__":
+    main()
