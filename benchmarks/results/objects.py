@@ -26,13 +26,14 @@ from semraft.data.synthetic.world.drive import draw_footage, drive
 from semraft.objects import InputFrames, Instances, open_objects
 from semraft.objects.instances import box_overlaps
 from semraft.objects.sources import objects_of_sample
+from semraft.sequence.stream import StreamResult
 
 KITTI_LENS = np.array([[721.5, 0, 609.6], [0, 721.5, 172.9], [0, 0, 1]])
 PARKED_M_S, MOVING_M_S, MIN_HEIGHT_PX, MAX_TIME_S = 0.7, 3.0, 25, 6.0
 SEED, SIZE = 54, (288, 512)
 
 
-def follow(frames: list[Path], labels: Iterable[Instances | None]) -> Iterator[semraft.StreamResult]:
+def follow(frames: list[Path], labels: Iterable[Instances | None]) -> Iterator[StreamResult]:
     stream = semraft.Stream(
         semraft.load(), fast=True, frames_per_s=10, intrinsics=KITTI_LENS, camera_height=1.65
     )

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from semraft.geometry.body import Body
 from semraft.kernels.cpu import scene_numba
 from semraft.scene import CameraMotion, Hints, RoadMotion, SceneOptions
 from semraft.scene.affinities import find_affinities, fit_local_planes
@@ -110,3 +111,20 @@ def test_a_match_behind_the_hood_costs_as_much_as_one_outside_the_image():
     assert plain.cost(scene.targets)[hidden & plain.contains(scene.targets)].mean() < 0.8 * NEUTRAL_COST
     above = scene.targets[1] < len(hood) - 21
     np.testing.assert_array_equal(covered.cost(scene.targets)[above], plain.cost(scene.targets)[above])
+
+
+def test_the_background_inside_a_box_keeps_its_own_flow():
+    scene = street(car_m=CROSSING)
+    car = scene.objects == 1
+    box = dilate(car, 13)
+    found = proposals_of(scene, street().flow, box.astype(np.int32))
+    right = length(found.candidates.near - scene.targets) < 3
+    assert right[(box & ~dilate(car, 5))[HALF]].mean() > 0.6
+    assert right[car[HALF]].mean() > 0.85
+
+
+def test_a_track_gives_the_motion_of_a_car_that_leaves_the_image():
+    scene = street(car_m=(-13.0, 0.0, 0.0))
+    body = Body(LENS, np.eye(3), np.array([-13, 0, -0.8]) / 10, 10.0, 0.0, 0.0)
+    found = proposals_of(scene, street().flow, scene.objects, Hints(bodies=(body, None)))
+    assert np.median(length(found.candidates.near - scene.targets)[scene.objects[HALF] == 1]) < 0.1

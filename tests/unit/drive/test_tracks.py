@@ -1,0 +1,137 @@
+"""The tracks of objects, on a textured car whose distance and speed are exact."""
+
+from dataclasses import replace
+from itertools import pairwise
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft.drive.motions import describe_objects
+from semraft.drive.object_flow import mark_moving, useful_labels
+from semraft.drive.tracks import View, follow_objects
+from semraft.drive.travel import Travel
+from semraft.geometry.types import CameraMotion, Scene
+from semraft.objects import Instances
+from tests.unit.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
+
+CAMERA = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))
+PAINT = cv2.GaussianBlur(texture(1)[:150, :180], (0, 0), 1)
+
+
+def frame(depth_m, right_m=-0.9, drop_m=0.0, jitter_px=0, is_blank=False):
+    """Draw the back of a car, 1.8 x 1.5 m, on ground that is `drop_m` lower than the road."""
+    scale = FOCAL_PX / depth_m
+    left, top = LENS[:2, 2] + scale * np.array([right_m, CAMERA_HEIGHT_M + drop_m - 1.5])
+    place = np.array([[scale / 100, 0, left], [0, scale / 100, top]])
+    image = cv2.warpAffine(
+        0 * PAINT + 90 if is_blank else PAINT, place, (WIDTH, HEIGHT), borderValue=(90,) * 3
+    )
+    ids = np.zeros((HEIGHT, WIDTH), np.int32)
+    ids[round(top) + jitter_px : round(top + 1.5 * scale), round(left) : round(left + 1.8 * scale)] = 1
+    return image.astype(np.uint8), Instances(ids, ("car",), track_ids=np.array([7]))
+
+
+def view_of(camera_m_s, duration_s=0.1):
+    distance_m = None if camera_m_s is None else camera_m_s * duration_s
+    travel = Travel(camera=CAMERA, distance_m=distance_m, distance_std_m=0.02, duration_s=duration_s)
+    return View(travel, LENS, np.array([0, 1.0, 0]), CAMERA_HEIGHT_M, True)
+
+
+def follow(frames, camera_m_s, durations_s=None):
+    readings, tracks = [], {}
+    for at, ((image1, objects), (image2, _)) in enumerate(pairwise(frames)):
+        view = view_of(camera_m_s, 0.1 if durations_s is None else durations_s[at])
+        (reading,), tracks = follow_objects(tracks, objects, (image1, image2), view)
+        readings.append(reading)
+    return readings, tracks
+
+
+def scene_of(objects, is_marked=False):
+    flow = np.zeros((HEIGHT, WIDTH, 2), np.float32)
+    return Scene(
+        flow=flow,
+        confidence=flow[..., 0],
+        moving=(objects.ids > 0) & is_marked,
+        status="driving",
+        reason="",
+        has_road=True,
+        camera=CAMERA,
+        inverse_depth=flow[..., 0],
+        static_flow=flow,
+    )
+
+
+@pytest.mark.parametrize(("own_m_s", "drop_m"), [(0, 0), (0, 0.6), (-8, 0), (5, 0), (13, 0)])
+def test_distance_speed_and_time_follow_the_car_also_on_lower_ground(own_m_s, drop_m):
+    depths = 12 + (own_m_s - 8) * np.arange(-6, 2) / 10
+    last = follow([frame(depth, drop_m=drop_m) for depth in depths], 8)[0][-1]
+    assert last.moves is (own_m_s != 0)
+    assert last.distance_m == pytest.approx(12, rel=0.08)
+    assert last.speed_m_s == pytest.approx(abs(own_m_s), abs=1)
+    assert last.time_to_collision_s == (pytest.approx(12 / (8 - own_m_s), rel=0.08) if own_m_s < 8 else None)
+
+
+def test_a_slow_approach_is_timed_by_the_texture_and_not_by_a_jittering_outline():
+    depths, jitters = 7 - 0.07 * np.arange(12), np.random.default_rng(0).integers(-3, 4, 12)
+    readings, _ = follow(
+        [frame(depth, jitter_px=at) for depth, at in zip(depths, jitters, strict=True)], None
+    )
+    assert [one.time_to_collision_s for one in readings[2:]] == pytest.approx(depths[2:-1] / 0.7, rel=0.15)
+    assert {(one.moves, one.speed_m_s) for one in readings} == {(None, None)}
+
+
+def test_uneven_steps_of_time_give_the_same_seconds():
+    times = np.array([0, 1, 2, 5, 6, 9, 10, 14]) / 20
+    readings, _ = follow([frame(14 - 5 * time) for time in times], 10, np.diff(times))
+    assert [one.time_to_collision_s for one in readings[1:]] == pytest.approx(2.8 - times[1:-1], rel=0.1)
+
+
+def test_a_repeated_pair_repeats_the_reading_and_leaves_the_state():
+    frames = [frame(depth) for depth in (14, 13.5, 13, 12.5)]
+    readings, tracks = follow(frames, 10)
+    image, objects = frames[-1]
+    (again,), later = follow_objects(tracks, objects, (image, image), view_of(0)._replace(is_repeated=True))
+    assert later is tracks
+    assert (again.moves, again.speed_m_s) == (True, readings[-1].speed_m_s)
+    assert again.time_to_collision_s == pytest.approx(2.5, rel=0.1)
+
+
+def test_a_car_that_cannot_be_matched_keeps_its_state_and_proposes_its_motion():
+    frames = [frame(20 - 1.6 * at, -4, is_blank=at > 5) for at in range(8)]
+    last, objects = follow(frames, 8)[0][-1], frames[-2][1]
+    assert last.moves is True
+    assert last.body.shift == pytest.approx([0, 0, -1.6 / 10.4], abs=0.035)
+    assert mark_moving(scene_of(objects), objects, [last]).moving.sum() == objects.ids.sum()
+    np.testing.assert_array_equal(useful_labels(objects, [last]), objects.ids)
+
+
+def test_a_small_parked_car_is_static_scene_whatever_the_pair_says():
+    frames = [frame(33 - at, 3) for at in range(6)]
+    last, objects = follow(frames, 10)[0][-1], frames[-2][1]
+    assert useful_labels(objects, [last]) is None
+    assert not mark_moving(scene_of(objects, True), objects, [last]).moving.any()
+
+
+def test_an_object_that_was_never_measured_is_undecided_and_not_standing():
+    frames, view = [frame(12, is_blank=True)] * 2, view_of(10)
+    objects, readings = frames[0][1], follow(frames, 10)[0]
+    (one,) = describe_objects(objects, readings, scene_of(objects), view)
+    assert (one.id, one.is_moving, one.is_motion_known, one.speed_m_s) == (7, False, False, None)
+    assert (one.time_to_collision_s, one.distance_m) == (None, pytest.approx(12, rel=0.08))
+
+
+def test_without_a_frame_rate_there_are_frames_but_no_seconds():
+    (image1, objects), (image2, _), view = frame(10), frame(9.5), view_of(10)
+    view = view._replace(travel=replace(view.travel, duration_s=None))
+    readings, _ = follow_objects({}, objects, (image1, image2), view)
+    (one,) = describe_objects(objects, readings, scene_of(objects), view)
+    assert (one.time_to_collision_s, one.speed_m_s) == (None, None)
+    assert one.time_to_collision_frames == pytest.approx(20, rel=0.08)
+
+
+def test_a_car_behind_the_hood_gets_no_distance_from_its_height():
+    (image, objects), hood = frame(8), np.zeros((HEIGHT, WIDTH), bool)
+    hood[100:] = True
+    cut = Instances(objects.ids * ~hood, ("car",))
+    assert follow_objects({}, cut, (image, image), view_of(0)._replace(fixed=hood))[0][0].distance_m is None
