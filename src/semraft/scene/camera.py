@@ -102,17 +102,19 @@ def _fit_fundamental(
 ) -> tuple[Matrix, float]:
     """Return the fundamental matrix (RANSAC, then reweighted least squares) and its inlier fraction."""
     equations = (second[:, None] * first[None]).reshape(9, -1).T
-    # A guess needs only a few rivals and iterations.
-    samples = equations[
-        np.random.default_rng(0).integers(len(equations), size=(HYPOTHESES // (1 + 4 * len(guesses)), 8))
-    ]
-    matrices = _with_rank_two(np.linalg.qr(samples.transpose(0, 2, 1), "complete")[0][..., -1])
-    some = np.s_[:, :: max(1, len(equations) // 300)]
-    distances, _ = _sampson_distances(matrices, first[some], second[some])
-    # Several hypotheses are refined, because the best fit to eight noisy points may lead to a local minimum.
-    best = np.argsort(np.minimum(distances, 2 * tolerance).sum(axis=1), kind="stable")[: 4 - 3 * len(guesses)]
-    matrices = np.concatenate([guesses, matrices[best]])
-    for _ in range(10 - 4 * len(guesses)):
+    some, matrices = np.s_[:, :: max(1, len(equations) // 300)], guesses
+    # A guess that fits needs no rivals, and fewer iterations.
+    if (
+        not len(guesses)
+        or np.median(_sampson_distances(guesses, first[some], second[some])[0]) > 2 * tolerance
+    ):
+        samples = equations[np.random.default_rng(0).integers(len(equations), size=(HYPOTHESES, 8))]
+        matrices = _with_rank_two(np.linalg.qr(samples.transpose(0, 2, 1), "complete")[0][..., -1])
+        distances, _ = _sampson_distances(matrices, first[some], second[some])
+        # Several are refined, because the best fit to eight noisy points may lead to a local minimum.
+        best = np.argsort(np.minimum(distances, 2 * tolerance).sum(axis=1), kind="stable")[: 4 - len(guesses)]
+        matrices = np.concatenate([guesses, matrices[best]])
+    for _ in range(10 if len(matrices) > 1 else 5):
         distances, norms = _sampson_distances(matrices, first, second)
         weights = 1 / (norms * (1 + (distances / tolerance) ** 2)) ** 2
         matrices = _with_rank_two(np.linalg.eigh((equations.T * weights[:, None]) @ equations)[1][..., 0])

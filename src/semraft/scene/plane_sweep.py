@@ -20,7 +20,7 @@ NEAREST = 1.6
 """The upper end of the sweep, as a multiple of the 99th percentile of the known parallax."""
 MAX_LEVELS = 128
 """Maximum number of parallax levels. Within this limit, levels are 1 px of flow apart."""
-FEW_LEVELS, WIDE_PX = 64, 2.5
+FEW_LEVELS, WIDE_PX = 48, 3.0
 """The limit if the road is known, unless levels would be farther apart than this. Only the search for the
 road needs the finer levels."""
 STEP_COST, JUMP_COST = 0.5, 3.0

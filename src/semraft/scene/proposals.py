@@ -115,7 +115,9 @@ def propose(
         explained = static
         if has_motion.any():
             explained = np.where(local_mean(pair.cost(near) - pair.cost(static), 9) < 0, near, static)
-        found, around, hulls = find_unlabeled_objects(pair, geometry, explained, ~has_motion & ~fixed)
+        found, around, hulls = find_unlabeled_objects(
+            pair, geometry, explained, ~has_motion & ~fixed, hints.road is not None
+        )
         has_bodies, affine, has_motion = (
             has_motion.any(),
             np.where(around, found, affine),

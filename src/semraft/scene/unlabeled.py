@@ -35,6 +35,8 @@ MAX_PROPOSALS = 12
 AGREE_PX, MAX_STRAIN = 3.0, 0.2
 """Maximum flow difference between matches of one object: a constant, plus a fraction of their distance."""
 NEIGHBOR_PX = 80
+ABOVE_HORIZON_FRAC = 0.15
+"""Traffic has patches below this fraction of the image's height above the horizon."""
 HULL_BONUS = 0.15
 """Where motions overlap, one is favored inside the convex hull of its matches."""
 
@@ -45,7 +47,7 @@ _BAND = 16
 
 
 def find_unlabeled_objects(
-    pair: ImagePair, geometry: TwoView, explained: Positions, free: Region
+    pair: ImagePair, geometry: TwoView, explained: Positions, free: Region, is_road_known: bool
 ) -> tuple[Positions, Region, Region]:
     """Propose affine motions where the scene has no match.
 
@@ -54,6 +56,7 @@ def find_unlabeled_objects(
         geometry: The camera's motion and the road.
         explained: The targets of the static scene and of the labeled objects.
         free: The points that may belong to an unlabeled object.
+        is_road_known: Whether the road comes from a sequence, so that the sky need not be searched.
 
     Returns:
         The targets, the surroundings of the objects in which these are set, and the convex hulls of the
@@ -63,7 +66,10 @@ def find_unlabeled_objects(
     x, y = (explained / 2).astype(np.int32)
     reached = np.zeros_like(free)
     reached.ravel()[(y * free.shape[1] + x)[~unexplained1 & pair.contains(explained)]] = True
-    starts, ends = _match_patches(pair, unexplained1 & free, dilate(~dilate(reached, 3), 3))
+    top = 0
+    if is_road_known and geometry.road is not None:
+        top = max(int((geometry.road > 0).any(axis=1).argmax() - ABOVE_HORIZON_FRAC * len(free)), 0)
+    starts, ends = _match_patches(pair, unexplained1 & free, dilate(~dilate(reached, 3), 3), top)
     x, y = (starts / 2).astype(np.intp)
     own = ends - explained[:, y, x]
     is_new = length(own) > AGREE_PX
@@ -85,19 +91,22 @@ def find_unlabeled_objects(
     return targets, np.isfinite(cost), hulls
 
 
-def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[Points, Points]:
-    """Match corners of image 1 with image 2 by mutual best correlation, within regions of the half grid."""
-    halves = (cv2.GaussianBlur(features[::2, ::2, 3].copy(), (0, 0), 0.45) for features in pair.features)
+def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) -> tuple[Points, Points]:
+    """Match corners of image 1 with image 2 by mutual best correlation, in regions below the row `top`."""
+    region1, region2, share = region1[top:], region2[top:], 1 - top / len(region1)
+    halves = (
+        cv2.GaussianBlur(features[2 * top :: 2, ::2, 3].copy(), (0, 0), 0.45) for features in pair.features
+    )
     image1, image2 = (normalize_contrast(half, 15) for half in halves)
-    corners = cv2.goodFeaturesToTrack(image1, _CORNERS, 1e-3, 2, mask=region1.astype(np.uint8))
+    corners = cv2.goodFeaturesToTrack(image1, round(share * _CORNERS), 1e-3, 2, mask=region1.astype(np.uint8))
     # All textured pixels of image 2 are candidates, because a corner detector does not select the same points
     # twice.
     texture = (cv2.cornerMinEigenVal(image2, 3) * region2).ravel()
     places = np.flatnonzero(texture > 1e-4)
     if corners is None or len(places) == 0:
         return np.zeros((2, 0), np.float32), np.zeros((2, 0), np.float32)
-    if len(places) > _CANDIDATES:
-        places = places[texture[places] >= np.partition(texture[places], -_CANDIDATES)[-_CANDIDATES]]
+    if len(places) > (count := round(share * _CANDIDATES)):
+        places = places[texture[places] >= np.partition(texture[places], -count)[-count]]
     first, second = corners[:, 0].T.astype(np.int32), np.stack(np.divmod(places, image2.shape[1])[::-1])
     best, best_scores = np.zeros(first.shape[1], np.intp), np.zeros(first.shape[1], np.float32)
     reach = MAX_SEARCH_PX // 2, MAX_SEARCH_PX // 6
@@ -110,7 +119,10 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region) -> tuple[P
     )
     matching_numba.best_correlations(*patches, first, second, *reach, best, best_scores, rivals)
     mutual = (best_scores > MIN_PATCH_CORRELATION) & (best_scores >= rivals[best])
-    return 2 * first[:, mutual].astype(np.float32), 2 * second[:, best[mutual]].astype(np.float32)
+    corner = np.array([[0], [top]])
+    return 2 * (first[:, mutual] + corner).astype(np.float32), 2 * (second[:, best[mutual]] + corner).astype(
+        np.float32
+    )
 
 
 def _patches(image: Map, points: np.ndarray) -> Float32[np.ndarray, "blocks pixels block"]:

@@ -188,3 +188,15 @@ def test_fast_runs_the_network_only_where_the_scene_is_not_rigid(network_sizes, 
     with pytest.warns(SemraftWarning):
         assert estimate(model, *rng.integers(0, 256, (2, 64, 96, 3), np.uint8), 1, fast=True).moving1 is None
     assert network_sizes == [(64, 96)]
+
+
+def test_a_known_road_keeps_the_accuracy_and_a_crossing_car():
+    """The fast pipeline then searches less, on coarser grids and only near the ground."""
+    scene = street(car_m=CROSSING)
+    camera = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))
+    hints = Hints(road=RoadMotion(camera, np.array([0, 0.8 / CAMERA_HEIGHT_M, 0])))
+    found = refine_scene(scene.image1, scene.image2, None, hints=hints)
+    errors = scene.errors(found.flow)
+    assert np.median(errors[~scene.road]) < 0.3
+    assert np.median(errors[scene.objects == 1]) < 1
+    assert found.moving[scene.objects == 1].mean() > 0.5

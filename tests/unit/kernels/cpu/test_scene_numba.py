@@ -29,3 +29,14 @@ def test_the_weights_of_cells_are_interpolated_and_normalized(rng):
     scene_numba.weigh_proposals(cells, fits, weights)
     reference = fits * np.pad(cv2.resize(cells, None, fx=2, fy=2), ((0, 1), (0, 1), (0, 0)), "edge")
     np.testing.assert_allclose(weights, reference / reference.sum(axis=2, keepdims=True), rtol=1e-5)
+
+
+def test_the_parallax_of_targets_is_the_least_squares_solution(rng):
+    far, targets, out = (rng.random((rows, 9), np.float32) + 1 for rows in (3, 2, 2))
+    epipole = np.float32([30, -20, 0.5])
+    scene_numba.parallax_of_targets(far, epipole, targets, out)
+    along, offset = targets * epipole[2] - epipole[:2, None], far[:2] - targets * far[2]
+    parallax = [
+        np.linalg.lstsq(one[:, None], other)[0][0] for one, other in zip(along.T, offset.T, strict=True)
+    ]
+    np.testing.assert_allclose(out, [parallax, np.hypot(*along)], rtol=1e-3, atol=1e-6)
