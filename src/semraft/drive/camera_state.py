@@ -128,7 +128,8 @@ def _view(state: DriveState, grays: list[Gray], given: Hints, full: tuple[int, .
     if given.fixed is not None:
         ignored = ignored | resize_mask(given.fixed, ignored.shape)
     intrinsics = centered_intrinsics(full) if given.intrinsics is None else given.intrinsics
-    return View(grays, ignored, scaling(full, ignored.shape) @ intrinsics, track_corners(*grays, ignored))
+    tracks = track_corners(grays[0], grays[1], ignored)
+    return View(grays, ignored, scaling(full, ignored.shape) @ intrinsics, tracks)
 
 
 def _is_cut(view: View, image1: Image, image2: Image) -> bool:

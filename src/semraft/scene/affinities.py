@@ -1,6 +1,6 @@
 """Affinities between neighbors on the half grid, and edge-aware interpolation based on them."""
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
@@ -15,7 +15,7 @@ EDGE_LEVELS = 20.0
 """The color difference that weakens an affinity to 1/e."""
 OUTLINE_AFFINITY = 3e-4
 """The factor for neighbors across an object's outline. It is above 0, so that every pixel can be filled."""
-_NEIGHBORS = (np.s_[:, 1:], np.s_[:, :-1]), (np.s_[1:], np.s_[:-1])
+_NEIGHBORS: tuple[tuple[Any, Any], ...] = (np.s_[:, 1:], np.s_[:, :-1]), (np.s_[1:], np.s_[:-1])
 _RIDGE = 1.25
 """Regularizer of the slope of planes that are fitted to few pixels, in squared steps of the half grid."""
 

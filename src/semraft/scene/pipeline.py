@@ -131,9 +131,8 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
 def _to_full_grid(values: np.ndarray, size: tuple[int, int]) -> np.ndarray:
     """Interpolate bilinearly, as the mean of 2 x 2 repeated points, which is faster than a warp."""
     doubled = cv2.resize(values, None, fx=2, fy=2, interpolation=cv2.INTER_NEAREST)[: size[0], : size[1]]
-    return np.asarray(
-        cv2.sepFilter2D(doubled, -1, (0.5, 0.5), (0.5, 0.5), anchor=(0, 0), borderType=cv2.BORDER_REPLICATE)
-    )
+    mean = np.full(2, 0.5)
+    return np.asarray(cv2.sepFilter2D(doubled, -1, mean, mean, None, (0, 0), 0, cv2.BORDER_REPLICATE))
 
 
 def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:

@@ -40,7 +40,7 @@ class Selector(nn.Module):
         # As a product of matrices, the first layer also converts to channels_last, without a copy.
         first: Any = self.stem.get_submodule("0.0")
         cells = F.linear(evidence.flatten(2).mT, first.weight.flatten(1), first.bias).relu_()
-        levels = [self.stem[1](cells.unflatten(1, evidence.shape[2:]).permute(0, 3, 1, 2))]
+        levels = [self.stem[1](cells.view(len(cells), *evidence.shape[2:], -1).permute(0, 3, 1, 2))]
         for block in self.down:
             levels.append(block(levels[-1]))
         means = torch.cat([levels[1].mean(dim=(2, 3)), levels[-1].mean(dim=(2, 3))], dim=1)

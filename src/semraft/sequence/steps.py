@@ -13,12 +13,13 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.drive.adoption import adopt_travel
-from semraft.drive.camera_state import Drive, DriveState, Step, learn_mounting
+from semraft.drive.camera_state import Drive, learn_mounting
 from semraft.drive.depth import KnownDepth, use_known_depth
 from semraft.drive.motions import ObjectMotion, describe_objects
 from semraft.drive.object_flow import mark_moving, useful_labels
 from semraft.drive.persistence import confirm_moving
 from semraft.drive.tracks import Reading, Tracks, View, follow_objects
+from semraft.drive.update import DriveState, Step
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.sizes import resize_mask, scaling
 from semraft.geometry.types import Hints, Scene
@@ -230,7 +231,7 @@ class Steps:
                 readings = task.readings or follow_objects({}, task.objects, images, view, scene.flow)[0]
                 motions += describe_objects(task.objects, readings, scene, view)
             if not task.step.is_repeated:
-                flow = self.state.handover.scene and self.state.handover.scene.flow
+                flow = None if (earlier := self.state.handover.scene) is None else earlier.flow
                 if flow is not None and flow.shape != scene.flow.shape:  # It has the working size.
                     flow = flow * np.float32(scene.flow.shape[1] / flow.shape[1])
                 regions = self._discovered.update(task.pair.image1, regions, flow)

@@ -41,6 +41,20 @@ def test_a_stream_follows_objects_in_one_reused_buffer_and_keeps_no_old_results(
     assert old() is None
 
 
+def test_a_working_size_leaves_all_results_in_the_pixels_of_the_frames():
+    lens = np.array([[300.0, 0, SIZE[1]], [0, 300, SIZE[0]], [0, 0, 1]])
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0, max_side=SIZE[1], intrinsics=lens)
+    doubled = np.ones((2, 2), np.uint8)
+    for pair in drive_pairs():
+        sample = pair.sample
+        result = stream.push(np.kron(sample.image1, doubled[..., None]), np.kron(sample.instances1, doubled))
+    sample, scene = drive_pairs()[-2].sample, result.scene
+    assert scene.moving.shape == scene.inverse_depth.shape == (2 * SIZE[0], 2 * SIZE[1])
+    np.testing.assert_allclose(scene.camera.intrinsics, lens, atol=1e-6)
+    error = np.linalg.norm(result.flow[::2, ::2] / 2 - sample.flow, axis=2)[sample.valid]
+    assert np.median(error) < 0.3 * np.linalg.norm(sample.flow, axis=2).mean()
+
+
 def test_a_stream_survives_wrong_frames_and_warns_once_of_rejected_pairs():
     stream = semraft.Stream(
         semraft.raft_tiny(), lambda image: np.array([[5, 5, 40, 40]]), num_updates=1, frames_per_s=10
