@@ -70,14 +70,15 @@ class Tracker:
         is_key &= frame not in source.skipped
         return self.update(image, source.instances(frame, image) if is_key else None)
 
-    def update(self, image: Image, detections: Instances | None, flow: Flow | None = None) -> Instances:
+    def update(self, image: Image, detections: Instances | None, flow: np.ndarray | None = None) -> Instances:
         """Return the objects of the next frame with their track ids.
 
         Args:
             image: The frame.
             detections: Its objects, whose own track ids are kept. With None, the objects of the preceding
                 frame are carried along the flow.
-            flow: The flow from the preceding frame to this one. Without it, the tracker computes its own.
+            flow: The flow from the preceding frame to this one, in its pixels, on a grid of any size. Without
+                it, the tracker computes its own.
         """
         gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
         if gray.shape != self.gray.shape:
