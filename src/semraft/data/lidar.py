@@ -170,10 +170,10 @@ def _refine_motion(
     points = points[np.argsort(-texture, kind="stable")[: 3 * TRACKED_POINTS : 3]]
     if len(points) >= MIN_TRACKED_POINTS:
         starts, ends = (camera.project(one).astype(np.float32) for one in (points, transform(motion, points)))
-        ends, found, _ = cv2.calcOpticalFlowPyrLK(
+        tracked, found, _ = cv2.calcOpticalFlowPyrLK(
             gray1, gray2, starts, ends, winSize=(11, 11), maxLevel=2, flags=cv2.OPTFLOW_USE_INITIAL_FLOW
         )
-        points, ends = points[found[:, 0] > 0], ends[found[:, 0] > 0].astype(float)
+        points, ends = points[found[:, 0] > 0], tracked[found[:, 0] > 0].astype(np.float32)
     if len(points) >= MIN_TRACKED_POINTS:
         guess = cv2.Rodrigues(motion[:3, :3])[0], motion[:3, 3:].copy()
         fits, turn, shift, inliers = cv2.solvePnPRansac(
