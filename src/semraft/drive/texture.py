@@ -49,7 +49,7 @@ def measure_shift(
     step = max(mask.size**0.5 / PATCH_PX, 0.7)
     level = min(round(np.log2(max(step, 1))), len(pyramids[0]) - 1)
     x, y = (
-        np.arange(box[at] - MARGIN_PX * step, box[at + 2] + MARGIN_PX * step, step, np.float32)
+        np.arange(box[at] - MARGIN_PX * step, box[at + 2] + MARGIN_PX * step, step, dtype="f4")
         for at in (0, 1)
     )
     grid = cv2.merge(np.meshgrid(x, y))
