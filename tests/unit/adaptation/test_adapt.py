@@ -13,6 +13,7 @@ from semraft.adaptation import adapt as module
 from semraft.adaptation import frames, targets
 from semraft.cli.main import run
 from semraft.config import changed, load_config
+from semraft.config.formats import FORMATS
 from semraft.config.recipes import RECIPES, Recipe, retaining_start
 from semraft.data.files.pictures import write_ids, write_mask
 from semraft.data.frames import FramePairs
@@ -91,10 +92,7 @@ def test_unsuitable_arguments_are_rejected_before_any_work(tmp_path):
 
 
 def test_long_drives_are_sampled_evenly_in_stretches():
-    clips = [
-        FramePairs(frames=n, count=n, lengths=parts)
-        for n, parts in ((500, []), (100, [60, 40]))
-    ]
+    clips = [FramePairs(frames=n, count=n, lengths=parts) for n, parts in ((500, []), (100, [60, 40]))]
     first, second = frames.choose_stretches(clips, 600)
     assert [at for _, pairs in first for at in pairs] == list(range(500))
     assert [(of, pairs.start, pairs.stop) for of, pairs in second][2:4] == [(0, 50, 60), (1, 60, 85)]
@@ -112,7 +110,9 @@ def test_copies_are_reduced_and_keep_their_gaps_and_objects(tmp_path, monkeypatc
             np.pad(np.full((20, 20), 255, "u1"), ((0, 76), (10 * number, 140 - 10 * number))),
         )
     clip, stretches = Clip([drive], JobOptions(out=tmp_path)), [(0, range(2)), (0, range(5, 6))]
-    frames.copy_frames(clip, stretches, tmp_path / "out", str(masks), semraft.ObjectOptions(), torch.device("cpu"))
+    frames.copy_frames(
+        clip, stretches, tmp_path / "out", str(masks), semraft.ObjectOptions(), torch.device("cpu")
+    )
     (folder,) = (tmp_path / "out").iterdir()
     copies = {int(path.stem): cv2.imread(str(path)) for path in sorted(folder.glob("frames/*"))}
     assert {number: image.mean() for number, image in copies.items()} == {2: 0, 3: 10, 4: 20, 6: 50, 7: 60}
@@ -143,3 +143,23 @@ def test_a_result_that_is_no_better_is_reported(tmp_path, recwarn, held_out, syn
 def test_the_average_keeps_the_same_part_of_the_start_in_any_run(steps):
     optim = retaining_start(RECIPES["files-adapt"].config, steps).optim
     assert optim.ema**optim.steps == pytest.approx(0.3, abs=0.01)
+
+
+def test_only_confident_pixels_become_targets(tmp_path):
+    (folder := tmp_path / "flow").mkdir()
+    confidence = np.tile(np.uint8([20, 140, 170, 250]), (8, 4))
+    flow = np.full((8, 16, 2), 3, "f4")
+    semraft.write_flow(folder / f"000001{FORMATS['kitti'].ending}", flow, encoding="kitti")
+    cv2.imwrite(str(folder / f"000001{FORMATS['confidence'].ending}"), confidence)
+    assert targets._read_target(tmp_path, tmp_path / "frames/000001.png").is_moving
+    np.testing.assert_array_equal(cv2.imread(str(folder / "000001_valid.png"), 0) > 0, confidence > 160)
+
+
+@pytest.mark.extended
+def test_the_training_starts_from_the_given_weights(tmp_path, monkeypatch):
+    started = []
+    monkeypatch.setattr(module, "load", lambda weights, device: semraft.load())
+    monkeypatch.setattr(module.api, "train", lambda config, run, **options: started.append(options))
+    monkeypatch.setattr(module, "_judge", module.Adaptation)
+    semraft.adapt(write_folder(tmp_path / "drive", drive_frames()), tmp_path / "run", "mine.pt", seed=3)
+    assert [(one["model"]["weights"], one["seed"]) for one in started] == [("mine.pt", 3)]

@@ -135,3 +135,13 @@ def test_a_car_behind_the_hood_gets_no_distance_from_its_height():
     hood[100:] = True
     cut = Instances(objects.ids * ~hood, ("car",))
     assert follow_objects({}, cut, (image, image), view_of(0)._replace(fixed=hood))[0][0].distance_m is None
+
+
+def test_a_turn_of_the_camera_does_not_make_a_parked_car_move():
+    rotation, view, tracks = cv2.Rodrigues(np.array([0, 0.02, 0]))[0], view_of(0), {}
+    view = view._replace(travel=replace(view.travel, camera=replace(CAMERA, rotation=rotation)))
+    image, objects = frame(12)
+    turned = cv2.warpPerspective(image, LENS @ rotation @ np.linalg.inv(LENS), (WIDTH, HEIGHT))
+    for _ in range(4):
+        (reading,), tracks = follow_objects(tracks, objects, (image, turned), view)
+    assert reading.moves is False

@@ -74,3 +74,10 @@ def test_rejected_pairs_are_named(rng):
     assert two_view(street(), voters=corner).status == "no texture"
     noisy = two_view(street(), street().targets + rng.normal(0, 5, (2, *corner.shape)).astype(np.float32))
     assert (noisy.status, noisy.motion) == ("not rigid", None)
+
+
+def test_a_camera_that_is_known_to_stand_ignores_traffic_that_fills_the_image():
+    scene, still = street(), street("standing").targets
+    targets = np.where(np.arange(HEIGHT // 2)[:, None] < HEIGHT // 10, still, scene.targets)
+    assert two_view(scene, targets).status == "driving"
+    assert two_view(scene, targets, hints=Hints(is_standing=True)).status == "standing"

@@ -9,7 +9,7 @@ import semraft
 from semraft.cli.main import run
 from semraft.data.datasets.kitti_raw import Drive
 from semraft.data.files.pictures import write_ids, write_image
-from semraft.sample import DamagedFile
+from semraft.sample import DamagedFile, Window
 from tests.helpers import REAL_DATA, needs_real_data
 
 SIZE = (120, 320)
@@ -226,3 +226,11 @@ def test_a_real_drive_agrees_with_the_reference():
     flow, valid = semraft.read_flow(REAL_DATA / "kitti_raw/reference/0009/0000000012.png", encoding="kitti")
     assert sample.valid[valid].mean() > 0.4  # The scans hold every second point of the reference's.
     assert np.median(np.linalg.norm(sample.flow - flow, axis=2)[valid & sample.valid]) < 0.5
+
+
+def test_a_crop_is_a_part_of_the_whole_pair(tmp_path):
+    dataset, window = semraft.open_dataset("kitti-raw", write_drive(tmp_path)), Window(20, 50, 64, 96)
+    whole, (part, size) = dataset[1], dataset.read_part(dataset.pairs[1], lambda size: window)
+    assert size == SIZE
+    for name in ("image1", "image2", "flow", "valid"):
+        np.testing.assert_array_equal(getattr(part, name), window.of(getattr(whole, name)))
