@@ -52,10 +52,11 @@ def world():
 
 @pytest.mark.parametrize(
     "name",
-    [name for name, value in PUBLIC.items() if inspect.isfunction(value) and name != "label"] + ["Augment"],
+    [name for name, value in PUBLIC.items() if inspect.isfunction(value) and name not in ("label", "adapt")]
+    + ["Augment"],
 )
 def test_the_example_of_a_public_function_runs(name, tmp_path, monkeypatch):
-    """The example of `label` is left out, because it downloads two models."""
+    """The examples of `label` and `adapt` are left out, because they download models."""
     monkeypatch.chdir(tmp_path)
     names = {"semraft": semraft, "torch": torch, "np": np}
     test = doctest.DocTestParser().get_doctest(inspect.getdoc(PUBLIC[name]), names, name, None, 0)

@@ -65,8 +65,9 @@ def lidar_flow(
     Examples:
         >>> image, pose2 = np.zeros((60, 80, 3), np.uint8), np.eye(4)
         >>> pose2[0, 3] = 0.5  # The camera moves to the right.
-        >>> intrinsics = np.array([[100, 0, 40], [0, 100, 30], [0, 0, 1]])
-        >>> found = semraft.lidar_flow(image, image, [[0, 0, 10]], intrinsics, np.eye(4), pose2, refine=False)
+        >>> intrinsics = np.array([[100.0, 0, 40], [0, 100, 30], [0, 0, 1]])
+        >>> points = np.array([[0.0, 0, 10]])
+        >>> found = semraft.lidar_flow(image, image, points, intrinsics, np.eye(4), pose2, refine=False)
         >>> found.flow[found.valid].tolist()
         [[-5.0, 0.0]]
     """

@@ -4,11 +4,12 @@ import numpy as np
 
 from semraft.scene.affinities import Affinities, spread
 from semraft.scene.matches import ObjectIds
-from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, local_mean
+from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, length, local_mean
 from semraft.scene.objects import object_masks
 
 MIN_FILLED_FRAC = 0.97
 """A label is a box if it fills this fraction of its bounding box, together with the labels that cover it."""
+SAME_PX = 1.0
 PRIOR_WEIGHT = 0.1
 """The difference of matching costs that the position in a box is worth."""
 
@@ -37,4 +38,6 @@ def find_background(
         pair.cost(moved), 3
     )
     gain += PRIOR_WEIGHT * prior
-    return np.asarray(boxed & (spread(gain[None], boxed, affinities)[0] < 0))
+    # Oncoming traffic also fits the static scene, but with the flow of its own motion.
+    differs = length(static - moved) > SAME_PX
+    return np.asarray(boxed & differs & (spread(gain[None], boxed, affinities)[0] < 0))

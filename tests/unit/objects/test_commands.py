@@ -37,14 +37,21 @@ def pair(tmp_path, monkeypatch):
     return ["predict", "1.png", "2.png", "--out", "out"]
 
 
+def assert_marks_the_car(path):
+    """The car's label is a rectangle and so counts as a box, whose corners may be background."""
+    marked, car = read_mask(path), SCENE.objects == 1
+    assert not marked[~car].any()
+    assert marked[car].mean() > 0.99
+
+
 def test_predict_uses_the_objects_and_writes_the_moving_ones(pair, capsys):
     assert run([*pair, "--fast", "--objects", "objects.png", "--formats", "flo", "moving", "sheet"]) == 0
     assert "objects: objects.png" in capsys.readouterr().out
     expected = semraft.predict(semraft.load(), SCENE.image1, SCENE.image2, objects=SCENE.objects, fast=True)
     np.testing.assert_array_equal(semraft.read_flow("out/1.flo")[0], expected)
-    np.testing.assert_array_equal(read_mask("out/1_moving.png"), SCENE.objects == 1)
+    assert_marks_the_car("out/1_moving.png")
     first_tile = semraft.read_image("out/1_sheet.png")[24 : 24 + HEIGHT, :WIDTH]
-    assert (first_tile != SCENE.image1).any(axis=2)[SCENE.objects == 1].all()
+    assert (first_tile != SCENE.image1).any(axis=2)[read_mask("out/1_moving.png")].all()
 
 
 def test_two_frames_get_the_labels_of_their_own_sequence(pair):
@@ -55,7 +62,7 @@ def test_two_frames_get_the_labels_of_their_own_sequence(pair):
     write_ids("labels/b/1.png", SCENE.objects)
     options = ["--out", "out", "--fast", "--objects", "labels", "--formats", "moving"]
     assert run(["predict", "b/1.png", "2.png", *options]) == 0
-    np.testing.assert_array_equal(read_mask("out/1_moving.png"), SCENE.objects == 1)
+    assert_marks_the_car("out/1_moving.png")
 
 
 @pytest.mark.parametrize(
