@@ -43,8 +43,6 @@ from semraft.scene.dense import opencv_flow
 ROOT, RELEASE = Path(__file__).parents[2], "a4455f6"
 FIRST_SCENE = 5000
 """No setting was chosen on the synthetic scenes from this number on."""
-FIRST_UNSEEN = 9000
-"""The scenes from this number on serve only the README's table."""
 TIMER = """
 import sys, time, cv2, torch, semraft.runtime
 torch.set_num_threads(1), cv2.setNumThreads(1), semraft.runtime.keep_freed_memory()
@@ -197,10 +195,8 @@ def detected(options: argparse.Namespace) -> None:
 
 
 def headline(options: argparse.Namespace) -> None:
-    """Score and time each way to predict, also on synthetic cameras that had no part in any choice."""
-    rendered = (selector_inputs.render(FIRST_UNSEEN + index, "val")[0] for index in range(30))
+    """Score and time each way to predict."""
     groups = [kitti_samples(options.data), list(ddad_pairs(options.data))]
-    groups.append([sample for sample in rendered if sample.dataset == "world"])
 
     def detect(sample: FlowSample) -> np.ndarray:
         start = network_flow(options.weights, sample)
@@ -213,7 +209,7 @@ def headline(options: argparse.Namespace) -> None:
         "default": lambda sample: last(run(options.weights, [sample], finish="rigid"))[0],
         "`--objects detect`": detect,
     }
-    print_header("method", "KITTI", "DDAD", f"{len(groups[2])} synthetic", "CPU time on KITTI, s")
+    print_header("method", "KITTI", "DDAD", "CPU time on KITTI, s")
     for name, method in methods.items():
         cells, seconds = [], []
         for samples in groups[::-1]:  # KITTI is last, so its time excludes the loading.

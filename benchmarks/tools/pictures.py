@@ -103,16 +103,31 @@ def failure(index: int) -> None:
     save("failure.jpg", tiles, 2)
 
 
-def overlay(frame: int) -> None:
-    """Run the commands of the README, and draw one frame of the input video and of the overlay."""
+def overlay(index: int, frame: int) -> None:
+    """Predict a drive with its labels, and draw one frame with its flow, its overlay and its depth."""
+    footage = Footage(motion=Motion(speed=9.0), frames_per_s=10.0)
+    pairs = list(drive(57, index, (300, 750), "val", frames=10, footage=footage))
     with tempfile.TemporaryDirectory() as folder:
-        clip, out = f"{folder}/drive.mp4", f"{folder}/flow.mp4"
-        run(["data", "synthesize", clip, "--layout", "video", "--seed", "11"])
-        run(["predict", clip, "--overlay", out, "--fast"])
-        tiles = {}
-        for caption, path in (("drive.mp4 (synthetic)", clip), ("flow.mp4: the flow, and what moves", out)):
-            with av.open(path) as video:
-                tiles[caption] = list(video.decode(video=0))[frame].to_ndarray(format="rgb24")
+        frames, labels, video, out = (Path(folder, name) for name in ("frames", "ids", "flow.mp4", "flow"))
+        frames.mkdir(), labels.mkdir()
+        for number, pair in enumerate(pairs):
+            cv2.imwrite(f"{frames}/{number}.png", pair.sample.image1[..., ::-1])
+            cv2.imwrite(f"{labels}/{number}.png", objects_of_sample(pair.sample).astype(np.uint16))
+        height_m = 1 / np.linalg.norm(pairs[0].road_plane)
+        options = (
+            f"--fast --formats npy depth --frames-per-s 10 --field-of-view 75 --camera-height {height_m}"
+        )
+        run(f"predict {frames} --objects {labels} --overlay {video} --out {out} {options}".split())
+        flow, depth = (np.load(out / f"{frame}{ending}.npy") for ending in ("", "_depth"))
+        with av.open(str(video)) as overlaid:
+            drawn = list(overlaid.decode(video=0))[frame].to_ndarray(format="rgb24")
+    nearness = np.uint8(255 * np.nan_to_num(np.sqrt(3 / depth)).clip(0, 1))
+    tiles = {
+        "a synthetic drive": pairs[frame].sample.image1,
+        "flow": colors(flow, pairs[frame].sample),
+        "speed and moving objects, with labels": drawn,
+        "depth": cv2.applyColorMap(nearness, cv2.COLORMAP_MAGMA)[..., ::-1],
+    }
     save("overlay.jpg", tiles, 2, 600)
 
 
@@ -138,7 +153,7 @@ def main() -> None:
     options = parser.parse_args()
     stages(2)
     failure(0)
-    overlay(0)
+    overlay(3, 5)
     if options.report:
         first_screen(options.report)
 

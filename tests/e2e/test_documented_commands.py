@@ -91,7 +91,7 @@ def test_the_commands_of_a_page_run(
             assert main.run([*begin, "--output", f"runs/{run}"]) == 0
     path = ROOT / page if page == "README.md" else DOCS / "how-to" / page
     for command in commands_of(path):
-        if command[0] != "study":
+        if command[0] not in ("study", "adapt"):  # Their own tests run them at a smaller size.
             assert main.run(done_on_less(command)) == 0, command
     if page == "README.md":
         names = {}

@@ -1,7 +1,7 @@
 """The input of the selector: how well each proposal fits the images, the geometry and the other proposals.
 
-The evidence has one value for each cell of 4 x 4 pixels. It does not show what the images look like, which is
-why a selector that was trained on synthetic scenes works on real ones.
+The evidence has one value for each cell of 4 x 4 pixels. Apart from a small gray image, it does not show what
+the images look like, which helps a selector that was trained on synthetic scenes to work on real ones.
 """
 
 from itertools import combinations
