@@ -111,11 +111,12 @@ def test_the_built_in_studies_have_the_same_protocols():
     """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
     assert {"smoke", "answer", "movers-start"} <= started
-    for name in started - {"demo"}:  # A study without any run accepts all changes.
+    # Before 0.3.0, `demo` had other variants, and `study run` continues the stored ones.
+    if "demo" in started and "signed-distance" in load_stored_study(Path("built-in/demo")).variants:
+        started.remove("demo")
+    for name in started:  # A study without any run accepts all changes.
         Path("built-in", name, "runs", "any-seed0").mkdir(parents=True)
         Path("built-in", name, "runs", "any-seed0", "config.json").touch()
-    if "demo" in started:  # Its variants were replaced, so `study run` continues the stored ones.
-        assert "signed-distance" in load_stored_study(Path("built-in/demo")).variants
     prepare_built_in_studies()
 
 
