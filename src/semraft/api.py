@@ -289,30 +289,14 @@ def evaluate(
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
     is_several = isinstance(model, list | tuple | Mapping)
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
-        results = evaluate_command.score(
-            _name_methods(model),
-            dataset,
+        results = evaluate_command.score_arguments(
+            locals(),
+            checkpoints=_name_methods(model),
+            dataset_name=dataset,
             root=None if root is None else Path(root),
-            split=split,
-            pairs=pairs,
-            num_updates=num_updates,
-            device=str(device),
-            precision=precision,
-            damaged=damaged,
-            missing=missing,
-            held_out=held_out,
-            label_table=label_table,
             flow=None if flow is None else Path(flow),
-            start=start,
-            finish=finish,
-            world=WorldConfig(size=size or WorldConfig().size, photographs=photographs),
-            shapes=ShapesConfig(size=size or ShapesConfig().size),
+            device=str(device),
             objects=os.fspath(objects),
-            fast=fast,
-            object_options=object_options,
-            arch=arch,
-            max_side=max_side,
-            progress=progress,
         )
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):

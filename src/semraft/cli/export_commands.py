@@ -16,7 +16,6 @@ from semraft.cli.options import (
     NumUpdates,
     Weights,
     require_writable,
-    selects_kernels,
 )
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.notices import inform, warn
@@ -89,7 +88,6 @@ def export(
         warn(f"the graph contains only the network ({alone}), but predict uses {own} by default")
 
 
-@selects_kernels
 def submit(
     benchmark: Positional[Literal["kitti", "kitti-2012", "sintel", "spring", "viper"]],
     root: Positional[Path],
@@ -128,6 +126,7 @@ def submit(
     from semraft.export.benchmark_files import identify_benchmark
     from semraft.export.submission import packing_command, write_submission
     from semraft.inference.loading import choose_network, describe_network
+    from semraft.models.kernel_choice import use_kernels
 
     options = object_options(objects, reading, label_table, model, mask_model)
     if out.suffix == ".zip":
@@ -135,7 +134,10 @@ def submit(
     network = choose_network(weights, arch, device)
     inform(f"network: {describe_network(network)}")
     call = benchmark, network, root, out, num_updates, start, partial
-    count = write_submission(*call, finish=finish, objects=objects, object_options=options, max_side=max_side)
+    with use_kernels(kernels):
+        count = write_submission(
+            *call, finish=finish, objects=objects, object_options=options, max_side=max_side
+        )
     print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
     if packer := packing_command(benchmark, out):
         print(f"pack it with the benchmark's program: {packer}")

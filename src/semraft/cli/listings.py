@@ -4,20 +4,10 @@ import shutil
 import textwrap
 from collections.abc import Mapping
 
-from semraft.cli.options import print_table
-from semraft.config.purpose import Purpose, purpose_of
-from semraft.config.recipes import Recipe
+from semraft.config.purpose import Purpose
 
 MIN_WIDTH, MAX_WIDTH = 80, 120
 """Descriptions are wrapped to the width of the terminal, within these limits."""
-
-
-def print_recipes(recipes: Mapping[str, Recipe], as_json: bool) -> None:
-    """Print the description of each recipe, in groups or as JSON."""
-    if as_json:
-        print_table({name: recipe.about for name, recipe in recipes.items()}, as_json)
-    else:
-        print_groups({name: (purpose_of(r.config, r.experiment), r.about) for name, r in recipes.items()})
 
 
 def print_groups(rows: Mapping[str, tuple[Purpose, str]]) -> None:

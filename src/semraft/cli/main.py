@@ -24,7 +24,7 @@ from semraft.cli import (
 from semraft.cli.adapt_command import adapt
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
-from semraft.cli.listings import print_recipes
+from semraft.cli.listings import print_groups
 from semraft.cli.messages import command_messages
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
@@ -33,6 +33,8 @@ from semraft.cli.predict_command import predict
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
+from semraft.config.purpose import purpose_of
+from semraft.config.recipes import RECIPES
 
 OUT_OF_TIME = 75
 """The exit code of a run that --max-minutes stopped. It is EX_TEMPFAIL in sysexits.h."""
@@ -64,10 +66,13 @@ def report(
 
 def recipes(json: Json = False) -> None:
     """List the recipes of `semraft train`, grouped by purpose."""
-    from semraft.config.recipes import RECIPES
     from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 
-    print_recipes(RECIPES | ALTERED_RECIPES, json)
+    every = RECIPES | ALTERED_RECIPES
+    if json:
+        print_table({name: recipe.about for name, recipe in every.items()}, json)
+    else:
+        print_groups({name: (purpose_of(r.config, r.experiment), r.about) for name, r in every.items()})
 
 
 def losses(json: Json = False) -> None:

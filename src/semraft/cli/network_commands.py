@@ -21,13 +21,10 @@ from semraft.cli.options import (
     PrecisionName,
     print_table,
     require_writable,
-    selects_kernels,
 )
-from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 
 
-@selects_kernels
 def evaluate(
     checkpoints: Positional[tuple[str, ...]],
     /,
@@ -89,6 +86,7 @@ def evaluate(
         from semraft import runtime
         from semraft.evaluation import evaluate_command
         from semraft.models.custom import CUSTOM_ARCHITECTURES
+        from semraft.models.kernel_choice import use_kernels
 
     if not checkpoints and not flow:
         checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)
@@ -99,30 +97,10 @@ def evaluate(
     if json and json == per_sample:
         raise ValueError(f"--json and --per-sample both write to {json}: use different files")
     runtime.keep_freed_memory()
-    evaluations = evaluate_command.score(
-        checkpoints,
-        dataset,
-        root=Path(root) if root else None,
-        split=split,
-        pairs=pairs,
-        num_updates=num_updates,
-        device=device,
-        precision=precision,
-        damaged=damaged,
-        missing=missing,
-        held_out=held_out,
-        label_table=label_table,
-        flow=flow,
-        start=start,
-        finish=finish,
-        objects=objects,
-        fast=fast,
-        object_options=options,
-        arch=arch,
-        max_side=max_side,
-        world=WorldConfig(size=size or WorldConfig().size, photographs=photographs),
-        shapes=ShapesConfig(size=size or ShapesConfig().size),
-    )
+    with use_kernels(kernels):
+        evaluations = evaluate_command.score_arguments(
+            locals(), dataset_name=dataset, root=Path(root) if root else None, object_options=options
+        )
     if json != "-":
         print(evaluate_command.table(evaluations))
     evaluate_command.write_files(evaluations, json, per_sample)

@@ -1,13 +1,12 @@
 """Options, output checks and table printing that several commands share."""
 
-import functools
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from json import dumps
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import Annotated, Any, Literal, ParamSpec, TypeVar
+from typing import Annotated, Any, Literal
 
 import tyro
 from tyro.conf import arg
@@ -19,9 +18,6 @@ from semraft.config.data import IdTable
 from semraft.plugins.recipe_terms import skip_raft_terms
 from semraft.runs.find import is_run, resolve_checkpoint
 from semraft.shipped import shipped_names
-
-Arguments = ParamSpec("Arguments")
-Result = TypeVar("Result")
 
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
 DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.")]
@@ -72,21 +68,6 @@ PrecisionName = Annotated[
 ]
 
 
-def selects_kernels(command: Callable[Arguments, Result]) -> Callable[Arguments, Result]:
-    """Run a command with the correlation lookup that its argument `kernels` selects."""
-
-    @functools.wraps(command)
-    def run(*arguments: Arguments.args, **options: Arguments.kwargs) -> Result:
-        if options.get("kernels") != "plain":
-            return command(*arguments, **options)
-        from semraft.models.kernel_choice import use_kernels
-
-        with use_kernels("plain"):
-            return command(*arguments, **options)
-
-    return run
-
-
 def require_writable(path: Path, *read: str) -> None:
     """Check that an output file can be written, before the work starts.
 
@@ -115,8 +96,7 @@ def require_writable_folder(folder: Path) -> None:
         problem = "is not a folder" if folder.exists() else "does not exist: create it first"
         raise ValueError(f"{folder} {problem}")
     try:
-        with TemporaryFile(dir=folder):
-            pass
+        TemporaryFile(dir=folder).close()
     except OSError as error:
         raise ValueError(f"cannot write to {folder}: {error.strerror}") from error
 

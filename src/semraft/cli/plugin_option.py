@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 
 from semraft.cli import fast_imports
+from semraft.plugins.registry import use_plugins
 
 PLUGIN_HELP = (
     "--plugin FILE.py  Import a file or module whose dicts TERMS, DATASETS or ARCHITECTURES add loss terms,\n"
@@ -48,7 +49,5 @@ def command_plugins(command: str, plugins: Sequence[str], options: Sequence[str]
     with ExitStack() as stack:
         if plugins:
             with fast_imports():
-                from semraft.plugins.registry import use_plugins
-
                 stack.enter_context(use_plugins(plugins))
         yield

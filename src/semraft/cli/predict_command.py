@@ -28,7 +28,6 @@ from semraft.cli.options import (
     Weights,
     require_output_folder,
     require_writable,
-    selects_kernels,
 )
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
@@ -50,7 +49,6 @@ Formats = Annotated[
 ]
 
 
-@selects_kernels
 def predict(
     inputs: Positional[tuple[Path, ...]],
     /,
@@ -119,6 +117,7 @@ def predict(
     """
     with fast_imports():
         from semraft.inference.loading import choose_network, describe_network
+        from semraft.models.kernel_choice import use_kernels
         from semraft.sequence.options import JobOptions
         from semraft.sequence.predict_files import run_jobs
 
@@ -137,7 +136,8 @@ def predict(
         require_output_folder(out)
     network = choose_network(weights, arch, device)
     inform(f"network: {describe_network(network)}")
-    successes = [_report(result, out) for result in run_jobs(network, inputs, options)]
+    with use_kernels(kernels):
+        successes = [_report(result, out) for result in run_jobs(network, inputs, options)]
     if len(successes) > 1:
         print(f"videos: {sum(successes)} of {len(successes)} were predicted without an error")
     return 0 if all(successes) else 1

@@ -42,7 +42,8 @@ def train(arguments: Sequence[str]) -> None:
     if first == "--resume":
         run, further = _run_folder(Path(rest[0])), rest[1:]
         config, resume = load_config(run / "config.json"), (run / "checkpoints" / "last.pt").exists()
-        if of_machine := _take_machine_options(further):
+        # A resumed run may change these two options to suit another machine.
+        if of_machine := _take(further, "--device") + _take(further, "--kernels"):
             config = run_config(config, of_machine, "train --resume")
         steps = _take_number(further, "--extend", "a number of steps", lambda n: n >= 1 and n.is_integer())
         if steps is not None:
@@ -101,30 +102,24 @@ def train(arguments: Sequence[str]) -> None:
         print(*summary_lines(run, config), f"run: {run}", sep="\n")
 
 
-def _take_machine_options(options: list[str]) -> list[str]:
-    """Remove and return --device and --kernels, which a resumed run may change to suit another machine."""
-    taken: list[str] = []
-    for name in ("--device", "--kernels"):
-        if name in options:
-            place = options.index(name)
-            taken += options[place : place + 2]
-            del options[place : place + 2]
+def _take(options: list[str], name: str) -> list[str]:
+    """Remove `NAME VALUE` from the options and return these words, or none if the option is absent."""
+    place = options.index(name) if name in options else len(options)
+    taken, options[place : place + 2] = options[place : place + 2], []
     return taken
 
 
 def _take_number(options: list[str], name: str, expected: str, fits: Callable[[float], bool]) -> float | None:
     """Remove `NAME NUMBER` from the options and return the number, or None if the option is absent."""
-    if name not in options:
+    if not (taken := _take(options, name)):
         return None
-    place = options.index(name)
-    text = "".join(options[place + 1 : place + 2])
+    text = "".join(taken[1:])
     try:
         number = float(text)
     except ValueError:
         number = math.nan
     if not fits(number):
         raise ValueError(f"{name} is {text!r}: expected {expected}")
-    del options[place : place + 2]
     return number
 
 

@@ -14,7 +14,6 @@ from typing import Any, Literal, NamedTuple, TypeVar
 
 import numpy as np
 import torch
-from jaxtyping import Bool, Float32, UInt8
 from tqdm import tqdm
 
 from semraft.data.labels.taxonomy import CLASSES
@@ -41,11 +40,22 @@ from semraft.ops.distance import boundary_distance
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import warp
 from semraft.runtime import own_cores
-from semraft.sample import DamagedFile, Estimate, FlowDataset, FlowSample, Problem, WrongSize
+from semraft.sample import (
+    DamagedFile,
+    Estimate,
+    Flow,
+    FlowDataset,
+    FlowSample,
+    Item,
+    Labels,
+    Mask,
+    Problem,
+    WrongSize,
+)
 from semraft.storage.atomic import json_ready, write_text
 from semraft.storage.spreadsheet import format_csv
 
-Predict = Callable[[FlowSample], Sequence[Float32[np.ndarray, "H W 2"]] | Estimate]
+Predict = Callable[[FlowSample], Sequence[Flow] | Estimate]
 """A function from a sample to its flows. The last flow is the prediction, and earlier iterations are
 optional. It returns an `Estimate` if the outputs of heads are to be scored too."""
 
@@ -54,8 +64,7 @@ BOUNDARY_PX = 5
 
 _CLASS_NAMES = tuple(entry.name for entry in CLASSES)
 MAX_THREADS = 8
-"""The largest number of reader threads and of scorer threads. A 1080p pair with all maps takes about 100
-MB."""
+"""The limit on reader threads and on scorer threads. A 1080p pair with all maps takes about 100 MB."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -68,8 +77,7 @@ class Evaluation:
     """Metrics pooled over all pixels, except for names with `_image_mean`. `epe_iter_000` is the EPE after
     the first iteration."""
     per_sample: list[dict[str, Any]]
-    """One row per pair with its `id`, `scene` and metrics. A stratum without pixels in the pair is
-    omitted."""
+    """One row per pair with its `id`, `scene` and metrics, without the strata that are empty in the pair."""
     skipped: list[Problem]
     """The pairs that could not be read. They are not included in any metric."""
     precision: str | None = None
@@ -83,8 +91,7 @@ class Evaluation:
     training_overlap: str = ""
     """A warning if the weights were trained on the scored data. Empty if no overlap is known."""
     derived: tuple[str, ...]
-    """The strata that were derived by a forward-backward check of the ground truth, as the dataset lacks
-    them."""
+    """The strata that the dataset lacks, and that a forward-backward check of the ground truth provided."""
     zero_flow_epe: float = math.nan
     """EPE of a flow that is zero everywhere, on the same pixels, in px; NaN without ground truth."""
     photometric_errors: tuple[float, float] | None = None
@@ -102,17 +109,12 @@ class Evaluation:
 
     def to_json(self) -> dict[str, Any]:
         """Convert everything except the rows to JSON values. NaN and Inf become null; see `non_finite`."""
+        settings = ("precision", "num_updates", "start", "finish", "common_settings", "objects", "fast")
         return {
             "dataset": self.dataset,
             "split": self.split,
             "pairs": len(self.per_sample),
-            "precision": self.precision,
-            "num_updates": self.num_updates,
-            "start": self.start,
-            "finish": self.finish,
-            "common_settings": self.common_settings,
-            "objects": self.objects,
-            "fast": self.fast,
+            **{name: getattr(self, name) for name in settings},
             "unrefined": list(self.unrefined),
             "unlike_validation": self.unlike_validation,
             "training_overlap": self.training_overlap,
@@ -182,7 +184,8 @@ def score_pairs(
         ValueError: A prediction has the wrong shape.
     """
     skipped: list[Problem] = []
-    with tqdm(total=len(indices), desc=_label(dataset), unit="pair", disable=not progress) as bar:
+    label = f"{dataset.name} {dataset.split}"
+    with tqdm(total=len(indices), desc=label, unit="pair", disable=not progress) as bar:
 
         def predictions() -> Iterator[tuple[FlowSample, Estimate]]:
             for sample in readable(dataset, indices, damaged, skipped):
@@ -213,8 +216,12 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
     skipped = [problem for part in parts for problem in part.skipped]
     if not scores:
         reason = f"; the first: {skipped[0].path}: {skipped[0].detail}" if skipped else ""
-        raise ValueError(f"{_label(dataset)}: none of {len(skipped)} pairs could be scored{reason}")
+        raise ValueError(
+            f"{dataset.name} {dataset.split}: none of {len(skipped)} pairs could be scored{reason}"
+        )
     valid_pixels = sum(score.record[ALL].valid for score in scores) or math.nan
+    errors = [score.photometric_errors for score in scores if score.photometric_errors is not None]
+    of_flow, of_zero = (math.fsum(pair[at] for pair in errors) / len(scores) for at in (0, 1))
     return Evaluation(
         dataset=dataset.name,
         split=dataset.split,
@@ -223,23 +230,11 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         skipped=skipped,
         derived=("occluded", "visible") if any(score.occlusion_derived for score in scores) else (),
         zero_flow_epe=math.fsum(score.zero_flow_error_px for score in scores) / valid_pixels,
-        photometric_errors=_mean_photometric_errors(scores),
+        photometric_errors=(of_flow, of_zero) if len(errors) == len(scores) else None,
     )
 
 
-def _mean_photometric_errors(scores: Sequence["_Score"]) -> tuple[float, float] | None:
-    errors = [score.photometric_errors for score in scores if score.photometric_errors is not None]
-    if len(errors) < len(scores):
-        return None
-    predicted, zero_flow = (math.fsum(column) / len(errors) for column in zip(*errors, strict=True))
-    return predicted, zero_flow
-
-
-def _label(dataset: FlowDataset) -> str:
-    return f"{dataset.name} {dataset.split}"
-
-
-def sample_masks(sample: FlowSample) -> dict[str, Bool[np.ndarray, "H W"]]:
+def sample_masks(sample: FlowSample) -> dict[str, Mask]:
     """Return the masks of the strata that a sample supports, named as in `semraft.metrics.STRATA`."""
     masks = place_masks(sample.labels1, sample.moving1)
     occluded = derive_occlusion(sample) if sample.occluded1 is None else sample.occluded1
@@ -250,11 +245,9 @@ def sample_masks(sample: FlowSample) -> dict[str, Bool[np.ndarray, "H W"]]:
     return masks
 
 
-def place_masks(
-    labels1: UInt8[np.ndarray, "H W"] | None, moving1: Bool[np.ndarray, "H W"] | None
-) -> dict[str, Bool[np.ndarray, "H W"]]:
+def place_masks(labels1: Labels | None, moving1: Mask | None) -> dict[str, Mask]:
     """Return the masks of the strata `boundary` and `moving`, if the fields that they need are given."""
-    masks: dict[str, Bool[np.ndarray, "H W"]] = {}
+    masks: dict[str, Mask] = {}
     if labels1 is not None:
         distance_px = boundary_distance(torch.from_numpy(labels1.astype(np.int64))[None], BOUNDARY_PX + 1)
         masks["boundary"] = (distance_px[0] <= BOUNDARY_PX).numpy()
@@ -263,7 +256,7 @@ def place_masks(
     return masks
 
 
-def derive_occlusion(sample: FlowSample) -> Bool[np.ndarray, "H W"] | None:
+def derive_occlusion(sample: FlowSample) -> Mask | None:
     """Mark the pixels that leave the image or fail the forward-backward check of the ground truth.
 
     Returns None if the sample has no backward flow. A pixel whose backward flow is invalid cannot be checked
@@ -276,7 +269,7 @@ def derive_occlusion(sample: FlowSample) -> Bool[np.ndarray, "H W"] | None:
     )
     known, _ = warp(torch.from_numpy(sample.backward_valid)[None, None].float(), flow)
     covered = forward_backward(flow, backward) & (known[:, 0] > 0.999)
-    occluded: Bool[np.ndarray, "H W"] = (covered | out_of_frame(flow))[0].numpy()
+    occluded: Mask = (covered | out_of_frame(flow))[0].numpy()
     return occluded
 
 
@@ -291,9 +284,7 @@ class _Score(NamedTuple):
     """The errors of the prediction and of zero flow, for a pair without ground truth."""
 
 
-def head_scores(
-    sample: FlowSample, found: Estimate, masks: Mapping[str, Bool[np.ndarray, "H W"]]
-) -> dict[str, Ratio]:
+def head_scores(sample: FlowSample, found: Estimate, masks: Mapping[str, Mask]) -> dict[str, Ratio]:
     """Score the heads for which the sample has ground truth.
 
     Without ground-truth occlusion or backward flow, the labels reveal part of the occlusion. An occlusion
@@ -388,7 +379,6 @@ def readable(
             yield result
 
 
-Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 

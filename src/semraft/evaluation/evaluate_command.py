@@ -1,10 +1,11 @@
 """The implementation of `semraft evaluate` and `semraft.evaluate`, and the printed table."""
 
+import inspect
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from torch import nn
 
@@ -41,8 +42,7 @@ from semraft.storage.records import read_json
 SHOWN = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc")
 """The columns of the printed table. The other metrics are written only to files."""
 FEWER_FRAC = 0.98
-"""An earlier iteration is reported as better if its EPE is below this fraction of the last iteration's
-EPE."""
+"""An earlier iteration is reported as better if its EPE is below this fraction of the final EPE."""
 
 
 def score(
@@ -141,6 +141,14 @@ def score(
         name = f"{flow}/" if str(flow) in evaluations else str(flow)
         evaluations[name] = score_other_method(scored, of_files, finish, source)
     return evaluations
+
+
+def score_arguments(arguments: Mapping[str, Any], **replaced: Any) -> dict[str, Evaluation]:
+    """Call `score` with the arguments of the command or of the Python function, matched by their names."""
+    given, size = {**arguments, **replaced}, arguments["size"]
+    given["world"] = WorldConfig(size=size or WorldConfig().size, photographs=given["photographs"])
+    given["shapes"] = ShapesConfig(size=size or ShapesConfig().size)
+    return score(**{name: given[name] for name in inspect.signature(score).parameters if name in given})
 
 
 def _select_pairs(

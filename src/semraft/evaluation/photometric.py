@@ -2,14 +2,12 @@
 
 import cv2
 import numpy as np
-from jaxtyping import Float32, UInt8
 
 from semraft.ops.warp import match_positions
+from semraft.sample import Flow, Image
 
 
-def photometric_error(
-    image1: UInt8[np.ndarray, "H W 3"], image2: UInt8[np.ndarray, "H W 3"], flow: Float32[np.ndarray, "H W 2"]
-) -> float:
+def photometric_error(image1: Image, image2: Image, flow: Flow) -> float:
     """Return the mean absolute difference between image 1 and image 2 warped by the flow, from 0 to 255.
 
     A pixel that leaves the image is compared with the nearest border pixel, so a flow cannot lower its error
