@@ -132,14 +132,12 @@ class Sums(NamedTuple):
     above_3px: int
     fl_outliers: int
     wauc_points: int
-    """The sum over pixels of the weights (101 - i) of all thresholds i/20 px that the error does not
-    exceed."""
+    """The sum over pixels of the weights (101 - i) of all thresholds i/20 px that the error meets."""
     above_1px: int = 0
 
 
 Record = dict[str, Sums]
-"""The sums of one pair by stratum. A stratum that the data defines is present even if it has no valid
-pixel."""
+"""The sums of one pair by stratum. It has every stratum that the data defines, even an empty one."""
 
 
 def evaluate_flow(

@@ -76,6 +76,7 @@ MAX_FLOW_PX = 400.0
 """Ground-truth flow of at least this magnitude is excluded from training, as in RAFT."""
 
 Item = TypeVar("Item")
+Record = TypeVar("Record", bound=Any)
 
 
 def spread(items: Sequence[Item], most: int) -> list[Item]:
@@ -88,6 +89,13 @@ def required(field: Item | None) -> Item:
     """Return an optional field that is known to be present, without None in its type."""
     assert field is not None, "an optional field is missing; a loss term must list it in `needs` or `heads`"
     return field
+
+
+def _map_fields(record: Record, kind: type, function: Callable[[Any], Any], **changes: Any) -> Record:
+    """Copy a dataclass, with `function` applied to each field of the type `kind`."""
+    values = {field.name: getattr(record, field.name) for field in dataclasses.fields(record)}
+    mapped = {name: function(value) for name, value in values.items() if isinstance(value, kind)}
+    return dataclasses.replace(record, **mapped, **changes)
 
 
 class WrongSize(DamagedFile):
@@ -189,12 +197,7 @@ class FlowSample:
 
     def part(self, window: Window) -> "FlowSample":
         """Crop every array to a window without copying. The occlusion masks are not updated."""
-        parts: dict[str, Any] = {
-            field.name: window.of(array)
-            for field in dataclasses.fields(self)
-            if isinstance(array := getattr(self, field.name), np.ndarray)
-        }
-        return dataclasses.replace(self, **parts)
+        return _map_fields(self, np.ndarray, window.of)
 
 
 OPTIONAL_FIELDS = tuple(field.name for field in dataclasses.fields(FlowSample) if field.default is None)
@@ -232,19 +235,11 @@ class FlowBatch:
 
     def to(self, device: torch.device | str, non_blocking: bool = False) -> "FlowBatch":
         """Return the batch with all of its tensors on `device`."""
-        return self._map(lambda tensor: tensor.to(device, non_blocking=non_blocking))
+        return _map_fields(self, torch.Tensor, lambda tensor: tensor.to(device, non_blocking=non_blocking))
 
     def pin_memory(self) -> "FlowBatch":
         """Return the batch in page-locked memory. A DataLoader with `pin_memory=True` calls this method."""
-        return self._map(torch.Tensor.pin_memory)
-
-    def _map(self, function: Callable[[torch.Tensor], torch.Tensor]) -> "FlowBatch":
-        tensors: dict[str, Any] = {
-            field.name: function(tensor)
-            for field in dataclasses.fields(self)
-            if isinstance(tensor := getattr(self, field.name), torch.Tensor)
-        }
-        return dataclasses.replace(self, **tensors)
+        return _map_fields(self, torch.Tensor, torch.Tensor.pin_memory)
 
 
 def trusted_pixels(
@@ -286,13 +281,8 @@ class Prediction:
 
     def detached(self) -> "Prediction":
         """Return a copy that is detached from the autograd graph, without `still` and `viewed`."""
-        own: dict[str, Any] = {
-            field.name: made.detach()
-            for field in dataclasses.fields(self)
-            if isinstance(made := getattr(self, field.name), torch.Tensor)
-        }
         flows = [flow.detach() for flow in self.flows]
-        return dataclasses.replace(self, **own, flows=flows, still=None, viewed=None)
+        return _map_fields(self, torch.Tensor, torch.Tensor.detach, flows=flows, still=None, viewed=None)
 
     @property
     def flow(self) -> Float[torch.Tensor, "B 2 H W"]:
@@ -411,8 +401,7 @@ class FlowDataset:
     label_table: AnyTable | None = None
     """The table that maps the values in the label files to classes, or None if there are no label files."""
     reading: str = ""
-    """A description of the classes and encodings that the user's tables specify. It is part of the dataset's
-    fingerprint."""
+    """The classes and encodings that the user's tables specify, as text for the dataset's fingerprint."""
 
     def __len__(self) -> int:
         return len(self.pairs)

@@ -32,8 +32,7 @@ REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 
 
 def require_cache() -> None:
-    """Set NUMBA_CACHE_DIR to a temporary folder if Numba has no writable cache. Child processes inherit
-    it."""
+    """If Numba has no writable cache, give it and all child processes a temporary NUMBA_CACHE_DIR."""
     try:
         numba.njit(cache=True)(lambda: None)  # Numba looks for a cache folder here, but compiles nothing.
     except RuntimeError:

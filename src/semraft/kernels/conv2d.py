@@ -19,8 +19,7 @@ from semraft.kernels.cpu import winograd
 
 MIN_CHANNELS = 32
 MIN_TILES = 24
-"""Below these sizes a direct convolution is faster, because Winograd's transforms cost more than they
-save."""
+"""Below these sizes Winograd's transforms cost more than they save, so a direct convolution is used."""
 CONTIGUOUS_IS_FASTER = torch.backends.cpu.get_cpu_capability() in ("DEFAULT", "AVX2")
 """Without AVX-512, the backward pass of a channels_last convolution takes up to three times as long as a
 contiguous one. With AVX-512 it takes half as long, and a fifth as long in bfloat16."""

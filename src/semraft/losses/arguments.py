@@ -109,7 +109,7 @@ def _to_tensor(name: str, value: object, sizes: _Sizes) -> Tensor:
     if name.startswith(("labels", "segments")):
         if tensor.is_floating_point() or tensor.dtype == torch.bool:
             raise ValueError(f"{name}: expected integer ids, got {tensor.dtype}")
-        return tensor if tensor.dtype == torch.int64 else tensor.long()
+        return tensor.long()
     if name.startswith("image") and tensor.dtype == torch.uint8:
         return tensor.float()
     _require_float(name, tensor)

@@ -93,8 +93,7 @@ class Term:
     needs: tuple[str, ...] = ()
     """The optional batch fields that the term reads, such as "labels1". Options can add further fields."""
     heads: tuple[str, ...] = ()
-    """The optional prediction fields that the term reads, such as "occlusion". Options can add further
-    fields."""
+    """The optional prediction fields that the term reads, such as "occlusion". Options can add others."""
     place: tuple[str, ...] = ()
     """The shared options that the term supports: PLACE, SEGMENTS or a subset of them."""
     mask: str = "none"
@@ -102,8 +101,7 @@ class Term:
     refused_masks: tuple[str, ...] = ()
     """The values of the option `mask` that the term rejects."""
     acts_on: Literal["flow", "features", "heads", "further pass"] = "flow"
-    """The network output that the term evaluates. Only a term on the flow is also evaluated on the ground
-    truth."""
+    """The network output that the term reads. Only terms on the flow are also evaluated on ground truth."""
 
     @property
     def options(self) -> tuple[str, ...]:

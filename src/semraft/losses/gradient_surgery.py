@@ -37,8 +37,7 @@ class StepGradients:
     """The components of a step's gradient. The gradients of the losses include the loss scale."""
 
     flow: Gradients = ()
-    """The gradient of the flow loss for each trained parameter. It is empty if the losses were not
-    separated."""
+    """The flow loss's gradient for each trained parameter. It is empty if the losses were not separated."""
     terms: Mapping[str, Gradients] = field(default_factory=dict)
     """The weighted gradient before surgery of each term with a nonzero weight."""
     kept_frac: Mapping[str, Float[Tensor, ""]] = field(default_factory=dict)

@@ -13,8 +13,7 @@ from semraft.ops.classes import PLANAR, RIGID
 from semraft.ops.motion_models import RIDGE, PlaneModel, model_residuals, model_segments
 
 MIN_PIXELS = 64
-"""The smallest segment that gets a model. 64 pixels give 128 equations for the 8 parameters of a
-homography."""
+"""The smallest segment that gets a model. It gives 128 equations for the 8 parameters of a homography."""
 MAX_SEGMENTS = 32
 """The largest number of segments per image that get a model. Larger segments are preferred."""
 

@@ -192,8 +192,7 @@ class TermWeights:
     """Four numbers per term: the summed gradient norms of the flow loss and of the term, the number of
     batches in the current window, and the weight from the last complete window (0 before the first)."""
     flow_level: Float[Tensor, "3"] = field(default_factory=lambda: torch.zeros(3, dtype=torch.float64))
-    """The mean flow loss of the first batches, its running mean since then, and the number of first
-    batches."""
+    """The mean flow loss of the first n batches, its running mean since then, and n."""
     log_variances: dict[str, nn.Parameter] = field(default_factory=dict)
     """The log variance s of each term with `modulation=uncertainty`."""
 

@@ -5,7 +5,7 @@ from torch import Tensor
 
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import PLACE, Term, TermInputs
-from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, over_refinements
+from semraft.losses.reduction import Flows, Loss, PixelLoss, PixelValues, at_least_float32, over_refinements
 from semraft.ops.census import census_difference, complete_patch_mask, grey
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.warp import warp
@@ -43,30 +43,24 @@ def census(
     for name, image in (("image1", image1), ("image2", image2)):
         if found := normalized_range(image):
             raise ValueError(describe_range(name, found))
-    return _unchecked_census(flows, image1, image2, mask, gamma)
+    return over_refinements(_warped_difference(image1, image2, mask), flows, gamma)
 
 
-def _unchecked_census(
-    flows: Flows,
-    image1: Float[Tensor, "B 3 H W"],
-    image2: Float[Tensor, "B 3 H W"],
-    mask: Bool[Tensor, "B H W"],
-    gamma: float | None,
-) -> Loss:
-    """Compute `census` without checking the range of the images, which would wait for the GPU."""
+def _warped_difference(image1: Tensor, image2: Tensor, mask: Bool[Tensor, "B H W"]) -> PixelLoss:
+    """Return the per-pixel loss of `census`."""
     grey1, grey2 = (grey(at_least_float32(image)) for image in (image1, image2))
 
     def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
         warped, seen = warp(grey2[:, None], flows.to(grey2.dtype))
         return census_difference(grey1, warped.squeeze(2)), mask & complete_patch_mask(seen)
 
-    return over_refinements(pixel_loss, flows, gamma)
+    return pixel_loss
 
 
 def _census(inputs: TermInputs) -> Loss:
-    return _unchecked_census(
-        inputs.flows, inputs.batch.image1, inputs.batch.image2, inputs.acting, gamma=None
-    )
+    """Compute the term without the range check of `census`, which would wait for the GPU."""
+    pixel_loss = _warped_difference(inputs.batch.image1, inputs.batch.image2, inputs.acting)
+    return over_refinements(pixel_loss, inputs.flows, gamma=None)
 
 
 CENSUS = Term(

@@ -14,8 +14,7 @@ from torch import Tensor
 from semraft.distributed import mean_over_processes, process_count
 
 Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
-"""The flow after each iteration, in pixels, as a sequence or a stack. A single flow counts as one
-iteration."""
+"""The flow of each iteration in pixels, as a sequence or a stack. A single flow counts as one iteration."""
 Loss = Float[Tensor, ""] | Float[Tensor, " T"]
 """The gamma-weighted sum over iterations, or one value per iteration if gamma is None."""
 PixelValues = tuple[Float[Tensor, " t *pixels"], Bool[Tensor, "*pixels"] | Bool[Tensor, " t *pixels"]]

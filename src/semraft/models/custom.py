@@ -11,6 +11,7 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 from torch.optim.swa_utils import AveragedModel
 
+from semraft.models.correlation import in_full_precision
 from semraft.models.network import FlowNetwork, check_call
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.notices import option
@@ -94,7 +95,7 @@ class CustomNetwork(FlowNetwork):
         for flow in flows:
             if not isinstance(flow, Tensor) or flow.shape != expected or not flow.is_floating_point():
                 raise self._wrong_output(_describe(flow), f"float flows of shape (B, 2, H, W) = {expected}")
-        flows = [flow.to(torch.promote_types(flow.dtype, torch.float32)) for flow in flows]
+        flows = [in_full_precision(flow) for flow in flows]
         if not isinstance(output, Prediction):
             return Prediction(flows=flows)
         for name, axes in (("occlusion", 3), ("segmentation1", 4), ("segmentation2", 4)):
@@ -108,21 +109,6 @@ class CustomNetwork(FlowNetwork):
 
     def _wrong_output(self, found: str, expected: str) -> PluginError:
         return PluginError(f"{self.location}: network {self.arch!r} returned {found}; expected {expected}")
-
-    @torch.no_grad()
-    def backward_flow(
-        self,
-        image2: Float[Tensor, "B 3 H W"],
-        prediction: Prediction,
-        num_updates: int,
-        labels1: Int64[Tensor, "B H W"] | None = None,
-        labels2: Int64[Tensor, "B H W"] | None = None,
-        flow_init: Float[Tensor, "B 2 h w"] | None = None,
-        image1: Float[Tensor, "B 3 H W"] | None = None,
-    ) -> Float[Tensor, "B 2 H W"]:
-        """Predict the flow from image2 to image1 by a second forward pass, which requires `image1`."""
-        assert image1 is not None
-        return self.forward(image2, image1, num_updates, flow_init).flow
 
     def state_dict(self, *arguments: Any, **options: Any) -> Any:
         return unwrap_module(self.module).state_dict(*arguments, **options)

@@ -11,14 +11,14 @@ from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
 from semraft.config import Conditioning, Head
-from semraft.sample import Prediction
+from semraft.sample import Prediction, required
 
 
 class FlowNetwork(nn.Module):
     """A flow network as semraft uses it: `RAFT`, or any other module inside a `CustomNetwork`.
 
     A subclass implements `forward(image1, image2, num_updates, flow_init, labels1, labels2, keep)` as
-    documented for `RAFT`, and `backward_flow`. The other methods describe a network without heads.
+    documented for `RAFT`. The other methods describe a network without heads.
 
     Attributes:
         arch: Name of the architecture, as given to `--model.arch`.
@@ -43,6 +43,7 @@ class FlowNetwork(nn.Module):
         self.validation_start: Literal["zero", "coarse"] = "zero"
         self.validation_finish: Literal["none", "fused", "rigid"] = "none"
 
+    @torch.no_grad()
     def backward_flow(
         self,
         image2: Float[Tensor, "B 3 H W"],
@@ -53,8 +54,12 @@ class FlowNetwork(nn.Module):
         flow_init: Float[Tensor, "B 2 h w"] | None = None,
         image1: Float[Tensor, "B 3 H W"] | None = None,
     ) -> Float[Tensor, "B 2 H W"]:
-        """Predict the flow from image2 to image1 without gradients, given the forward `prediction`."""
-        raise NotImplementedError
+        """Predict the flow from image2 to image1 without gradients, given the forward `prediction`.
+
+        By default this is a second forward pass, which requires `image1`.
+        """
+        swapped: Prediction = self.forward(image2, required(image1), num_updates, flow_init)
+        return swapped.flow
 
     @property
     def heads(self) -> tuple[Head, ...]:

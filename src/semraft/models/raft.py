@@ -266,8 +266,7 @@ class RAFT(FlowNetwork):
         return "none" if self.label_conditioning is None else self.label_conditioning.conditioning
 
     def condition_on(self, conditioning: Conditioning) -> "RAFT":
-        """Add class conditioning if it is missing. The new layer starts at zero and leaves the flow
-        unchanged."""
+        """Add class conditioning if it is missing. The new layer is zero, so the flow does not change."""
         if conditioning not in ("none", self.conditioning):
             self.label_conditioning = LabelConditioning(conditioning, sum(self.update_block.channels))
         return self

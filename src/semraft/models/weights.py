@@ -202,12 +202,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
     checkpoint = checked_checkpoint("the checkpoint", tensors, Checkpoint) if is_checkpoint else None
     if checkpoint is not None and checkpoint["arch"] not in ARCHITECTURES:
         model = load_custom(checkpoint["arch"], checkpoint["model"], checkpoint.get("plugins", []))
-    elif (
-        checkpoint is None
-        and arch is not None
-        and arch in CUSTOM_ARCHITECTURES
-        and isinstance(tensors, Mapping)
-    ):
+    elif checkpoint is None and arch and arch in CUSTOM_ARCHITECTURES and isinstance(tensors, Mapping):
         model = load_custom(arch, tensors)
     else:
         try:
@@ -278,11 +273,10 @@ def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
 
 
 def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
-    """Convert a state dict to semraft's layout. Its layout and architecture are recognized by names and
-    shapes.
+    """Recognize the layout and architecture of a state dict by its names and shapes, and convert it.
 
     Returns:
-        The architecture and the converted state dict.
+        The architecture and the state dict in semraft's layout.
 
     Raises:
         ValueError: See `load_state`.

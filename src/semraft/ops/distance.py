@@ -51,8 +51,7 @@ def squared_by_windows(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Ten
 def distances_by_class(
     labels: Int64[Tensor, "B H W"], classes: Int64[Tensor, " K"], radius_px: int
 ) -> Float[Tensor, "B K H W"]:
-    """Compute the distance to the nearest pixel of each class, clamped to `radius_px`. It is 0 on the
-    class."""
+    """Compute the distance to the nearest pixel of each class, from 0 on the class up to `radius_px`."""
     return distance_to(_is_class(labels, classes), radius_px)
 
 

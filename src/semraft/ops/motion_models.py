@@ -35,8 +35,7 @@ class SegmentPixels(NamedTuple):
     """The pixels of all modeled segments of a batch, in blocks of `BLOCK_PX` pixels from one segment each."""
 
     pixel: Int64[Tensor, "N P"]
-    """Index into the flattened `B H W`. A segment's last block is padded with its last pixel, which `counts`
-    masks."""
+    """Index into the flattened `B H W`. A segment's last pixel pads its last block, masked by `counts`."""
     counts: Bool[Tensor, "N P"]
     segment: Int64[Tensor, " N"]
     """Index of the block's segment within the whole batch."""
@@ -142,11 +141,7 @@ def model_residuals(
 
 
 def _fit(means: Float[Tensor, "t S 9 9"], ridge: float) -> Float[Tensor, "t S 8"]:
-    """Solve the normal equations for the eight parameters of each segment.
-
-    Args:
-        means: Each segment's means of the pairwise products of the nine terms.
-    """
+    """Solve each segment's normal equations, given its means of the pairwise products of the nine terms."""
     square, by_x, by_y = means[..., :3, :3], -means[..., :3, 3:5], -means[..., :3, 5:7]
     far = means[..., 3:5, 3:5] + means[..., 5:7, 5:7]
     along = means[..., 3:5, 7] + means[..., 5:7, 8]

@@ -47,8 +47,7 @@ def occlusion_mask(logits: Float[Tensor, "B H W"]) -> Bool[Tensor, "B H W"]:
 
 @torch.no_grad()
 def label_mismatch(labels1: Int64[Tensor, "B H W"], labels2: Int64[Tensor, "B H W"]) -> Bool[Tensor, "B H W"]:
-    """Find the pixels whose label differs between the frames at the same coordinates or is ignored in frame
-    1.
+    """Find the pixels whose label is ignored in frame 1, or differs at the same coordinates in frame 2.
 
     The original study used this mask as an occlusion mask. It is a poor one: 82 % of the occluded pixels have
     the same label in both frames.

@@ -38,8 +38,7 @@ def warp(
 def warp_channel(
     image: Float[Tensor, "B C H W"], channel: Int64[Tensor, "B H W"], flow: Float[Tensor, "*T B 2 H W"]
 ) -> tuple[Float[Tensor, "*T B H W"], Bool[Tensor, "*T B H W"]]:
-    """Warp only the channel that `channel` selects for each pixel. The result is differentiable in the
-    flow."""
+    """Warp only the channel that `channel` selects for each pixel, with gradients for the flow."""
     batch, channels, height, width = image.shape
     x, y, seen = _seen_target(flow)
     left, top = x.floor().detach(), y.floor().detach()

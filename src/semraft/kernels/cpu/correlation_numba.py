@@ -6,7 +6,7 @@ The functions match those in `correlation_triton`. All floats are float32, and t
 the existing gradients.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import no_type_check
 
 import numpy as np
@@ -20,11 +20,9 @@ def look_up(
     volumes: Sequence[Float[Tensor, "N _ _"]], points: Float[Tensor, "N 2"], radius: int
 ) -> Float[Tensor, "N D"]:
     """Sample each level of a stored correlation volume bilinearly, as `correlation.lookup` does."""
-    taps = (2 * radius + 1) ** 2
-    windows = points.new_empty(len(points), len(volumes) * taps)
-    for level, volume in enumerate(volumes):
-        out = windows.numpy()[:, level * taps : (level + 1) * taps]
-        in_threads(_look_up, len(points), volume.numpy(), points.numpy(), 0.5**level, radius, out)
+    windows = points.new_empty(len(points), len(volumes) * (2 * radius + 1) ** 2)
+    for scale, volume, out in _levels(volumes, windows):
+        in_threads(_look_up, len(points), volume, points.numpy(), scale, radius, out)
     return windows
 
 
@@ -35,10 +33,8 @@ def look_up_backward(
     gradients: Sequence[Float[Tensor, "N _ _"]],
 ) -> None:
     """Add the gradient of `look_up` with respect to its volumes to `gradients`, in place."""
-    taps = (2 * radius + 1) ** 2
-    for level, total in enumerate(gradients):
-        part = gradient.numpy()[:, level * taps : (level + 1) * taps]
-        in_threads(_spread, len(points), part, points.numpy(), 0.5**level, radius, total.numpy())
+    for scale, total, part in _levels(gradients, gradient):
+        in_threads(_spread, len(points), part, points.numpy(), scale, radius, total)
 
 
 def correlate(
@@ -49,12 +45,9 @@ def correlate(
 ) -> Float[Tensor, "B n D"]:
     """Compute the same windows as `look_up` directly from the features, without storing a volume."""
     batch, cells, _ = features1.shape
-    taps = (2 * radius + 1) ** 2
-    windows = points.new_empty(batch, cells, len(features2) * taps)
-    for level, features in enumerate(features2):
-        out = windows.numpy()[..., level * taps : (level + 1) * taps]
-        arguments = (features1.numpy(), features.numpy(), points.numpy(), 0.5**level, radius, out)
-        in_threads(_correlate, batch * cells, *arguments)
+    windows = points.new_empty(batch, cells, len(features2) * (2 * radius + 1) ** 2)
+    for scale, features, out in _levels(features2, windows):
+        in_threads(_correlate, batch * cells, features1.numpy(), features, points.numpy(), scale, radius, out)
     return windows
 
 
@@ -71,11 +64,16 @@ def correlate_backward(
 
     The work is split across threads by channel, because the windows of neighboring locations overlap.
     """
-    taps = (2 * radius + 1) ** 2
-    for level, (features, total) in enumerate(zip(features2, gradients2, strict=True)):
-        part = gradient.numpy()[..., level * taps : (level + 1) * taps]
-        arguments = (part, features1.numpy(), features.numpy(), points.numpy(), 0.5**level, radius)
+    for (scale, features, part), total in zip(_levels(features2, gradient), gradients2, strict=True):
+        arguments = (part, features1.numpy(), features, points.numpy(), scale, radius)
         in_threads(_correlate_backward, features1.shape[2], *arguments, gradient1.numpy(), total.numpy())
+
+
+def _levels(pyramid: Sequence[Tensor], windows: Tensor) -> Iterator[tuple[float, np.ndarray, np.ndarray]]:
+    """Yield the scale of each level, its maps, and a view of its channels in `windows`."""
+    taps = windows.shape[-1] // len(pyramid)
+    for level, maps in enumerate(pyramid):
+        yield 0.5**level, maps.numpy(), windows.numpy()[..., level * taps : (level + 1) * taps]
 
 
 @njit(inline="always")

@@ -75,8 +75,7 @@ def _by_storage(of_float32: Callable[..., Any], of_bfloat16: Callable[..., Any])
 
 
 opened = _by_storage(_same, _widen)
-"""Return a block's values as float32. For bfloat16, `bits` is a uint32 buffer of at least the block's
-size."""
+"""Return a block's values as float32. For bfloat16, `bits` is a uint32 buffer that can hold the block."""
 room = _by_storage(_same, _room)
 """Return the float32 buffer for a block's new values, which `close` then stores."""
 close = _by_storage(_nothing, _narrow)
@@ -253,8 +252,7 @@ def _gradient_sums(pixels, gradients, mean, scale, weight, bias, floor, total, p
 def _input_gradient(
     start, stop, pixels, gradients, mean, scale, weight, bias, floor, total, products, result
 ):
-    """Compute weight * scale * (g - mean(g) - n * mean(g * n)) for the normalized input n and masked gradient
-    g."""
+    """Compute weight * scale * (g - mean(g) - n * mean(g n)) for normalized input n and masked gradient g."""
     groups, _, channels = pixels.shape
     normal, masked = np.empty(channels, np.float32), np.empty(channels, np.float32)
     bits, bits_slope = np.empty(BLOCK * channels, np.uint32), np.empty(BLOCK * channels, np.uint32)

@@ -136,7 +136,7 @@ def _convolve(
     tiles = count_tiles(result.shape, kernel_size)
     blocks = _blocks(batch * math.prod(tiles), BLOCK, points, (channels, out_channels), spectrum)
     for first, count, (spectra, products) in blocks:
-        _to_points(parts, kernel_size, spectra, first, count, tiles)
+        _to_points(parts, kernel_size, spectra, first)
         _multiply(spectra, spectrum, products)
         arguments = (products.numpy(), _pixels(result), shift.numpy(), first, tiles, kernel_size[1] == 1)
         in_threads(from_points, count, *arguments)
@@ -167,8 +167,7 @@ def _multiply(spectra: Tensor, spectrum: Tensor, products: Tensor) -> None:
 
 
 def _correlate(parts: Sequence[Tensor], gradient: Tensor, kernel_size: tuple[int, int]) -> Tensor:
-    """Compute the spectrum's gradient: transformed input times transformed gradient, summed over the
-    tiles."""
+    """Compute the spectrum's gradient: the sum over tiles of transformed input times transformed gradient."""
     *_, gradient_to_points = _TRANSFORMS[max(kernel_size)]
     points = math.prod(TILE + taps - 1 if taps > 1 else 1 for taps in kernel_size)
     channels, out_channels = sum(part.shape[1] for part in parts), gradient.shape[1]
@@ -176,7 +175,7 @@ def _correlate(parts: Sequence[Tensor], gradient: Tensor, kernel_size: tuple[int
     tiles = count_tiles(gradient.shape, kernel_size)
     blocks = _blocks(len(gradient) * math.prod(tiles), 2 * BLOCK, points, (channels, out_channels), total)
     for first, count, (left, right) in blocks:
-        _to_points(parts, kernel_size, left, first, count, tiles)
+        _to_points(parts, kernel_size, left, first)
         arguments = (_pixels(gradient), right.numpy(), first, tiles, kernel_size[1] == 1)
         in_threads(gradient_to_points, count, *arguments)
         # beta=0 ignores the uninitialized `total`.
@@ -184,20 +183,13 @@ def _correlate(parts: Sequence[Tensor], gradient: Tensor, kernel_size: tuple[int
     return total
 
 
-def _to_points(
-    parts: Sequence[Tensor],
-    kernel_size: tuple[int, int],
-    spectra: Tensor,
-    first: int,
-    count: int,
-    tiles: tuple[int, int],
-) -> None:
-    """Transform `count` tiles of each part and write them to that part's channels of `spectra`."""
+def _to_points(parts: Sequence[Tensor], kernel_size: tuple[int, int], spectra: Tensor, first: int) -> None:
+    """Transform the block that begins at tile `first`. Each part fills its own channels of `spectra`."""
     to_points, *_ = _TRANSFORMS[max(kernel_size)]
-    offset = 0
+    tiles, offset = count_tiles(parts[0].shape, kernel_size), 0
     for part in parts:
         arguments = (_pixels(part), spectra.numpy(), offset, first, tiles, kernel_size[1] == 1)
-        in_threads(to_points, count, *arguments)
+        in_threads(to_points, spectra.shape[1], *arguments)
         offset += part.shape[1]
 
 
