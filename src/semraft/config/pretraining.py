@@ -11,16 +11,7 @@ chain runs as several jobs of a few minutes each, on a GPU with 16 CPU cores tha
 
 from typing import Any
 
-from semraft.config import (
-    AugmentConfig,
-    DataConfig,
-    ModelConfig,
-    OptimConfig,
-    RunConfig,
-    WorldConfig,
-    changed,
-    with_terms,
-)
+from semraft.config import AugmentConfig, DataConfig, ModelConfig, OptimConfig, RunConfig, changed, with_terms
 
 _STAGE = RunConfig(
     data=DataConfig(
@@ -52,11 +43,11 @@ def _stage(
     )
 
 
-def _with_the_world(config: RunConfig) -> RunConfig:
+def _with_world(config: RunConfig) -> RunConfig:
     """Mix in 30 % of samples from the driving world, cropped from larger frames, and include occluded
     pixels."""
     height, width = config.data.crop
-    world = WorldConfig(size=(height * 5 // 4 // 8 * 8, width * 3 // 2 // 8 * 8), scenes=5000)
+    world = {"size": (height * 5 // 4 // 8 * 8, width * 3 // 2 // 8 * 8), "scenes": 5000}
     data = {"train": "shapes:0.7,world:0.3", "validation": ("shapes", "world"), "world": world}
     return changed(config, data=data, loss={"occluded": "keep"})
 
@@ -67,7 +58,7 @@ CHAINS: dict[str, dict[str, RunConfig]] = {
             (96, 160), 5.0, 4, matching=0.5, batch=8, steps=2000, learning_rate=4e-4, warm_up_frac=0.15
         ),
         "pretrain-2": _stage((160, 224), 10.0, 8, matching=0.3, batch=4, steps=6000, learning_rate=4e-4),
-        "pretrain-3": _with_the_world(
+        "pretrain-3": _with_world(
             _stage((224, 320), 18.0, 12, matching=0.1, batch=2, steps=20_000, learning_rate=2.5e-4)
         ),
     },
@@ -78,7 +69,7 @@ CHAINS: dict[str, dict[str, RunConfig]] = {
         "pretrain-gpu-2": _stage(
             (256, 320), 16.0, 12, matching=0.2, batch=32, steps=8000, learning_rate=6e-4
         ),
-        "pretrain-gpu-3": _with_the_world(
+        "pretrain-gpu-3": _with_world(
             _stage((288, 448), 24.0, 12, matching=0.1, batch=24, steps=10_000, learning_rate=3e-4)
         ),
     },

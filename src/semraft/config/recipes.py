@@ -4,12 +4,11 @@ A recipe is a complete `RunConfig`. A run's config.json records it together with
 """
 
 from dataclasses import dataclass, replace
+from typing import Any
 
 from semraft.config import (
     AugmentConfig,
-    Conditioning,
     DataConfig,
-    Head,
     LossConfig,
     ModelConfig,
     OptimConfig,
@@ -39,6 +38,8 @@ V1 = TermConfig(name="semantic-v1", weight=0.5)
 MATCHING = TermConfig(name="matching", weight=0.5)
 """A loss that speeds up short runs from scratch: the EPE after 250 steps is 2.41 px with it and 2.82 px
 without it (one seed)."""
+CENSUS_AUGMENT = {"eraser_probability": 0.0, "asymmetric_probability": 0.0, "vertical_flip_probability": 0.0}
+"""Erased boxes would be wrong targets for the census loss, and real drives are never upside down."""
 
 STUDY = RunConfig(
     # 100 VIPER pairs, the original study's minimum, and all of KITTI take 1.7 % of the time. 200 take 2.8 %.
@@ -81,15 +82,16 @@ CHAIRS = RunConfig(
 """The first stage of RAFT's pre-training, validated on Sintel."""
 
 
-def _with_v1(config: RunConfig) -> RunConfig:
-    return changed(config, loss={"terms": (*config.loss.terms, V1)})
+def _and_v1(name: str, about: str, config: RunConfig, suffix: str = "semantic-v1") -> dict[str, Recipe]:
+    """Return a recipe, and the recipe that adds V1 to it. Its name has `suffix` in place of `base`."""
+    v1_name = f"{name.removesuffix('-base').removesuffix('-baseline')}-{suffix}"
+    with_v1 = changed(config, loss={"terms": (*config.loss.terms, V1)})
+    return {name: Recipe(about, config), v1_name: Recipe(f"{name} with semantic smoothness V1", with_v1)}
 
 
-def _on_the_world(
-    *terms: str, heads: tuple[Head, ...] = (), conditioning: Conditioning = "none"
-) -> RunConfig:
-    """Return the configuration of `world-base` with additional loss terms, heads and conditioning."""
-    return changed(with_terms(WORLD, *terms), model={"heads": heads, "conditioning": conditioning})
+def _variant(base: RunConfig, *terms: str, **model: Any) -> RunConfig:
+    """Return a configuration with additional loss terms and other settings of the network, such as heads."""
+    return changed(with_terms(base, *terms), model=model)
 
 
 _RAMPED = "measure-after=50,ramp=150"
@@ -108,52 +110,52 @@ def _idea_recipes() -> dict[str, Recipe]:
     """Build one recipe per idea of the original study, on synthetic scenes. The weights are not tuned."""
     decoder = "segmentation:0.5"
     consistency = f"temporal-consistency:share=0.1,{_RAMPED}"
-    warp, there = f"label-warp:share=0.4,where=things,{_RAMPED}", "mask=forward-backward"
+    warp = f"label-warp:share=0.4,where=things,{_RAMPED}"
     still = f"zero-forcing:share=0.1,{_RAMPED}"
     return {
         "world-v1-instance": Recipe(
             "V1 smoothness within instances instead of classes",
-            _on_the_world("smoothness:0.5,order=1,boundary=instance,mask=same-label"),
+            _variant(WORLD, "smoothness:0.5,order=1,boundary=instance,mask=same-label"),
         ),
         "world-smoothness2": Recipe(
             "second-order smoothness within classes, which allows slanted planes",
-            _on_the_world(f"smoothness:share=0.1,order=2,{_RAMPED}"),
+            _variant(WORLD, f"smoothness:share=0.1,order=2,{_RAMPED}"),
         ),
         "world-label-warp": Recipe(
             "label-warp loss on objects, masked by the forward-backward check",
-            _on_the_world(f"{warp},{there}"),
+            _variant(WORLD, f"{warp},mask=forward-backward"),
         ),
         "world-occlusion": Recipe(
             "label-warp loss, masked by an occlusion head that is trained on ground-truth occlusion",
-            _on_the_world("occlusion:0.5", f"{warp},mask=predicted", heads=("occlusion",)),
+            _variant(WORLD, "occlusion:0.5", f"{warp},mask=predicted", heads=("occlusion",)),
         ),
         "world-decoder": Recipe(
             "world-base with a segmentation decoder on the matching features",
-            _on_the_world(decoder, heads=("decoder",)),
+            _variant(WORLD, decoder, heads=("decoder",)),
         ),
         "world-decoder-temporal": Recipe(
             "world-decoder with a temporal consistency loss on the predicted classes",
-            _on_the_world(decoder, consistency, heads=("decoder",)),
+            _variant(WORLD, decoder, consistency, heads=("decoder",)),
         ),
         "world-decoder-down": Recipe(
             "world-decoder with two more downsampling and upsampling stages",
-            _on_the_world(decoder, heads=("decoder-down",)),
+            _variant(WORLD, decoder, heads=("decoder-down",)),
         ),
         "world-decoder-context": Recipe(
             "world-decoder with the predicted classes of both frames as input to the context",
-            _on_the_world(decoder, heads=("decoder",), conditioning="decoder"),
+            _variant(WORLD, decoder, heads=("decoder",), conditioning="decoder"),
         ),
         "world-conditioning": Recipe(
             "world-base with ground-truth classes as input to the context; evaluation needs labels too",
-            _on_the_world(conditioning="truth"),
+            _variant(WORLD, conditioning="truth"),
         ),
         "world-occlusion-consistency": Recipe(
             "an occlusion head trained on the forward-backward check, and zero flow for identical frames",
-            _on_the_world("occlusion:0.5,mask=forward-backward,ramp=150", still, heads=("occlusion",)),
+            _variant(WORLD, "occlusion:0.5,mask=forward-backward,ramp=150", still, heads=("occlusion",)),
         ),
         "world-consistency": Recipe(
             "self-supervision: zero flow for identical frames, and consistency under flips and scaling",
-            _on_the_world(still, f"transform-consistency:share=0.2,{_RAMPED}"),
+            _variant(WORLD, still, f"transform-consistency:share=0.2,{_RAMPED}"),
         ),
     }
 
@@ -172,14 +174,10 @@ def _few_truths_recipes() -> dict[str, Recipe]:
     }
 
 
-def _go_on(config: RunConfig) -> RunConfig:
-    """Configure 250 steps of fine-tuning from a checkpoint, at a third of the learning rate."""
-    return changed(
-        config,
-        optim={"steps": 250, "learning_rate": 8e-4},
-        validate_every=250,
-        validation_updates=config.num_updates,
-    )
+_CONTINUED = changed(
+    WORLD, optim={"steps": 250, "learning_rate": 8e-4}, validate_every=250, validation_updates=4
+)
+"""250 steps of fine-tuning from a checkpoint of `WORLD`, at a third of its learning rate."""
 
 
 def _movers_recipes() -> dict[str, Recipe]:
@@ -187,30 +185,24 @@ def _movers_recipes() -> dict[str, Recipe]:
 
     The gradient-norm ratios were chosen on world seed 1, and these recipes use other seeds.
     """
-
-    def go_on(config: RunConfig) -> RunConfig:
-        return _go_on(changed(config, data={"truth": "static", "world": {"seed": 3}}))
-
+    base = changed(_CONTINUED, data={"truth": "static", "world": {"seed": 3}})
     what = "no ground truth on moving objects"
     itself = "where=things,mask=forward-backward,labels=decoder,measure-after=80,ramp=40"
     decoded = ("segmentation:0.5", *along_the_flow(0.6, 0.6, itself))
-    return {
-        "world-movers-start": Recipe(
-            f"world-base with {what}, as in KITTI 2012",
-            changed(WORLD, data={"truth": "static", "world": {"seed": 2}}),
-        ),
-        "world-movers-base": Recipe(
-            f"fine-tune for 250 steps with {what}; needs --model.weights", go_on(WORLD)
-        ),
+    start = changed(WORLD, data={"truth": "static", "world": {"seed": 2}})
+    fine_tuned = {
+        "world-movers-base": Recipe(f"fine-tune for 250 steps with {what}; needs --model.weights", base),
         "world-movers-signed-distance": Recipe(
             "world-movers-base with signed-distance and census losses on objects",
-            go_on(_on_the_world(*along_the_flow(0.6, 0.6, "where=things,ramp=50"))),
+            with_terms(base, *along_the_flow(0.6, 0.6, "where=things,ramp=50")),
         ),
         "world-movers-decoder": Recipe(
             "world-movers-signed-distance with predicted labels and forward-backward occlusion masks",
-            go_on(_on_the_world(*decoded, heads=("decoder",))),
+            _variant(base, *decoded, heads=("decoder",)),
         ),
     }
+    about = f"world-base with {what}, as in KITTI 2012"
+    return {"world-movers-start": Recipe(about, start), **_marked(fine_tuned, fine_tunes=True)}
 
 
 def _divergence_recipes() -> dict[str, Recipe]:
@@ -219,55 +211,40 @@ def _divergence_recipes() -> dict[str, Recipe]:
     Like the original code, they have no matching term. World seed 4 is for choosing settings, and seed 5 is
     for reporting results.
     """
-    clean = _go_on(changed(WORLD, data={"world": {"seed": 5}}, loss={"terms": ()}))
-    return {
-        "world-divergence-base": Recipe(
-            "fine-tune for 250 steps with only the flow loss; needs --model.weights", clean
-        ),
-        "world-divergence-v1": Recipe("world-divergence-base with semantic smoothness V1", _with_v1(clean)),
-    }
+    clean = changed(_CONTINUED, data={"world": {"seed": 5}}, loss={"terms": ()})
+    about = "fine-tune for 250 steps with only the flow loss; needs --model.weights"
+    return _and_v1("world-divergence-base", about, clean, suffix="v1")
 
 
 def _study_recipes() -> dict[str, Recipe]:
-    mixtures = {
-        "viper": ("viper", ("viper", "kitti")),
-        "virtual-kitti": ("virtual-kitti", ("virtual-kitti", "kitti")),
-        "viper+virtual-kitti": ("viper:0.5,virtual-kitti:0.5", ("viper", "virtual-kitti", "kitti")),
-    }
-    descriptions = {
-        "viper": "VIPER, as the original study did",
-        "virtual-kitti": "Virtual KITTI without Scene02, with the settings of viper-baseline",
-        "viper+virtual-kitti": "VIPER and Virtual KITTI mixed 50:50, with the settings of viper-baseline",
-    }
+    like_viper = "with the settings of viper-baseline"
     recipes: dict[str, Recipe] = {}
-    for name, (train, validation) in mixtures.items():
-        base = changed(STUDY, data={"train": train, "validation": validation})
+    for name, train, description in (
+        ("viper", "viper", "VIPER, as the original study did"),
+        ("virtual-kitti", "virtual-kitti", f"Virtual KITTI without Scene02, {like_viper}"),
+        (
+            "viper+virtual-kitti",
+            "viper:0.5,virtual-kitti:0.5",
+            f"VIPER and Virtual KITTI mixed 50:50, {like_viper}",
+        ),
+    ):
+        base = changed(STUDY, data={"train": train, "validation": (*name.split("+"), "kitti")})
         overfit = changed(base, data={"train_pairs": 100}, optim={"steps": 5000}, validate_every=1000)
-        what = f"fine-tune RAFT for 100,000 steps on {descriptions[name]}; needs --model.weights"
+        what = f"fine-tune RAFT for 100,000 steps on {description}; needs --model.weights"
         few = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
-        recipes |= {
-            f"{name}-baseline": Recipe(what, base),
-            f"{name}-semantic-v1": Recipe(f"{name}-baseline with semantic smoothness V1", _with_v1(base)),
-            f"{name}-overfit-100": Recipe(few, overfit),
-            f"{name}-overfit-100-semantic-v1": Recipe(
-                f"{name}-overfit-100 with semantic smoothness V1", _with_v1(overfit)
-            ),
-        }
-    name = "viper-then-virtual-kitti"
+        recipes |= _and_v1(f"{name}-baseline", what, base) | _and_v1(f"{name}-overfit-100", few, overfit)
     second_stage = changed(
         STUDY,
         data={"train": "virtual-kitti", "train_split": "all", "validation": ("kitti",)},
         loss={"gamma": 0.8},
         optim={"weight_decay": 1e-4},
     )
-    return recipes | {
-        f"{name}-baseline": Recipe(
-            "the original study's second stage: 100,000 steps on all five scenes of Virtual KITTI; needs a "
-            "checkpoint of viper-baseline as --model.weights",
-            second_stage,
-        ),
-        f"{name}-semantic-v1": Recipe(f"{name}-baseline with semantic smoothness V1", _with_v1(second_stage)),
-    }
+    return recipes | _and_v1(
+        "viper-then-virtual-kitti-baseline",
+        "the original study's second stage: 100,000 steps on all five scenes of Virtual KITTI; needs a "
+        "checkpoint of viper-baseline as --model.weights",
+        second_stage,
+    )
 
 
 def _next_step_recipes() -> dict[str, Recipe]:
@@ -277,37 +254,36 @@ def _next_step_recipes() -> dict[str, Recipe]:
     an untrained decoder has a fixed weight, because its gradient norm at the start means nothing.
     """
 
-    def on_viper(*terms: str, heads: tuple[Head, ...] = ()) -> RunConfig:
-        return changed(with_terms(STUDY, *terms), data={"train": "viper"}, model={"heads": heads})
-
+    viper = changed(STUDY, data={"train": "viper"})
     decoder, temporal = "segmentation:0.5", "temporal-consistency:0.1,mask=forward-backward,ramp=1000"
     warp, occlusion = "label-warp:share=0.4,where=things,ramp=1000", "occlusion:0.5,mask=forward-backward"
     return {
         "viper-6-iterations": Recipe(
-            "viper-baseline with 6 instead of 12 iterations in training", changed(on_viper(), num_updates=6)
+            "viper-baseline with 6 instead of 12 iterations in training", changed(viper, num_updates=6)
         ),
         "viper-decoder": Recipe(
             "viper-baseline with a segmentation decoder for both frames",
-            on_viper(decoder, heads=("decoder",)),
+            _variant(viper, decoder, heads=("decoder",)),
         ),
         "viper-decoder-down": Recipe(
             "viper-decoder with two more downsampling and upsampling stages",
-            on_viper(decoder, heads=("decoder-down",)),
+            _variant(viper, decoder, heads=("decoder-down",)),
         ),
         "viper-decoder-temporal": Recipe(
-            "viper-decoder with a temporal consistency loss", on_viper(decoder, temporal, heads=("decoder",))
+            "viper-decoder with a temporal consistency loss",
+            _variant(viper, decoder, temporal, heads=("decoder",)),
         ),
         "viper-label-warp": Recipe(
             "viper-baseline with a label-warp loss, masked by the backward flow",
-            on_viper(f"{warp},mask=forward-backward"),
+            _variant(viper, f"{warp},mask=forward-backward"),
         ),
         "viper-occlusion": Recipe(
             "viper-baseline with an occlusion head that learns from the backward flow",
-            on_viper(occlusion, heads=("occlusion",)),
+            _variant(viper, occlusion, heads=("occlusion",)),
         ),
         "viper-occlusion-label-warp": Recipe(
             "viper-occlusion with a label-warp loss, masked by the predicted occlusion",
-            on_viper(occlusion, f"{warp},mask=predicted", heads=("occlusion",)),
+            _variant(viper, occlusion, f"{warp},mask=predicted", heads=("occlusion",)),
         ),
     }
 
@@ -380,11 +356,9 @@ def _unsupervised_recipes(base: RunConfig) -> dict[str, Recipe]:
     The terms have fixed weights, because a gradient-norm ratio needs a supervised loss to compare with. The
     learning rate is low and the weights are averaged, so that the network keeps what it has already learned.
     """
-    # Erased boxes would be wrong targets for the census loss, and real drives are never upside down.
-    augment = {"eraser_probability": 0.0, "asymmetric_probability": 0.0, "vertical_flip_probability": 0.0}
     unsupervised = changed(
         base,
-        data={"truth_frac": 0.0, "augment": augment},
+        data={"truth_frac": 0.0, "augment": CENSUS_AUGMENT},
         model={"arch": "small", "weights": "small"},
         optim={"steps": 1000, "batch": 2, "learning_rate": 2e-5, "ema": 0.99},
         num_updates=8,
@@ -414,18 +388,17 @@ def assign_recipe_names(recipes: dict[str, Recipe]) -> dict[str, Recipe]:
     }
 
 
-def _fine_tuning(recipes: dict[str, Recipe], but: str = "") -> dict[str, Recipe]:
-    """Mark recipes as fine-tuning recipes, except the one named `but`."""
-    return {name: replace(recipe, fine_tunes=name != but) for name, recipe in recipes.items()}
+def _marked(recipes: dict[str, Recipe], **flags: Any) -> dict[str, Recipe]:
+    """Return the recipes with the flags `experiment` or `fine_tunes` set."""
+    return {name: replace(recipe, **flags) for name, recipe in recipes.items()}
 
 
 RECIPES = assign_recipe_names(
     {
-        "world-base": Recipe("train a tiny RAFT from scratch; takes a few minutes on two cores", WORLD),
-        "world-semantic-v1": Recipe("world-base with semantic smoothness V1", _with_v1(WORLD)),
+        **_and_v1("world-base", "train a tiny RAFT from scratch; takes a few minutes on two cores", WORLD),
         "world-signed-distance": Recipe(
             "world-base with signed-distance and census losses on objects",
-            _on_the_world(*along_the_flow(0.4, 0.2, f"where=things,{_RAMPED}")),
+            _variant(WORLD, *along_the_flow(0.4, 0.2, f"where=things,{_RAMPED}")),
         ),
         "world-long": Recipe(
             "world-base for 4000 steps, which beats OpenCV's DIS in EPE",
@@ -452,19 +425,9 @@ RECIPES = assign_recipe_names(
             ),
             fine_tunes=True,
         ),
-        **{
-            name: replace(recipe, experiment=True)
-            for recipes in (
-                _idea_recipes(),
-                _fine_tuning(_movers_recipes(), but="world-movers-start"),
-                _few_truths_recipes(),
-                _fine_tuning(_divergence_recipes()),
-            )
-            for name, recipe in recipes.items()
-        },
-        **_fine_tuning(_study_recipes()),
-        **_fine_tuning(_next_step_recipes()),
-        **_fine_tuning(_files_recipes()),
+        **_marked(_idea_recipes() | _movers_recipes() | _few_truths_recipes(), experiment=True),
+        **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),
+        **_marked(_study_recipes() | _next_step_recipes() | _files_recipes(), fine_tunes=True),
         **{
             name: Recipe(pretraining.about(config), config)
             for chain in pretraining.CHAINS.values()

@@ -24,11 +24,12 @@ _BASE = changed(
     validate_start=False,  # The study scores the initial weights once for all runs.
     saved_pairs=4,
 )
-_STATIC = changed(_BASE, data={"truth": "static"})
+STATIC = changed(_BASE, data={"truth": "static"})
+"""Fine-tuning without ground truth on moving objects, which is the setting in which labels help."""
 _REGIMES = {
     "dense": _BASE,
-    "static": _STATIC,
-    "longer": changed(_STATIC, optim={"steps": 600}, validate_every=600),
+    "static": STATIC,
+    "longer": changed(STATIC, optim={"steps": 600}, validate_every=600),
     "few": changed(_BASE, data={"train_pairs": 40}),
     "dark": changed(_BASE, data={"no_truth_in": ("dusk", "night", "fog")}),
 }

@@ -1,8 +1,11 @@
 """The built-in studies."""
 
-from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, changed, with_terms
-from semraft.config.recipes import RECIPES
-from semraft.experiments.answer import ANSWER, LATE, REAL, RECOMMENDED
+from functools import partial
+from typing import Any
+
+from semraft.config import RunConfig, changed, with_terms
+from semraft.config.recipes import CENSUS_AUGMENT, RECIPES
+from semraft.experiments.answer import ANSWER, LATE, REAL, RECOMMENDED, STATIC
 from semraft.experiments.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
 from semraft.experiments.real_drives import REAL_DRIVES
 from semraft.studies.study import START, Study
@@ -11,10 +14,19 @@ SMOKE = "smoke"
 """The name of the study that checks an installation in a few minutes."""
 
 
+_study = partial(Study, base="base", seeds=(0, 1, 2))
+"""Creates a study, by default with three seeds and with the variant `base` as its reference."""
+
+
+def _recipe(name: str, **fields: Any) -> RunConfig:
+    """Return the configuration of a recipe, with the changes that `changed` accepts."""
+    return changed(RECIPES[name].config, **fields)
+
+
 def _smoke(recipe: str) -> RunConfig:
     """Shrink a recipe to a run of a few seconds, which tests the pipeline and not the accuracy."""
-    return changed(
-        RECIPES[recipe].config,
+    return _recipe(
+        recipe,
         data={"crop": (64, 96), "validation_pairs": 6, "world": {"size": (80, 128), "scenes": 24}},
         optim={"steps": 20, "batch": 2},
         num_updates=3,
@@ -28,24 +40,16 @@ def _smoke(recipe: str) -> RunConfig:
 
 def _world(*terms: str) -> RunConfig:
     """Configure a short fine-tuning run of the included weights on the world with photographic effects."""
-    base = changed(
-        RECIPES["world-base"].config,
-        data={
-            "crop": (128, 256),
-            "truth": "static",  # The setting in which labels help (docs/answer.md).
-            "validation_pairs": 100,
-            "world": {"size": (160, 320), "photographs": True},
-        },
-        model=ModelConfig(arch="small", weights="small", recompute="nothing"),
-        loss=LossConfig(),
-        optim=OptimConfig(steps=80, batch=2, learning_rate=1e-4, weight_decay=1e-5, ema=0.95),
+    return changed(
+        with_terms(STATIC, *terms),
+        data={"validation": ("world",), "validation_pairs": 100, "world": {"seed": 0, "scenes": 320}},
+        optim={"steps": 80, "learning_rate": 1e-4, "ema": 0.95},
         num_updates=8,
         validation_updates=12,
         log_every=10,
         validate_every=80,
-        validate_start=False,  # The study scores the initial weights once for all runs.
+        saved_pairs=32,
     )
-    return with_terms(base, *terms)
 
 
 def _demo(*terms: str) -> RunConfig:
@@ -54,13 +58,11 @@ def _demo(*terms: str) -> RunConfig:
     The frames are small. Only the slow scenes in clear weather have ground truth, and the darker scenes move
     five times as far between their frames. The settings were chosen on world seed 70 with seed 100.
     """
-    # Erased boxes would be wrong targets for the census loss, and real drives are never upside down.
-    augment = {"eraser_probability": 0.0, "asymmetric_probability": 0.0, "vertical_flip_probability": 0.0}
     return changed(
         _world(*terms),
         data={
             "crop": (64, 160),
-            "augment": {"min_log2_scale": -0.1, "max_log2_scale": 0.2, **augment},
+            "augment": {"min_log2_scale": -0.1, "max_log2_scale": 0.2, **CENSUS_AUGMENT},
             "truth": "all",
             "no_truth_in": ("overcast", "dusk", "night", "fog"),
             "validation_pairs": 48,
@@ -108,15 +110,14 @@ _NEXT_STEPS = (
 STUDIES = {
     study.name: study
     for study in (
-        Study(
+        _study(
             name=SMOKE,
             about="check the installation: base and V1 for 20 steps; under three minutes on two cores",
             question="Do training, validation and the report work on this machine?",
             variants={"base": _smoke("world-base"), "semantic-v1": _smoke("world-semantic-v1")},
-            base="base",
             seeds=(0, 1),
         ),
-        Study(
+        _study(
             name="demo",
             about="the study of `make demo`: adapt the included weights to darker and faster scenes without "
             "their ground truth, with V1, census, and census with labels",
@@ -127,10 +128,9 @@ STUDIES = {
                 "census": _demo(f"census:8,{_WITHOUT_TRUTH}"),
                 "census-labels": _demo(f"census:8,{_WITHOUT_TRUTH}", f"signed-distance:5,{_WITHOUT_TRUTH}"),
             },
-            base="base",
             seeds=(0, 1, 2, 3),
         ),
-        Study(
+        _study(
             name="world",
             about="fine-tune the included weights without ground truth on moving objects, with V1 and with "
             "signed-distance and census losses; too few seeds for a verdict",
@@ -141,10 +141,9 @@ STUDIES = {
                 "semantic-v1": _world("semantic-v1:0.5"),
                 "signed-distance": _world(*RECOMMENDED),
             },
-            base="base",
             seeds=(0, 1),
         ),
-        Study(
+        _study(
             name="movers",
             about="signed-distance and census losses, with ground-truth and with predicted labels, in "
             "place of flow ground truth on moving objects; an hour on two cores",
@@ -152,52 +151,42 @@ STUDIES = {
             metric="epe_moving",
             experiment=True,
             variants={
-                variant: changed(RECIPES[f"world-movers-{variant}"].config, model={"weights": START})
+                variant: _recipe(f"world-movers-{variant}", model={"weights": START})
                 for variant in ("base", "signed-distance", "decoder")
             },
-            base="base",
             seeds=_FIVE,
-            start=Study(
+            start=_study(
                 name="movers-start",
                 about="the start of the movers study, trained without ground truth on moving objects",
-                variants={"base": RECIPES["world-movers-start"].config},
-                base="base",
+                variants={"base": _recipe("world-movers-start")},
                 seeds=_FIVE,
             ),
         ),
-        Study(
+        _study(
             name="ideas",
             about="smoothness, label-warp, occlusion, decoder and consistency losses, each against base; "
             "three hours on two cores",
             question="Which auxiliary losses and heads improve flow when training from scratch?",
             experiment=True,
-            variants={idea: RECIPES[f"world-{idea}"].config for idea in ("base", *_IDEAS)},
-            base="base",
-            seeds=(0, 1, 2),
+            variants={idea: _recipe(f"world-{idea}") for idea in ("base", *_IDEAS)},
         ),
-        Study(
+        _study(
             name="few-truths",
             about="semantic losses with ground truth for a quarter of the pairs; an hour on two cores",
             question="Do signed-distance and census losses help when few training pairs have ground truth?",
             experiment=True,
-            variants={
-                "base": RECIPES["world-few-truths-base"].config,
-                "semantic": RECIPES["world-few-truths"].config,
-            },
-            base="base",
-            seeds=(0, 1, 2),
+            variants={"base": _recipe("world-few-truths-base"), "semantic": _recipe("world-few-truths")},
         ),
-        Study(
+        _study(
             name="refinements",
             about="train with 6, 8 and 12 iterations and evaluate after 1 to 32; an hour on two cores",
             question="Does training with fewer than 12 iterations reduce accuracy?",
             experiment=True,
             variants={
-                f"updates-{n}": changed(RECIPES["world-base"].config, num_updates=n, validation_updates=32)
+                f"updates-{n}": _recipe("world-base", num_updates=n, validation_updates=32)
                 for n in (6, 8, 12)
             },
             base="updates-12",
-            seeds=(0, 1, 2),
             may_differ=("num_updates",),
         ),
         REAL_DRIVES,
@@ -207,36 +196,31 @@ STUDIES = {
         DIVERGENCE,
         DIVERGENCE_SEEDS,
         DIVERGENCE_CURED,
-        Study(
+        _study(
             name="files",
             about="base against signed-distance and census losses on your own files; needs --data.root and "
             "--model.weights",
             question="Do the signed-distance and census losses improve flow on this dataset?",
-            variants={name: RECIPES[f"files-{name}"].config for name in ("base", "semantic")},
-            base="base",
-            seeds=(0, 1, 2),
+            variants={name: _recipe(f"files-{name}") for name in ("base", "semantic")},
         ),
-        Study(
+        _study(
             name="overfit",
             about="the original study's first check: base and V1 on up to 100 VIPER pairs, with the error on "
             "those pairs; needs --data.root and --model.weights",
             question="Does the error on the training pairs fall with both losses?",
             variants={
-                variant: changed(
-                    RECIPES[f"viper-overfit-100{suffix}"].config, data={"validate_on_train": True}
-                )
+                variant: _recipe(f"viper-overfit-100{suffix}", data={"validate_on_train": True})
                 for variant, suffix in (("base", ""), ("semantic-v1", "-semantic-v1"))
             },
-            base="base",
             seeds=(0,),
         ),
-        Study(
+        _study(
             name="origin",
             about="the original study's base and V1 on VIPER, and the same settings on Virtual KITTI and on "
             "a mixture of both; about 24 GPU hours per run; needs --data.root and --model.weights",
             question="Does semantic smoothness V1 improve RAFT when fine-tuning on synthetic driving data?",
             variants={
-                f"{data}-{variant}": RECIPES[f"{data}-{recipe}"].config
+                f"{data}-{variant}": _recipe(f"{data}-{recipe}")
                 for data in ("viper", "virtual-kitti", "viper+virtual-kitti")
                 for variant, recipe in (("base", "baseline"), ("semantic-v1", "semantic-v1"))
             },
@@ -247,48 +231,41 @@ STUDIES = {
                 f"{data}-semantic-v1": f"{data}-base" for data in ("virtual-kitti", "viper+virtual-kitti")
             },
         ),
-        Study(
+        _study(
             name="origin-next",
             about="the original study's next steps on VIPER: iterations, decoders, label warping and "
             "occlusion; needs --data.root and --model.weights",
             question="Which of the original study's next steps improve RAFT on VIPER?",
             variants={
-                "base": RECIPES["viper-baseline"].config,
-                **{name: RECIPES[f"viper-{name}"].config for name in _NEXT_STEPS},
+                "base": _recipe("viper-baseline"),
+                **{name: _recipe(f"viper-{name}") for name in _NEXT_STEPS},
             },
-            base="base",
             seeds=_ORIGINAL_SEEDS,
             may_differ=("loss", "model.heads", "num_updates"),
         ),
-        Study(
+        _study(
             name="origin-iterations",
             about="V1 on VIPER, trained with 6, 12 and 18 iterations; needs --data.root and --model.weights",
             question="Does the number of iterations in training change the accuracy with V1?",
-            variants={
-                f"iterations-{n}": changed(RECIPES["viper-semantic-v1"].config, num_updates=n)
-                for n in (12, 6, 18)
-            },
+            variants={f"iterations-{n}": _recipe("viper-semantic-v1", num_updates=n) for n in (12, 6, 18)},
             base="iterations-12",
             seeds=_ORIGINAL_SEEDS,
             may_differ=("num_updates",),
         ),
-        Study(
+        _study(
             name="origin-sequential",
             about="the original study's two stages: base on VIPER, then base and V1 on Virtual KITTI; about "
             "24 GPU hours per run; needs --data.root and --model.weights",
             question="Does semantic smoothness V1 improve RAFT on Virtual KITTI after training on VIPER?",
             variants={
-                variant: changed(
-                    RECIPES[f"viper-then-virtual-kitti-{recipe}"].config, model={"weights": START}
-                )
+                variant: _recipe(f"viper-then-virtual-kitti-{recipe}", model={"weights": START})
                 for variant, recipe in (("base", "baseline"), ("semantic-v1", "semantic-v1"))
             },
-            base="base",
             seeds=_ORIGINAL_SEEDS,
-            start=Study(
+            start=_study(
                 name="origin-sequential-start",
                 about="the first stage of origin-sequential: base on VIPER",
-                variants={"viper-base": RECIPES["viper-baseline"].config},
+                variants={"viper-base": _recipe("viper-baseline")},
                 base="viper-base",
                 seeds=_ORIGINAL_SEEDS,
             ),

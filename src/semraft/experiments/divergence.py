@@ -67,7 +67,7 @@ _CURES = {
     "v1-5-exact-learning-rate": ("semantic-v1:5,mask=exact,schedule=learning-rate", {}),
 }
 """The loss term of each variant, and further fields of its `LossConfig`."""
-_TOLD_APART = ("base", "v1", "v1-5", "v1-exact", "gradient-matching-5", "v1-5-cap")
+_MAIN = ("base", "v1", "v1-5", "v1-exact", "gradient-matching-5", "v1-5-cap")
 
 
 def _start(name: str, base: RunConfig, seeds: tuple[int, ...]) -> Study:
@@ -115,7 +115,7 @@ DIVERGENCE_SEEDS = replace(
     about="the main variants of the divergence study with more seeds: V1, V1 at ten times its weight, and "
     "the safeguards; several hours",
     variants={
-        **{variant: DIVERGENCE.variants[variant] for variant in _TOLD_APART},
+        **{variant: DIVERGENCE.variants[variant] for variant in _MAIN},
         # Excludes movable objects, the only region where V1 with the exact mask was worse than base.
         "v1-exact-static": with_terms(_BASE, "smoothness:0.5,order=1,mask=exact,where=static"),
     },
