@@ -205,6 +205,16 @@ class DataConfig:
     shapes: ShapesConfig = field(default_factory=ShapesConfig)
     """Settings of the dataset `shapes`."""
 
+    @property
+    def training_sets(self) -> list[str]:
+        """The names of the training datasets."""
+        return [name for name, _ in parse_mixture(self.train)]
+
+    def split_of(self, name: str) -> str | None:
+        """Return the value of `split` for a dataset, or None if it validates on its validation split."""
+        names = [*self.training_sets, name] if is_by_name(self.split) else self.training_sets
+        return by_name(self.split, names, "data.split").get(name)
+
     def table_of(self, name: str) -> IdTable | None:
         """Return the label table selected for a dataset, or None if it uses its standard table."""
         chosen = by_name(self.label_table, [name], "data.label-table").get(name)

@@ -2,7 +2,6 @@
 
 from enum import Enum
 
-from semraft.config.data import parse_mixture
 from semraft.config.run import RunConfig
 
 
@@ -24,7 +23,7 @@ def purpose_of(config: RunConfig, experiment: bool = False) -> Purpose:
         config: The recipe's configuration, or the configuration of the study's base variant.
         experiment: Whether it belongs to one of this project's experiments, whatever its data.
     """
-    datasets = {name for name, _ in parse_mixture(config.data.train)}
+    datasets = set(config.data.training_sets)
     if config.altered:
         return Purpose.FAULT
     if experiment:

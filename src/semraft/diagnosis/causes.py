@@ -5,7 +5,7 @@ from pathlib import Path
 
 from semraft.config import term_text
 from semraft.diagnosis import invariants
-from semraft.diagnosis.commands import check_command, evaluate_command, training_sets
+from semraft.diagnosis.commands import check_command, evaluate_command
 from semraft.diagnosis.evidence import LARGE_UPDATE_FRAC
 from semraft.diagnosis.invariants import Invariant
 from semraft.diagnosis.record import Record
@@ -217,7 +217,7 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
                 suffix, options = "all-pairs", ["--data.train-pairs", "None"]
             settles = "If the validation error does not increase in the new run, this was the cause."
         case _:  # The remaining causes compare the best and the last checkpoint on the first training set.
-            name = training_sets(data)[0]
+            name = data.training_sets[0]
             files = [run / "checkpoints" / file for file in ("best.pt", "last.pt")]
             if cause == "overfitting":
                 settles = "If the last checkpoint is better on the training pairs, the run was overfitting."

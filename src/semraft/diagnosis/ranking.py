@@ -10,7 +10,6 @@ from pathlib import Path
 
 from semraft.diagnosis import evidence
 from semraft.diagnosis.causes import CAUSES, experiment
-from semraft.diagnosis.commands import training_sets
 from semraft.diagnosis.evidence import Fact
 from semraft.diagnosis.record import Record
 from semraft.diagnosis.run_diff import Comparison
@@ -152,7 +151,7 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
         text = f"training uses {trained} iterations and validation uses {validated}"
         iterations = [*_facts_of(undone), Fact(text, validated > trained)]
     stable = [] if above_floor else list(evidence.stable_validations(record))
-    trained_on = training_sets(record.config.data)
+    trained_on = record.config.data.training_sets
     failed = worse or [
         found
         for found in above_floor
@@ -220,7 +219,7 @@ def _overfitting(record: Record, worse: list[Finding]) -> Iterator[Fact]:
 
 def _differs(record: Record, worse: list[Finding]) -> Iterator[Fact]:
     bad = set(map(_split_of, worse))
-    own = {split for split in bad if split.removesuffix("-val") in training_sets(record.config.data)}
+    own = {split for split in bad if split.removesuffix("-val") in record.config.data.training_sets}
     for splits, text, supports in (
         (sorted(own), "comes from a training dataset", False),
         (sorted(bad - own), "does not come from a training dataset", True),

@@ -18,8 +18,7 @@ from semraft.sample import FlowBatch, Prediction
 from semraft.storage.records import read_json
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
 from semraft.training.state import TrainingState
-from semraft.training.step import predict
-from semraft.training.step_seeds import seeded_step
+from semraft.training.step import predict, seeded_step
 
 
 def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) -> None:
@@ -72,16 +71,6 @@ def _require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> No
                 f"loss term {chosen.name!r} needs {' and '.join(missing)}, which network {arch!r} does not "
                 f"return: set {option('loss.terms')} without it, or return a Prediction with these fields"
             )
-
-
-def skipped_checks(state: TrainingState) -> list[str]:
-    """Return a warning that lists the monitor's checks that are skipped for a custom network."""
-    if not isinstance(state.model, CustomNetwork):
-        return []
-    return [
-        f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max and "
-        "inactive_context_pct are skipped"
-    ]
 
 
 def record_plugin_changes(run: Path, state: TrainingState, config: RunConfig) -> None:

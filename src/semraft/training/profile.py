@@ -149,7 +149,7 @@ def parts_of(events: list[FunctionEvent], names: set[str], on_cpu: bool = True) 
     for event in events:
         if event.sequence_nr >= 0 and not event.name.startswith(BACKWARD_OP):
             ranges.setdefault(event.sequence_nr, _range(event, names))
-    seconds = dict.fromkeys((name for name in (*BASE, *sorted(names - {*BASE})) if name), 0.0)
+    seconds = dict.fromkeys((*BASE, *sorted(names - {*BASE})), 0.0)
     for event in events:
         inside = _range(event.cpu_parent, names)
         own_s = (event.cpu_time_total if on_cpu else event.device_time_total) / 1e6

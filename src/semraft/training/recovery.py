@@ -65,18 +65,13 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
         if best.exists() and directory.is_same_file(best, path):
             best.unlink()
         path.unlink()
-    if not best.exists():
-        _link_best(run, checkpoints)
+    remaining = (scores for saved, scores in read_scores(run).items() if saved in checkpoints)
+    if not best.exists() and (score := best_score(remaining)):
+        link_checkpoint(checkpoints[score.step], "best.pt")
     link_checkpoint(checkpoints[rollback.step], "last.pt")
     directory.append_line(run / directory.ROLLBACKS, asdict(rollback))
     warn(f"{run} {rollback.text()}")
     return ""
-
-
-def _link_best(run: Path, checkpoints: dict[int, Path]) -> None:
-    """Link best.pt to the checkpoint with the best validation score, if any checkpoint was validated."""
-    if best := best_score(scores for step, scores in read_scores(run).items() if step in checkpoints):
-        link_checkpoint(checkpoints[best.step], "best.pt")
 
 
 def keep_start(state: TrainingState, run: Path, config: RunConfig) -> None:

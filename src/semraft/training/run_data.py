@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from semraft.config import HEADS, DataConfig, RunConfig
-from semraft.config.data import by_name, is_by_name, parse_mixture, parse_roots
+from semraft.config.data import is_by_name, parse_mixture, parse_roots
 from semraft.data import MADE, needs_root, open_dataset
 from semraft.data.checks.overlap import split_overlaps
 from semraft.data.checks.requirements import (
@@ -41,8 +41,7 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
         ValueError: A name, weight or root is invalid, or an option names a dataset or condition that is
             absent.
     """
-    mixture = parse_mixture(config.train)
-    names = [name for name, _ in mixture]
+    names = config.training_sets
     roots = parse_roots(config.root, names)
     if unknown := [name for name in config.pictures_only if name not in names]:
         raise ValueError(
@@ -67,7 +66,7 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
             raise ValueError(
                 f"{option('data.no_truth_in', unknown[0])}: the training pairs' conditions are {there}"
             )
-    return datasets, [weight for _, weight in mixture]
+    return datasets, [weight for _, weight in parse_mixture(config.train)]
 
 
 def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["train", "val"]) -> FlowDataset:
@@ -78,10 +77,7 @@ def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["tra
             than the default and no table was chosen.
         DamagedFile: Files are corrupt or missing, and the configuration does not allow skipping them.
     """
-    trained = [trained_name for trained_name, _ in parse_mixture(config.train)]
-    names = trained if not is_by_name(config.split) else [*trained, name]
-    rule = by_name(config.split, names, "data.split").get(name)
-    table = config.table_of(name)
+    rule, table = config.split_of(name), config.table_of(name)
     split = "train" if rule else part
     dataset = open_dataset(name, root, split, config.world, config.shapes, table)
     if split == "train" and config.train_split == "all":
@@ -118,7 +114,7 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
         The datasets and their selected indices by split name (`viper-val`, `kitti`), and a message for each
             dataset that was left out.
     """
-    trained = [name for name, _ in parse_mixture(config.train)]
+    trained = config.training_sets
     roots = parse_roots(config.root, [*trained, *config.validation])
     drawn, left_out = {}, []
     for name in config.validation:

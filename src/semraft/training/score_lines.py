@@ -13,16 +13,8 @@ from semraft.runs.scores import EPE, ValidationScore, best_score, error_text, re
 from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
 
-Scores = Mapping[int, Sequence[ValidationScore]]
 
-
-def progress_text(training_metrics: Mapping[str, float]) -> str:
-    """Format the training loss and, if the batch had ground truth, its EPE for the progress bar."""
-    loss, epe = training_metrics["total_loss"], training_metrics["epe"]
-    return f"train loss={loss:.3f}" + ("" if math.isnan(epe) else f", train EPE={epe:.2f}")
-
-
-def validation_line(scores: Scores, step: int) -> str:
+def validation_line(scores: Mapping[int, Sequence[ValidationScore]], step: int) -> str:
     """Format the scores of all validation sets at a step, with their change since the first validation."""
     first = {score.split: score for score in scores[min(scores)]}
     return f"step {step}: {' | '.join(_score_text(score, first.get(score.split)) for score in scores[step])}"

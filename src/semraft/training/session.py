@@ -1,12 +1,12 @@
 """A training session: the state and the open files of one process while it trains a run."""
 
+import math
 import signal
 import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from types import FrameType
 from typing import Any
 
 import torch
@@ -26,7 +26,7 @@ from semraft.storage.user_code import PluginError, plugin_options
 from semraft.training.clearml_tracker import ClearMLSession
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
-from semraft.training.score_lines import progress_text, validation_line
+from semraft.training.score_lines import validation_line
 from semraft.training.state import TrainingState, checkpoint_name, link_checkpoint
 from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import add_step, window_metrics
@@ -131,14 +131,11 @@ class Session:
             values = window_metrics(self.state, result, batch, config)
             if self.tracker is not None:
                 self.tracker.log(step, "train", values)
-                self.progress.set_postfix_str(progress_text(values))
+                epe = "" if math.isnan(values["epe"]) else f", train EPE={values['epe']:.2f}"
+                self.progress.set_postfix_str(f"train loss={values['total_loss']:.3f}{epe}")
 
     def _count_idle(self) -> None:
-        """Update the count of consecutive steps with a zero gradient.
-
-        Raises:
-            TrainingFailed: Too many consecutive steps had a zero gradient.
-        """
+        """Count the consecutive steps with a zero gradient, and end the run if there are too many."""
         self.idle_steps += int(self.state.window["steps"])
         if float(self.state.window["gradient_norm"]) != 0:
             self.idle_steps = 0
@@ -210,11 +207,7 @@ class Session:
                 warn(f"step {self.state.step} could not be saved: {error}")
 
     def _end_if_asked(self) -> None:
-        """Interrupt a validation between two pairs if a stop signal has arrived.
-
-        Raises:
-            TrainingStopped: A stop signal has arrived.
-        """
+        """Interrupt a validation between two pairs if a stop signal has arrived."""
         if self.is_asked():
             raise TrainingStopped(self.stopped(", before its validation was done"))
 
@@ -279,7 +272,7 @@ def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], boo
     """
     asked = False
 
-    def ask(number: int, frame: FrameType | None) -> None:
+    def ask(number: int, frame: object) -> None:
         nonlocal asked
         if asked and number == signal.SIGINT and processes.count == 1:
             raise KeyboardInterrupt

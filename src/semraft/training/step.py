@@ -1,9 +1,11 @@
 """One training step: the forward pass, the losses, the backward pass and the weight update."""
 
+import random
 import time
-from collections.abc import Callable, Mapping
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext
 
+import numpy as np
 import torch
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
@@ -11,7 +13,7 @@ from torch.profiler import record_function
 
 from semraft import runtime
 from semraft.config import LossConfig, RunConfig
-from semraft.distributed import StopReason, TrainingFailed, largest_over_processes
+from semraft.distributed import StopReason, TrainingFailed, largest_over_processes, process_count
 from semraft.kernels.conv2d import autocast, exact_float32, one_size
 from semraft.losses.gradient_surgery import (
     Gradients,
@@ -30,9 +32,9 @@ from semraft.training.auxiliary_passes import add_passes
 from semraft.training.optim import average_decay, move_average
 from semraft.training.state import TrainingState
 from semraft.training.step_result import StepResult
-from semraft.training.step_seeds import seeded_step
 
 LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
+_STEPS = 5  # Separates this random stream from the streams of the loader and the auxiliary passes.
 
 
 class NoShare(TrainingFailed):
@@ -59,7 +61,7 @@ def training_step(
         loss_function: A replacement for `objective`.
     """
     weights = state.term_weights.at(state.step + 1, config)
-    # Only the code of a plugin may draw from the global generators.
+    # Only a plugin may draw from the global generators. Seeding them makes its dropout resume exactly.
     with seeded_step(config.seed, state.step, batch.image1.device) if state.plugins else nullcontext():
         prediction = predict(state, batch, config)
         losses = (loss_function or objective)(prediction, batch, config.loss, weights)
@@ -80,6 +82,27 @@ def training_step(
     if ending is not StopReason.NOT_FINITE:
         move_weights(state, result, config)
     return result
+
+
+@contextmanager
+def seeded_step(seed: int, step: int, device: torch.device) -> Iterator[None]:
+    """Seed the global generators of PyTorch, NumPy and Python from (seed, step, rank), then restore them."""
+    rank = torch.distributed.get_rank() if process_count() > 1 else 0
+    number = int(np.random.SeedSequence([seed, step, rank, _STEPS]).generate_state(1)[0])
+    gpus = [device] if device.type == "cuda" else []
+    python_state, numpy_state = random.getstate(), np.random.get_state()  # noqa: NPY002
+    with torch.random.fork_rng(devices=gpus):
+        torch.default_generator.manual_seed(number)
+        for gpu in gpus:
+            with torch.cuda.device(gpu):
+                torch.cuda.manual_seed(number)
+        random.seed(number)
+        np.random.seed(number)  # noqa: NPY002
+        try:
+            yield
+        finally:
+            random.setstate(python_state)
+            np.random.set_state(numpy_state)  # noqa: NPY002
 
 
 def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Prediction:

@@ -2,9 +2,7 @@
 
 import math
 
-import numpy as np
 import torch
-from jaxtyping import Float32
 from torch import Tensor
 
 from semraft.config import LossConfig, RunConfig
@@ -75,8 +73,8 @@ def window_metrics(
 def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:
     """Compute the metrics of the current batch over all processes, with `epe_iter_000` etc. per iteration."""
     *before, last = prediction.flows
-    arrays = _to_numpy(last), _to_numpy(batch.flow), batch.valid.cpu().numpy()
-    records = [measure(*pair) for pair in zip(*arrays, strict=True)]
+    flows = [flow.detach().float().permute(0, 2, 3, 1).cpu().numpy() for flow in (last, batch.flow)]
+    records = [measure(*pair) for pair in zip(*flows, batch.valid.cpu().numpy(), strict=True)]
     parts = all_gather_objects((records, endpoint_error_sums(before, batch.flow, batch.valid)))
     pooled = pool([record for records, _ in parts for record in records])
     valid_pixels = pooled["valid"] or math.nan
@@ -99,7 +97,3 @@ def motion_by_class(prediction: Prediction, batch: FlowBatch, config: LossConfig
             found = motion_model_by_class(prediction.flow.detach(), inputs.segments1, inputs.acting, model)
             return {metric_name(term.scalar, CLASSES[label].name): value for label, value in found.items()}
     return {}
-
-
-def _to_numpy(flow: Tensor) -> Float32[np.ndarray, "B H W 2"]:
-    return np.asarray(flow.detach().float().permute(0, 2, 3, 1).cpu().numpy())

@@ -280,8 +280,7 @@ def _length_px(flow: Float[Tensor, "B 2 H W"]) -> Float[Tensor, "B H W"]:
 
 
 def _mean(values: Float[Tensor, "B H W"], among: Bool[Tensor, "B H W"]) -> Float[Tensor, ""]:
-    """Return the mean over the selected pixels, or NaN if there are none, without synchronizing the
-    device."""
+    """Return the mean over the selected pixels, or NaN if there are none. This does not synchronize."""
     return torch.where(among, values, 0).sum() / among.sum()
 
 
