@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.analysis.runs import Run
-from semraft.analysis.variants import SAME_VARIANT_FIELDS, comparable
+from semraft.analysis.variants import comparable, differences
 
 FINGERPRINTS = {
     "initial_weights": "initial weights",
@@ -129,10 +129,10 @@ def training_set_name(run: Run, name: str) -> str:
 def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
     if run.seed == earlier.seed:
         yield "seed"
+    # A plugin's function may load pretrained weights, which are the same for every seed.
+    parts = [part for plugin in run.environment.get("plugins", []) for part in plugin["parts"]]
+    is_custom = f"architecture {run.config.get('model.arch')}" in parts
     for name, meaning in FINGERPRINTS.items():
-        # A plugin's function may load pretrained weights, which are the same for every seed.
-        parts = [part for plugin in run.environment.get("plugins", []) for part in plugin["parts"]]
-        is_custom = f"architecture {run.config.get('model.arch')}" in parts
         given = name == "initial_weights" and (run.config.get("model.weights") or is_custom)
         own = run.fingerprints.get(name)
         if own is not None and own == earlier.fingerprints.get(name) and not given:
@@ -141,10 +141,7 @@ def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
 
 def _unshared(run: Run, partner: Run) -> Iterator[str]:
     """Yield the fingerprints that differ between two runs although the relevant settings are equal."""
-    fields = (
-        {*run.config, *partner.config} - SAME_VARIANT_FIELDS - {"data.validation", "data.validation_pairs"}
-    )
-    changed = [field for field in fields if run.config.get(field) != partner.config.get(field)]
+    changed = differences([run, partner]).keys() - {"data.validation", "data.validation_pairs"}
     for name, meaning in FINGERPRINTS.items():
         group = "model." if name == "initial_weights" else "data."
         own, other = run.fingerprints.get(name), partner.fingerprints.get(name)

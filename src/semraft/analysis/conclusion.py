@@ -24,8 +24,7 @@ MIN_SEEDS = 3
 """Minimum number of seeds for a verdict, regardless of the interval."""
 
 MAX_LISTED = 3
-"""Maximum number of variants that the summary sentence names per outcome. If there are more, it counts
-them."""
+"""Maximum number of variants that a sentence names per outcome. If there are more, it counts them."""
 
 Reason = Literal[
     "too-few-seeds", "no-scene-scores", "too-few-scenes", "no-variation", "not-significant", "one-scene"
@@ -245,8 +244,8 @@ def sentence(comparison: dict[str, Any]) -> str:
 
 def _describe_evidence(comparison: dict[str, Any]) -> str:
     metric, scenes = comparison["metric"], comparison["scenes"]
-    before, after = (format_value(metric, value) for value in comparison["means"])
-    details = [f"from {before} to {after}{_unit(metric)}"]
+    before, after = comparison["means"]
+    details = [f"from {format_value(metric, before)} to {with_unit(metric, after)}"]
     if interval := comparison["interval"]:
         low, high = (_format_change(comparison, interval[end]) for end in ("low", "high"))
         basis = {"corrected": "corrected ", "without-best-scene": "without that scene, "}
@@ -283,18 +282,15 @@ def _format_change(comparison: dict[str, Any], difference: float) -> str:
     """Format a difference as a percentage of the reference's mean, or in its own unit if that mean is 0."""
     metric, (reference, _) = comparison["metric"], comparison["means"]
     if not reference:
-        return format_value(metric, difference, signed=True) + _unit(metric)
+        return with_unit(metric, difference, signed=True)
     return f"{100 * difference / reference:+.1f} %".replace("-", "\N{MINUS SIGN}")
 
 
-def with_unit(metric: str, value: float) -> str:
+def with_unit(metric: str, value: float, signed: bool = False) -> str:
     """Format a value of a metric with its unit."""
-    return format_value(metric, value) + _unit(metric)
-
-
-def _unit(metric: str) -> str:
     known = definition(metric)
-    return {"px": " px", "per cent": " %"}.get(known.unit if known else "", "")
+    unit = {"px": " px", "per cent": " %"}.get(known.unit if known else "", "")
+    return format_value(metric, value, signed) + unit
 
 
 def counted(number: int, noun: str) -> str:

@@ -123,13 +123,13 @@ def compare(
         ]
         for name, reference in references.items()
     }
-    splits = {
-        split: {"pairs": _pairs(runs, split), "comparable": comparable(runs, split)}
-        for split in dict.fromkeys(split for run in runs for split in run.splits)
-    }
-    comparisons = []
-    for split, recorded in splits.items():
-        if recorded["comparable"]:
+    splits, comparisons = {}, []
+    for split in dict.fromkeys(split for run in runs for split in run.splits):
+        # The number of pairs is None if it is unknown or differs between runs.
+        sizes = {len(run.validation(split).get("ids", ())) for run in runs if split in run.splits} - {0}
+        is_comparable = comparable(runs, split)
+        splits[split] = {"pairs": sizes.pop() if len(sizes) == 1 else None, "comparable": is_comparable}
+        if is_comparable:
             found = [compare_variant(name, references[name], split, pairs) for name, pairs in paired.items()]
             comparisons += judged(list(chain(*found)))
     named = [(name, run) for name, group in groups.items() for run in group]
@@ -220,9 +220,3 @@ def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -
         if mean:
             entry = {"id": pair[1], "split": split, "scene": scenes[pair]}
             yield {**entry, METRIC: mean, "difference": difference}
-
-
-def _pairs(runs: Sequence[Run], split: str) -> int | None:
-    """Return the number of validation pairs, or None if it is unknown or differs between runs."""
-    found = {len(ids) for run in runs if split in run.splits and (ids := run.validation(split).get("ids"))}
-    return found.pop() if len(found) == 1 else None

@@ -18,7 +18,7 @@ from semraft.cli.listings import print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.config import RunConfig
-from semraft.config.data import DataConfig, parse_mixture, parse_roots
+from semraft.config.data import DataConfig, parse_roots
 from semraft.config.purpose import purpose_of
 from semraft.notices import warn
 from semraft.plugins.registry import use_plugins
@@ -59,7 +59,7 @@ def run(arguments: Sequence[str]) -> int:
         registry=plain_metavars(),
     )
     from semraft.experiments.catalog import STUDIES
-    from semraft.studies.study_plugins import resolve_plugins
+    from semraft.studies.runner import resolve_plugins
 
     found = STUDIES.get(options.study) or load_study(Path(options.study))
     folder = Path(options.out or f"studies/{found.name}")
@@ -115,7 +115,7 @@ def _require_roots(variant: str, data: DataConfig) -> None:
     """Raise a ValueError if a variant trains on a dataset whose folder is not given."""
     from semraft.data import needs_root
 
-    for name, root in parse_roots(data.root, [name for name, _ in parse_mixture(data.train)]).items():
+    for name, root in parse_roots(data.root, data.training_sets).items():
         if root is None and needs_root(name):
             raise ValueError(f"{variant} trains on {name}: pass --data.root {name}=FOLDER")
 

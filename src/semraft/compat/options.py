@@ -1,9 +1,9 @@
 """Training options of the first release that `--altered` replaces. They are not listed in `--help`."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from semraft.config import RunConfig, TermConfig, changed
+from semraft.config import RunConfig, changed
 from semraft.config.earlier_versions import OF_V1, RETIRED
 from semraft.experiments.faults.fault_config import FAULTS, FaultConfig, fault_of
 
@@ -46,12 +46,21 @@ def apply_retired_options(config: RunConfig, retired: Mapping[str, str]) -> RunC
     Raises:
         ValueError: A retired option has a value that it never accepted.
     """
-    terms, v1_options = _split_v1_options(config.loss.terms)
+    terms, v1_options = [], dict[str, str]()
+    for term in config.loss.terms:
+        options = dict(term.options)
+        if term.name == "semantic-v1":
+            v1_options |= {name: str(options.pop(name)) for name in OF_V1 if name in options}
+        terms.append(replace(term, options=options))
     if not retired and not v1_options:
         return config
-    fault = _fault(fault_of(config.altered), retired)
-    # The order is the one that `earlier_versions.upgraded` gives, so that old studies see the same protocol.
-    altered = [] if fault.kind == "none" else [fault.text]
+    recipe_fault = fault_of(config.altered)
+    kind, step = retired.get(_KIND, recipe_fault.kind), retired.get(_STEP, str(recipe_fault.step))
+    _require_choice(_KIND, kind, ["none", *FAULTS])
+    if not step.isdecimal() or int(step) < 1:
+        raise ValueError(f"{_STEP} is {step!r}: expected an integer of 1 or more")
+    # The order is the one that `upgrade_config` gives, so that old studies see the same protocol.
+    altered = [] if kind == "none" else [FaultConfig(kind=kind, step=int(step)).text]
     given, defaults = {**retired, **v1_options}, _DEFAULTS | _V1_DEFAULTS
     for name, meanings in (_ALTERATIONS | OF_V1).items():
         if name not in given:
@@ -59,27 +68,7 @@ def apply_retired_options(config: RunConfig, retired: Mapping[str, str]) -> RunC
         elif given[name] != defaults.get(name):
             _require_choice(name, given[name], [*meanings, defaults.get(name, "valid")])
             altered.append(meanings[given[name]])
-    return changed(config, loss={"terms": terms}, altered=tuple(altered))
-
-
-def _split_v1_options(terms: Iterable[TermConfig]) -> tuple[tuple[TermConfig, ...], dict[str, str]]:
-    """Return the terms without the retired options of `semantic-v1`, and those options."""
-    kept, retired = [], dict[str, str]()
-    for term in terms:
-        options = dict(term.options)
-        if term.name == "semantic-v1":
-            retired |= {name: str(options.pop(name)) for name in OF_V1 if name in options}
-        kept.append(replace(term, options=options))
-    return tuple(kept), retired
-
-
-def _fault(recipe_fault: FaultConfig, retired: Mapping[str, str]) -> FaultConfig:
-    """Return the recipe's fault with its kind and step replaced by those on the command line."""
-    kind, step = retired.get(_KIND, recipe_fault.kind), retired.get(_STEP, str(recipe_fault.step))
-    _require_choice(_KIND, kind, ["none", *FAULTS])
-    if not step.isdecimal() or int(step) < 1:
-        raise ValueError(f"{_STEP} is {step!r}: expected an integer of 1 or more")
-    return FaultConfig(kind=kind, step=int(step))
+    return changed(config, loss={"terms": tuple(terms)}, altered=tuple(altered))
 
 
 def _require_choice(option: str, value: str, choices: Sequence[str]) -> None:

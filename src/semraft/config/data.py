@@ -234,8 +234,7 @@ class DataConfig:
 
 
 def parse_mixture(text: str) -> tuple[tuple[str, float], ...]:
-    """Parse `viper`, `viper,kitti` (equal weights) or `viper:0.7,virtual-kitti:0.3` into (name, weight)
-    pairs.
+    """Parse `viper`, `viper,kitti` (equal weights) or `viper:0.7,kitti:0.3` into (name, weight) pairs.
 
     Raises:
         ValueError: The text is malformed, repeats a dataset, or has a weight that is not a positive number.

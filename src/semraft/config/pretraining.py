@@ -44,8 +44,7 @@ def _stage(
 
 
 def _with_world(config: RunConfig) -> RunConfig:
-    """Mix in 30 % of samples from the driving world, cropped from larger frames, and include occluded
-    pixels."""
+    """Take 30 % of the samples from larger frames of the driving world, and include occluded pixels."""
     height, width = config.data.crop
     world = {"size": (height * 5 // 4 // 8 * 8, width * 3 // 2 // 8 * 8), "scenes": 5000}
     data = {"train": "shapes:0.7,world:0.3", "validation": ("shapes", "world"), "world": world}

@@ -36,8 +36,7 @@ stages."""
 HEADS: tuple[Head, ...] = typing.get_args(Head)
 
 EXTRA_STEPS = 100
-"""As in RAFT, the learning rate schedule is this many steps longer than training, so the last rate is not
-0."""
+"""As in RAFT, the learning rate schedule outlasts training by this many steps, so no rate is 0."""
 
 Conditioning = Literal["none", "truth", "decoder"]
 """The source of the labels that are fed to the context: none, the ground truth, or the network's decoder."""
@@ -275,8 +274,7 @@ Part = TypeVar("Part")
 
 
 def changed(config: Part, **fields: Any) -> Part:
-    """Return a copy of a configuration with some fields replaced. A dictionary updates a nested
-    configuration.
+    """Return a copy of a configuration with some fields replaced. A dictionary updates a nested part.
 
     Examples:
         >>> changed(RunConfig(), seed=3, data={"crop": (64, 96), "world": {"seed": 7}}).data.world.seed

@@ -79,7 +79,7 @@ def ranked_causes(
 
     def likelihood(cause: RankedCause) -> tuple[bool, bool, bool, int, bool]:
         # Oversized updates also violate invariants: for example, they make the correlations overflow.
-        explains_all = cause.name == "rate-too-high" and _has_oversized_updates(verdict)
+        explains_all = cause.name == "rate-too-high" and bool(verdict.symptoms_named("oversized-updates"))
         pro, contra = len(cause.evidence_for), len(cause.evidence_against)
         return explains_all, cause.is_broken, pro > 0, pro - contra if pro else 0, contra > 0
 
@@ -139,9 +139,7 @@ def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], 
 def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
     """Collect the evidence on the causes that have no invariant. Only a symptom can support such a cause."""
 
-    def seen(*names: str) -> list[Finding]:
-        return [found for found in verdict.symptoms if found.name in names]
-
+    seen = verdict.symptoms_named
     unstable = seen("spike", "worsening", "refinement-collapse", "non-finite", "oversized-updates")
     undone, worse = seen("refinements-undone"), seen("validation-worsening", "worse-than-start")
     above_floor = seen("no-better-than-zero-flow")
@@ -179,7 +177,7 @@ def _rate_too_high(
         unstable: The symptoms that point to a high rate directly.
         poor: The symptoms of a poor result, which point to the rate only if the updates are large.
     """
-    if _has_oversized_updates(verdict):  # The symptom states the size, and applies from the first step on.
+    if verdict.symptoms_named("oversized-updates"):  # It states the size, and applies from the first step on.
         return _facts_of([*unstable, *poor])
     size = list(evidence.update_size(record))
     steps = list(evidence.step_statistics(record, verdict.first_step))
@@ -187,10 +185,6 @@ def _rate_too_high(
         return [*_facts_of([*unstable, *poor]), *size, *steps]
     learned = [] if poor else list(evidence.beats_zero_flow(record))
     return _if(False, [*learned, *size, *steps]) if learned else []
-
-
-def _has_oversized_updates(verdict: Verdict) -> bool:
-    return any(symptom.name == "oversized-updates" for symptom in verdict.symptoms)
 
 
 def _too_little_training(record: Record, above_floor: list[Finding], unstable: list[Finding]) -> list[Fact]:

@@ -67,7 +67,7 @@ def is_acted_on(config: RunConfig, cause: Finding) -> bool:
 def acted_on(config: RunConfig, verdict: Verdict) -> Finding | None:
     """Return the most likely cause that `when_worse` acts on, if there is one."""
     # A cause that is only reported must not hide a loss that is not finite.
-    findings = (*verdict.causes, *(symptom for symptom in verdict.symptoms if symptom.name == "non-finite"))
+    findings = (*verdict.causes, *verdict.symptoms_named("non-finite"))
     return next((cause for cause in findings if is_acted_on(config, cause)), None)
 
 

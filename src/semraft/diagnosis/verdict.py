@@ -12,7 +12,7 @@ from semraft.diagnosis.invariants import heavy_term
 from semraft.diagnosis.record import Record, by_cycle
 from semraft.diagnosis.symptoms import SYMPTOMS, Finding
 from semraft.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
-from semraft.diagnosis.zero_flow import ZERO_FLOW_SYMPTOMS
+from semraft.diagnosis.zero_flow import no_better_than_zero, oversized_updates
 from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
 from semraft.runs.schema import Environment
 from semraft.storage.records import read_json
@@ -30,6 +30,10 @@ class Verdict:
     """The violated invariants, the most likely cause first. If there are none, the symptoms."""
     symptoms: tuple[Finding, ...]
 
+    def symptoms_named(self, *names: str) -> list[Finding]:
+        """Return the symptoms that have one of these names."""
+        return [symptom for symptom in self.symptoms if symptom.name in names]
+
     def to_json(self) -> dict[str, Any]:
         """Return the content of verdict.json."""
         content = asdict(self)
@@ -44,7 +48,8 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     by_step = attrgetter("first_step")
     detectors = (*SYMPTOMS, *VALIDATION_SYMPTOMS)
     found = [symptom for cycle in by_cycle(record) for see in detectors for symptom in see(cycle)]
-    found += [symptom for see in ZERO_FLOW_SYMPTOMS for symptom in see(record)]
+    # These read the whole run, because an extension can beat zero flow after the first cycle.
+    found += [*oversized_updates(record), *no_better_than_zero(record)]
     symptoms = tuple(sorted(found, key=by_step))
     broken = (
         Finding(name, check.first_step, check.text)

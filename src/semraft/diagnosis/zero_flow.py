@@ -18,7 +18,6 @@ FAR_TIMES, FAR_ABOVE, FAR_STEPS = 5.0, 2.0, 50
 margin FAR_ABOVE."""
 OVERSIZED_FROM_SCRATCH, OVERSIZED_PRETRAINED = 0.5, 0.15
 """Limits of a weight update, relative to the norm of the weights. The largest update of a recipe is 0.12."""
-TRAINING = "training batches"
 
 
 class ZeroFlowCurve(NamedTuple):
@@ -53,18 +52,15 @@ def zero_flow_curves(record: Record) -> list[ZeroFlowCurve]:
         kept = (steps > 0) & np.isfinite(floors) & (floors > 0)
         if kept.any():
             curves.append(ZeroFlowCurve(split, metric, steps[kept], errors[kept], floors[kept]))
-    return curves or list(_training_curve(record))
-
-
-def _training_curve(record: Record) -> Iterator[ZeroFlowCurve]:
-    """Average the training EPE and the ground-truth flow length over consecutive windows of lines."""
+    if curves:
+        return curves
+    # Average the training EPE and the ground-truth flow length over consecutive windows of lines.
     steps, epe_px, true_px, _ = with_truth(record.pulse, "epe_px", "true_length_px", "trusted_frac")
     used = slice(len(steps) % MIN_LINES, None)
     errors, floors = (values[used].reshape(-1, MIN_LINES).mean(axis=1) for values in (epe_px, true_px))
-    if (kept := floors > 0).any():
-        yield ZeroFlowCurve(
-            TRAINING, EPE, steps[used][MIN_LINES - 1 :: MIN_LINES][kept], errors[kept], floors[kept]
-        )
+    ends, kept = steps[used][MIN_LINES - 1 :: MIN_LINES], floors > 0
+    curve = ZeroFlowCurve("training batches", EPE, ends[kept], errors[kept], floors[kept])
+    return [curve] if kept.any() else []
 
 
 def fair_steps(record: Record) -> int:
@@ -118,7 +114,3 @@ def oversized_updates(record: Record) -> Iterator[Finding]:
     failed = [curve.text() for curve in curves if not curve.is_below(LEARNT_FRAC)]
     if failed or not curves:
         yield Finding("oversized-updates", 1, "; ".join([update_text(size), *failed[:1]]))
-
-
-ZERO_FLOW_SYMPTOMS = (oversized_updates, no_better_than_zero)
-"""Detectors that read the whole run, because an extension can beat zero flow after the first cycle."""

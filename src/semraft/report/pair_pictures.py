@@ -170,21 +170,18 @@ def shrink(image: UInt8[np.ndarray, "H W 3"], nearest: bool = False) -> UInt8[np
 
 def flow_scale_px(pair: SavedPair) -> float:
     """Return the flow magnitude for full saturation: the ground truth's 99th percentile, rounded up."""
-    length = np.linalg.norm(pair.flow_gt[pair.valid].astype(np.float32), axis=-1)
-    return _round_scale(length, 0.99)
+    return _round_scale([np.linalg.norm(pair.flow_gt[pair.valid].astype(np.float32), axis=-1)], 0.99)
 
 
 def error_scale_px(pairs: Sequence[SavedPair]) -> float:
     """Return the error for the brightest color: the 98th percentile of all runs' errors, rounded up."""
-    errors = np.concatenate([_error_px(pair)[pair.valid] for pair in pairs])
-    return _round_scale(errors[np.isfinite(errors)], 0.98)
+    return _round_scale([_error_px(pair)[pair.valid] for pair in pairs], 0.98)
 
 
 def change_scale_px(pairs: Sequence[tuple[SavedPair, SavedPair]]) -> float:
     """Return the change in error for the full color: the 95th percentile over (variant, reference) pairs."""
     changes = [np.abs(_error_px(pair) - _error_px(base))[pair.valid] for pair, base in pairs]
-    joined = np.concatenate(changes) if changes else np.empty(0, np.float32)
-    return _round_scale(joined[np.isfinite(joined)], 0.95)
+    return _round_scale(changes, 0.95)
 
 
 def flow_picture(
@@ -319,8 +316,9 @@ def _page_size(height: int, width: int) -> tuple[int, int]:
     return round(width * ratio), max(1, round(height * ratio))
 
 
-def _round_scale(lengths: Float32[np.ndarray, " N"], share: float) -> float:
-    """Round a quantile of the lengths up to 1, 2, 3 or 5 times a power of ten. Return 1 for no lengths."""
-    value = float(np.quantile(lengths, share)) if lengths.size else 1.0
+def _round_scale(parts: list[np.ndarray], quantile: float) -> float:
+    """Round a quantile of the finite lengths up to 1, 2, 3 or 5 times a power of ten. The default is 1."""
+    lengths = np.concatenate([part[np.isfinite(part)] for part in parts] or [np.empty(0)])
+    value = float(np.quantile(lengths, quantile)) if lengths.size else 1.0
     size = 10.0 ** math.floor(math.log10(max(value, 0.1)))
     return next(size * factor for factor in (1, 2, 3, 5, 10) if size * factor >= value)

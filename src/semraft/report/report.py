@@ -50,8 +50,7 @@ MAX_COLUMNS = 5
 """A table with one column per variant is split after this many variants, so that it fits on the page."""
 
 VALIDATION_CURVES = ("epe", "fl", "1px", "epe_moving", "epe_occluded", "epe_boundary")
-"""The metrics that get a chart for every validation set. The charts have the same titles as in TensorBoard.
-"""
+"""The metrics that get a chart for every validation set, with the same title as in TensorBoard."""
 
 TRAINING_CURVES = ("total_loss", "flow_loss", "epe", "1px", "gradient_norm", "learning_rate")
 """The training metrics that get a chart, in addition to all logged losses."""
@@ -85,7 +84,8 @@ def write_report(
             )
         (runs, numbers), scored = summarize_study(paths[0]), scored_starts(paths[0])
     else:
-        folders = [run for path in paths for run in _runs_in(path)]
+        found = (sorted(find_runs(path), key=lambda run: "base" not in run.name) for path in paths)
+        folders = [run for runs in found for run in runs]
         runs = [load_run(path) for path in {path.resolve(): path for path in folders}.values()]
         studies = {run.path.resolve().parents[1] for run in runs if run.path.resolve().parent.name == RUNS}
         scored = [start for study in sorted(studies) for start in scored_starts(study)]
@@ -93,11 +93,6 @@ def write_report(
     shown = _without_pictures([*runs, *scored], without_pictures)
     write_page(shown[: len(runs)], numbers, out, shown[len(runs) :])
     return final_table(runs, numbers)
-
-
-def _runs_in(path: Path) -> list[Path]:
-    """Return the runs in a folder with the base runs first, or the folder itself if it has none."""
-    return sorted(find_runs(path), key=lambda run: "base" not in run.name) or [path]
 
 
 def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
@@ -228,8 +223,7 @@ def _short(value: Any) -> str:
 
 
 def _data_rows(runs: Sequence[Run]) -> list[tuple[str, ...]]:
-    """Return one row per recorded dataset: name, use, pairs, problems, fingerprint, and the runs that used
-    it."""
+    """Return one row per recorded dataset: its name, use, pairs, problems, fingerprint and runs."""
     rows: dict[tuple[str, ...], list[str]] = {}
     for run in runs:
         data = run.environment.get("data", {})

@@ -50,11 +50,6 @@ class Pages:
         self.cache: dict[str, bytes] = {}
         self.written_for, self.lock = -1.0, Lock()
 
-    @property
-    def is_report(self) -> bool:
-        """Whether the folder itself is a study or a run."""
-        return (self.folder / STUDY).is_file() or is_run(self.folder)
-
     def changed(self) -> float:
         """Return the time of the latest change in the folder, ignoring the summary that a report writes."""
         latest = 0.0
@@ -70,7 +65,8 @@ class Pages:
             if (changed := self.changed()) != self.written_for:
                 self.cache, self.written_for = {}, changed
             if address not in self.cache:
-                self.cache[address] = self._report() if self.is_report or address == REPORT else self._main()
+                is_report = address == REPORT or (self.folder / STUDY).is_file() or is_run(self.folder)
+                self.cache[address] = self._report() if is_report else self._main()
             return self.cache[address]
 
     def _main(self) -> bytes:
@@ -83,20 +79,17 @@ class Pages:
 
     def _report(self) -> bytes:
         """Return the report, or a page with the reason why it cannot be written yet."""
+        folder = self.folder
         with tempfile.TemporaryDirectory() as place:
             try:
-                write_report([self._reported_folder()], Path(place) / "page.html")
+                if (folder / STUDY).is_file():  # Until a base run has finished, show the folder of its runs.
+                    study = read_study(folder)
+                    references = {study["base"], *study["against"].values()}
+                    folder = folder if references & variants(finished_runs(folder)).keys() else folder / RUNS
+                write_report([folder], Path(place) / "page.html")
             except (ValueError, OSError) as error:
                 return simple_page(self.folder.name, f"<p>{html.escape(str(error))}</p>")
             return (Path(place) / "page.html").read_bytes()
-
-    def _reported_folder(self) -> Path:
-        """Return the folder to report on, which is a study's runs folder until a base run has finished."""
-        if not (self.folder / STUDY).is_file():
-            return self.folder
-        study = read_study(self.folder)
-        references = {study["base"], *study["against"].values()}
-        return self.folder if references & variants(finished_runs(self.folder)).keys() else self.folder / RUNS
 
     def file(self, path: str) -> Path | None:
         """Return the flow file, image or video at an address, or None if the folder has no such file."""

@@ -90,8 +90,7 @@ def forget_after(path: Path, step: int) -> None:
 
 
 def forget_validation(path: Path, step: int) -> None:
-    """Remove a step's validation lines from metrics.jsonl or skipped.jsonl, before the validation is
-    repeated."""
+    """Remove the lines of a validation that will be repeated from metrics.jsonl or skipped.jsonl."""
     _keep_lines(
         path, lambda line: line["step"] != step or line.get("split") == "train" or "sample_number" in line
     )
@@ -169,7 +168,7 @@ class Tracker:
                 writer.add_scalar(f"{group}-{name}", value, step)
 
     def __enter__(self) -> "Tracker":
-        self._hook, threading.excepthook = threading.excepthook, _without_curves
+        self._hook, threading.excepthook = threading.excepthook, _ignore_full_disk
         return self
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
@@ -182,8 +181,7 @@ class Tracker:
             threading.excepthook = self._hook
 
 
-def _without_curves(thrown: threading.ExceptHookArgs) -> None:
+def _ignore_full_disk(thrown: threading.ExceptHookArgs) -> None:
     """Suppress the traceback of TensorBoard's thread on a full disk, which training reports by itself."""
-    is_told = issubclass(thrown.exc_type, OSError) and type(thrown.thread).__name__ == "_AsyncWriterThread"
-    if not is_told:
+    if not (issubclass(thrown.exc_type, OSError) and type(thrown.thread).__name__ == "_AsyncWriterThread"):
         threading.__excepthook__(thrown)

@@ -25,8 +25,7 @@ class ValidationScore:
     error: float
     """The value of the metric. It is infinite if the prediction was not finite."""
     zero_flow_error: float
-    """The value of the same metric for zero flow. It is NaN in runs of release 0.1.0, which did not record
-    it."""
+    """The value of the same metric for zero flow. It is NaN in runs of release 0.1.0."""
     fl_pct: float
 
 

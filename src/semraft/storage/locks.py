@@ -1,25 +1,19 @@
 """Exclusive file locks, on the systems that have them."""
 
 import errno
-from importlib import import_module
 from pathlib import Path
-from types import ModuleType
 from typing import IO, Any
 
 NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
 """Error codes that indicate a lack of lock support (Windows, NFS without lockd, Lustre without -o flock)."""
 
 
-def _import_fcntl() -> ModuleType | None:
-    try:
-        return import_module("fcntl")
-    except ImportError:
-        return None
+try:
+    import fcntl
 
-
-_fcntl = _import_fcntl()
-HAS_LOCKS = _fcntl is not None
-"""False on Windows."""
+    HAS_LOCKS = True
+except ImportError:  # Windows has no file locks.
+    HAS_LOCKS = False
 
 
 def lock_file(file: IO[Any] | int, *, wait: bool, per_process: bool = False) -> None:
@@ -33,11 +27,11 @@ def lock_file(file: IO[Any] | int, *, wait: bool, per_process: bool = False) -> 
     Raises:
         OSError: The lock is held by someone else (BlockingIOError), or locks are not available (`NO_LOCKS`).
     """
-    if _fcntl is None:
+    if not HAS_LOCKS:
         raise OSError(errno.ENOSYS, "this system has no file locks")
-    lock = _fcntl.lockf if per_process else _fcntl.flock
+    lock = fcntl.lockf if per_process else fcntl.flock
     try:
-        lock(file, _fcntl.LOCK_EX if wait else _fcntl.LOCK_EX | _fcntl.LOCK_NB)
+        lock(file, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:
         # File systems refuse locks with many codes, such as Cray's 524, but only two mean that one is held.
         code = errno.EAGAIN if error.errno in (errno.EACCES, errno.EAGAIN) else errno.ENOLCK

@@ -50,8 +50,7 @@ def npz_keys(path: Path) -> list[str]:
 
 
 def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] = ()) -> dict[str, Any]:
-    """Read and validate the arrays that `layout` names. Those in `may_lack` are optional; others are
-    ignored."""
+    """Read and validate only the arrays that `layout` names. The arrays in `may_lack` are optional."""
     sizes: dict[str, int] = {}
     found: dict[str, Any] = {}
     with _readable(path), zipfile.ZipFile(io.BytesIO(read_bytes(path))) as archive:

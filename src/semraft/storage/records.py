@@ -80,8 +80,7 @@ def read_lines(path: Path, shape: type) -> Lines:
 
 
 def lines_of(path: Path, content: bytes, shape: type) -> Lines:
-    """Parse and validate whole lines from a part of a .jsonl file, as `read_lines` does for the entire
-    file."""
+    """Parse and validate the whole lines of a part of a .jsonl file. See `read_lines`."""
     records: list[Any] = []
     torn: list[int] = []
     for number, line in enumerate(content.splitlines(), start=1):
@@ -97,8 +96,7 @@ def lines_of(path: Path, content: bytes, shape: type) -> Lines:
 
 
 def read_table(path: Path) -> list[dict[str, str]]:
-    """Read a CSV file as one dictionary per row. The column names must be unique and the rows equally
-    long."""
+    """Read a CSV file as one dictionary per row. It needs unique column names and rows of equal length."""
     text = read_text(path, newline="")
     rows = csv.reader(io.StringIO(text, newline=""), strict=True)
     try:

@@ -188,7 +188,12 @@ def run_job(
             while process.poll() is None and not stopped():
                 time.sleep(0.1)
         finally:
-            _end(process)
+            process.terminate()  # The run gets GRACE_S to save a checkpoint.
+            try:
+                process.wait(GRACE_S)
+            except subprocess.TimeoutExpired:
+                os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
         return 0 if is_done(job) else process.returncode or 1
 
 
@@ -204,13 +209,3 @@ def _take(lock: IO[str]) -> bool:
             f"the study on a different file system"
         ) from error
     return True
-
-
-def _end(process: subprocess.Popen[bytes]) -> None:
-    """Ask a training process to stop, and kill its process group if it has not exited after GRACE_S."""
-    process.terminate()
-    try:
-        process.wait(GRACE_S)
-    except subprocess.TimeoutExpired:
-        os.killpg(process.pid, signal.SIGKILL)
-        process.wait()

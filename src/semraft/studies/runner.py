@@ -25,7 +25,9 @@ from semraft.analysis.summary import SUMMARY
 from semraft.config import LossConfig, RunConfig, to_json
 from semraft.config.data import CORES
 from semraft.limits import usable_cores
-from semraft.notices import option
+from semraft.notices import option, warn
+from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
+from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.report.report import write_report
 from semraft.runs.directory import write_text
 from semraft.runs.scores import error_text, read_scores
@@ -57,6 +59,31 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
         for seed in study.seeds
         for variant, config in study.variants.items()
     ]
+
+
+def resolve_plugins(study: Study, folder: Path) -> Study:
+    """Add the active plugins to a study's plugins, under names that any process can import.
+
+    A warning is printed for each plugin that has changed since a run in `folder` started.
+
+    Raises:
+        ValueError: A plugin is broken, or a variant names a part that no plugin defines.
+    """
+    with use_plugins(study.plugins):
+        for variant, config in study.variants.items():
+            try:
+                require_parts(config)
+            except ValueError as error:
+                raise ValueError(f"variant {variant}: {error}") from error
+        changes = {
+            change
+            for job in jobs_of(study, folder)
+            for change in describe_changes(study.variants[job.variant], recorded_plugins(job.run))
+        }
+        for change in sorted(changes):
+            warn(change)
+        start = study.start and resolve_plugins(study.start, folder / START)
+        return replace(study, plugins=tuple(plugin.name for plugin in active_plugins()), start=start)
 
 
 def prepare(study: Study, folder: Path, only: Collection[str] | None = None) -> list[Job]:

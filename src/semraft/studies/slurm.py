@@ -8,6 +8,7 @@ import os
 import re
 import socket
 import subprocess
+from contextlib import suppress
 
 TIMEOUT_S = 10.0
 """Time limit for each request to the SLURM controller."""
@@ -26,7 +27,11 @@ def terminate_job_steps(session: int) -> bool:
         listing = _run("scontrol", "--oneliner", "show", "step", *job)
         # A step that still waits for resources has no number. It has no tasks, so its srun can be terminated.
         found = re.findall(r"^StepId=(\S+\.\d+) .*\bSrunHost:Pid=(\S+):(\d+)", listing, re.MULTILINE)
-        steps = [step for step, host, pid in found if _is_in_session(host, int(pid), session)]
+        here, steps = socket.gethostname().partition(".")[0], []
+        for step, host, pid in found:
+            with suppress(OSError):  # That srun may have exited.
+                if host.partition(".")[0] == here and os.getsid(int(pid)) == session:
+                    steps.append(step)
         if steps:
             _run("scancel", "--signal=TERM", *steps)
     except (OSError, subprocess.TimeoutExpired):
@@ -36,12 +41,3 @@ def terminate_job_steps(session: int) -> bool:
 
 def _run(*command: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=TIMEOUT_S).stdout
-
-
-def _is_in_session(host: str, pid: int, session: int) -> bool:
-    if host.partition(".")[0] != socket.gethostname().partition(".")[0]:
-        return False
-    try:
-        return os.getsid(pid) == session
-    except OSError:
-        return False

@@ -101,7 +101,7 @@ class ClearMLSession:
         Task.set_random_seed(None)  # By default ClearML reseeds the global generators.
         # Report from threads. A forked reporter would keep the run's lock after the run was killed.
         Task._report_subprocess_enabled = False
-        with _signal_handlers_restored(), _cache_in(self._run / FOLDER if self._offline else None):
+        with _prepared_for_init(self._run / FOLDER if self._offline else None):
             task = Task.init(
                 project_name=project,
                 task_name=name if first_step == 1 else f"{name} from step {first_step}",
@@ -247,29 +247,22 @@ def server_answers() -> bool:
 
 
 @contextmanager
-def _signal_handlers_restored() -> Iterator[None]:
-    """Restore the handlers of SIGINT and SIGTERM on exit.
+def _prepared_for_init(cache: Path | None) -> Iterator[None]:
+    """Make `Task.init` create an offline session in `cache`, where it remains if the run is killed.
 
-    `Task.init` installs a handler that closes the task at once, before the run has saved and reported.
+    The handlers of SIGINT and SIGTERM are restored on exit, because `Task.init` installs a handler that
+    closes the task at once, before the run has saved and reported.
     """
     handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
-    try:
-        yield
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
-
-
-@contextmanager
-def _cache_in(folder: Path | None) -> Iterator[None]:
-    """Make ClearML create an offline session in `folder`, where it remains if the run is killed."""
     name = "CLEARML_CACHE_DIR"
     previous = os.environ.get(name)
-    if folder:
-        os.environ[name] = str(folder.resolve())
+    if cache:
+        os.environ[name] = str(cache.resolve())
     try:
         yield
     finally:
         os.environ.pop(name, None)
         if previous is not None:
             os.environ[name] = previous
+        for number, handler in handlers.items():
+            signal.signal(number, handler)

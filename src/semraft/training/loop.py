@@ -58,10 +58,6 @@ def train(
     if validate_only:  # The validation below replaces the usual one, which saves no pairs.
         config = replace(config, validate_start=False)
     until_s = clock() + 60 * max_minutes
-
-    def is_late() -> bool:
-        return clock() >= until_s
-
     with ExitStack() as held:
         held.enter_context(use_kernels(config.kernels))
         held.enter_context(runtime.deterministic_algorithms(config.deterministic))
@@ -70,7 +66,7 @@ def train(
         processes = held.enter_context(joined_processes(device, run))
         while True:
             with open_session(
-                config, run, resume, device, processes, is_late, open_batches, draw_seed
+                config, run, resume, device, processes, lambda: clock() >= until_s, open_batches, draw_seed
             ) as session:
                 if validate_only:
                     session.validate(keep_pairs=True)

@@ -81,8 +81,7 @@ class Profile:
         }
 
     def table(self) -> str:
-        """Format the profile with one line per part, followed by the cost of the terms relative to the base
-        step."""
+        """Format one line per part, followed by the cost of the terms relative to the base step."""
         width = max(map(len, self.parts))
         rows = [
             f"{part:{width}}  {1000 * seconds:10.1f} ms  {100 * seconds / self.step_s:5.1f} %"

@@ -1,8 +1,6 @@
-"""Fingerprints of the start of a run. Runs with equal fingerprints are duplicates, even if their seeds
-differ.
+"""Fingerprints of the start of a run, which reveal duplicate runs with different seeds.
 
-In the original study, the three seeds changed neither the weights, nor the sample order, nor the
-augmentation.
+In the original study, the seed did not affect the weights, the sample order or the augmentation.
 """
 
 import hashlib

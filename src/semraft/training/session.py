@@ -112,9 +112,16 @@ class Session:
         may_go_back = not is_done or is_judged(result.step, self.config)
         if self.config.when_worse != "go-on" and may_go_back and goes_back(self.monitor, self.state):
             return True
-        if not is_done:
-            raise TrainingFailed(_not_finite(result, batch))
-        return False
+        if is_done:
+            return False
+        broken = [name for name, values in result.losses.values.items() if not torch.isfinite(values).all()]
+        where = "loss of another process" if result.gradients.norm.isfinite() else "gradient"
+        if broken:
+            where = f"loss {' and '.join(broken)}"
+        raise TrainingFailed(
+            f"{where} not finite at step {result.step}, samples {', '.join(batch.ids)}: the weights were not "
+            f"updated and the last checkpoint is intact; try a lower {option('optim.learning_rate')}"
+        )
 
     def log(self, result: StepResult, batch: FlowBatch) -> None:
         """Write the records of a step, and the metrics of the logging window if it ends with this step."""
@@ -248,19 +255,6 @@ def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | 
         return next(batches, None)
     except (DamagedFile, PluginError, OSError, RuntimeError) as error:
         return error
-
-
-def _not_finite(result: StepResult, batch: FlowBatch) -> str:
-    """Format the message for a step whose loss or gradient is not finite."""
-    broken = [name for name, values in result.losses.values.items() if not torch.isfinite(values).all()]
-    if not broken and result.gradients.norm.isfinite():
-        where = "loss of another process"
-    else:
-        where = f"loss {' and '.join(broken)}" if broken else "gradient"
-    return (
-        f"{where} not finite at step {result.step}, samples {', '.join(batch.ids)}: the weights were not "
-        f"updated and the last checkpoint is intact; try a lower {option('optim.learning_rate')}"
-    )
 
 
 @contextmanager

@@ -12,7 +12,7 @@ from semraft.data.augment import Resize, resize
 from semraft.data.loader import CPU, TrainingBatch, training_batches
 from semraft.experiments.faults.as_it_was import bilinear
 from semraft.experiments.faults.fault_config import FaultConfig
-from semraft.sample import FlowBatch, FlowDataset, FlowSample
+from semraft.sample import FlowDataset, FlowSample
 
 SWAPPED_ONE_IN = 100
 
@@ -32,26 +32,21 @@ def faulty_batches(
 ) -> Generator[TrainingBatch, None, None]:
     """Yield `training_batches` with a fault from step `fault.step` on. `resized` is the fault-free resize."""
     begins = min(max(fault.step - 1, first_step), optim.steps)
-    sound = dataclasses.replace(optim, steps=max(begins, 1), restarts=())
+    healthy = dataclasses.replace(optim, steps=max(begins, 1), restarts=())
     opened = partial(training_batches, datasets, weights, config, seed)
     if first_step < begins:
-        yield from opened(sound, first_step, rank, processes, device, resized)
+        yield from opened(healthy, first_step, rank, processes, device, resized)
     first_sample = rank * optim.batch // processes  # This rank's offset in the global batch.
     faulty = opened(optim, begins, rank, processes, device, RESIZES.get(fault.kind, resized))
     for step, (batch, skipped) in enumerate(faulty, start=begins):
-        number = (step - fault.step + 1) * optim.batch + first_sample
-        yield TrainingBatch(_changed(batch, fault, number), skipped)
-
-
-def _changed(batch: FlowBatch, fault: FaultConfig, number: int) -> FlowBatch:
-    """Apply a fault to a batch. `number` is its first sample's index, counted from the start of the fault."""
-    if fault.kind == "swapped-flow":
-        numbers = torch.arange(number, number + len(batch.ids), device=batch.flow.device)
-        is_swapped = (numbers % SWAPPED_ONE_IN == 0)[:, None, None, None]
-        return dataclasses.replace(batch, flow=torch.where(is_swapped, batch.flow.flip(1), batch.flow))
-    if fault.kind == "invalid-zeros":
-        return dataclasses.replace(batch, valid=torch.ones_like(batch.valid))
-    return batch
+        if fault.kind == "swapped-flow":
+            number = (step - fault.step + 1) * optim.batch + first_sample  # Counted from the fault's start.
+            numbers = torch.arange(number, number + len(batch.ids), device=batch.flow.device)
+            is_swapped = (numbers % SWAPPED_ONE_IN == 0)[:, None, None, None]
+            batch = dataclasses.replace(batch, flow=torch.where(is_swapped, batch.flow.flip(1), batch.flow))
+        elif fault.kind == "invalid-zeros":
+            batch = dataclasses.replace(batch, valid=torch.ones_like(batch.valid))
+        yield TrainingBatch(batch, skipped)
 
 
 def labels_like_images(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:

@@ -149,7 +149,9 @@ def gradient_statistics(gradients: StepGradients, names: Sequence[str]) -> dict[
                 if own == module and one is not None and two is not None
             ]
             if pairs:
-                values[f"cosine_{name}_{module}"] = _cosine(pairs, device)
+                product = torch.stack([(widen(one) * widen(two)).sum() for one, two in pairs]).sum()
+                both = _norm([one for one, _ in pairs], device) * _norm([two for _, two in pairs], device)
+                values[f"cosine_{name}_{module}"] = torch.where(both > SMALLEST, product / both, 0.0)
     return values
 
 
@@ -288,9 +290,3 @@ def _norm(tensors: Sequence[Tensor], device: torch.device) -> Float[Tensor, ""]:
     if not tensors:
         return torch.zeros((), device=device)
     return torch.stack([widen(tensor).square().sum() for tensor in tensors]).sum().sqrt()
-
-
-def _cosine(pairs: Sequence[tuple[Tensor, Tensor]], device: torch.device) -> Float[Tensor, ""]:
-    product = torch.stack([(widen(one) * widen(two)).sum() for one, two in pairs]).sum()
-    norms = _norm([one for one, _ in pairs], device) * _norm([two for _, two in pairs], device)
-    return torch.where(norms > SMALLEST, product / norms, 0.0)
