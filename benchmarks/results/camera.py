@@ -24,11 +24,11 @@ import numpy as np
 import torch
 from benchmarks.results.drives import compress, solve, to_pairs
 from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.tools.footage import Dashcam, DrivePair, Footage, Motion, drive
 
 import semraft
 from semraft.data.datasets import kitti_raw
 from semraft.data.files.pictures import read_image
-from semraft.data.synthetic.world.drive import Dashcam, DrivePair, Footage, Motion, drive
 from semraft.drive.camera_state import Drive, learn_mounting
 from semraft.drive.road import road_homography
 from semraft.drive.update import Step

@@ -18,11 +18,11 @@ from pathlib import Path
 import numpy as np
 from benchmarks.results import scene_geometry
 from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.tools.footage import draw_footage, drive
 
 import semraft
 from semraft.data.datasets.kitti_raw import IMAGES, Drive
 from semraft.data.lidar import transform
-from semraft.data.synthetic.world.drive import draw_footage, drive
 from semraft.objects import InputFrames, Instances, open_objects
 from semraft.objects.instances import box_overlaps
 from semraft.objects.sources import objects_of_sample

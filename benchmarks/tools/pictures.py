@@ -15,11 +15,10 @@ from pathlib import Path
 import av
 import cv2
 import numpy as np
+from benchmarks.tools.footage import Footage, Motion, drive
 
 import semraft
 from semraft.cli.main import run
-from semraft.data.synthetic.world.drive import Footage, drive
-from semraft.data.synthetic.world.route import Motion
 from semraft.objects.sources import objects_of_sample
 from semraft.sample import FlowSample
 from semraft.scene import Hints, SceneOptions

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
+from benchmarks.tools.footage import DrivePair, draw_footage, drive
 from scipy import ndimage
 from torch import nn
 
@@ -14,7 +15,6 @@ from semraft.config import ShapesConfig
 from semraft.data.synthetic.shapes import shapes_dataset
 from semraft.data.synthetic.world import driving_scene
 from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK
-from semraft.data.synthetic.world.drive import DrivePair, draw_footage, drive
 from semraft.geometry.sizes import resize, resize_flow, resize_mask
 from semraft.geometry.types import CameraMotion, Hints, RoadMotion
 from semraft.ops.classes import THINGS

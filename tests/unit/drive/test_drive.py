@@ -7,9 +7,9 @@ from itertools import pairwise
 import cv2
 import numpy as np
 import pytest
+from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
-from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
 from semraft.drive.adoption import adopt_travel
 from semraft.drive.camera_state import Drive, learn_mounting
 from semraft.drive.depth import use_known_depth

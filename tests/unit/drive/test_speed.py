@@ -8,9 +8,9 @@ import av
 import cv2
 import numpy as np
 import pytest
+from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
-from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
 from semraft.drive import speed
 from semraft.drive.camera_state import Drive, learn_mounting
 from semraft.drive.clock import Clock

@@ -2,8 +2,9 @@
 
 from functools import cache
 
+from benchmarks.tools.footage import Footage, Motion, drive
+
 from semraft.data.files.pictures import write_image
-from semraft.data.synthetic.world.drive import Footage, Motion, drive
 
 SIZE = (96, 160)
 

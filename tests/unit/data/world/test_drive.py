@@ -4,9 +4,9 @@ import av
 import cv2
 import numpy as np
 import pytest
+from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.cli import main
-from semraft.data.synthetic.world.drive import Dashcam, Footage, Motion, drive
 
 SIZE = (96, 160)
 

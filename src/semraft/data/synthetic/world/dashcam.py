@@ -1,4 +1,4 @@
-"""What a dashcam adds to the street: the car, a reflecting windshield, text, bars and compression."""
+"""What a dashcam adds to the street: the car, a reflecting windshield, text and bars."""
 
 import random
 from dataclasses import dataclass
@@ -12,30 +12,26 @@ from semraft.sample import Image, Mask
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Dashcam:
-    """The parts that are fixed to the camera, and the quality of its recording.
+class CockpitParts:
+    """The parts of the image that are fixed to the camera.
 
     Attributes:
         hood: Whether a glossy hood covers the bottom of the image.
         body: Whether a part of the car's body covers a side or a corner.
         reflections: The brightness of the dashboard's reflection in the windshield, from 0 to 1.
-        drops: The number of raindrops on the windshield.
         text: Whether a time stamp is printed on the image.
         bars: Whether the image has black bars along two edges.
-        quality: The JPEG quality from 1 to 100, or None for no compression.
     """
 
     hood: bool = False
     body: bool = False
     reflections: float = 0.0
-    drops: int = 0
     text: bool = False
     bars: bool = False
-    quality: int | None = None
 
 
 class Cockpit(NamedTuple):
-    """The layers that a `Dashcam` puts over every frame."""
+    """The layers that `CockpitParts` put over every frame."""
 
     car: Mask
     paint: Float32[np.ndarray, "H W 3"]
@@ -45,9 +41,6 @@ class Cockpit(NamedTuple):
     reflection: Float32[np.ndarray, "H W 1"]
     text: Mask
     bars: Mask
-    quality: int | None
-    drops: Float32[np.ndarray, "H W 1"]
-    """The factor on the light, which is not 1 where a drop is dark at its top and bright below."""
 
     @property
     def fixed(self) -> Mask:
@@ -56,7 +49,6 @@ class Cockpit(NamedTuple):
 
     def cover(self, color: Float32[np.ndarray, "H W 3"]) -> Float32[np.ndarray, "H W 3"]:
         """Put the car and the windshield in front of the street's light."""
-        color = color * self.drops
         if self.car.any():
             mirrored = cv2.remap(color, self.mirror, None, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REFLECT)  # type: ignore[call-overload]
             paint = self.paint * np.float32(color[::8, ::8].mean() / 128) + np.float32(self.gloss) * mirrored
@@ -64,47 +56,33 @@ class Cockpit(NamedTuple):
         return np.asarray(color + self.reflection * (255 - color) if self.reflection.any() else color)
 
     def record(self, image: Image) -> Image:
-        """Print the text and the bars on an image in place, and return it compressed."""
+        """Print the text and the bars on an image in place, and return it."""
         image[self.bars], image[self.text] = 0, 240
-        if self.quality is None:
-            return image
-        encoded = cv2.imencode(".jpg", image[..., ::-1], (cv2.IMWRITE_JPEG_QUALITY, self.quality))[1]
-        return np.ascontiguousarray(np.asarray(cv2.imdecode(encoded, cv2.IMREAD_COLOR))[..., ::-1])
+        return image
 
 
-def draw_cockpit(rng: random.Random, dashcam: Dashcam, size: tuple[int, int]) -> Cockpit:
+def draw_cockpit(rng: random.Random, parts: CockpitParts, size: tuple[int, int]) -> Cockpit:
     """Sample the shapes and colors of a dashcam's fixed parts for frames of the given height and width."""
     height, width = size
     rows, columns = np.indices(size, np.float32)
     x, y = columns / width, rows / height
     edge = rng.uniform(0.76, 0.92) + rng.uniform(0.05, 0.4) * (x - rng.uniform(0.35, 0.65)) ** 2
-    car = (y > edge) & dashcam.hood
+    car = (y > edge) & parts.hood
     corner_x, corner_y = rng.choice((0, 1)), rng.choice((0, 0.7, 1, 1))
     part = ((x - corner_x) / rng.uniform(0.1, 0.4)) ** 2 + ((y - corner_y) / rng.uniform(0.2, 0.45)) ** 2
-    car |= (part < 1) & dashcam.body
+    car |= (part < 1) & parts.body
     mirror = np.dstack([columns + 0.01 * width * np.sin(9 * x), height * (0.55 - 2.2 * np.abs(y - edge))])
     tint = np.float32(rng.uniform(10, 110)) * np.array([rng.uniform(0.7, 1) for _ in range(3)], np.float32)
     paint = (0.7 + 0.6 * _shapes(rng, size, 6))[..., None] * tint
-    reflection = dashcam.reflections * _shapes(rng, size, 30) * np.clip(2.5 * y - 0.5, 0, 1)
+    reflection = parts.reflections * _shapes(rng, size, 30) * np.clip(2.5 * y - 0.5, 0, 1)
     text, bars = np.zeros(size, np.uint8), np.zeros(size, bool)
-    if dashcam.text:
+    if parts.text:
         stamp = f"{rng.randrange(2010, 2030)}/{rng.randrange(1, 13):02d}/17 08:{rng.randrange(60):02d} 54km/h"
         place = (round(rng.uniform(0.02, 0.4) * width), round(rng.choice((0.14, 0.9)) * height))
         cv2.putText(text, stamp, place, cv2.FONT_HERSHEY_SIMPLEX, width / 1100, (255,), max(width // 400, 1))
-    if dashcam.bars:
+    if parts.bars:
         bars = np.abs(rng.choice((x, y)) - 0.5) > rng.uniform(0.41, 0.47)
-    gloss, drops = rng.uniform(0.05, 0.5), np.zeros(size, np.float32)
-    for _ in range(dashcam.drops):
-        center, radius = (
-            (rng.randrange(width), rng.randrange(height)),
-            max(round(width * rng.uniform(0.003, 0.012)), 1),
-        )
-        for start, value in ((0, 0.25), (180, -0.5)):
-            cv2.ellipse(drops, center, (radius + 1, radius), 0, start, start + 180, (value,), -1)
-    shading = 1 + cv2.GaussianBlur(drops, (3, 3), 0.6)[..., None]
-    return Cockpit(
-        car, paint, mirror, gloss, reflection[..., None], text > 127, bars, dashcam.quality, shading
-    )
+    return Cockpit(car, paint, mirror, rng.uniform(0.05, 0.5), reflection[..., None], text > 127, bars)
 
 
 def _shapes(rng: random.Random, size: tuple[int, int], count: int) -> Float32[np.ndarray, "H W"]:

@@ -3,7 +3,6 @@
 import math
 import random
 from dataclasses import dataclass
-from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Float64, Shaped
@@ -24,8 +23,6 @@ from semraft.data.synthetic.world.textures import TextureBank
 
 _BLOCK_M = 75.0
 """Length of the roadside that `layout` fills with poles and trees."""
-_LONG_M = 300.0
-"""Longer patches are the ground and the solid lines."""
 _STEP_S = 0.1
 """The time between the two poses of a patch."""
 
@@ -35,27 +32,22 @@ class Motion:
     """How the car drives and where its camera looks.
 
     Attributes:
-        speed: The speed at the first frame, in meters per second.
-        acceleration: The change of speed in meters per second squared. A car that brakes comes to a stop.
+        speed: The speed in meters per second.
         turn_rate: The largest rate of turning at that speed, in radians per second.
         yaw_deg: The camera's direction: 0 is forward, 90 is to the right and 180 is backward.
-        slope: The gradient of a hill that begins halfway along the drive.
     """
 
     speed: float = 12.0
-    acceleration: float = 0.0
     turn_rate: float = 0.02
     yaw_deg: float = 0.0
-    slope: float = 0.0
 
     def distance_m(self, time_s: float) -> float:
         """Compute the distance that the car has driven after `time_s` seconds."""
-        if self.acceleration < 0:
-            time_s = min(time_s, self.speed / -self.acceleration)
-        return time_s * (self.speed + self.acceleration * time_s / 2)
+        return time_s * self.speed
 
 
-class Route(NamedTuple):
+@dataclass(frozen=True)
+class Route:
     """A street with its traffic at time 0, and the camera's path."""
 
     patches: Shaped[np.ndarray, " Q"]
@@ -64,12 +56,14 @@ class Route(NamedTuple):
     tilt: tuple[float, float]
     """The pitch and roll of the camera's mounting, in radians."""
     phases: tuple[float, ...]
-    hill_m: float
-    """The place along the street at which the slope begins."""
 
-    def rise_m(self, z: np.ndarray) -> np.ndarray:
-        """Return the height of the street at these places along it."""
-        return np.asarray(self.motion.slope * np.maximum(z - self.hill_m, 0))
+    def suspension(self, z: float, speed: float) -> tuple[float, float, float]:
+        """Return the car's lift, pitch and roll. They swing with the distance, so a standing car is still."""
+        lift, pitch, roll = (
+            size * math.sin(rate * z / speed + phase)
+            for size, rate, phase in zip((0.008, 0.003, 0.002), (9, 7, 5), self.phases[1:], strict=True)
+        )
+        return lift, pitch, roll
 
     def pose(self, time_s: float) -> tuple[Float64[np.ndarray, "3"], Float64[np.ndarray, "3 3"]]:
         """Return the camera's position and its world-to-camera rotation."""
@@ -78,13 +72,7 @@ class Route(NamedTuple):
         sway_m = min(0.6, 0.05 / max(bend, 1e-9))
         per_m = math.sqrt(bend / sway_m)
         winding = per_m * z + self.phases[0]
-        # The suspension swings with the distance, so that a standing car is still.
-        lift, pitch, roll = (
-            size * math.sin(rate * z / speed + phase)
-            for size, rate, phase in zip((0.008, 0.003, 0.002), (9, 7, 5), self.phases[1:], strict=True)
-        )
-        rear, front = self.rise_m(z + np.array([-1.4, 1.4]))
-        lift, pitch = lift - (rear + front) / 2, pitch + (front - rear) / 2.8
+        lift, pitch, roll = self.suspension(z, speed)
         car = camera_rotation(math.atan(sway_m * per_m * math.cos(winding)), pitch, roll)
         mounting = camera_rotation(math.radians(self.motion.yaw_deg), *self.tilt)
         return np.array([sway_m * math.sin(winding), lift - self.height_m, z]), mounting @ car
@@ -96,13 +84,6 @@ class Route(NamedTuple):
         rates = np.array([0.5, 4.0])  # Vehicles sway slowly about their heading, and legs swing.
         now["turn1"] += (now["turn2"] - now["turn1"]) * np.sin(rates * time_s) / (rates * _STEP_S)
         now["position1"][now["label"] == SKY] = self.pose(time_s)[0]
-        if self.motion.slope:  # Shear each patch onto the hill. The ground has a second, inclined copy.
-            is_low = (now["label"] == SKY) | (np.abs(now["down"][:, 2]) > _LONG_M)
-            z = now["position1"][:, 2] + now["corner"][:, 2] * np.cos(now["turn1"][:, 0])
-            now["corner"][:, 1] -= np.where(is_low, 0, self.rise_m(z))
-            for edge in ("right", "down"):
-                ends = z + now[edge][:, 2] * np.cos(now["turn1"][:, 0])
-                now[edge][:, 1] -= np.where(is_low, 0, self.rise_m(ends) - self.rise_m(z))
         return now
 
 
@@ -126,19 +107,9 @@ def build(rng: random.Random, bank: TextureBank, motion: Motion, duration_s: flo
     if dashes:
         _add_markings(scene, street, start, end)
     patches = np.concatenate([ground, *blocks, np.array(scene.rows, dtype=PATCH)])
-    if motion.slope:
-        hill = patches[np.abs(patches["down"][:, 2]) > _LONG_M]
-        hill["corner"][:, 1] -= motion.slope * (hill["corner"][:, 2] - length / 2)
-        hill["down"][:, 1] -= motion.slope * hill["down"][:, 2]
-        patches = np.concatenate([patches, hill])
     phases = tuple(rng.uniform(0, 2 * math.pi) for _ in range(4))
     return Route(
-        patches,
-        motion,
-        rng.uniform(1.15, 1.9),
-        (rng.gauss(-0.02, 0.05), rng.gauss(0, 0.015)),
-        phases,
-        length / 2,
+        patches, motion, rng.uniform(1.15, 1.9), (rng.gauss(-0.02, 0.05), rng.gauss(0, 0.015)), phases
     )
 
 
