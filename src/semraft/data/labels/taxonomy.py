@@ -91,33 +91,22 @@ COMMON_CLASSES = (
 )
 """The common classes as a label table. The label images that semraft writes use this table."""
 
-LABEL_TABLES: dict[LabelTable, tuple[SourceClass, ...]] = {
-    "label-ids": CITYSCAPES_CLASSES,
-    "train-ids": CITYSCAPES_TRAIN_CLASSES,
-    "viper-ids": VIPER_CLASSES,
-    "virtual-kitti-colours": VIRTUAL_KITTI_CLASSES,
-    "carla-0.9.13": public_classes.CARLA_0_9_13_CLASSES,
-    "carla-0.9.14": public_classes.CARLA_0_9_14_CLASSES,
-    "synthia": public_classes.SYNTHIA_CLASSES,
-    "synthia-seqs": public_classes.SYNTHIA_SEQS_CLASSES,
-    "bdd100k": CITYSCAPES_TRAIN_CLASSES,
-    "bdd100k-panoptic": public_classes.BDD100K_PANOPTIC_CLASSES,
-    "common-ids": COMMON_CLASSES,
+_TABLES: dict[LabelTable, tuple[str, tuple[SourceClass, ...]]] = {
+    "label-ids": ("Cityscapes labelIds", CITYSCAPES_CLASSES),
+    "train-ids": ("Cityscapes labelTrainIds", CITYSCAPES_TRAIN_CLASSES),
+    "viper-ids": ("VIPER ids", VIPER_CLASSES),
+    "virtual-kitti-colours": ("Virtual KITTI classes", VIRTUAL_KITTI_CLASSES),
+    "carla-0.9.13": ("CARLA tags up to 0.9.13", public_classes.CARLA_0_9_13_CLASSES),
+    "carla-0.9.14": ("CARLA tags since 0.9.14", public_classes.CARLA_0_9_14_CLASSES),
+    "synthia": ("SYNTHIA-RAND-CITYSCAPES ids", public_classes.SYNTHIA_CLASSES),
+    "synthia-seqs": ("SYNTHIA-SEQS ids", public_classes.SYNTHIA_SEQS_CLASSES),
+    "bdd100k": ("BDD100K semantic ids", CITYSCAPES_TRAIN_CLASSES),
+    "bdd100k-panoptic": ("BDD100K panoptic ids", public_classes.BDD100K_PANOPTIC_CLASSES),
+    "common-ids": ("common classes", COMMON_CLASSES),
 }
+LABEL_TABLES = {table: classes for table, (_, classes) in _TABLES.items()}
 """The classes of each label table, by the table's name."""
-TABLE_NAMES: dict[LabelTable, str] = {
-    "label-ids": "Cityscapes labelIds",
-    "train-ids": "Cityscapes labelTrainIds",
-    "viper-ids": "VIPER ids",
-    "virtual-kitti-colours": "Virtual KITTI classes",
-    "carla-0.9.13": "CARLA tags up to 0.9.13",
-    "carla-0.9.14": "CARLA tags since 0.9.14",
-    "synthia": "SYNTHIA-RAND-CITYSCAPES ids",
-    "synthia-seqs": "SYNTHIA-SEQS ids",
-    "bdd100k": "BDD100K semantic ids",
-    "bdd100k-panoptic": "BDD100K panoptic ids",
-    "common-ids": "common classes",
-}
+TABLE_NAMES = {table: name for table, (name, _) in _TABLES.items()}
 """The display name of each label table in messages."""
 
 _UNKNOWN = 254  # No table uses this id.
