@@ -29,7 +29,6 @@ _FINEST = 1.3
 _PIXELS, _LINE = _TILE**2, _TILE + 2
 _POINTS = _LINE**2
 """Number of points in a tile with a one-pixel margin, which the finite differences of the distance need."""
-_PI = math.pi
 
 
 class Rendered(NamedTuple):
@@ -48,25 +47,16 @@ def render(
     layers: Layers, frame: int, size: tuple[int, int], outlines: OutlineBank, textures: TextureBank
 ) -> Rendered:
     """Render frame 0 or 1 of a scene at the given height and width."""
-    color = np.zeros((*size, 3), np.float32)
-    layer = np.full(size, -1, np.int16)
-    near = np.zeros(size, bool)
-    clear = np.ones(size, np.float32)
-    _paint(
-        frame, layers.to_plane, layers.shears, layers.shear_count, layers.boxes, layers.outline, layers.form,
-        layers.texture, layers.to_texel, layers.palette, outlines.fields, textures.texels, LEVEL_STARTS,
-        color, layer, near, clear,
-    )  # fmt: skip
-    return Rendered(color, layer, near)
+    image = Rendered(np.zeros((*size, 3), np.float32), np.full(size, -1, np.int16), np.zeros(size, bool))
+    _paint(layers, frame, outlines.fields, textures.texels, *image, np.ones(size, np.float32))
+    return image
 
 
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
-def _paint(
-    frame, to_plane, shears, shear_count, boxes, outline, form, texture, to_texel, palette, fields, texels,
-    level_starts, color, layer, near, clear,
-):  # fmt: skip
+def _paint(layers, frame, fields, texels, color, layer, near, clear):
     """Paint all layers front to back. `clear` is each pixel's remaining transparency and starts at 1."""
+    to_plane, _, shears, shear_count, _, outline, form, texture, to_texel, palette, _ = layers
     height, width = layer.shape
     middle_x, middle_y = (width - 1) / 2, (height - 1) / 2
     full = np.zeros(((height + 7) // 8, (width + 7) // 8), np.bool_)
@@ -80,10 +70,7 @@ def _paint(
     found, middles, steep = np.empty(full.size, np.int64), np.empty((3, full.size)), np.empty((4, full.size))
     for k in range(outline.size):
         colors, surface = palette[k], texels[texture[k]]
-        count = _find_tiles(
-            frame, to_plane, shears, shear_count, boxes, outline, form, fields, k, middle_x, middle_y, full,
-            found, middles, steep,
-        )  # fmt: skip
+        count = _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, found, middles, steep)
         for i in range(count):
             tile_y, tile_x = found[i] // full.shape[1], found[i] % full.shape[1]
             x, y = tile_x * _TILE - middle_x, tile_y * _TILE - middle_y
@@ -102,7 +89,7 @@ def _paint(
                     continue
                 _drop_edge(points)
             level = _level(to_texel, k, steep, i)
-            _find_texels(to_texel, k, level, level_starts[level], a, b, indices, shares)
+            _find_texels(to_texel, k, level, LEVEL_STARTS[level], a, b, indices, shares)
             _read_texels(surface, indices, shares, corners, levels)
             if covers and fresh[tile_y, tile_x]:
                 _fill_tile(k, colors, red, green, blue, tile_y * _TILE, tile_x * _TILE, color, layer)
@@ -119,28 +106,24 @@ def _paint(
 
 @inlined
 @no_type_check
-def _find_tiles(
-    frame, to_plane, shears, shear_count, boxes, outline, form, fields, k, middle_x, middle_y, full, found,
-    middles, steep,
-):  # fmt: skip
+def _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, found, middles, steep):
     """List the tiles in a layer's box that are not yet opaque, skipping 4x4 blocks outside its outline.
 
     The function also writes the signed distance and the Jacobian at each tile's center, and returns the
     count.
     """
+    to_plane, _, shears, shear_count, boxes, outline, form = layers[:7]
     first_y, last_y = boxes[frame, k, 0] // _TILE, (boxes[frame, k, 1] - 1) // _TILE
     first_x, last_x = boxes[frame, k, 2] // _TILE, (boxes[frame, k, 3] - 1) // _TILE
     count = 0
     for top in range(first_y - first_y % 4, last_y + 1, 4):
         for left in range(first_x - first_x % 4, last_x + 1, 4):
             if outline[k] != EVERYWHERE:
-                middles[0, count] = left * _TILE + 15.5 - middle_x
-                middles[1, count] = top * _TILE + 15.5 - middle_y
-                _measure(
-                    frame, to_plane, shears, shear_count, outline, form, fields, k, middles[:, count:],
-                    steep[:, count:], 1,
-                )  # fmt: skip
-                if middles[2, count] > _reach(steep, count, shears, shear_count, frame, k, _BLOCK_PX):
+                a, b, signed = middles[0, count:], middles[1, count:], middles[2, count:]
+                a[0], b[0] = left * _TILE + 15.5 - middle_x, top * _TILE + 15.5 - middle_y
+                slopes(to_plane, shears, shear_count, frame, k, a, b, steep[:, count:], 1)
+                distances(outline, form, fields, k, a, b, signed, 1)
+                if signed[0] > _reach(steep, count, shears, shear_count, frame, k, _BLOCK_PX):
                     continue
             for tile_y in range(max(first_y, top), min(last_y, top + 3) + 1):
                 for tile_x in range(max(first_x, left), min(last_x, left + 3) + 1):
@@ -149,17 +132,9 @@ def _find_tiles(
                         middles[0, count] = tile_x * _TILE + 3.5 - middle_x
                         middles[1, count] = tile_y * _TILE + 3.5 - middle_y
                         count += 1
-    _measure(frame, to_plane, shears, shear_count, outline, form, fields, k, middles, steep, count)
+    slopes(to_plane, shears, shear_count, frame, k, middles[0], middles[1], steep, count)
+    distances(outline, form, fields, k, middles[0], middles[1], middles[2], count)
     return count
-
-
-@inlined
-@no_type_check
-def _measure(frame, to_plane, shears, shear_count, outline, form, fields, k, points, steep, count):
-    """Map frame points onto a layer's surface, and write the signed distance and the Jacobian at each
-    point."""
-    slopes(to_plane, shears, shear_count, frame, k, points[0], points[1], steep, count)
-    distances(outline, form, fields, k, points[0], points[1], points[2], count)
 
 
 @inlined
@@ -167,14 +142,9 @@ def _measure(frame, to_plane, shears, shear_count, outline, form, fields, k, poi
 def _level(to_texel, k, steep, i):
     """Return the finest mip level that has at most `_FINEST` texels per pixel."""
     ax, ay, bx, by = steep[0, i], steep[1, i], steep[2, i], steep[3, i]
-    s_x, s_y = (
-        to_texel[k, 0, 0] * ax + to_texel[k, 0, 1] * bx,
-        to_texel[k, 0, 0] * ay + to_texel[k, 0, 1] * by,
-    )
-    t_x, t_y = (
-        to_texel[k, 1, 0] * ax + to_texel[k, 1, 1] * bx,
-        to_texel[k, 1, 0] * ay + to_texel[k, 1, 1] * by,
-    )
+    s_a, s_b, t_a, t_b = to_texel[k, 0, 0], to_texel[k, 0, 1], to_texel[k, 1, 0], to_texel[k, 1, 1]
+    s_x, s_y = s_a * ax + s_b * bx, s_a * ay + s_b * by
+    t_x, t_y = t_a * ax + t_b * bx, t_a * ay + t_b * by
     footprint, level = max(s_x * s_x + t_x * t_x, s_y * s_y + t_y * t_y), 0
     while footprint > _FINEST**2 and level < LEVELS - 1:
         footprint, level = footprint / 4, level + 1
@@ -208,7 +178,7 @@ def _reach(steep, number, shears, shear_count, frame, k, radius_px):
         if (frame == 1 and i < shear_count[k, 0]) or 0 <= i - 2 < shear_count[k, 1]:
             per_unit = np.sqrt(shears[k, i, 0] ** 2 + shears[k, i, 1] ** 2)
             slope = per_unit * np.sqrt(shears[k, i, 3] ** 2 + shears[k, i, 4] ** 2)
-            reach *= 1 + slope * min(2.0, 2 * _PI * per_unit * reach)
+            reach *= 1 + slope * min(2.0, 2 * math.pi * per_unit * reach)
     return reach
 
 
@@ -218,17 +188,10 @@ def _find_texels(to_texel, k, level, start, a, b, indices, shares):
     """Write each point's four texels (first index, offsets right and down) and its interpolation weights."""
     side, shrink = np.int32(TEXTURE_SIDE >> level), 1.0 / (1 << level)
     last, one, start = side - np.int32(1), np.int32(1), np.int32(start)
+    s_a, s_b = shrink * to_texel[k, 0, 0], shrink * to_texel[k, 0, 1]
+    t_a, t_b = shrink * to_texel[k, 1, 0], shrink * to_texel[k, 1, 1]
     # A coarse texel is centered on the fine texels that it averages.
-    s_a, s_b, s_0 = (
-        shrink * to_texel[k, 0, 0],
-        shrink * to_texel[k, 0, 1],
-        shrink * (to_texel[k, 0, 2] + 0.5) - 0.5,
-    )
-    t_a, t_b, t_0 = (
-        shrink * to_texel[k, 1, 0],
-        shrink * to_texel[k, 1, 1],
-        shrink * (to_texel[k, 1, 2] + 0.5) - 0.5,
-    )
+    s_0, t_0 = shrink * (to_texel[k, 0, 2] + 0.5) - 0.5, shrink * (to_texel[k, 1, 2] + 0.5) - 0.5
     for i in range(_PIXELS):
         s, t = s_a * a[i] + s_b * b[i] + s_0, t_a * a[i] + t_b * b[i] + t_0
         floor_s, floor_t = np.floor(s), np.floor(t)

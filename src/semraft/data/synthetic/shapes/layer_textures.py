@@ -54,7 +54,7 @@ class TextureBank:
             base = _periodic_picture(self.pictures[number])
         else:
             rng = np.random.default_rng((*self.seed, number))
-            base = _to_bytes(_texture(rng))[..., None]
+            base = to_bytes(_texture(rng))[..., None]
         _fill_levels(base, self.texels[number])
         self._made[number] = True
 
@@ -111,7 +111,8 @@ def _wrapped(tile: np.ndarray, margin: int) -> np.ndarray:
     return np.asarray(cv2.copyMakeBorder(tile, margin, margin, margin, margin, cv2.BORDER_WRAP))
 
 
-def _to_bytes(values: Tile) -> UInt8[np.ndarray, "side side"]:
+def to_bytes(values: Float32[np.ndarray, "..."]) -> UInt8[np.ndarray, "..."]:
+    """Convert values from 0 to 1 to 8 bits, with clipping and rounding."""
     return np.asarray(np.clip(values, 0, 1) * 255 + 0.5, np.uint8)
 
 
@@ -132,8 +133,7 @@ def _spectral(rng: np.random.Generator, exponent: float, stretch: float = 1.0) -
     radius = np.hypot(frequencies[:, None] * stretch, frequencies) + 1e-9
     half = np.where(radius < 1, 0, np.maximum(radius, 1) ** -exponent).astype(np.float32)
     amplitude = np.concatenate([half, half[-2:0:-1]])  # The amplitude is symmetric in the frequency.
-    shape = amplitude.shape
-    white = rng.standard_normal((2, *shape), dtype=np.float32)
+    white = rng.standard_normal((2, *amplitude.shape), dtype=np.float32)
     tile = np.fft.irfft2(amplitude * (white[0] + 1j * white[1]), (SIDE, SIDE))
     return np.asarray(0.25 * tile / tile.std(), np.float32)
 

@@ -28,26 +28,21 @@ def flow_and_occlusion(
     occluded, stays = np.empty(seen.layer.shape, bool), np.empty(seen.layer.shape, bool)
     asked = np.empty((4, seen.layer.size))
     count = _follow(
-        frame, layers.to_plane, layers.from_plane, layers.shears, layers.shear_count, seen.layer,
-        other.layer.reshape(-1), other.near.reshape(-1), flow, occluded, stays, asked,
-    )  # fmt: skip
-    _cover(
-        1 - frame, layers.to_plane, layers.shears, layers.shear_count, layers.boxes, layers.outline,
-        layers.form, outlines.fields, asked[:, :count].copy(), occluded.reshape(-1),
-    )  # fmt: skip
+        layers, frame, seen.layer, other.layer.ravel(), other.near.ravel(), flow, occluded, stays, asked
+    )
+    _cover(layers, 1 - frame, outlines.fields, asked[:, :count].copy(), occluded.reshape(-1))
     return flow, occluded, stays
 
 
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
-def _follow(
-    frame, to_plane, from_plane, shears, shear_count, layer, other_layer, near, flow, occluded, stays, asked
-):  # fmt: skip
+def _follow(layers, frame, layer, other_layer, near, flow, occluded, stays, asked):
     """Compute every pixel's flow, processing runs of pixels on the same layer together.
 
     The matches near a border are written to `asked` as (centered column, centered row, pixel index, layer),
     and their count is returned.
     """
+    to_plane, from_plane, shears, shear_count = layers[:4]
     height, width = layer.shape
     middle_x, middle_y = (width - 1) / 2, (height - 1) / 2
     x, y = np.empty(width), np.empty(width)
@@ -97,8 +92,9 @@ def _follow(
 
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
-def _cover(frame, to_plane, shears, shear_count, boxes, outline, form, fields, asked, occluded):
+def _cover(layers, frame, fields, asked, occluded):
     """Mark as occluded each pixel in `asked` whose match is covered by a layer in front of its layer."""
+    to_plane, _, shears, shear_count, boxes, outline, form = layers[:7]
     count = asked.shape[1]
     points, places, behind = np.empty((3, count)), np.empty(count, np.int64), np.empty(count, np.bool_)
     middle_x, middle_y = (boxes[frame, -1, 3] - 1) / 2, (boxes[frame, -1, 1] - 1) / 2

@@ -7,7 +7,7 @@ deform the layer's shape. Frame 2 first inverts the shears of the layer's motion
 
 import math
 import random
-from typing import NamedTuple, no_type_check
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float32, Float64, Int64
@@ -18,7 +18,6 @@ from semraft.data.synthetic.shapes.layer_textures import TextureBank
 from semraft.data.synthetic.shapes.outlines import BARS, EVERYWHERE, REACH, OutlineBank
 from semraft.data.synthetic.shapes.palettes import Light, apply_light, draw_light, draw_palette, with_effects
 from semraft.data.synthetic.shapes.shadows import Shadows, draw_shadows
-from semraft.kernels.compiled import njit
 
 SHEARS = 2
 """Maximum number of shears in a layer's motion, and in its shape."""
@@ -61,11 +60,11 @@ class _Layer(NamedTuple):
     to_plane: tuple[layer_motion.Matrix, layer_motion.Matrix]
     motion_shears: list[layer_motion.Shear]
     form_shears: list[layer_motion.Shear]
-    extent: tuple[float, float]
-    outline: int
-    form: tuple[float, float, float, float]
-    texel_per_unit: float
     own_motion: bool
+    extent: tuple[float, float] = (0.0, 0.0)
+    outline: int = EVERYWHERE
+    form: tuple[float, float, float, float] = (0.0, 0.0, 0.0, 0.0)
+    texel_per_unit: float = 1.0
 
 
 class _View(NamedTuple):
@@ -112,17 +111,7 @@ def _background(rng: random.Random, view: _View) -> _Layer:
     form = [
         layer_motion.draw_shear(rng, rng.uniform(0.3, 1.5) * view.side, rng.uniform(0, 0.4)) for _ in range(2)
     ]
-    return _Layer(
-        depth=1.0,
-        to_plane=(np.eye(3), layer_motion.inverse(view.camera)),
-        motion_shears=shears,
-        form_shears=form,
-        extent=(math.inf, math.inf),
-        outline=EVERYWHERE,
-        form=(0.0, 0.0, 0.0, 0.0),
-        texel_per_unit=1.0,
-        own_motion=bends,
-    )
+    return _Layer(1.0, (np.eye(3), layer_motion.inverse(view.camera)), shears, form, own_motion=bends)
 
 
 def _object(rng: random.Random, view: _View, count: int, outlines: OutlineBank) -> _Layer:
@@ -248,8 +237,9 @@ def _packed(
     texture = np.array([rng.randrange(textures.count) for _ in layers])
     for number in texture.tolist():
         textures.make(number)
-    extent = np.array([layer.extent for layer in layers])
-    from_plane, boxes = _place(to_plane, extent, shears, view.height, view.width)
+    from_plane = np.array([[layer_motion.inverse(matrix) for matrix in frame] for frame in to_plane])
+    bends = np.abs(shears[..., 3:]).sum(axis=1) * layer_motion.WAVE_LARGEST
+    boxes = _boxes(from_plane, bends + [layer.extent for layer in layers], (view.height, view.width))
     boxes[:, -1] = 0, view.height, 0, view.width  # The background covers the whole frame.
     return Layers(
         to_plane=to_plane,
@@ -281,37 +271,14 @@ def _draw_texel(rng: random.Random, texel_per_unit: float) -> Float64[np.ndarray
     return np.array([[cosine, -sine, start_x], [sine * narrow, cosine * narrow, start_y]])
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
-def _place(to_plane, extent, shears, height, width):
-    """Compute each layer's inverse homography and its bounding boxes, which include a two-pixel margin."""
-    from_plane, boxes = np.empty_like(to_plane), np.zeros((*to_plane.shape[:2], 4), np.int64)
-    for frame in range(2):
-        for n in range(len(extent)):
-            (a, b, c), (d, e, f), (g, h, i) = to_plane[frame, n]
-            back = from_plane[frame, n]
-            back[0, 0], back[0, 1], back[0, 2] = e * i - f * h, c * h - b * i, b * f - c * e
-            back[1, 0], back[1, 1], back[1, 2] = f * g - d * i, a * i - c * g, c * d - a * f
-            back[2, 0], back[2, 1], back[2, 2] = d * h - e * g, b * g - a * h, a * e - b * d
-            back /= back[2, 2]
-            top, bottom, left, right = np.inf, -np.inf, np.inf, -np.inf
-            reach_x, reach_y = extent[n]
-            for shear in shears[n]:
-                reach_x += abs(shear[3]) * layer_motion.WAVE_LARGEST
-                reach_y += abs(shear[4]) * layer_motion.WAVE_LARGEST
-            for x in (-reach_x, reach_x):
-                for y in (-reach_y, reach_y):
-                    depth = back[2, 0] * x + back[2, 1] * y + back[2, 2]
-                    column = (back[0, 0] * x + back[0, 1] * y + back[0, 2]) / depth + (width - 1) / 2
-                    row = (back[1, 0] * x + back[1, 1] * y + back[1, 2]) / depth + (height - 1) / 2
-                    top, bottom, left, right = (
-                        min(top, row),
-                        max(bottom, row),
-                        min(left, column),
-                        max(right, column),
-                    )
-            top, bottom = max(0, np.floor(top) - 2), min(height, np.ceil(bottom) + 3)
-            left, right = max(0, np.floor(left) - 2), min(width, np.ceil(right) + 3)
-            if top < bottom and left < right:
-                boxes[frame, n] = top, bottom, left, right
-    return from_plane, boxes
+def _boxes(
+    from_plane: Float64[np.ndarray, "2 N 3 3"], reach: Float64[np.ndarray, "N 2"], size: tuple[int, int]
+) -> Int64[np.ndarray, "2 N 4"]:
+    """Compute the layers' bounding boxes with a two-pixel margin, given their reach along x and y."""
+    corners = np.ones((len(reach), 3, 4))
+    corners[:, :2] = reach[..., None] * [[-1, -1, 1, 1], [-1, 1, -1, 1]]
+    points = from_plane @ corners
+    pixels = points[:, :, [1, 0]] / points[:, :, 2:] + (np.array(size)[:, None] - 1) / 2
+    first, end = np.maximum(np.floor(pixels.min(-1)) - 2, 0), np.minimum(np.ceil(pixels.max(-1)) + 3, size)
+    boxes = np.stack([first, end], -1).reshape(2, -1, 4)
+    return np.where((first < end).all(-1, keepdims=True), boxes, 0).astype(np.int64)

@@ -3,12 +3,10 @@
 import colorsys
 import math
 import random
-from typing import NamedTuple, no_type_check
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Float32, Float64
-
-from semraft.kernels.compiled import njit
 
 Color = tuple[float, float, float]
 _LEVELS = np.linspace(0, 1, 256)
@@ -20,22 +18,22 @@ class Light(NamedTuple):
     brightness: float
     contrast: float
     tint: Color
-    fog_frac: float
+    fog_frac: float = 0.0
     """Fraction of fog in the background's color."""
-    fog_color: Color
-    blur_px: tuple[float, float]
+    fog_color: Color = (0.0, 0.0, 0.0)
+    blur_px: tuple[float, float] = (0.5, 0.5)
     """Standard deviation of each frame's Gaussian blur."""
-    gain: tuple[float, float]
-    offset: tuple[float, float]
-    slope: tuple[Color, Color]
+    gain: tuple[float, float] = (1.0, 1.0)
+    offset: tuple[float, float] = (0.0, 0.0)
+    slope: tuple[Color, Color] = ((0.0, 0.0, 0.0), (0.0, 0.0, 0.0))
     """Each frame's relative change in brightness across its width, across its height, and toward its
     corners."""
-    smear_px: tuple[float, float]
+    smear_px: tuple[float, float] = (0.0, 0.0)
     """Length of the motion blur along x and y, the same in both frames."""
-    noise: float
+    noise: float = 0.0
     """Noise level in gray levels. The standard deviation grows with brightness, from half this value at
     black."""
-    noise_seed: int
+    noise_seed: int = 0
 
 
 def draw_light(rng: random.Random) -> Light:
@@ -43,20 +41,8 @@ def draw_light(rng: random.Random) -> Light:
     brightness = rng.choices((rng.uniform(0.75, 1.2), rng.uniform(0.35, 0.75)), (0.85, 0.15))[0]
     warm = rng.gauss(0, 0.06)
     blur_px = rng.uniform(0.4, 0.7)
-    return Light(
-        brightness=brightness,
-        contrast=rng.uniform(0.9, 1.5),
-        tint=(1 + warm, 1 + rng.gauss(0, 0.02), 1 - warm),
-        fog_frac=0.0,
-        fog_color=(0.0, 0.0, 0.0),
-        blur_px=(blur_px, blur_px),
-        gain=(1.0, 1.0),
-        offset=(0.0, 0.0),
-        slope=((0.0, 0.0, 0.0), (0.0, 0.0, 0.0)),
-        smear_px=(0.0, 0.0),
-        noise=0.0,
-        noise_seed=0,
-    )
+    contrast, tint = rng.uniform(0.9, 1.5), (1 + warm, 1 + rng.gauss(0, 0.02), 1 - warm)
+    return Light(brightness, contrast, tint, blur_px=(blur_px, blur_px))
 
 
 def with_effects(light: Light, rng: random.Random, camera_px: tuple[float, float]) -> Light:
@@ -118,23 +104,8 @@ def draw_palette(rng: random.Random, channels: int) -> Float64[np.ndarray, "256 
             value = grey + direction * contrast * (place - 0.5) + (knots > 2) * rng.gauss(0, 0.2) * contrast
             luminance = 0.299 * red + 0.587 * green + 0.114 * blue
             path.append([value * part / luminance for part in (red, green, blue)])
-        colors = _along(np.array(places), np.array(path))
+        colors = np.stack([np.interp(_LEVELS, places, channel) for channel in zip(*path, strict=True)], 1)
     return np.asarray(colors)
-
-
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
-def _along(places, path):
-    """Interpolate the colors of `path` at all levels. This equals `np.interp` but has less call overhead."""
-    colors = np.empty((_LEVELS.size, 3))
-    for channel in range(3):
-        start = 0
-        for i in range(_LEVELS.size):
-            while places[start + 1] <= _LEVELS[i]:
-                start += 1
-            slope = (path[start + 1, channel] - path[start, channel]) / (places[start + 1] - places[start])
-            colors[i, channel] = slope * (_LEVELS[i] - places[start]) + path[start, channel]
-    return colors
 
 
 def apply_light(

@@ -22,20 +22,10 @@ def develop(color: Float32[np.ndarray, "H W 3"], light: Light, frame: int) -> UI
     radius = max(1, round(2.6 * sigma))
     color = cv2.GaussianBlur(color, (2 * radius + 1, 2 * radius + 1), sigma)
     picture = np.empty(color.shape, np.uint8)
-    height, width, _ = color.shape
-    gain, offset, strength = (
-        np.float32(value) for value in (light.gain[frame], light.offset[frame], light.noise / 32)
-    )
-    _expose(
-        color.reshape(height, 3 * width),
-        gain,
-        offset,
-        np.array(light.slope[frame]),
-        _noise_table(),
-        (light.noise_seed + 0x9E3779B1 * frame) & 0xFFFFFFFF,
-        strength,
-        picture.reshape(height, 3 * width),
-    )
+    levels = np.array([light.gain[frame], light.offset[frame], light.noise / 32], np.float32)
+    start, rows = (light.noise_seed + 0x9E3779B1 * frame) & 0xFFFFFFFF, (len(color), -1)
+    slope = np.array(light.slope[frame])
+    _expose(color.reshape(rows), *levels, slope, _noise_table(), start, picture.reshape(rows))
     return picture
 
 
@@ -58,7 +48,7 @@ def _noise_table() -> np.ndarray:
 
 @njit(cache=True, nogil=True, error_model="numpy")
 @no_type_check
-def _expose(color, gain, offset, slope, table, start, strength, picture):
+def _expose(color, gain, offset, strength, slope, table, start, picture):
     height, width = color.shape
     along_x = np.empty(width)
     bright = np.empty(width, np.float32)

@@ -10,7 +10,10 @@ import random
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+import numpy as np
+
 from semraft.data.labels.taxonomy import CLASSES
+from semraft.data.synthetic.world.geometry import PATCH
 from semraft.data.synthetic.world.textures import SIDE, Number, TextureBank
 
 _IDS = [entry.id for entry in CLASSES]
@@ -40,7 +43,7 @@ class Scene:
 
     rng: random.Random
     bank: TextureBank
-    rows: list[tuple[object, ...]] = field(default_factory=list)
+    rows: list[np.ndarray] = field(default_factory=list)
     instances: int = 0
 
     def new_instance(self) -> int:
@@ -73,7 +76,7 @@ class Scene:
         texture = textures[int(self.rng.random() * len(textures))]
         poses = (body.position1, body.turn1, body.position2, body.turn2)
         looks = (texture, start, count, tint, body.label, body.instance, ellipse, closed, body.moving)
-        self.rows.append((corner, right, down, *poses, *looks))
+        self.rows.append(np.array((corner, right, down, *poses, *looks), PATCH))
 
     def color(self, darkest: Vector, lightest: Vector, brightness: Number = 1.0) -> Vector:
         """Sample each channel of a color uniformly between two bounds, and scale it by `brightness`."""

@@ -8,6 +8,7 @@ occlusion and labels.
 """
 
 import random
+from functools import partial
 from typing import NamedTuple
 
 import cv2
@@ -94,17 +95,9 @@ def draw_daylight(rng: random.Random, condition: str) -> Daylight:
 def cameras(ego: Ego, size: tuple[int, int]) -> tuple[Camera, Camera]:
     """Return the cameras of both frames. The field of view is at least 80 degrees wide and 53 degrees
     high."""
-    focal_px = max(0.58 * size[1], 1.0 * size[0])
-    first, second = (
-        Camera(
-            size=size,
-            focal_px=focal_px,
-            position=np.array(position),
-            rotation=geometry.camera_rotation(*angles),
-        )
-        for position, angles in ((ego.position1, ego.angles1), (ego.position2, ego.angles2))
-    )
-    return first, second
+    lens = partial(Camera, size=size, focal_px=max(0.58 * size[1], 1.0 * size[0]))
+    first = lens(position=np.array(ego.position1), rotation=geometry.camera_rotation(*ego.angles1))
+    return first, lens(position=np.array(ego.position2), rotation=geometry.camera_rotation(*ego.angles2))
 
 
 def scene(

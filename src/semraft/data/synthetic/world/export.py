@@ -5,17 +5,20 @@ longer sequences and no two pairs share a street. Training pairs come from the t
 pairs come from the held-out world, which has different textures.
 """
 
+import functools
 import json
 import os
 import shutil
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
-from jaxtyping import Float64, Int32, Int64
+from jaxtyping import Int32
 from tqdm import tqdm
 
+from semraft.data.checks.alignment_errors import Sums, added
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.labels.taxonomy import (
@@ -100,7 +103,7 @@ def synthesize(
 def _write_all(
     folder: Path, layout: Layout, train: int, val: int, size: tuple[int, int], seed: int, progress: bool
 ) -> dict[str, Any]:
-    found: dict[str, list[_Truth]] = {}
+    sums: dict[str, Sums] = defaultdict(dict)
     numbers: list[tuple[Split, int]] = [("train", number) for number in range(train)]
     numbers += [("val", number) for number in range(val)]
     for count, (split, number) in enumerate(tqdm(numbers, desc=layout, unit="pair", disable=not progress)):
@@ -110,38 +113,32 @@ def _write_all(
         patches = stage(seed, number, split).patches
         moving = set(patches["instance"][patches["moving"] & (patches["instance"] > 0)].tolist())
         valid, labels = _WRITERS[layout](folder, split, place, sample, moving)
-        flow_sum = sample.flow[valid].sum(axis=0, dtype=np.float64)
-        truth = _Truth(int(valid.sum()), flow_sum, np.bincount(labels.ravel(), minlength=256))
-        found.setdefault("all" if layout == "kitti" else split, []).append(truth)
+        own = {
+            "pairs": 1,
+            "valid": int(valid.sum()),
+            "flow": sample.flow[valid].sum(axis=0, dtype=np.float64),
+        }
+        part = "all" if layout == "kitti" else split
+        sums[part] = added(sums[part], own | {"classes": np.bincount(labels.ravel(), minlength=256)})
     answers = {
         "layout": layout,
         "seed": seed,
         "pairs_are": "independent two-frame scenes",
-        "splits": {split: _answers(truths) for split, truths in found.items()},
+        "splits": {split: _answers(of_split) for split, of_split in sums.items()},
     }
     write_text(folder / ANSWERS, json.dumps(answers, indent=2) + "\n")
     return answers
 
 
-class _Truth(NamedTuple):
-    """Statistics of one pair: the number of valid pixels, the sum of their flow, and the pixels per class."""
-
-    valid_pixels: int
-    flow_sum: Float64[np.ndarray, "2"]
-    class_pixels: Int64[np.ndarray, "256"]
-
-
-def _answers(truths: list[_Truth]) -> dict[str, Any]:
-    """Aggregate the statistics of a split: the numbers of pairs and valid pixels, mean flow, class counts."""
-    valid_pixels = sum(truth.valid_pixels for truth in truths)
-    mean_u_px, mean_v_px = np.sum([truth.flow_sum for truth in truths], axis=0) / max(valid_pixels, 1)
-    class_pixels = np.sum([truth.class_pixels for truth in truths], axis=0)
+def _answers(sums: Sums) -> dict[str, Any]:
+    """Return the statistics of a split, given the sums over its pairs."""
+    mean_u_px, mean_v_px = (sums["flow"] / max(sums["valid"], 1)).tolist()
     return {
-        "pairs": len(truths),
-        "valid_pixels": valid_pixels,
-        "mean_u_px": float(mean_u_px),
-        "mean_v_px": float(mean_v_px),
-        "class_pixels": {str(k): int(class_pixels[k]) for k in np.flatnonzero(class_pixels)},
+        "pairs": sums["pairs"],
+        "valid_pixels": sums["valid"],
+        "mean_u_px": mean_u_px,
+        "mean_v_px": mean_v_px,
+        "class_pixels": {str(k): count for k, count in enumerate(sums["classes"].tolist()) if count},
     }
 
 
@@ -152,9 +149,8 @@ class _Frame(NamedTuple):
 
 
 def _frames(sample: FlowSample) -> tuple[_Frame, _Frame]:
-    first = sample.image1, required(sample.labels1), required(sample.instances1)
-    second = sample.image2, required(sample.labels2), required(sample.instances2)
-    return _Frame(*first), _Frame(*second)
+    first = _Frame(sample.image1, required(sample.labels1), required(sample.instances1))
+    return first, _Frame(sample.image2, required(sample.labels2), required(sample.instances2))
 
 
 def _source_ids(frame: _Frame, ids: tuple[int, ...], varied: Mapping[int, tuple[int, ...]]) -> Labels:
@@ -215,7 +211,8 @@ def _write_virtual_kitti(
         write_image(modality("classSegmentation") / f"classgt_{number:05d}.png", palette[ids])
         path = modality("instanceSegmentation") / f"instancegt_{number:05d}.png"
         write_ids(path, frame.instances.astype(np.uint8))
-        boxes += [_box_row(number, frame.instances == k, k, k in moving) for k in _present(frame.instances)]
+        present = filter(None, np.unique(frame.instances).tolist())
+        boxes += [_box_row(number, frame.instances == k, k, k in moving) for k in present]
         labels.append(common_ids(VIRTUAL_KITTI_CLASSES)[ids])
     height, width = sample.valid.shape
     valid = sample.valid & (np.abs(sample.flow) <= (width - 1, height - 1)).all(axis=2)
@@ -233,10 +230,6 @@ _BOX_COLUMNS = (
 )
 
 
-def _present(instances: Int32[np.ndarray, "H W"]) -> list[int]:
-    return [int(number) for number in np.unique(instances) if number]
-
-
 def _box_row(frame: int, mask: Mask, instance: int, moves: bool) -> str:
     """Format a row of bbox.txt. The instance map stores trackID + 1. The unknown truncation is written as
     0."""
@@ -252,11 +245,7 @@ def _write_kitti(
     """Write a pair with KITTI-like ground truth: sparse, and missing in the top third and on moving
     people."""
     first, second = _frames(sample)
-    name = f"{place:06d}_10.png"
-
-    def folder(modality: str) -> Path:
-        return _folder(root, "training", modality)
-
+    name, folder = f"{place:06d}_10.png", functools.partial(_folder, root, "training")
     write_image(folder("image_2") / name, first.image)
     write_image(folder("image_2") / f"{place:06d}_11.png", second.image)
     vehicles = required(sample.moving1) & np.isin(first.labels, (CAR, LARGE_VEHICLE))

@@ -215,14 +215,8 @@ def _edge_functions(
     conic = terms[:, 0, :, None] * terms[:, 0, None] - terms[:, 1, :, None] * terms[:, 1, None]
     conic = conic - terms[:, 2, :, None] * terms[:, 2, None]
     x, y = centred_axes(camera.size)
-    corners = np.stack(
-        [
-            np.stack([x[0] + boxes[:, column], y[0] + boxes[:, row], np.ones(len(boxes))], axis=1)
-            for column in (0, 1)
-            for row in (2, 3)
-        ],
-        axis=2,
-    )
+    columns, rows = x[0] + boxes[:, [0, 0, 1, 1]], y[0] + boxes[:, [2, 3, 2, 3]]
+    corners = np.stack([columns, rows, np.ones_like(rows)], axis=1)
     slope = np.linalg.norm(2 * conic[:, :2] @ corners, axis=1).max(axis=1)
     bend = 2 * np.linalg.norm(conic[:, :2, :2], axis=(1, 2))
     steepness = np.maximum(slope * np.sqrt(2) + bend, 1e-30)

@@ -114,7 +114,7 @@ def add_sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
     sky = Body(ego.position1, (0.0, 0.0), ego.position2, (0.0, 0.0), SKY, 0, False)
     edges = ((-25_000.0, -5_500.0, SKY_DISTANCE_M), (50_000.0, 0.0, 0.0), (0.0, 5_700.0, 0.0))
     scene.place(sky, edges, "sky", tint=(250, 250, 250), tile_m=(24 * SIDE, 5_700))
-    scene.rows[-1] = _with_start(scene.rows[-1], (scene.rng.random() * SIDE, 0.0))
+    scene.rows[-1]["texel_start"] = scene.rng.random() * SIDE, 0.0
     ground = ((-2_000.0, 0.06, 2_000.0), (4_000.0, 0.0, 0.0), (0.0, 0.0, -2_010.0))
     tint = scene.color((170, 180, 120), (250, 240, 200))
     scene.place(static_body(0, 0, TERRAIN), ground, "terrain", tint=tint, tile_m=5)
@@ -123,14 +123,7 @@ def add_sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
     tint = scene.color((0.95, 0.95, 0.93), (1, 1, 1), scene.rng.uniform(170, 250))
     kind = f"road{len(street.lane_x)}"
     scene.place(static_body(0, 0, ROAD), road, kind, tint=tint, tile_m=(width, 11))
-    scene.rows[-1] = _with_start(scene.rows[-1], (0.0, scene.rng.random() * SIDE))
-
-
-def _with_start(row: tuple[object, ...], start: tuple[Number, Number]) -> tuple[object, ...]:
-    """Return a copy of a patch whose texture begins at the texel `start`."""
-    assert PATCH.names is not None
-    place = PATCH.names.index("texel_start")
-    return (*row[:place], start, *row[place + 1 :])
+    scene.rows[-1]["texel_start"] = 0.0, scene.rng.random() * SIDE
 
 
 def add_roadside(scene: Scene, street: Street, side: int, kind: str) -> None:

@@ -39,19 +39,9 @@ def shade(
     colors = cv2.remap(bank.atlas, places[0], places[1], cv2.INTER_LINEAR)
     detail = cv2.remap(bank.detail, places[2], places[3], cv2.INTER_LINEAR)
     clear = np.exp(np.minimum(1 / seen.inverse_depth, 300) * np.float32(-fog_per_m))
-    means = bank.means[patches["texture"]] * (1 - contrast[:, None])
+    means = bank.means[patches["texture"]] * (1 - contrast[:, None]) * tints
     image = np.empty((*seen.camera.size, 3), np.float32)
-    _color(
-        contrast[:, None] * tints,
-        means * tints,
-        contrast,
-        fog_color,
-        seen.patch,
-        colors,
-        detail,
-        clear,
-        image,
-    )
+    _color(contrast[:, None] * tints, means, contrast, fog_color, seen.patch, colors, detail, clear, image)
     return image
 
 

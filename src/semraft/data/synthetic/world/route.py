@@ -151,9 +151,8 @@ def _add_traffic(scene: bodies.Scene, street: bodies.Street, motion: Motion, dur
         large = rng.random() < 0.12
         turn = rng.gauss(0, 0.002) * (speed > 0)
         body = bodies.moving_body(scene, x, z, heading, speed * _STEP_S, 0.0, LARGE_VEHICLE if large else CAR)
-        (bodies.add_large_vehicle if large else bodies.add_car)(
-            scene, body._replace(turn2=(heading + turn, 0.0))
-        )
+        add_vehicle = bodies.add_large_vehicle if large else bodies.add_car
+        add_vehicle(scene, body._replace(turn2=(heading + turn, 0.0)))
 
     for lane, x in enumerate(street.lane_x):
         if lane == street.own_lane:

@@ -14,6 +14,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Float64, UInt8
 
+from semraft.data.synthetic.shapes.layer_textures import to_bytes
+
 Split = Literal["train", "val"]
 Tile = Float32[np.ndarray, "256 256"]
 Number = float | int
@@ -78,7 +80,7 @@ def texture_bank(split: Split) -> TextureBank:
         kinds[name] = range(len(textures), len(textures) + count)
         for _ in range(count):
             rng = np.random.default_rng((_SEEDS[split], len(textures)))
-            textures.append(_to_bytes(recipe(rng, split)))
+            textures.append(to_bytes(recipe(rng, split)))
     rows = -(-len(textures) // _COLUMNS)
     atlas = np.zeros((rows * CELL, _COLUMNS * CELL, 3), np.uint8)
     corners = [(n % _COLUMNS * CELL, n // _COLUMNS * CELL) for n in range(len(textures))]
@@ -88,7 +90,7 @@ def texture_bank(split: Split) -> TextureBank:
     rng = np.random.default_rng((_SEEDS[split], 1_000))
     fine = noise(rng, split, 32)
     blurred = cv2.GaussianBlur(fine, (0, 0), 2.5, borderType=cv2.BORDER_REFLECT)
-    detail = _to_bytes(0.5 + 1.5 * (fine - blurred))
+    detail = to_bytes(0.5 + 1.5 * (fine - blurred))
     means = np.array([cv2.mean(texture)[:3] for texture in textures], np.float32)
     return TextureBank(atlas=atlas, detail=_all_levels(detail), origins=origins, means=means, kinds=kinds)
 
@@ -107,10 +109,6 @@ def _all_levels(texture: UInt8[np.ndarray, "256 256 ..."]) -> UInt8[np.ndarray, 
             level = cv2.resize(level, (width // 2, height), interpolation=cv2.INTER_AREA)
         rows = cv2.resize(rows, (SIDE, rows.shape[0] // 2), interpolation=cv2.INTER_AREA)
     return cell
-
-
-def _to_bytes(values: Float32[np.ndarray, "..."]) -> UInt8[np.ndarray, "..."]:
-    return np.asarray(np.clip(values, 0, 1) * 255 + 0.5, np.uint8)
 
 
 def noise(rng: np.random.Generator, split: Split, cells: int, stretch: int = 1) -> Tile:

@@ -91,11 +91,10 @@ def follow(
 @no_type_check
 def _is_covered(match, x, y, own, left, top, order, reach, surfaces, boxes, ellipse):
     """Return whether another patch hides a pixel's point at its exact position in the other view."""
+    across = match[0, 0] * x + match[0, 1] * y + match[0, 2]
+    down = match[1, 0] * x + match[1, 1] * y + match[1, 2]
     depth = match[2, 0] * x + match[2, 1] * y + match[2, 2]
-    x, y = (
-        (match[0, 0] * x + match[0, 1] * y + match[0, 2]) / depth,
-        (match[1, 0] * x + match[1, 1] * y + match[1, 2]) / depth,
-    )
+    x, y = across / depth, down / depth
     of_own = surfaces[own]
     own_inverse = of_own[0, 0] * x + of_own[0, 1] * y + of_own[0, 2]
     own_inverse *= 1 + 1e-6  # Faces that share an edge must not hide each other there.
