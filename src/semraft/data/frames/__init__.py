@@ -1,21 +1,14 @@
 """Frames and frame pairs from image files, a folder of images, or a video.
 
-`folders` decides which files are frames, `sequences` orders them by their names, `video` decodes videos, and
-`reading` combines them.
+`folders` decides which files are frames, `sequences` orders them, and `image_files` reads them. `video`
+indexes a video, and `decoding` decodes it. `reading` opens any input.
 """
 
 from semraft.config.formats import IMAGES
 from semraft.data.frames.folders import OUTPUT_ENDINGS, TRUTH_FOLDERS, files_below, pictures_of
-from semraft.data.frames.reading import (
-    Frame,
-    FramePair,
-    FramePairs,
-    Frames,
-    frame_pairs,
-    single_frames,
-    spread_pairs,
-)
+from semraft.data.frames.reading import frame_pairs, single_frames, spread_pairs
 from semraft.data.frames.sequences import CAMERA, CLOCK, TIME_STAMP, TWO_FRAME_SCENES, consecutive
+from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames
 from semraft.data.frames.video import VIDEOS, WHOLE, Cut
 
 __all__ = [

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from functools import cache
 from itertools import combinations
 from pathlib import Path
-from typing import NamedTuple
 
 import numpy as np
 
@@ -41,16 +40,8 @@ MAX_LABEL_VALUES = 1024
 """A label image has at most this many colors."""
 
 
-class FolderContents(NamedTuple):
-    """The images of a folder, sorted by path."""
-
-    frames: list[Path]
-    labels: list[Path]
-    """Images that were recognized by their content as labels, masks, flow or depth."""
-
-
-def find_frames(folder: Path) -> FolderContents:
-    """List the images in a folder and separate frames from labels.
+def find_frames(folder: Path) -> tuple[list[Path], list[Path]]:
+    """Return the sorted frames of a folder, and its images that hold labels, masks, flow or depth.
 
     Subfolders are searched if the folder itself has fewer than two images.
     Hidden files, `TRUTH_FOLDERS`, thumbnails and the outputs of `semraft predict` are ignored. A series
@@ -75,12 +66,12 @@ def find_frames(folder: Path) -> FolderContents:
         named = (paths for paths in suspects if _is_named(paths[0], LABEL_WORDS) or _is_measurement(paths[0]))
         suspects = [paths for paths in named if _look_like_labels(paths, may_be_blank=False)]
     labels = {path for paths in suspects for path in paths}
-    return FolderContents(sorted({path for paths in series for path in paths} - labels), sorted(labels))
+    return sorted({path for paths in series for path in paths} - labels), sorted(labels)
 
 
 def pictures_of(folder: Path) -> list[Path]:
     """Return the frames that `find_frames` finds in a folder."""
-    return find_frames(folder).frames
+    return find_frames(folder)[0]
 
 
 def files_below(folder: Path) -> list[Path]:

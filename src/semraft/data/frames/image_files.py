@@ -1,0 +1,158 @@
+"""Name, pair and read the frames that are stored as image files."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
+from itertools import pairwise
+from pathlib import Path
+
+import numpy as np
+
+from semraft.config.formats import IMAGES
+from semraft.data.files.pictures import narrow_range, read_full_depth, to_8_bits, used_bits
+from semraft.data.frames.folders import find_frames
+from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
+from semraft.data.frames.times import time_files
+from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
+from semraft.sample import DamagedFile, Image
+
+
+def name_files(paths: Sequence[Path]) -> list[str]:
+    """Name files by their stems. A repeated stem gets the suffix `_2`, `_3` and so on."""
+    names: dict[str, None] = {}
+    for path in paths:
+        name, count = path.stem, 1
+        while name in names:
+            count += 1
+            name = f"{path.stem}_{count}"
+        names[name] = None
+    return list(names)
+
+
+def name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
+    """Find the frames of a folder, and name each by its relative path without the extension.
+
+    The extension is kept as a suffix if two files would otherwise have the same name.
+    """
+    frames, labels = find_frames(folder)
+    if labels and not frames:
+        raise ValueError(f"{folder} holds label images such as {labels[0].name}, but no frames")
+    if not frames:
+        raise ValueError(f"{folder} holds no images ({', '.join(IMAGES)})")
+    if labels:
+        example = labels[0].relative_to(folder)
+        notices.append(f"skipped {len(labels)} images that hold labels or measurements, such as {example}")
+    stems = {path: str(path.relative_to(folder).with_suffix("")) for path in frames}
+    counts = Counter(stems.values())
+    return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
+
+
+def folder_pairs(folder: Path, frames_per_s: float | None) -> FramePairs:
+    """Pair the consecutive frames of each sequence in a folder, and report gaps and unpaired frames."""
+    found = FramePairs(frames=0, count=0)
+    names = name_frames(folder, found.notices)
+    images = list(names)
+    numbered = numbered_pairs(images)
+    sequences = [[(one.path, other.path) for one, other in pairs] for pairs in numbered if pairs]
+    unnumbered = {path for path in images if not re.search(r"\d", path.stem)}
+    stereo = any(re.search("left|right", path.stem, re.IGNORECASE) for path in images)
+    if not sequences and len(images) == 2 and unnumbered and not stereo:
+        sequences = [[(images[0], images[1])]]
+        numbered = [[(NumberedFrame(0, images[0]), NumberedFrame(1, images[1]))]]
+    found.times_s, found.timing = time_files(numbered, frames_per_s)
+    pairs = [pair for sequence in sequences for pair in sequence]
+    found.frames, found.count, found.sequences = len(images), len(pairs), len(sequences)
+    found.names, found.files, found.lengths = names, pairs, list(map(len, sequences))
+    paired = {path for pair in pairs for path in pair}
+    reasons = "no frame of its sequence directly follows or precedes it", "its name has no frame number"
+    found.left_out += [
+        f"{path.relative_to(folder)}: not in any pair, because {reasons[path in unnumbered]}"
+        for path in images
+        if path not in paired
+    ]
+    gaps = [(one, other) for some in sequences for (_, one), (other, _) in pairwise(some) if one != other]
+    if gaps:
+        one, other = (path.relative_to(folder) for path in gaps[0])
+        where = "between" if len(gaps) == 1 else f"in {len(gaps)} places, first between"
+        found.gaps = f"frames are missing {where} {one} and {other}; no pair spans a gap"
+    found.notices += _describe_uneven_numbers(numbered, folder)
+    found.pairs = read_pairs([(names[one], one, names[other], other) for one, other in pairs], found)
+    return found
+
+
+def _describe_uneven_numbers(
+    sequences: Iterable[Sequence[tuple[NumberedFrame, NumberedFrame]]], folder: Path
+) -> list[str]:
+    """Return a notice about the first sequence whose frame numbers advance by uneven steps, if any."""
+    for pairs in sequences:
+        steps = [other.number - one.number for one, other in pairs if other.number < MIN_TIME_STAMP]
+        if steps and max(steps) - min(steps) > 1:
+            return [
+                f"the frame numbers from {pairs[0][0].path.relative_to(folder)} on are {min(steps)} to "
+                f"{max(steps)} apart: check that these images are consecutive frames"
+            ]
+    return []
+
+
+class ImageReader:
+    """Reads the images of one input as 8-bit RGB, and records in `found` those that are corrupt or missing.
+
+    Cameras store 10, 12 or 14 bits in 16-bit files without scaling them. Such images are scaled by the
+    smallest depth that holds all values read so far, and the frames of a pair always get the same scale.
+    Values that use only a narrow part of that range, as from a thermal camera, are stretched for each pair.
+    """
+
+    def __init__(self, found: Frames | FramePairs) -> None:
+        self.found, self.bits, self.has_stretched = found, 0, False
+        # The second frame of a pair is the first frame of the next pair, and is read only once.
+        self._stored = lru_cache(maxsize=2)(self._read_stored)
+        self._scaled = lru_cache(maxsize=2)(self._scale)
+
+    def read(self, *paths: Path) -> list[Image] | None:
+        """Return the images, or None if one of them can't be read."""
+        images = [image for path in paths if (image := self._stored(path)) is not None]
+        if len(images) < len(paths):
+            return None
+        if narrow := narrow_range(images):
+            low, high = narrow
+            if not self.has_stretched:
+                self.found.notices.append(
+                    f"the narrow range of 16-bit images is stretched: {low} to {high} in {paths[0]}"
+                )
+            self.has_stretched, gain = True, 255 / max(high - low, 255)
+            return [np.rint((image.clip(low, high) - low) * gain).astype(np.uint8) for image in images]
+        return [self._scaled(path, self.bits) for path in paths]
+
+    def _read_stored(self, path: Path) -> np.ndarray | None:
+        try:
+            image = read_full_depth(path)
+        except (DamagedFile, OSError) as error:
+            self.found.left_out.append(str(error))
+            self.found.damaged += 1
+            return None
+        if image.dtype == np.uint16:
+            bits = used_bits(int(image.max()))
+            if bits > self.bits and (self.bits or bits < 16):
+                self.found.notices.append(f"16-bit images are scaled as {bits}-bit data from {path} on")
+            self.bits = max(self.bits, bits)
+        return image
+
+    def _scale(self, path: Path, bits: int) -> Image:
+        image = self._stored(path)
+        assert image is not None
+        return image if image.dtype == np.uint8 else to_8_bits(image, bits)
+
+
+def read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], found: FramePairs) -> Iterator[FramePair]:
+    """Read pairs given as (name, path, name, path), and skip those with a corrupt frame or two sizes."""
+    reader = ImageReader(found)
+    for name1, path1, name2, path2 in pairs:
+        if (images := reader.read(path1, path2)) is None:
+            continue
+        image1, image2 = images
+        if image1.shape == image2.shape:
+            times = start_and_duration(found.times_s.get(path1), found.times_s.get(path2))
+            yield FramePair(name1, image1, image2, name2, path1, *times)
+        else:
+            found.left_out.append(describe_sizes(path1, Frame(path1.name, image1), Frame(path2.name, image2)))
