@@ -10,8 +10,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Float64, Shaped
 
-from semraft.data.synthetic.world import geometry, photograph, route
-from semraft.data.synthetic.world.bodies import ROAD, SKY
+from semraft.data.synthetic.world import geometry, layout, photograph, route
+from semraft.data.synthetic.world.bodies import ROAD, SKY, Scene, Street
 from semraft.data.synthetic.world.dashcam import CockpitParts, draw_cockpit
 from semraft.data.synthetic.world.drive import FIELD_OF_VIEW_DEG, FRAMES_PER_S, Drive
 from semraft.data.synthetic.world.driving_scene import CAMERA_PASSED_M, CONDITIONS, draw_daylight
@@ -136,6 +136,34 @@ class HillRoute(route.Route):
         return now
 
 
+def draw_route(scene: Scene, footage: Footage, duration_s: float) -> route.Route:
+    """Sample a route with the crossing traffic, the separate markings and the hill that a footage needs."""
+    rng, motion, length = scene.rng, footage.motion, footage.motion.distance_m(duration_s)
+    street = layout.draw_street(rng)
+    patches = route.build_street(scene, street, motion, duration_s)
+    if not length or (duration_s < 0.5 and motion.speed < 12 and rng.random() < 0.2):
+        for side in rng.sample((-1, 1), rng.randrange(1, 3)):
+            ahead_m = length + 12 + 2 * side + rng.uniform(-3, 3)
+            z = math.copysign(ahead_m, math.cos(math.radians(motion.yaw_deg)))
+            route.add_vehicle(scene, -side * rng.uniform(-3, 8), z, side * math.pi / 2, rng.uniform(3, 12))
+    if footage.flat_asphalt:
+        add_markings(scene, street, *motion.seen_m(duration_s))
+    path = route.draw_route(rng, np.concatenate([patches, scene.take_patches()]), motion)
+    return add_hill(path, motion.slope, length / 2) if motion.slope else path
+
+
+def add_markings(scene: Scene, street: Street, start: float, end: float) -> None:
+    """Paint a solid line along each edge of the road and dashes between the lanes."""
+    body, period = layout.static_body(0, 0, ROAD), scene.rng.uniform(9, 15)
+    lines = [(x, start - 200, end - start + 400) for x in (street.left + 0.2, street.right - 0.2)]
+    for x in street.lane_x[1:]:
+        places = np.arange(start + scene.rng.uniform(0, period), end, period)
+        lines += [(x - street.lane_width / 2, z, period / 4) for z in places]
+    for x, z, length in lines:
+        edges = ((x - 0.07, -0.002, z + length), (0.14, 0.0, 0.0), (0.0, 0.0, -length))
+        scene.place(body, edges, "plain", tint=(400, 410, 420), tile_m=4)
+
+
 def add_hill(path: route.Route, slope: float, hill_m: float) -> HillRoute:
     """Add a hill to a level route. The ground gets a second, inclined copy."""
     hill = path.patches[np.abs(path.patches["down"][:, 2]) > _LONG_M]
@@ -209,10 +237,7 @@ def drive(
     footage = footage or draw_footage(seed, index)
     name = f"{split}/drive-{index:05d}"
     rng, bank = random.Random(f"{name}/{seed}"), texture_bank(split)
-    duration_s = frames / footage.frames_per_s
-    path = route.build(rng, bank, footage.motion, duration_s, dashes=footage.flat_asphalt)
-    if footage.motion.slope:
-        path = add_hill(path, footage.motion.slope, footage.motion.distance_m(duration_s) / 2)
+    path = draw_route(Scene(rng, bank), footage, frames / footage.frames_per_s)
     patches, daylight = path.patches, draw_daylight(rng, footage.condition)
     tints = daylight.tints(patches).astype(np.float32)
     looks = photograph.draw(rng, patches)._replace(gloss=footage.gloss)

@@ -7,6 +7,7 @@ use, determined by the bank's seed and the texture's index.
 
 from collections.abc import Callable
 from functools import lru_cache
+from itertools import product
 from pathlib import Path
 
 import cv2
@@ -35,7 +36,11 @@ class TextureBank:
 
     def __init__(self, seed: tuple[int, ...], folder: str) -> None:
         self.seed = seed
-        self.pictures = _pictures(folder) if folder else ()
+        files = Path(folder).expanduser().rglob("*") if folder else ()
+        self.pictures = tuple(sorted(path for path in files if path.suffix.lower() in _PICTURE_SUFFIXES))
+        if folder and not self.pictures:
+            stated = option("data.shapes.textures", folder)
+            raise ValueError(f"{stated}: no images found; expected a folder of jpg, png or ppm files")
         self.channels = 3 if folder else 1
         self.count = len(self.pictures) or COUNT
         shape = (self.count, int(LEVEL_STARTS[-1]), self.channels)
@@ -67,17 +72,6 @@ def texture_bank(seed: tuple[int, ...], folder: str = "") -> TextureBank:
         ValueError: The folder contains no images.
     """
     return TextureBank(seed, folder)
-
-
-def _pictures(folder: str) -> tuple[Path, ...]:
-    root = Path(folder).expanduser()
-    found = sorted(path for path in root.rglob("*") if path.suffix.lower() in _PICTURE_SUFFIXES)
-    if not found:
-        raise ValueError(
-            f"{option('data.shapes.textures', folder)}: no images found; expected a folder of jpg, png or "
-            "ppm files"
-        )
-    return tuple(found)
 
 
 def _periodic_picture(path: Path) -> UInt8[np.ndarray, "512 512 3"]:
@@ -170,20 +164,15 @@ def _stamp(tile: Tile, rng: np.random.Generator, radius: float, grey: float, sha
     x, y, angle = rng.uniform(0, SIDE), rng.uniform(0, SIDE), rng.uniform(0, 360)
     narrow = radius * rng.uniform(0.35, 1)
     kind = int(rng.integers(3)) if shape == 3 else shape
-    for shift_x in _copies(x, radius):
-        for shift_y in _copies(y, radius):
-            if kind == 0:
-                centre = round(16 * shift_x), round(16 * shift_y)
-                axes = round(16 * radius), round(16 * narrow)
-                cv2.ellipse(tile, centre, axes, angle, 0, 360, grey, -1, cv2.LINE_AA, 4)
-                continue
-            box = cv2.boxPoints(((shift_x, shift_y), (2 * radius, 2 * narrow), angle))
-            points = np.rint(16 * box[: 5 - kind]).astype(np.int32)
-            cv2.fillPoly(tile, [points], grey, cv2.LINE_AA, 4)
-
-
-def _copies(place: float, radius: float) -> list[float]:
-    return [place + shift for shift in (-SIDE, 0, SIDE) if -2 * radius < place + shift < SIDE + 2 * radius]
+    for place in product((x - SIDE, x, x + SIDE), (y - SIDE, y, y + SIDE)):
+        if min(place) <= -2 * radius or max(place) >= SIDE + 2 * radius:
+            continue
+        if kind == 0:
+            centre, axes = ((round(16 * a), round(16 * b)) for a, b in (place, (radius, narrow)))
+            cv2.ellipse(tile, centre, axes, angle, 0, 360, grey, -1, cv2.LINE_AA, 4)
+        else:
+            box = cv2.boxPoints((place, (2 * radius, 2 * narrow), angle))
+            cv2.fillPoly(tile, [np.rint(16 * box[: 5 - kind]).astype(np.int32)], grey, cv2.LINE_AA, 4)
 
 
 def _pattern(rng: np.random.Generator) -> Tile:

@@ -50,6 +50,11 @@ class Scene:
         self.instances += 1
         return self.instances
 
+    def take_patches(self) -> np.ndarray:
+        """Remove the patches that have been placed so far, and return them as one array."""
+        rows, self.rows = self.rows, []
+        return np.array(rows, PATCH)
+
     def place(
         self,
         body: Body,

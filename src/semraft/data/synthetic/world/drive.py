@@ -11,8 +11,10 @@ from jaxtyping import Float32
 
 from semraft.data.synthetic.shapes.photo import develop
 from semraft.data.synthetic.world import geometry, photograph, route
+from semraft.data.synthetic.world.bodies import Scene
 from semraft.data.synthetic.world.dashcam import CockpitParts, draw_cockpit
 from semraft.data.synthetic.world.driving_scene import Daylight, draw_daylight
+from semraft.data.synthetic.world.layout import draw_street
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
 from semraft.sample import Image
@@ -67,10 +69,11 @@ def write_video(
             f"got {frames} of {size[0]} x {size[1]}"
         )
     rng = random.Random(f"val/drive-00000/{seed}")
-    street = route.build(rng, texture_bank("val"), route.Motion(), (frames + 1) / FRAMES_PER_S, dashes=False)
-    daylight = draw_daylight(rng, "clear")
-    drive = Drive(street, daylight, photograph.draw(rng, street.patches)._replace(gloss=0.1), "val", size)
-    tints = daylight.tints(street.patches).astype(np.float32)
+    scene, motion = Scene(rng, texture_bank("val")), route.Motion()
+    patches = route.build_street(scene, draw_street(rng), motion, (frames + 1) / FRAMES_PER_S)
+    course, daylight = route.draw_route(rng, patches, motion), draw_daylight(rng, "clear")
+    drive = Drive(course, daylight, photograph.draw(rng, patches)._replace(gloss=0.1), "val", size)
+    tints = daylight.tints(patches).astype(np.float32)
     cockpit = draw_cockpit(rng, CockpitParts(hood=True, text=True), size)
     path.parent.mkdir(parents=True, exist_ok=True)
     with atomic_write(path) as file, av.open(file, "w", path.suffix.lower()[1:]) as video:

@@ -29,7 +29,6 @@ from semraft.data.synthetic.world.bodies import (
     scale_color,
     upright,
 )
-from semraft.data.synthetic.world.geometry import PATCH
 from semraft.data.synthetic.world.textures import SIDE, Number, TextureBank
 
 SKY_DISTANCE_M = 5000.0
@@ -57,7 +56,7 @@ def build(rng: random.Random, bank: TextureBank) -> tuple[Shaped[np.ndarray, " Q
     add_traffic(scene, street, speed, kind)
     if kind != "country":
         add_people(scene, street)
-    return np.array(scene.rows, dtype=PATCH), ego
+    return scene.take_patches(), ego
 
 
 def rescale_motion(

@@ -13,13 +13,11 @@ from semraft.data.synthetic.world.bodies import (
     CAR,
     LARGE_VEHICLE,
     PERSON,
-    ROAD,
     SKY,
     THIN,
     VEGETATION,
 )
-from semraft.data.synthetic.world.geometry import PATCH, camera_rotation
-from semraft.data.synthetic.world.textures import TextureBank
+from semraft.data.synthetic.world.geometry import camera_rotation
 
 _BLOCK_M = 75.0
 """Length of the roadside that `layout` fills with poles and trees."""
@@ -44,6 +42,11 @@ class Motion:
     def distance_m(self, time_s: float) -> float:
         """Compute the distance that the car has driven after `time_s` seconds."""
         return time_s * self.speed
+
+    def seen_m(self, duration_s: float) -> tuple[float, float]:
+        """Return the start and the end of the part of the street that the camera sees during a drive."""
+        ahead = math.cos(math.radians(self.yaw_deg))
+        return -_BLOCK_M * (2 if ahead < -0.3 else 1), self.distance_m(duration_s) + _BLOCK_M * (1 + ahead)
 
 
 @dataclass(frozen=True)
@@ -87,42 +90,41 @@ class Route:
         return now
 
 
-def build(rng: random.Random, bank: TextureBank, motion: Motion, duration_s: float, *, dashes: bool) -> Route:
-    """Sample a street that is long enough for a drive. With `dashes`, markings are separate patches."""
-    scene, street = bodies.Scene(rng, bank), layout.draw_street(rng)
+def draw_route(rng: random.Random, patches: Shaped[np.ndarray, " Q"], motion: Motion) -> Route:
+    """Sample the camera's mounting and its path along a street."""
+    phases = tuple(rng.uniform(0, 2 * math.pi) for _ in range(4))
+    height_m, tilt = rng.uniform(1.15, 1.9), (rng.gauss(-0.02, 0.05), rng.gauss(0, 0.015))
+    return Route(patches, motion, height_m, tilt, phases)
+
+
+def build_street(
+    scene: bodies.Scene, street: bodies.Street, motion: Motion, duration_s: float
+) -> Shaped[np.ndarray, " Q"]:
+    """Sample the patches of a street with traffic that is long enough for a drive."""
+    rng = scene.rng
     kind = "country" if motion.speed > 20 else rng.choice(("city", "city", "suburb", "suburb", "country"))
     yaw, length = math.radians(motion.yaw_deg), motion.distance_m(duration_s)
-    start, end = (-_BLOCK_M * (2 if math.cos(yaw) < -0.3 else 1), length + _BLOCK_M * (1 + math.cos(yaw)))
     origin = (0.0, 0.0, 0.0)
     layout.add_sky_and_ground(scene, street, layout.Ego(origin, origin, origin, origin))
-    ground = np.array(scene.rows, dtype=PATCH)
+    ground = scene.take_patches()
     ground["turn1"][0, 0] = ground["turn2"][0, 0] = yaw
     ground["texel_count"][1:, 1] *= (length + 4_000) / -ground["down"][1:, 2]
     ground["corner"][1:, 2], ground["down"][1:, 2] = length + 2_000, -length - 4_000
-    blocks = [
-        _block(scene, street, kind, z, yaw) for z in np.arange(start, end, _BLOCK_M) + rng.uniform(0, 30)
-    ]
-    scene.rows.clear()
+    starts = np.arange(*motion.seen_m(duration_s), _BLOCK_M) + rng.uniform(0, 30)
+    blocks = [_block(scene, street, kind, z, yaw) for z in starts]
     _add_traffic(scene, street, motion, duration_s)
-    if dashes:
-        _add_markings(scene, street, start, end)
-    patches = np.concatenate([ground, *blocks, np.array(scene.rows, dtype=PATCH)])
-    phases = tuple(rng.uniform(0, 2 * math.pi) for _ in range(4))
-    return Route(
-        patches, motion, rng.uniform(1.15, 1.9), (rng.gauss(-0.02, 0.05), rng.gauss(0, 0.015)), phases
-    )
+    return np.concatenate([ground, *blocks, scene.take_patches()])
 
 
 def _block(
     scene: bodies.Scene, street: bodies.Street, kind: str, z: float, yaw: float
 ) -> Shaped[np.ndarray, " Q"]:
     """Sample both roadsides from `z` on, for a camera that looks in the direction `yaw`."""
-    scene.rows.clear()
     for side in (-1, 1):
         layout.add_roadside(scene, street, side, kind)
     if kind != "country":
         bodies.add_people(scene, street)
-    block = np.array(scene.rows, dtype=PATCH)
+    block = scene.take_patches()
     block = block[block["position1"][:, 2] < _BLOCK_M - 10]
     hills = block["right"][:, 0] > 100
     for edge, axis in (("right", 0), ("down", 1)):  # Sidewalks and barriers end where the next block starts.
@@ -143,23 +145,26 @@ def _block(
     return np.concatenate([block, far_ends])
 
 
+def add_vehicle(scene: bodies.Scene, x: float, z: float, heading: float, speed: float) -> None:
+    """Add a car or a large vehicle that drives at `speed` meters per second."""
+    large = scene.rng.random() < 0.12
+    turn = scene.rng.gauss(0, 0.002) * (speed > 0)
+    body = bodies.moving_body(scene, x, z, heading, speed * _STEP_S, 0.0, LARGE_VEHICLE if large else CAR)
+    add_parts = bodies.add_large_vehicle if large else bodies.add_car
+    add_parts(scene, body._replace(turn2=(heading + turn, 0.0)))
+
+
 def _add_traffic(scene: bodies.Scene, street: bodies.Street, motion: Motion, duration_s: float) -> None:
-    """Add oncoming, overtaking and preceding vehicles, and crossing ones in front of a standing car."""
+    """Add oncoming, overtaking and preceding vehicles."""
     rng, length = scene.rng, motion.distance_m(duration_s)
-
-    def add(x: float, z: float, heading: float, speed: float) -> None:
-        large = rng.random() < 0.12
-        turn = rng.gauss(0, 0.002) * (speed > 0)
-        body = bodies.moving_body(scene, x, z, heading, speed * _STEP_S, 0.0, LARGE_VEHICLE if large else CAR)
-        add_vehicle = bodies.add_large_vehicle if large else bodies.add_car
-        add_vehicle(scene, body._replace(turn2=(heading + turn, 0.0)))
-
     for lane, x in enumerate(street.lane_x):
         if lane == street.own_lane:
             gap = rng.uniform(10, 45)
             if rng.random() < 0.6:
                 closing = min(rng.uniform(-2, 6), (gap - 8) / duration_s)
-                add(x, gap, 0.0, max(motion.speed - closing, length / duration_s - closing, 0.0))
+                add_vehicle(
+                    scene, x, gap, 0.0, max(motion.speed - closing, length / duration_s - closing, 0.0)
+                )
             continue
         oncoming = lane < len(street.lane_x) // 2
         speed = max(rng.uniform(0.6, 1.4) * motion.speed, rng.uniform(2, 9))
@@ -168,23 +173,5 @@ def _add_traffic(scene: bodies.Scene, street: bodies.Street, motion: Motion, dur
         passed = length - (-speed if oncoming else speed) * duration_s
         z, spacing = min(passed, 0) - rng.uniform(20, 45), rng.uniform(15, 70)
         while z < max(passed, 0) + 60:
-            add(x + rng.uniform(-0.2, 0.2), z, math.pi * oncoming, speed)
+            add_vehicle(scene, x + rng.uniform(-0.2, 0.2), z, math.pi * oncoming, speed)
             z += rng.uniform(10, spacing)
-    if not length or (duration_s < 0.5 and motion.speed < 12 and rng.random() < 0.2):
-        for side in rng.sample((-1, 1), rng.randrange(1, 3)):
-            z = math.copysign(
-                length + 12 + 2 * side + rng.uniform(-3, 3), math.cos(math.radians(motion.yaw_deg))
-            )
-            add(-side * rng.uniform(-3, 8), z, side * math.pi / 2, rng.uniform(3, 12))
-
-
-def _add_markings(scene: bodies.Scene, street: bodies.Street, start: float, end: float) -> None:
-    """Paint a solid line along each edge of the road and dashes between the lanes."""
-    body, period = layout.static_body(0, 0, ROAD), scene.rng.uniform(9, 15)
-    lines = [(x, start - 200, end - start + 400) for x in (street.left + 0.2, street.right - 0.2)]
-    for x in street.lane_x[1:]:
-        places = np.arange(start + scene.rng.uniform(0, period), end, period)
-        lines += [(x - street.lane_width / 2, z, period / 4) for z in places]
-    for x, z, length in lines:
-        edges = ((x - 0.07, -0.002, z + length), (0.14, 0.0, 0.0), (0.0, 0.0, -length))
-        scene.place(body, edges, "plain", tint=(400, 410, 420), tile_m=4)
