@@ -15,15 +15,12 @@ import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
+from semraft.data.checks.sample_checks import LAYOUTS
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, FlowSample
 
 ALIGNED_BYTES = 64
 """Fields start at multiples of this size, because devices require aligned reads."""
-BYTES_PER_PIXEL = {
-    **{"image1": 3, "image2": 3, "flow": 8, "valid": 1, "valid_noc": 1, "backward_flow": 8},
-    **{"backward_valid": 1, "labels1": 1, "labels2": 1, "instances1": 4, "instances2": 4},
-    **{"occluded1": 1, "occluded2": 1, "moving1": 1},
-}
+BYTES_PER_PIXEL = {name: np.dtype(kind).itemsize * prod(shape) for name, (kind, *shape) in LAYOUTS.items()}
 """The size of each field of a sample."""
 
 

@@ -4,7 +4,7 @@ import dataclasses
 import difflib
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Literal
 
@@ -126,7 +126,9 @@ def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str,
     if not headers:
         return "", _entries_without_header(path, lines, names)
     header = min(headers)
-    _require_no_entry_above(plain[: sum(bool(line.strip()) for line in lines[: header.start])], names)
+    for place, text in plain[: sum(bool(line.strip()) for line in lines[: header.start])]:
+        if names.find(text):
+            raise ValueError(f"{place}: {text!r} is above the header of the list: move it below the header")
     rows = list(rows_below(path, lines, header, LIST_COLUMNS))
     filled = [title for title in LIST_COLUMNS if any(title in row.values for row in rows)]
     known = [title for title in filled if any(names.find(row.values.get(title, "")) for row in rows)]
@@ -136,12 +138,6 @@ def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str,
         cells = [row.values[title] for title in known or filled if title in row.values]
         entries.append((row.place, cells[0] if cells else ""))
     return column, entries
-
-
-def _require_no_entry_above(titles: Iterable[_Entry], names: _Names) -> None:
-    for place, text in titles:
-        if names.find(text):
-            raise ValueError(f"{place}: {text!r} is above the header of the list: move it below the header")
 
 
 def _entries_without_header(path: Path, lines: Sequence[str], names: _Names) -> list[_Entry]:

@@ -3,14 +3,14 @@
 import dataclasses
 from collections.abc import Collection
 from functools import partial
-from typing import Literal
+from typing import Any, Literal
 
 import numpy as np
 
 from semraft.data.loader import limit_pairs
 from semraft.notices import option
 from semraft.runs.schema import condition_of
-from semraft.sample import IGNORE_LABEL, FlowDataset, FlowSample, required
+from semraft.sample import IGNORE_LABEL, OPTIONAL_FIELDS, FlowDataset, FlowSample, required
 
 
 def hide_truth(
@@ -64,17 +64,9 @@ def pictures_only(dataset: FlowDataset) -> FlowDataset:
 
 def _pictures_of(sample: FlowSample) -> FlowSample:
     ignored = np.full(sample.valid.shape, IGNORE_LABEL, np.uint8)
-    return FlowSample(
-        id=sample.id,
-        scene=sample.scene,
-        dataset=sample.dataset,
-        image1=sample.image1,
-        image2=sample.image2,
-        flow=np.zeros_like(sample.flow),
-        valid=np.zeros_like(sample.valid),
-        labels1=ignored,
-        labels2=ignored,
-    )
+    fields: dict[str, Any] = dict.fromkeys(OPTIONAL_FIELDS) | {"labels1": ignored, "labels2": ignored}
+    flow, valid = np.zeros_like(sample.flow), np.zeros_like(sample.valid)
+    return dataclasses.replace(sample, flow=flow, valid=valid, sparse=False, **fields)
 
 
 def _without_truth(with_truth: set[str], truth: Literal["all", "static"], sample: FlowSample) -> FlowSample:

@@ -1,7 +1,7 @@
 """Training on all pairs of a dataset, including those of its validation split."""
 
 import dataclasses
-from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from semraft.sample import FlowDataset, Pair
@@ -14,26 +14,14 @@ def merge_splits(train: FlowDataset, val: FlowDataset) -> FlowDataset:
     if not added:
         return train
     ids = frozenset(pair.id for pair in added)
-    return dataclasses.replace(
-        train,
-        pairs=(*train.pairs, *added),
-        problems=(*train.problems, *val.problems),
-        provides=train.provides & val.provides,
-        read=_BySplit(train.read, val.read, ids),
-        read_window=train.read_window
-        and val.read_window
-        and _BySplit(train.read_window, val.read_window, ids),
-        origin=train.origin and val.origin and _BySplit(train.origin, val.origin, ids),
-    )
+    changes: dict[str, Any] = {"problems": (*train.problems, *val.problems)}
+    for name in ("read", "read_window", "origin"):
+        functions = getattr(train, name), getattr(val, name)
+        changes[name] = partial(_call_by_split, functions, ids) if all(functions) else None
+    pairs, provides = (*train.pairs, *added), train.provides & val.provides
+    return dataclasses.replace(train, pairs=pairs, provides=provides, **changes)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class _BySplit:
-    """Calls the function of the split that a pair belongs to. Unlike a closure, it can be pickled."""
-
-    train: Callable[..., Any]
-    val: Callable[..., Any]
-    val_ids: frozenset[str]
-
-    def __call__(self, pair: Pair, *arguments: Any) -> Any:
-        return (self.val if pair.id in self.val_ids else self.train)(pair, *arguments)
+def _call_by_split(functions: tuple[Any, Any], val_ids: frozenset[str], pair: Pair, *arguments: Any) -> Any:
+    """Call the function of the split that a pair belongs to. Unlike a closure, a partial can be pickled."""
+    return functions[pair.id in val_ids](pair, *arguments)

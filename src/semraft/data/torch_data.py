@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import numpy as np
 import torch
@@ -80,15 +81,9 @@ class Augment:
 
 def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
     """Return a dataset that applies `transform` to every sample that it reads."""
-    return replace(dataset, read=_TransformedRead(dataset.read, transform), read_window=None)
+    # A partial rather than a closure, because spawned loader workers receive it pickled.
+    return replace(dataset, read=partial(_read_transformed, dataset.read, transform), read_window=None)
 
 
-@dataclass(frozen=True, slots=True)
-class _TransformedRead:
-    """A class rather than a closure, because spawned loader workers receive it pickled."""
-
-    read: Callable[[Pair], FlowSample]
-    transform: Transform
-
-    def __call__(self, pair: Pair) -> FlowSample:
-        return self.transform(self.read(pair))
+def _read_transformed(read: Callable[[Pair], FlowSample], transform: Transform, pair: Pair) -> FlowSample:
+    return transform(read(pair))

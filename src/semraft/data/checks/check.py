@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
-from jaxtyping import Int64, Integer
+from jaxtyping import Int64
 
 from semraft.data.checks import alignment, alignment_errors
 from semraft.data.checks.alignment import Alignment
@@ -161,6 +161,7 @@ def check_dataset(
         problems += misfits
     table = dataset.label_table
     source_names = {entry.name: entry.id for entry in classes_of(table)} if table else {}
+    roles = (dataset.origin(pair).sizes if dataset.origin else pair.files for pair in dataset.pairs)
     return Report(
         dataset=dataset.name,
         split=dataset.split,
@@ -176,14 +177,9 @@ def check_dataset(
         flow=_flow_statistics(sums, longest_px),
         alignment=alignment.judge(sums),
         scene_changes=tuple(scene_changes),
-        has_flow_files=_has_flow_files(dataset),
+        # A synthetic pair has no files, but it always has flow.
+        has_flow_files=not dataset.pairs or any("flow" in some or not some for some in roles),
     )
-
-
-def _has_flow_files(dataset: FlowDataset) -> bool:
-    """Return whether any pair has a flow file. A synthetic pair has no files, but it always has flow."""
-    roles = (dataset.origin(pair).sizes if dataset.origin else pair.files for pair in dataset.pairs)
-    return not dataset.pairs or any("flow" in some or not some for some in roles)
 
 
 def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measured | Problem:
@@ -206,12 +202,15 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
         "u_px": float(flow[:, 0].sum(dtype=np.float64)),
         "v_px": float(flow[:, 1].sum(dtype=np.float64)),
         "magnitude_px": float(magnitude.sum(dtype=np.float64)),
-        "magnitudes": _counts(np.minimum(magnitude * _BINS_PER_PX, _BINS - 1).astype(np.int64), _BINS),
+        "magnitudes": np.bincount(
+            np.minimum(magnitude * _BINS_PER_PX, _BINS - 1).astype(int), minlength=_BINS
+        ),
     }
     if sample.labels1 is not None:
-        sums["labels"] = _counts(sample.labels1)
+        sums["labels"] = np.bincount(sample.labels1.ravel(), minlength=256)
     if dataset.label_table is not None and dataset.origin is None and "labels1" in pair.files:
-        sums["source_ids"] = _counts(read_source_ids(pair.files["labels1"], dataset.label_table))
+        ids = read_source_ids(pair.files["labels1"], dataset.label_table)
+        sums["source_ids"] = np.bincount(ids.ravel(), minlength=256)
     if test_alignment:
         beside = {}
         for place, other in (("before", number - 1), ("after", number + 1)):
@@ -228,10 +227,6 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
     # With ground truth, the alignment test finds unrelated frames.
     scene_change = not len(flow) and is_scene_change(sample.image1, sample.image2)
     return _Measured(f"{width}x{height}", magnitude_max_px, frames, sums, scene_change)
-
-
-def _counts(values: Integer[np.ndarray, "..."], most: int = 256) -> Int64[np.ndarray, " N"]:
-    return np.bincount(values.ravel(), minlength=most)
 
 
 def _shares(counts: Int64[np.ndarray, " 256"] | None, names: Mapping[str, int]) -> dict[str, float] | None:

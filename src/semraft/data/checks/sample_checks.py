@@ -1,20 +1,19 @@
 """Validation of samples that a user's code creates."""
 
 from collections.abc import Collection
+from typing import Any
 
 import numpy as np
 
 from semraft.ops.classes import CLASSES
 from semraft.sample import IGNORE_LABEL, OPTIONAL_FIELDS, FlowSample
 
-_LAYOUTS = {
-    "image": ("uint8", (3,)),
-    "flow": ("float32", (2,)),
-    "backward_flow": ("float32", (2,)),
-    "labels": ("uint8", ()),
-    "instances": ("int32", ()),
+_KINDS = {"image": ("uint8", 3), "flow": ("float32", 2), "labels": ("uint8",), "instances": ("int32",)}
+LAYOUTS: dict[str, tuple[Any, ...]] = {
+    name: _KINDS.get(name.removeprefix("backward_").rstrip("12"), ("bool",))
+    for name in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS)
 }
-"""The data type and trailing shape of each field other than a mask, by its name without a frame number."""
+"""The data type of each array of a sample, followed by its number of channels if it has that axis."""
 
 
 def find_sample_fault(sample: object, provides: Collection[str] = ()) -> str:
@@ -26,11 +25,10 @@ def find_sample_fault(sample: object, provides: Collection[str] = ()) -> str:
     if not isinstance(sample, FlowSample):
         return f"expected a FlowSample, got {type(sample).__name__}"
     size = getattr(sample.image1, "shape", ())[:2]
-    for name in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS):
+    for name, (dtype, *channels) in LAYOUTS.items():
         array = getattr(sample, name)
         if array is None and name in OPTIONAL_FIELDS and name not in provides:
             continue
-        dtype, channels = _LAYOUTS.get(name.rstrip("12"), ("bool", ()))
         if not isinstance(array, np.ndarray) or array.dtype != dtype or array.shape != (*size, *channels):
             found = f"{array.dtype} {array.shape}" if isinstance(array, np.ndarray) else type(array).__name__
             shape = ", ".join(["H", "W", *map(str, channels)])

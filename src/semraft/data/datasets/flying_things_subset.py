@@ -10,8 +10,8 @@ from pathlib import Path
 
 from semraft.data.datasets import pairs
 from semraft.data.datasets.flying_things import STEPS, SUBSET_FOLDER
-from semraft.data.files.pictures import read_mask
-from semraft.sample import Choose, FlowDataset, Pair
+from semraft.data.datasets.sintel import read_with_masks
+from semraft.sample import FlowDataset, Pair
 
 
 def index(
@@ -66,10 +66,4 @@ def index(
             name = f"{rendering}/{camera}/{direction}/{frame:07d}"
             scene = f"flying-things-subset/{split}/{first_frame[frame]:07d}"
             candidates.append(Pair(id=name, scene=scene, files=files))
-    return pairs.make_dataset("flying-things-subset", split, candidates, listing, _read)
-
-
-def _read(pair: Pair, choose: Choose) -> pairs.Fields:
-    arrays, part = pairs.read_frames(pair, choose, fields={"occluded1": read_mask})
-    pairs.add_out_of_frame(arrays, part)
-    return arrays, part
+    return pairs.make_dataset("flying-things-subset", split, candidates, listing, read_with_masks)

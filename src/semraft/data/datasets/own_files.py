@@ -17,14 +17,7 @@ from jaxtyping import Int32
 from semraft.data.datasets.pair_table import TABLES, Storage, read_pair_table
 from semraft.data.datasets.pairs import Fields, Readers, make_dataset, new_listing, read_frames
 from semraft.data.files.arrays import read_mask_file, validity_key
-from semraft.data.files.channels import (
-    CHANNELS,
-    Channels,
-    alpha_holds_ids,
-    join_channels,
-    read_channels,
-    read_samples,
-)
+from semraft.data.files.channels import CHANNELS, Channels, alpha_holds_ids, join_channels, read_samples
 from semraft.data.files.pictures import holds_ids, read_ids
 from semraft.data.labels.class_table import read_classes, stuff_of
 from semraft.data.labels.label_images import all_hold_ids, identify_classes
@@ -156,7 +149,7 @@ def _read(
 def _read_instances(path: Path, part: FramePart, channels: Channels) -> Int32[np.ndarray, "H W"]:
     """Read instance ids from the stated channels, or else from the numbers or colors of a PNG file."""
     if channels:
-        return read_channels(path, channels, part)
+        return join_channels(path, read_samples(path, part), channels)
     if holds_ids(path):
         return read_ids(path, part).astype(np.int32)
     samples = read_samples(path, part)

@@ -36,7 +36,7 @@ def index(root: Path, split: str, rendering: str = "clean") -> FlowDataset:
                 **{role: place / scene / f"{stem}.png" for role, place in masks.items()},
             }
             candidates.append(Pair(id=f"{scene}/{stem}", scene=f"sintel/{scene}", files=files))
-    return pairs.make_dataset(name, split, candidates, listing, _read)
+    return pairs.make_dataset(name, split, candidates, listing, read_with_masks)
 
 
 def index_final(root: Path, split: str) -> FlowDataset:
@@ -44,7 +44,8 @@ def index_final(root: Path, split: str) -> FlowDataset:
     return index(root, split, rendering="final")
 
 
-def _read(pair: Pair, choose: Choose) -> pairs.Fields:
+def read_with_masks(pair: Pair, choose: Choose) -> pairs.Fields:
+    """Read a window of a pair, and apply those of the `MASKS` that the pair has."""
     arrays, part = pairs.read_frames(pair, choose, fields=dict.fromkeys(MASKS, read_mask))
     if "invalid" in arrays:
         arrays["valid"] &= ~arrays.pop("invalid")

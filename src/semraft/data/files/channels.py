@@ -46,21 +46,14 @@ def read_samples(path: Path, part: FramePart | None = None) -> Integer[np.ndarra
     return choose(bgra.shape[:2]).of(bgra)[..., [2, 1, 0, 3]]
 
 
-def read_channels(path: Path, channels: Channels, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:
-    """Read the ids that the given channels of a PNG file hold together.
-
-    For example, `("green", "blue")` gives `256 * G + B` for an 8-bit file.
+def join_channels(
+    path: Path, samples: Integer[np.ndarray, "H W C"], channels: Channels
+) -> Int32[np.ndarray, "H W"]:
+    """Compute the ids that some channels hold together, such as `256 * G + B` for 8-bit green and blue.
 
     Raises:
         DamagedFile: If the file lacks one of the channels, or an id needs more than 31 bits.
     """
-    return join_channels(path, read_samples(path, part), channels)
-
-
-def join_channels(
-    path: Path, samples: Integer[np.ndarray, "H W C"], channels: Channels
-) -> Int32[np.ndarray, "H W"]:
-    """Compute the ids of `read_channels` from samples that have been read already."""
     ids = np.zeros(samples.shape[:2], np.uint64)
     for name in channels:
         if CHANNELS.index(name) >= samples.shape[2]:

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Literal, NotRequired, TypedDict
 
 from semraft.data.datasets.pairs import SamplePart, new_listing, read_whole
-from semraft.data.files.packed_arrays import PackedFile, Stored, to_bytes
+from semraft.data.files.packed_arrays import OF_A_FRAME, PackedFile, Stored, to_bytes
 from semraft.data.files.pictures import has_16_bits
 from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, Origin, Pair, Problem, Window
 from semraft.storage.atomic import write_bytes, write_text
@@ -28,8 +28,6 @@ from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 
 MANIFEST = "manifest.json"
 UNFINISHED = "packing.json"
-_OF_A_FRAME = ("image", "labels", "instances")
-"""The fields that are stored per frame. A frame's `labels` are `labels1` or `labels2` of a pair."""
 
 ROLES: tuple[Literal["flow", "image1", "image2"], ...] = ("flow", "image1", "image2")
 """The files that each pair has in a pack."""
@@ -254,7 +252,7 @@ def _pack_pair(
         for field in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS):
             if (array := getattr(sample, field)) is None:
                 continue
-            is_of_frame = field[:-1] in _OF_A_FRAME
+            is_of_frame = field[:-1] in OF_A_FRAME
             name, role = (field[:-1], f"image{field[-1]}") if is_of_frame else (field, "flow")
             file = pair.files[field].read_bytes() if name == "image" and images == "files" else b""
             # A pack does not record how many bits a 16-bit frame uses, so it stores the decoded pixels.
@@ -284,7 +282,7 @@ def _place(pair: Pair, role: str, root: Path, provides: frozenset[str]) -> Path:
         partner = "" if "flow" in pair.files else f"+{pair.files['image2'].name}"
         return Path("pairs", path.with_name(f"{path.name}{partner}.pack"))
     # A frame with labels in one pair and none in another needs two files. "u" marks a placeholder field.
-    fields = {f"{kind}{role[-1]}": kind[0] for kind in _OF_A_FRAME}
+    fields = {f"{kind}{role[-1]}": kind[0] for kind in OF_A_FRAME}
     known = "".join(
         letter if field in pair.files else f"u{letter}"
         for field, letter in fields.items()

@@ -17,21 +17,19 @@ import numpy as np
 from isal import isal_zlib
 from jaxtyping import Shaped
 
+from semraft.data.checks.sample_checks import LAYOUTS
 from semraft.data.files.pictures import decode_image
 from semraft.data.files.png import InflateError
-from semraft.sample import Window
+from semraft.sample import OPTIONAL_FIELDS, Window
 from semraft.storage.npz import require_size
 from semraft.storage.records import Count, DamagedFile, parse_json, validate_schema
 
 LARGEST_FILE = 2**30
 """Maximum size in bytes of an image file inside a pack."""
-_KINDS: dict[str, tuple[str | int, ...]] = {
-    "image": ("uint8", 3),
-    **dict.fromkeys(("labels", "labels1", "labels2"), ("uint8",)),
-    **dict.fromkeys(("instances", "instances1", "instances2"), ("int32",)),
-    **dict.fromkeys(("flow", "backward_flow"), ("float32", 2)),
-    **dict.fromkeys(("valid", "valid_noc", "backward_valid", "occluded1", "occluded2", "moving1"), ("bool",)),
-}
+OF_A_FRAME = ("image", "labels", "instances")
+"""The fields that are stored per frame. A frame's `labels` are `labels1` or `labels2` of a pair."""
+_KINDS = {name: LAYOUTS[name] for name in ("flow", "valid", *OPTIONAL_FIELDS)}
+_KINDS |= {name: LAYOUTS[f"{name}1"] for name in OF_A_FRAME}
 """The dtype and the number of channels of each packed array, by name."""
 
 

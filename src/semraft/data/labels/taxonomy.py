@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Int32, Integer, UInt8
 
-from semraft.data.files.channels import read_channels
+from semraft.data.files.channels import join_channels, read_samples
 from semraft.data.files.pictures import holds_ids, read_colors, read_ids
 from semraft.data.labels import public_classes
 from semraft.data.labels.public_classes import CITYSCAPES_CLASSES as CITYSCAPES_CLASSES
@@ -188,7 +188,7 @@ def _stored_ids(path: Path, table: AnyTable, part: FramePart | None) -> Integer[
         if not table.channel:
             remedy = "add the column `color`, or `channel` if one channel holds the ids"
             raise DamagedFile(path, f"holds colors, but {table.path} lists ids only: {remedy}")
-        ids: Integer[np.ndarray, "H W"] = read_channels(path, (table.channel,), part)
+        ids: Integer[np.ndarray, "H W"] = join_channels(path, read_samples(path, part), (table.channel,))
     else:
         ids = read_ids(path, part)
     if ids.dtype != np.uint8 and (largest := ids.max()) > 255:
