@@ -28,7 +28,7 @@ import semraft
 from semraft import runtime
 from semraft.data.files.pictures import read_image
 from semraft.data.frames import FramePair
-from semraft.data.synthetic.world.dashcam import CockpitParts, draw_cockpit
+from semraft.data.synthetic.world.dashcam import draw_cockpit
 from semraft.drive.camera_state import ENOUGH_PAIRS
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene
@@ -66,8 +66,7 @@ def solve(
 
 def behind_a_windshield(frames: Sequence[Image]) -> tuple[list[Image], Mask]:
     """Add reflections, text, bars and a glossy hood, compress with H.264, and return the opaque parts."""
-    dashcam = CockpitParts(hood=True, reflections=0.35, text=True, bars=True)
-    cockpit = draw_cockpit(random.Random(21), dashcam, frames[0].shape[:2])
+    cockpit = draw_cockpit(random.Random(21), frames[0].shape[:2], ("hood", "text", "bars"), reflections=0.35)
     covered = (cockpit.cover(frame.astype(np.float32)).clip(0, 255).astype(np.uint8) for frame in frames)
     return compress([cockpit.record(image) for image in covered], quality=26), cockpit.fixed
 

@@ -5,6 +5,7 @@ import random
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import pairwise
+from typing import get_args
 
 import cv2
 import numpy as np
@@ -12,7 +13,7 @@ from jaxtyping import Float32, Float64, Shaped
 
 from semraft.data.synthetic.world import geometry, layout, photograph, route
 from semraft.data.synthetic.world.bodies import ROAD, SKY, Scene, Street
-from semraft.data.synthetic.world.dashcam import CockpitParts, draw_cockpit
+from semraft.data.synthetic.world.dashcam import Part, draw_cockpit
 from semraft.data.synthetic.world.drive import FIELD_OF_VIEW_DEG, FRAMES_PER_S, Drive
 from semraft.data.synthetic.world.driving_scene import CAMERA_PASSED_M, CONDITIONS, draw_daylight
 from semraft.data.synthetic.world.textures import Split, texture_bank
@@ -43,14 +44,24 @@ class Motion(route.Motion):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Dashcam(CockpitParts):
+class Dashcam:
     """The parts that are fixed to the camera, and the quality of its recording.
 
     Attributes:
+        hood: Whether a glossy hood covers the bottom of the image.
+        body: Whether a part of the car's body covers a side or a corner.
+        reflections: The brightness of the dashboard's reflection in the windshield, from 0 to 1.
+        text: Whether a time stamp is printed on the image.
+        bars: Whether the image has black bars along two edges.
         drops: The number of raindrops on the windshield.
         quality: The JPEG quality from 1 to 100, or None for no compression.
     """
 
+    hood: bool = False
+    body: bool = False
+    reflections: float = 0.0
+    text: bool = False
+    bars: bool = False
     drops: int = 0
     quality: int | None = None
 
@@ -250,7 +261,8 @@ def drive(
     if footage.dark_regions:
         dark = np.array([rng.random() < 0.35 for _ in patches]) & ~np.isin(patches["label"], (ROAD, SKY))
         tints[dark] *= rng.uniform(0.05, 0.25)
-    cockpit = draw_cockpit(rng, footage.dashcam, size)
+    parts = [part for part in get_args(Part) if getattr(footage.dashcam, part)]
+    cockpit = draw_cockpit(rng, size, parts, footage.dashcam.reflections)
     fixed, drops = cockpit.fixed, draw_drops(rng, footage.dashcam.drops, size)
     filmed = Drive(path, daylight, looks, split, size, footage.field_of_view_deg)
 

@@ -34,7 +34,10 @@ def index(
         raise ValueError(f"flying-things: {root} holds the subset: use the dataset flying-things-subset")
     part = {"train": "TRAIN", "val": "TEST"}[split]
     flow_folder = find_folder("flying-things", root / "optical_flow" / part)
-    images = {rendering: _image_folder(root, rendering, part) for rendering in renderings}
+    images = {}
+    for rendering in renderings:
+        png, webp = (root / f"frames_{rendering}pass{suffix}" / part for suffix in ("", "_webp"))
+        images[rendering] = webp if webp.is_dir() and not png.is_dir() else png
     find_folder("flying-things", *images.values())
     sequences = [path for subset in subfolders(flow_folder, "[ABC]") for path in subfolders(subset, r"\d{4}")]
     listing, pairs = new_listing(), []
@@ -57,9 +60,3 @@ def index(
             name = f"{rendering}/{place}/{camera}/{direction}/{frame:04d}"
             pairs.append(Pair(id=name, scene=f"flying-things/{part}/{place}", files=files))
     return make_dataset("flying-things", split, pairs, listing)
-
-
-def _image_folder(root: Path, rendering: str, part: str) -> Path:
-    """Return the folder of the PNG frames, or the folder of the WebP frames if only that exists."""
-    png, webp = (root / f"frames_{rendering}pass{suffix}" / part for suffix in ("", "_webp"))
-    return webp if webp.is_dir() and not png.is_dir() else png

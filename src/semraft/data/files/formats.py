@@ -135,17 +135,16 @@ def write_flow(
     match suffix := path.suffix.lower():
         case ".flo" | ".flo5" | ".pfm":
             valid &= _largest_component(flow) <= UNKNOWN_FLOW_PX
-            known = flow  # It is a copy.
-            known[~valid] = 1e10 if suffix == ".flo" else np.nan
+            flow[~valid] = 1e10 if suffix == ".flo" else np.nan  # The array is a copy.
             if suffix == ".flo":
                 size = struct.pack("<ii", *reversed(valid.shape))
-                write_bytes(path, b"".join([b"PIEH", size, np.ascontiguousarray(known, "<f4").data]))
+                write_bytes(path, b"".join([b"PIEH", size, np.ascontiguousarray(flow, "<f4").data]))
             elif suffix == ".pfm":
-                write_pfm(path, np.dstack([known, np.zeros(valid.shape, np.float32)]))
+                write_pfm(path, np.dstack([flow, np.zeros(valid.shape, np.float32)]))
             else:
                 memory = io.BytesIO()
                 with hdf5().File(memory, "w") as file:
-                    file.create_dataset("flow", data=known, compression="gzip")
+                    file.create_dataset("flow", data=flow, compression="gzip")
                 write_bytes(path, memory.getvalue())
         case ".png":
             scale, offset = _png_scale(path, encoding, *valid.shape)

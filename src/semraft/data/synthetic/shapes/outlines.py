@@ -43,10 +43,8 @@ class OutlineBank:
         kinds = (_polygon, _polygon, _blob, _blob, _star, _pierced, _pierced, _hollow, _branches, _letter)
         mask = kinds[number % len(kinds)](rng)
         self.fields[number] = _signed_distance(mask)
-        rows, columns = np.nonzero(self.fields[number] < 0)
-        centre = (SIDE - 1) / 2
-        for axis, places in enumerate((columns, rows)):
-            self.reach[number, axis] = np.abs(places - centre).max(initial=1) + 1
+        inside = np.argwhere(self.fields[number] < 0)[:, ::-1]
+        self.reach[number] = np.abs(inside - (SIDE - 1) / 2).max(axis=0, initial=1) + 1
         self._made[number] = True
 
 

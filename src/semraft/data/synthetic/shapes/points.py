@@ -121,10 +121,9 @@ def slopes(to_plane, shears, shear_count, frame, k, x, y, steep, count):
             turns = k_x * x[i] + k_y * y[i] + phase
             t = turns - np.floor(turns + 0.5)
             square = t * t
-            value = t * (1 + square * (-40 / 7 + square * (48 / 7)))
             slope = 1 + square * (-120 / 7 + square * (240 / 7))
             along_x = slope * (k_x * steep[0, i] + k_y * steep[2, i])
             along_y = slope * (k_x * steep[1, i] + k_y * steep[3, i])
-            x[i], y[i] = x[i] + u_x * value, y[i] + u_y * value
             steep[0, i], steep[1, i] = steep[0, i] + u_x * along_x, steep[1, i] + u_x * along_y
             steep[2, i], steep[3, i] = steep[2, i] + u_y * along_x, steep[3, i] + u_y * along_y
+        bend(shears, k, number, sign, x, y, count)

@@ -64,10 +64,8 @@ def scene(shapes: ShapesConfig, index: int, split: str = "train") -> FlowSample:
     first, second = (render(layers, frame, shapes.size, outlines, textures) for frame in (0, 1))
     flow, occluded1, stays = flow_and_occlusion(layers, 0, first, second, outlines)
     backward_flow, occluded2, _ = flow_and_occlusion(layers, 1, second, first, outlines)
-    pictures = []
     for frame, seen in enumerate((first, second)):
         cast(shadows, frame, outlines, seen.color)
-        pictures.append(develop(seen.color, light, frame))
     # The last layer is the background, which is not an instance.
     instances = [(seen.layer + 1) * (seen.layer < len(layers.outline) - 1) for seen in (first, second)]
     valid = np.ones(shapes.size, bool)
@@ -76,8 +74,8 @@ def scene(shapes: ShapesConfig, index: int, split: str = "train") -> FlowSample:
         id=name,
         scene=f"shapes/{name}",
         dataset="shapes",
-        image1=pictures[0],
-        image2=pictures[1],
+        image1=develop(first.color, light, 0),
+        image2=develop(second.color, light, 1),
         flow=flow,
         valid=valid,
         valid_noc=stays,

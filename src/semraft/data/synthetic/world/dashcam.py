@@ -1,8 +1,8 @@
 """What a dashcam adds to the street: the car, a reflecting windshield, text and bars."""
 
 import random
-from dataclasses import dataclass
-from typing import NamedTuple
+from collections.abc import Collection
+from typing import Literal, NamedTuple
 
 import cv2
 import numpy as np
@@ -10,28 +10,12 @@ from jaxtyping import Float32
 
 from semraft.sample import Image, Mask
 
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class CockpitParts:
-    """The parts of the image that are fixed to the camera.
-
-    Attributes:
-        hood: Whether a glossy hood covers the bottom of the image.
-        body: Whether a part of the car's body covers a side or a corner.
-        reflections: The brightness of the dashboard's reflection in the windshield, from 0 to 1.
-        text: Whether a time stamp is printed on the image.
-        bars: Whether the image has black bars along two edges.
-    """
-
-    hood: bool = False
-    body: bool = False
-    reflections: float = 0.0
-    text: bool = False
-    bars: bool = False
+Part = Literal["hood", "body", "text", "bars"]
+"""A glossy hood, the car's body at a side or a corner, a printed time stamp, or black bars at two edges."""
 
 
 class Cockpit(NamedTuple):
-    """The layers that `CockpitParts` put over every frame."""
+    """The layers that are fixed to the camera and cover every frame."""
 
     car: Mask
     paint: Float32[np.ndarray, "H W 3"]
@@ -61,26 +45,31 @@ class Cockpit(NamedTuple):
         return image
 
 
-def draw_cockpit(rng: random.Random, parts: CockpitParts, size: tuple[int, int]) -> Cockpit:
-    """Sample the shapes and colors of a dashcam's fixed parts for frames of the given height and width."""
+def draw_cockpit(
+    rng: random.Random, size: tuple[int, int], parts: Collection[Part], reflections: float = 0.0
+) -> Cockpit:
+    """Sample the shapes and colors of a dashcam's fixed parts for frames of the given height and width.
+
+    `reflections` is the brightness of the dashboard's reflection in the windshield, from 0 to 1.
+    """
     height, width = size
     rows, columns = np.indices(size, np.float32)
     x, y = columns / width, rows / height
     edge = rng.uniform(0.76, 0.92) + rng.uniform(0.05, 0.4) * (x - rng.uniform(0.35, 0.65)) ** 2
-    car = (y > edge) & parts.hood
+    car = (y > edge) & ("hood" in parts)
     corner_x, corner_y = rng.choice((0, 1)), rng.choice((0, 0.7, 1, 1))
     part = ((x - corner_x) / rng.uniform(0.1, 0.4)) ** 2 + ((y - corner_y) / rng.uniform(0.2, 0.45)) ** 2
-    car |= (part < 1) & parts.body
+    car |= (part < 1) & ("body" in parts)
     mirror = np.dstack([columns + 0.01 * width * np.sin(9 * x), height * (0.55 - 2.2 * np.abs(y - edge))])
     tint = np.float32(rng.uniform(10, 110)) * np.array([rng.uniform(0.7, 1) for _ in range(3)], np.float32)
     paint = (0.7 + 0.6 * _shapes(rng, size, 6))[..., None] * tint
-    reflection = parts.reflections * _shapes(rng, size, 30) * np.clip(2.5 * y - 0.5, 0, 1)
+    reflection = reflections * _shapes(rng, size, 30) * np.clip(2.5 * y - 0.5, 0, 1)
     text, bars = np.zeros(size, np.uint8), np.zeros(size, bool)
-    if parts.text:
+    if "text" in parts:
         stamp = f"{rng.randrange(2010, 2030)}/{rng.randrange(1, 13):02d}/17 08:{rng.randrange(60):02d} 54km/h"
         place = (round(rng.uniform(0.02, 0.4) * width), round(rng.choice((0.14, 0.9)) * height))
         cv2.putText(text, stamp, place, cv2.FONT_HERSHEY_SIMPLEX, width / 1100, (255,), max(width // 400, 1))
-    if parts.bars:
+    if "bars" in parts:
         bars = np.abs(rng.choice((x, y)) - 0.5) > rng.uniform(0.41, 0.47)
     return Cockpit(car, paint, mirror, rng.uniform(0.05, 0.5), reflection[..., None], text > 127, bars)
 

@@ -12,7 +12,7 @@ from jaxtyping import Float32
 from semraft.data.synthetic.shapes.photo import develop
 from semraft.data.synthetic.world import geometry, photograph, route
 from semraft.data.synthetic.world.bodies import Scene
-from semraft.data.synthetic.world.dashcam import CockpitParts, draw_cockpit
+from semraft.data.synthetic.world.dashcam import draw_cockpit
 from semraft.data.synthetic.world.driving_scene import Daylight, draw_daylight
 from semraft.data.synthetic.world.layout import draw_street
 from semraft.data.synthetic.world.render import shade
@@ -74,7 +74,7 @@ def write_video(
     course, daylight = route.draw_route(rng, patches, motion), draw_daylight(rng, "clear")
     drive = Drive(course, daylight, photograph.draw(rng, patches)._replace(gloss=0.1), "val", size)
     tints = daylight.tints(patches).astype(np.float32)
-    cockpit = draw_cockpit(rng, CockpitParts(hood=True, text=True), size)
+    cockpit = draw_cockpit(rng, size, ("hood", "text"))
     path.parent.mkdir(parents=True, exist_ok=True)
     with atomic_write(path) as file, av.open(file, "w", path.suffix.lower()[1:]) as video:
         stream = video.add_stream(codec, round(FRAMES_PER_S), dict(options))
