@@ -14,6 +14,7 @@ from semraft.drive.clock import ASSUMED_STEP_S, Clock, measure_change
 from semraft.drive.corners import Gray, View, track_corners
 from semraft.drive.mounting import Mounting, Region
 from semraft.drive.update import DriveState, Step, find_road, update_speed, update_state
+from semraft.geometry.derived import to_gray
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints
@@ -140,7 +141,7 @@ def _reduce(*images: Image, max_side: int | None) -> list[Gray]:
     short, long = sorted(images[0].shape[:2])
     pixels = (0.75 * max_side) ** 2 * short / long if max_side and max_side < long else WORKING_PIXELS
     size = reduced_size(images[0].shape, np.clip(pixels, WORKING_PIXELS / 2, WORKING_PIXELS), MIN_SIDE_PX)
-    return [shrink(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in images]
+    return [shrink(to_gray(image), size) for image in images]
 
 
 def _blank(size: tuple[int, ...]) -> DriveState:

@@ -9,7 +9,9 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.geometry.sizes import reduced_size, resize, resize_flow, shrink
+from semraft.drive.robust import fit_robustly
+from semraft.geometry.derived import to_gray
+from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, shrink
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.sample import Image, required
 from semraft.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
@@ -43,20 +45,21 @@ class KnownDepth:
 def use_known_depth(
     known: KnownDepth | None, scene: Scene, image1: Image, image2: Image
 ) -> tuple[Scene, KnownDepth | None]:
-    """Correct a scene with the depth of its image 1, and return it with the depth of its image 2."""
+    """Correct a scene with the depth of its image 1, and return it with the depth of its image 2.
+
+    The scene may be smaller than the images.
+    """
     if scene.inverse_depth is None:
         return scene, known if scene.status != "not rigid" else None
-    full = scene.moving.shape
-    size = reduced_size(full, np.clip(scene.moving.size / 9, MIN_GRID_PIXELS, GRID_PIXELS))
+    full = image1.shape[:2]
+    size = reduced_size(full, np.clip(full[0] * full[1] / 9, MIN_GRID_PIXELS, GRID_PIXELS))
     now, static_px = scene.resized(size), STATIC_PX * size[1] / full[1]
     camera, depth = required(now.camera), required(now.inverse_depth)
     pixels = np.ascontiguousarray(np.indices(size, np.float32)[::-1])
     static, targets = (pixels + flow.transpose(2, 0, 1) for flow in (now.static_flow, now.flow))
     is_fixed = (now.flow[..., 0] == 0) & (now.flow[..., 1] == 0) & (depth == 0)
     usable = ~now.moving & ~is_fixed
-    grays = [
-        shrink(cv2.cvtColor(one, cv2.COLOR_RGB2GRAY), size).astype(np.float32) for one in (image1, image2)
-    ]
+    grays = [shrink(to_gray(image), size).astype(np.float32) for image in (image1, image2)]
     trust = now.confidence * usable * _rate_match(grays, targets, is_fixed, MISMATCH, UNSEEN)
     tolerance_px = static_px + STATIC_FRAC * length(static - pixels)
     is_static = length(targets - static) < tolerance_px
@@ -99,7 +102,7 @@ def _paste(scene: Scene, region: Region, flow: Positions, inverse_depth: Map) ->
     around = cv2.blur(values, (3, 3))
     around = np.asarray(around / cv2.merge([np.maximum(around[..., 3], 1e-3)] * 4), np.float32)
     values = cv2.copyTo(values, region.view(np.uint8), around)
-    use = ((resize(weight, full) > 0.5) & ~scene.moving).view(np.uint8)
+    use = ((interpolate(weight, full) > 0.5) & ~scene.moving).view(np.uint8)
     use &= cv2.inRange(scene.flow, (0, 0), (0, 0)) == 0
     large = resize_flow(np.ascontiguousarray(values[..., :2]), full)
     return replace(
@@ -107,7 +110,7 @@ def _paste(scene: Scene, region: Region, flow: Positions, inverse_depth: Map) ->
         flow=cv2.copyTo(large, use, scene.flow.copy()),
         static_flow=cv2.copyTo(large, use, scene.static_flow.copy()),
         inverse_depth=cv2.copyTo(
-            resize(values[..., 2].copy(), full), use, required(scene.inverse_depth).copy()
+            interpolate(values[..., 2].copy(), full), use, required(scene.inverse_depth).copy()
         ),
     )
 
@@ -146,11 +149,10 @@ def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Re
         return None
     limits = tolerance.ravel()[some].astype(float)
     rows, wanted = terms.reshape(4, -1)[:, some] / limits, depth.ravel()[some] / limits
-    misses = wanted - rows[0]
-    for softness in (8, 4, 2, 1, 0.5, 0.5):
-        weighted = rows / (1 + (misses / softness) ** 2)
-        factors = np.linalg.solve(weighted @ rows.T + 1e-3 * np.eye(4), weighted @ wanted)
-        misses = wanted - factors @ rows
-    if (np.abs(misses) < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
+    scales = 8, 4, 2, 1, 0.5, 0.5
+    factors, misses = fit_robustly(
+        rows.T[:, None], wanted[:, None], np.eye(4)[0], scales, power=1, ridge=1e-3
+    )
+    if (misses < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
         return None
     return np.asarray(np.tensordot(factors.astype(np.float32), terms, 1))

@@ -9,8 +9,8 @@ from semraft.drive.tracks import Reading, View
 from semraft.geometry.types import Scene
 from semraft.objects import Instances
 
-MAX_SAMPLED_SIDE = 64
-"""An object is sampled on a grid with at most about this many points per side."""
+MAX_SAMPLED_SIDE = 32
+"""An object is sampled on a grid of about this many points per side, unless it is very thin."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -54,7 +54,7 @@ def describe_objects(
         zip(objects.boxes.tolist(), readings, strict=True)
     ):
         mask = objects.ids[top:bottom, left:right] == at + 1
-        step = max(min(mask.shape) // MAX_SAMPLED_SIDE, 1)
+        step = max(min(round(mask.size**0.5) // MAX_SAMPLED_SIDE, min(mask.shape) // 16), 1)
         grid = slice(top, bottom, step), slice(left, right, step)
         inside = _interior(mask[::step, ::step])
         if not inside.any():

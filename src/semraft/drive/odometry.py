@@ -7,9 +7,10 @@ import cv2
 import numpy as np
 
 from semraft.drive.corners import REGION_COLUMNS, REGION_ROWS, Points, Tracks, Values, View
+from semraft.drive.robust import fit_robustly
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
-from semraft.kernels.cpu.drive_numba import epipolar_equations
+from semraft.kernels.cpu.fitting_numba import fit_epipolar
 
 CLEAR_PX = 0.4
 """The parallax above which it is not noise."""
@@ -92,13 +93,13 @@ def fit_odometry(view: View, prior: Prior) -> Odometry | None:
     if moves.sum() < MIN_TRACKS:
         return None
     first, second = (rays[moves] for rays in tracks.rays(intrinsics))
-    rotation, translation = _refine(first, second, focal_px, prior)
+    rotation, translation, misses_px = _refine(first, second, focal_px, prior)
     turned, along = first @ rotation.T, _along(second, translation)
     rest = second[:, :2] * turned[:, 2:] - turned[:, :2]
     inverse_depth = (rest * along).sum(axis=1) / ((along**2).sum(axis=1) + 1e-6)
     parallax_px = focal_px * inverse_depth * np.linalg.norm(along, axis=1)
     tolerance_px = np.minimum(2 * LINE_PX + 0.03 * np.abs(parallax_px), LINE_PX / 2 + np.abs(parallax_px) / 4)
-    on_line = np.abs(_equations(first, second, rotation, translation, focal_px, 1)[0]) < tolerance_px
+    on_line = np.abs(misses_px) < tolerance_px
     # Overtaking traffic looks like driving backward, but it is seldom above the horizon.
     votes = (np.sign(parallax_px) * np.where(first[:, 1] < translation[1] * translation[2], 3, 1))[on_line]
     needed = MIN_REVERSE_VOTES if prior.heading_std < UNKNOWN_STD else 0
@@ -133,12 +134,9 @@ def fit_rotation(tracks: Tracks, intrinsics: Matrix) -> tuple[Matrix, Values]:
     first, second = tracks.rays(intrinsics)
     x, y = first[:, :2].T
     slopes = intrinsics[0, 0] * np.stack([np.c_[-x * y, 1 + x * x, -y], np.c_[-1 - y * y, x * y, x]], axis=1)
-    flow, angles = intrinsics[0, 0] * (second - first)[:, :2], np.zeros(3)
-    for scale_px in (4, 2, 1, 0.5, 0.2, 0.1, 0.1):
-        weights = 1 / (1 + ((flow - slopes @ angles) ** 2).sum(axis=1) / scale_px**2) ** 2
-        weighted = (slopes * weights[:, None, None]).reshape(-1, 3).T
-        angles = np.linalg.solve(weighted @ slopes.reshape(-1, 3) + np.eye(3), weighted @ flow.ravel())
-    return cv2.Rodrigues(angles)[0], np.linalg.norm(flow - slopes @ angles, axis=1)
+    flow = intrinsics[0, 0] * (second - first)[:, :2]
+    angles, squares = fit_robustly(slopes, flow, np.zeros(3), (4, 2, 1, 0.5, 0.2, 0.1, 0.1))
+    return cv2.Rodrigues(angles)[0], np.sqrt(squares)
 
 
 def _drives(
@@ -189,48 +187,34 @@ def _along(rays: np.ndarray, translation: np.ndarray) -> np.ndarray:
     return np.asarray(translation[:2] - rays[:, :2] * translation[2])
 
 
-def _equations(
-    first: np.ndarray,
-    second: np.ndarray,
-    rotation: Matrix,
-    translation: Values,
-    focal_px: float,
-    scale_px: float,
-) -> tuple[Values, np.ndarray]:
-    """Return the tracks' distances from their epipolar lines, and the normal equations of a robust fit."""
-    misses, normal = np.empty(len(first)), np.zeros((6, 7))
-    epipolar_equations(first, second, rotation, translation, focal_px, float(scale_px), misses, normal)
-    # The errors of neighboring tracks are not independent, so each counts as less than one measurement.
-    return misses, normal / 9
-
-
 def _search_heading(first: np.ndarray, second: np.ndarray, focal_px: float) -> Values:
     """Try level headings all around, each with the rotation that suits it best."""
-    costs, headings = (
-        [],
-        [np.array([np.sin(yaw), 0, np.cos(yaw)]) for yaw in np.radians(np.arange(-90, 90, 10))],
-    )
-    for heading in headings:
+    yaws, certain = np.radians(np.arange(-90, 90, 10)), np.full(3, 1e15)
+    headings, misses = np.c_[np.sin(yaws), 0 * yaws, np.cos(yaws)], np.empty((len(yaws), len(first)))
+    for heading, own in zip(headings, misses, strict=True):
         rotation = np.eye(3)
-        for scale_px in (8, 3, 1, 1):
-            misses, normal = _equations(first, second, rotation, heading, focal_px, scale_px)
-            rotation = (
-                cv2.Rodrigues(-np.linalg.solve(normal[:3, :3] + np.eye(3), normal[:3, 6]))[0] @ rotation
-            )
-        costs.append(np.log1p((misses / 0.5) ** 2).sum())
-    return headings[np.argmin(costs)]
+        for scale_px in (8.0, 3.0, 1.0, 1.0):
+            step = fit_epipolar(first, second, focal_px, scale_px, certain, heading, rotation, heading, own)
+            rotation = cv2.Rodrigues(step[:3])[0] @ rotation
+    return np.asarray(headings[np.log1p((misses / 0.5) ** 2).sum(axis=1).argmin()])
 
 
-def _refine(first: np.ndarray, second: np.ndarray, focal_px: float, prior: Prior) -> tuple[Matrix, Values]:
-    """Minimize the robust distances from the epipolar lines, with a Gaussian prior on the direction."""
-    rotation, translation = np.eye(3), -prior.heading
-    for scale_px in (16, 8, 4, 2, 1, 0.5, LINE_PX, LINE_PX, LINE_PX):
+def _refine(
+    first: np.ndarray, second: np.ndarray, focal_px: float, prior: Prior
+) -> tuple[Matrix, Values, Values]:
+    """Minimize the robust distances from the epipolar lines, with a Gaussian prior on the direction.
+
+    Returns:
+        The rotation, the translation, and those distances.
+    """
+    rotation, translation, misses = np.eye(3), -prior.heading, np.empty(len(first))
+    slips, step = (np.array([1, 0.3, 1]) * LEVER_STD_M / prior.distance_m) ** 2, np.zeros(6)
+    for scale_px in (16.0, 8.0, 4.0, 2.0, 1.0, 0.5, LINE_PX, LINE_PX, LINE_PX, LINE_PX):
+        rotation, translation = cv2.Rodrigues(step[:3])[0] @ rotation, translation + step[3:]
+        translation /= (translation @ translation) ** 0.5
         expected = -_swing(rotation, prior.heading, prior.distance_m) @ prior.heading
-        slip = np.array([1, 0.3, 1]) * rotation[0, 2] * LEVER_STD_M / prior.distance_m
-        precision = np.r_[1, 1, 1, 1 / (SWAY**2 + prior.heading_std**2 + slip**2)]
-        _, normal = _equations(first, second, rotation, translation, focal_px, scale_px)
-        normal[3:, 6] += precision[3:] * (translation - expected)
-        step = -np.linalg.solve(normal[:, :6] + np.diag(precision), normal[:, 6])
-        rotation = cv2.Rodrigues(step[:3])[0] @ rotation
-        translation = (translation + step[3:]) / np.linalg.norm(translation + step[3:])
-    return rotation, translation
+        precision = 1 / (SWAY**2 + prior.heading_std**2 + slips * rotation[0, 2] ** 2)
+        step = fit_epipolar(
+            first, second, focal_px, scale_px, precision, expected, rotation, translation, misses
+        )
+    return rotation, translation, misses

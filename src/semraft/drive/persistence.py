@@ -28,20 +28,19 @@ def confirm_moving(previous: Scene, scene: Scene, objects: ObjectIds | None) -> 
     Args:
         previous: The scene of the preceding pair, without this check.
     """
-    size = scene.moving.shape
-    if previous.is_rejected or scene.is_rejected or previous.moving.shape != size:
+    if previous.is_rejected or scene.is_rejected:
         return scene
     unlabeled = scene.moving if objects is None else scene.moving & (objects == 0)
     if not unlabeled.any():
         return scene
     parts, moving = number_parts(unlabeled)[unlabeled], scene.moving.copy()
-    confirmed = np.bincount(parts, _carry_forward(previous)[unlabeled])
+    confirmed = np.bincount(parts, resize_mask(_carry_forward(previous), moving.shape)[unlabeled])
     moving[unlabeled] = (confirmed >= MIN_CONFIRMED_FRAC * np.bincount(parts))[parts]
     return replace(scene, moving=moving)
 
 
 def _carry_forward(scene: Scene) -> Region:
-    """Return the pixels of image 2 on which the moving pixels land."""
+    """Return the points of a coarse grid of image 2 on which the moving pixels land."""
     step = max(round((scene.moving.size / GRID_PIXELS) ** 0.5), 1)
     grid = np.s_[step // 2 :: step, step // 2 :: step]
     rows, columns = np.nonzero(scene.moving[grid])
@@ -51,4 +50,4 @@ def _carry_forward(scene: Scene) -> Region:
     inside = in_frame(x, y, (height, width))
     landed[y[inside], x[inside]] = True
     # An approaching object grows, which leaves gaps between the points.
-    return resize_mask(~dilate(~dilate(landed, 3), 3), scene.moving.shape)
+    return ~dilate(~dilate(landed, 3), 3)

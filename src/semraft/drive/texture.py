@@ -10,6 +10,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
+from semraft.drive.robust import fit_robustly
 from semraft.geometry.body import Body, Vector
 from semraft.geometry.sizes import Matrix
 from semraft.sample import Flow, Mask
@@ -83,7 +84,8 @@ def measure_shift(
 
 def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
     """Return the shift that fits the flow of an object's pixels."""
-    pixels = np.argwhere(mask)[:: 1 + mask.sum() // MAX_POINTS, ::-1] + box[:2]
+    places = np.flatnonzero(mask)
+    pixels = np.transpose(np.divmod(places[:: 1 + len(places) // MAX_POINTS], mask.shape[1])[::-1]) + box[:2]
     return _fit_shift(body, pixels.astype(float), pixels + flow[pixels[:, 1], pixels[:, 0]], 1.0).mean
 
 
@@ -112,16 +114,12 @@ def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> 
     rows = body.nearness(starts[:, :1, None]) * np.dstack([axes, -axes @ ends[..., None]])
     wanted = (axes @ flows[..., None])[..., 0]
     # Each pair of points gives a start, so that a minority on the background cannot pull the fit.
-    pairs = np.stack([np.arange(len(rows)), np.random.default_rng(0).permutation(len(rows))], axis=1)
+    pairs = (np.arange(len(rows))[:, None] + (0, len(rows) * 3 // 8 + 1)) % len(rows)
     some, values = rows[pairs].reshape(-1, 4, 3), wanted[pairs].reshape(-1, 4, 1)
     trials = np.linalg.solve(some.swapaxes(1, 2) @ some + np.eye(3), some.swapaxes(1, 2) @ values)[..., 0]
     costs = np.square(rows @ trials.T - wanted[..., None]).sum(axis=1).clip(max=9).sum(axis=0)
-    shift = trials[costs.argmin()]
-    for _ in range(4):
-        misses = np.square(rows @ shift - wanted).sum(axis=1)
-        weights = 1 / (1 + misses / 9) ** 2
-        weighted = (rows * weights[:, None, None]).reshape(-1, 3).T
-        normal = weighted @ rows.reshape(-1, 3) + np.eye(3)
-        shift = np.linalg.solve(normal, weighted @ wanted.ravel())
+    shift, misses = fit_robustly(rows, wanted, trials[costs.argmin()], (3, 3, 3, 3))
+    weights = 1 / (1 + misses / 9) ** 2
+    normal = (rows * weights[:, None, None]).reshape(-1, 3).T @ rows.reshape(-1, 3) + np.eye(3)
     scatter = max(weights @ misses / weights.sum(), 0.3) * max(weights.sum() / INDEPENDENT_POINTS, 1)
     return Shift(shift, scatter * np.linalg.inv(normal), float((misses < 9).sum()))

@@ -17,6 +17,7 @@ from semraft.drive.clock import ASSUMED_STEP_S
 from semraft.drive.texture import measure_shift, shift_of_flow
 from semraft.drive.travel import MAX_DEPTH_M, Travel
 from semraft.geometry.body import Body, Vector
+from semraft.geometry.derived import once_per_frame, to_gray
 from semraft.geometry.sizes import Matrix
 from semraft.objects import Instances
 from semraft.objects.labeling.class_names import common_class
@@ -200,9 +201,9 @@ def follow_objects(
 
 
 def _halve_repeatedly(image: Image) -> list[np.ndarray]:
-    levels = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)]
+    levels = [to_gray(image)]
     while min(levels[-1].shape) > 100:
-        levels.append(cv2.pyrDown(levels[-1]))
+        levels.append(once_per_frame(cv2.pyrDown)(levels[-1]))
     return levels
 
 

@@ -37,10 +37,10 @@ class Travel:
         return self.distance_std_m / self.duration_s
 
 
-def metric_depth(scene: Scene, travel: Travel) -> Float32[np.ndarray, "_ _"]:
+def metric_depth(scene: Scene, distance_m: float | None) -> Float32[np.ndarray, "_ _"]:
     """Return the depth of image 1 in meters. It is NaN where it is unknown or beyond `MAX_DEPTH_M`."""
     depth = np.full(scene.moving.shape, np.nan, np.float32)
-    if scene.inverse_depth is not None and travel.distance_m:
-        is_measured = scene.inverse_depth > travel.distance_m / MAX_DEPTH_M
-        np.divide(travel.distance_m, scene.inverse_depth, out=depth, where=is_measured)
+    if scene.inverse_depth is not None and distance_m:
+        is_measured = scene.inverse_depth > distance_m / MAX_DEPTH_M
+        np.divide(distance_m, scene.inverse_depth, out=depth, where=is_measured)
     return depth

@@ -4,6 +4,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
+from semraft.geometry.derived import once_per_frame
+
 Matrix = Float[np.ndarray, "3 3"]
 
 MIN_SIDE_PX = 64
@@ -21,6 +23,7 @@ def scaling(old: tuple[int, ...], new: tuple[int, ...]) -> Matrix:
     return np.array([[x, 0, (x - 1) / 2], [0, y, (y - 1) / 2], [0, 0, 1]])
 
 
+@once_per_frame
 def resize(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
     """Resize an image to a height and width, by averaging or by bilinear interpolation."""
     if array.shape[:2] == size[:2]:
@@ -34,6 +37,7 @@ def interpolate(array: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
     return array if array.shape[:2] == size[:2] else np.asarray(cv2.resize(array, (size[1], size[0])))
 
 
+@once_per_frame
 def shrink(image: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
     """Reduce an image nearly as `resize` does, but faster: OpenCV averages quickly only over whole pixels."""
     factor = round(image.shape[1] / size[1])
@@ -44,7 +48,10 @@ def resize_flow(flow: Float32[np.ndarray, "_ _ 2"], size: tuple[int, ...]) -> Fl
     """Resize a flow to a height and width, and scale its vectors to the new pixels."""
     if flow.shape[:2] == size[:2]:
         return flow
-    return np.asarray(cv2.transform(interpolate(flow, size), scaling(flow.shape, size)[:2, :2]))
+    factors = scaling(flow.shape, size)[:2, :2]
+    if size[1] > flow.shape[1]:  # The smaller of the two is scaled, which is faster.
+        return interpolate(cv2.transform(flow, factors), size)
+    return np.asarray(cv2.transform(interpolate(flow, size), factors))
 
 
 def resize_mask(mask: np.ndarray, size: tuple[int, ...]) -> np.ndarray:

@@ -8,6 +8,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Float32
 
 from semraft.geometry.body import Body
+from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
 
@@ -144,7 +145,7 @@ class Hints:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Scene:
+class Scene(Deferring):
     """The refined flow of an image pair, and what it shows. All arrays are on the grid of image 1."""
 
     flow: Float32[np.ndarray, "_ _ 2"]
@@ -173,14 +174,30 @@ class Scene:
         """Whether the pair shows no rigid scene, so that its flow has no geometry."""
         return self.camera is None
 
-    def resized(self, size: tuple[int, ...]) -> "Scene":
-        """Return the scene for images of another height and width."""
-        return replace(
+    def resized(self, size: tuple[int, ...], fixed: Bool[np.ndarray, "_ _"] | None = None) -> "Scene":
+        """Return the scene for images of another height and width, in which the pixels `fixed` stand still.
+
+        Few callers read the confidence, the depth and the static flow, so these are computed on demand.
+        """
+
+        def convert(values: np.ndarray, on_fixed: float = 0) -> np.ndarray:
+            resized = resize_flow(values, size) if values.ndim == 3 else interpolate(values, size)
+            if fixed is None:
+                return resized
+            filled = resized.copy() if resized is values else resized
+            # A flow is seen as one number, because a mask on two axes is slow.
+            (filled.view(np.uint64)[..., 0] if values.ndim == 3 else filled)[fixed] = on_fixed
+            return filled
+
+        scene = replace(
             self,
-            flow=resize_flow(self.flow, size),
-            confidence=interpolate(self.confidence, size),
-            moving=resize_mask(self.moving, size),
+            flow=convert(self.flow),
+            moving=convert(self.moving * np.uint8(255)) > 127,
             camera=self.camera and self.camera.warped(scaling(self.moving.shape, size)),
-            inverse_depth=None if self.inverse_depth is None else interpolate(self.inverse_depth, size),
-            static_flow=resize_flow(self.static_flow, size),
         )
+        scene._defer(
+            confidence=lambda: convert(self.confidence, on_fixed=1),
+            inverse_depth=lambda: None if self.inverse_depth is None else convert(self.inverse_depth),
+            static_flow=lambda: convert(self.static_flow),
+        )
+        return scene

@@ -49,17 +49,14 @@ def estimate_pair(
     """Predict one pair without checking the arguments and without warnings. See `estimate` for both.
 
     `labels` are the classes of both images, for a network that is conditioned on them. With
-    `stays_reduced`, the result has the working size, and the caller passes it to `to_full_size`.
+    `stays_reduced`, the result has at most the working size, and the caller passes it to `to_full_size`.
     """
-    size = image1.shape[:2]
-    working = size
-    if settings.max_side is not None:
-        working = reduced_size(size, min(size) * settings.max_side**2 // max(size))
+    size, working = image1.shape[:2], working_size(image1.shape, settings)
     first, second = shrink(image1, working), shrink(image2, working)
     ids = None if objects is None else resize_mask(objects, working)
     small_hints, found = hints.resized(size, working), None
     if settings.fast:
-        scene = refine_scene(first, second, None, ids, hints=small_hints)
+        scene = refine_scene(first, second, None, ids, hints=small_hints, stays_reduced=True)
         if not scene.is_rejected:
             back = _refine_backward(first, second, None, small_hints) if backward else None
             found = with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
@@ -72,14 +69,21 @@ def estimate_pair(
     return found if stays_reduced else to_full_size(found, size, hints)
 
 
+def working_size(size: tuple[int, ...], settings: Settings) -> tuple[int, ...]:
+    """Return the height and width at which images of this size are processed."""
+    if settings.max_side is None:
+        return size[:2]
+    return reduced_size(size, min(size[:2]) * settings.max_side**2 // max(size[:2]))
+
+
 def to_full_size(found: Estimate, size: tuple[int, ...], hints: Hints) -> Estimate:
-    """Resize an estimate from the working size to the height and width of the images."""
+    """Resize an estimate to the height and width of the images."""
     if found.flows[-1].shape[:2] == size[:2]:
         return found
-    found = _resized(found, size[:2])
-    if found.scene is not None and hints.fixed is not None:  # Interpolation has blurred the mask's outline.
-        found.scene.flow[hints.fixed] = 0
-    return found
+    if (scene := found.scene) is None:
+        return _resized(found, size[:2])
+    scene = scene.resized(size[:2], hints.fixed)
+    return _resized(with_scene(found, scene), size[:2])
 
 
 def run_network(
@@ -132,10 +136,7 @@ def _resized(
     others: dict[str, Any] = {
         name: convert(one) for name in names if (one := getattr(found, name)) is not None
     }
-    if found.scene is None:
-        return replace(found, flows=[convert(flow) for flow in found.flows], **others)
-    flows = [*map(convert, found.flows[:-1]), found.scene.flow]
-    return with_scene(replace(found, flows=flows, **others), found.scene.resized(size))
+    return replace(found, flows=[convert(flow) for flow in found.flows], **others)
 
 
 def apply_finish(

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import cv2
 import numpy as np
 
+from semraft.geometry.derived import to_gray
 from semraft.objects.instances import Instances, box_overlaps, number_parts
 from semraft.objects.matching import FrameKey
 from semraft.objects.sources import ObjectSource
@@ -80,7 +81,7 @@ class Tracker:
             flow: The flow from the preceding frame to this one, in its pixels, on a grid of any size. Without
                 it, the tracker computes its own.
         """
-        gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
+        gray = to_gray(image)
         if gray.shape != self.gray.shape:
             self.reset()
         given = None if detections is None else detections.track_ids
@@ -153,15 +154,19 @@ class Tracker:
 
 def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
     """Return the connected parts of a mask of moving pixels that lie mostly outside the labeled objects."""
-    parts = number_parts(moving)
-    numbers = parts[moving]
+    left, top, width, height = cv2.boundingRect(moving.astype(np.uint8, order="C"))
+    box, ids = (
+        np.s_[top : top + max(height, 1), left : left + max(width, 1)],
+        np.zeros(moving.shape, np.int32),
+    )
+    numbers = number_parts(moving[box])[moving[box]]
     sizes = np.bincount(numbers, minlength=1)
     if labeled is not None:
-        numbers[labeled.ids[moving] > 0] = 0
+        numbers[labeled.ids[box][moving[box]] > 0] = 0
     own = np.bincount(numbers, minlength=len(sizes))
     is_kept = (2 * own > sizes) & (own >= MIN_REGION_FRAC * moving.size) & (sizes > 0)
-    parts[moving] = (np.cumsum(is_kept) * is_kept)[numbers]
-    return Instances(parts)
+    ids[box][moving[box]] = (np.cumsum(is_kept) * is_kept)[numbers]
+    return Instances(ids)
 
 
 def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:

@@ -4,6 +4,7 @@ from functools import reduce
 
 import numpy as np
 
+from semraft.geometry.derived import once_per_frame
 from semraft.sample import Image
 from semraft.scene.matching import Box
 
@@ -19,6 +20,13 @@ def find_picture(image1: Image, image2: Image) -> Box:
     """
     rows = _between_bars(_brightest(image1[:, ::16], image2[:, ::16]))
     return rows, _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)
+
+
+@once_per_frame
+def crop(image: Image, rows: tuple[int, int], columns: tuple[int, int]) -> np.ndarray:
+    """Return a contiguous image of these ranges, which is the image itself if it has no bars."""
+    picture = image[slice(*rows), slice(*columns)]
+    return np.ascontiguousarray(image) if picture.shape == image.shape else picture.copy()
 
 
 def _brightest(image1: Image, image2: Image) -> np.ndarray:

@@ -32,9 +32,16 @@ class Camera(NamedTuple):
 
     def targets(self, parallax: Map) -> Positions:
         """Compute the targets of static points with the given parallax."""
-        homogeneous = parallax * self.epipole[:, None, None]
-        homogeneous += self.at_infinity
-        return to_pixels(homogeneous)
+        targets = np.empty((2, *self.at_infinity.shape[1:]), np.float32)
+        far, values = (np.ascontiguousarray(one, np.float32) for one in (self.at_infinity, parallax))
+        scene_numba.targets_of_parallax(
+            far.reshape(3, values.size),
+            self.epipole,
+            values.ravel(),
+            _MIN_DEPTH_RATIO,
+            targets.reshape(2, -1),
+        )
+        return targets
 
     def parallax(self, targets: Positions) -> tuple[Map, Map]:
         """Return the parallax that best explains the targets, and the flow per unit of parallax."""

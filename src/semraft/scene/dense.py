@@ -5,6 +5,7 @@ from typing import Any, Literal
 import cv2
 import numpy as np
 
+from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import reduced_size, resize_flow, shrink
 from semraft.sample import Flow, Image
 
@@ -22,7 +23,7 @@ def opencv_flow(
     `dis` is Dense Inverse Search (Kroeger et al., ECCV 2016) with the preset medium. `farneback` is
     polynomial expansion (Farneback, SCIA 2003) with 5 pyramid levels and 15 px windows.
     """
-    gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
+    gray1, gray2 = to_gray(image1), to_gray(image2)
     if method == "dis":
         return dense_inverse_search(gray1, gray2, start)
     first: Any = None if start is None else start.copy()
@@ -64,5 +65,4 @@ def refine_variationally(image1: Image, image2: Image, flow: Flow, iterations: i
     refinement = cv2.VariationalRefinement.create()
     refinement.setAlpha(_SMOOTHNESS)
     refinement.setFixedPointIterations(iterations)
-    gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
-    return np.asarray(refinement.calc(gray1, gray2, flow), np.float32)
+    return np.asarray(refinement.calc(to_gray(image1), to_gray(image2), flow), np.float32)

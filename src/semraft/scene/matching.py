@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float, Float32, UInt8
 
+from semraft.geometry.derived import once_per_frame, to_gray
 from semraft.kernels.cpu import matching_numba
 from semraft.ops.bounds import in_frame
 from semraft.sample import Image
@@ -14,6 +15,7 @@ Positions = Float32[np.ndarray, "2 _ _"]
 """The x and y coordinates of a grid of points, in pixels."""
 Map = Float32[np.ndarray, "_ _"]
 """A scalar value for each point of a grid."""
+Gray = UInt8[np.ndarray, "_ _"]
 Region = Bool[np.ndarray, "_ _"]
 """A boolean mask over the points of a grid."""
 Features = Float32[np.ndarray, "_ _ 4"]
@@ -41,7 +43,7 @@ class ImagePair(NamedTuple):
     """An image pair with its precomputed matching features."""
 
     image1: Image
-    grays: tuple[Map, Map]
+    grays: tuple[Gray, Gray]
     features: tuple[Features, Features]
     sources: Features
     """The features of image 1 on the half grid."""
@@ -86,16 +88,14 @@ class ImagePair(NamedTuple):
 
 def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None) -> ImagePair:
     """Compute the features of two RGB images, of which `fixed` marks the opaque parts of the vehicle."""
-    gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32) for image in (image1, image2))
-    features = contrast_features(gray1, 0.8, 9), contrast_features(gray2, 0.8, 9)
+    grays = to_gray(image1), to_gray(image2)
+    features = contrast_features(grays[0], 0.8, 9), contrast_features(grays[1], 0.8, 9)
     sources = to_half_grid(features[0])
     gray = np.ascontiguousarray(sources[..., 3])
     texture = np.sqrt(np.abs(local_mean(gray * gray, 5) - local_mean(gray, 5) ** 2))
     pixels = 2 * np.indices(gray.shape, np.float32)[::-1]
     is_open = None if fixed is None else (~fixed).view(np.uint8)
-    return ImagePair(
-        image1, (gray1, gray2), features, sources, np.ascontiguousarray(pixels), texture, is_open
-    )
+    return ImagePair(image1, grays, features, sources, np.ascontiguousarray(pixels), texture, is_open)
 
 
 def to_half_grid(image: np.ndarray) -> np.ndarray:
@@ -105,7 +105,8 @@ def to_half_grid(image: np.ndarray) -> np.ndarray:
     return half.reshape(*half.shape[:2], *image.shape[2:])
 
 
-def contrast_features(gray: Map, blur_px: float, window_px: int) -> Features:
+@once_per_frame
+def contrast_features(gray: np.ndarray, blur_px: float, window_px: int) -> Features:
     """Compute features of which the first three do not depend on exposure and shadows.
 
     Args:
@@ -113,7 +114,7 @@ def contrast_features(gray: Map, blur_px: float, window_px: int) -> Features:
         blur_px: Standard deviation of the blur that is applied first.
         window_px: Side of the neighborhood whose mean and contrast are removed.
     """
-    smooth = np.asarray(cv2.GaussianBlur(gray, (0, 0), blur_px))
+    smooth = np.asarray(cv2.GaussianBlur(gray.astype(np.float32, copy=False), (0, 0), blur_px))
     relative = normalize_contrast(smooth, window_px)
     slope_x, slope_y = (cv2.Sobel(relative, -1, x, 1 - x, scale=SLOPE_GAIN / 8) for x in (1, 0))
     return np.asarray(cv2.merge([relative, slope_x, slope_y, smooth]))

@@ -8,7 +8,7 @@ import numpy as np
 from jaxtyping import Float, Float32
 
 from semraft.geometry.body import Body
-from semraft.ops.bounds import in_frame
+from semraft.kernels.cpu.fitting_numba import align_motion
 from semraft.scene.matching import SLOPE_GAIN, Box, Features, ImagePair, Region, sample
 
 Affine = Float[np.ndarray, "2 3"]
@@ -42,7 +42,7 @@ def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
     reach = int(min(SEARCH_SIZES * mask.sum() ** 0.5, MAX_SEARCH_PX))
     left, top = max(0, columns.start - reach), max(0, rows.start - reach // 4)
     area = pair.grays[1][top : rows.stop + reach // 4, left : columns.stop + reach]
-    area = cv2.resize(area, _scaled_size(area, scale), interpolation=cv2.INTER_AREA)
+    area = cv2.resize(area.astype(np.float32), _scaled_size(area, scale), interpolation=cv2.INTER_AREA)
     best, motion = MIN_CORRELATION, None
     for zoom in ZOOMS:
         width, height = size = _scaled_size(mask, scale * zoom)
@@ -110,20 +110,9 @@ def align(motion: Motion, points: Points, scales: Sequence[tuple[Features, Featu
         points: The pixels of the object in image 1.
         scales: The features of both images, from the most blurred to the sharpest.
     """
-    terms, coefficients = motion.terms(points), motion.coefficients.copy()
-    base = np.float32(0) if motion.base is None else motion.base.targets(*points)
+    terms, coefficients = motion.terms(points).T.astype(float, "C"), motion.coefficients.astype(float, "C")
+    base = np.zeros(points.shape) if motion.base is None else motion.base.targets(*points).astype(float, "C")
     for features1, features2 in scales:
-        wanted = sample(features1, points[:, None])[0, :, 0]
-        for _ in range(8):
-            targets = coefficients.astype(np.float32) @ terms + base
-            brightness, slope_x, slope_y, _ = sample(features2, targets[:, None])[0].T
-            jacobian = np.vstack([slope_x * terms, slope_y * terms]) / SLOPE_GAIN
-            residual, inside = wanted - brightness, in_frame(targets[0], targets[1], features2.shape[:2])
-            weighted = jacobian * (inside / (1 + (residual / 0.3) ** 2))
-            normal = (weighted @ jacobian.T).astype(np.float64)
-            damping = (1e-3 * np.trace(normal) / len(normal) + 1e-6) * np.eye(len(normal))
-            update = np.linalg.solve(normal + damping, weighted @ residual)
-            coefficients += update.reshape(2, -1)
-            if np.abs(update).max() < 0.02:
-                break
+        wanted = sample(features1, points[:, None])[0, :, 0].copy()
+        align_motion(features2, wanted, terms, base, SLOPE_GAIN, coefficients)
     return motion._replace(coefficients=coefficients)

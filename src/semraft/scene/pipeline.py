@@ -5,13 +5,13 @@ from dataclasses import replace
 import cv2
 import numpy as np
 
-from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask
+from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.sample import Flow, Image
-from semraft.scene.bars import find_picture
+from semraft.scene.bars import crop, find_picture
 from semraft.scene.dense import refine_variationally
 from semraft.scene.matches import ObjectIds
-from semraft.scene.matching import Box, Region
+from semraft.scene.matching import Box, ImagePair, Positions, Region
 from semraft.scene.moving import find_moving, static_parallax
 from semraft.scene.proposals import Proposals, propose
 from semraft.scene.selection import Selection, select
@@ -24,26 +24,21 @@ def refine_scene(
     objects: ObjectIds | None = None,
     options: SceneOptions = SceneOptions(),
     hints: Hints = Hints(),
+    stays_reduced: bool = False,
 ) -> Scene:
-    """Refine a finite flow, or DIS if it is None. `semraft.estimate_scene` checks the arguments."""
+    """Refine a finite flow, or DIS if it is None. `semraft.estimate_scene` checks the arguments.
+
+    With `stays_reduced`, a scene that has less detail than the images keeps its smaller size.
+    """
     size = image1.shape[:2]
     box = find_picture(image1, image2)
-    first, second = (np.ascontiguousarray(image[box]) for image in (image1, image2))
+    first, second = (crop(image, *((part.start, part.stop) for part in box)) for image in (image1, image2))
     flow, objects = (None if array is None else np.ascontiguousarray(array[box]) for array in (flow, objects))
     scene = _refine(first, second, flow, objects, options, hints.cropped(*box))
     if first.shape[:2] != size:
-        scene = _with_bars(scene, box, size)
-    if hints.fixed is not None:
-        for values in (
-            scene.flow.view(np.uint64),
-            scene.static_flow.view(np.uint64),
-            scene.moving,
-            scene.inverse_depth,
-        ):
-            if values is not None:  # A flow is seen as one number, because a mask on two axes is slow.
-                values.reshape(size)[hints.fixed] = 0
-        scene.confidence[hints.fixed] = 1
-    return scene
+        scene = _with_bars(scene.resized(first.shape[:2]), box, size)
+    size = scene.moving.shape if stays_reduced else size
+    return scene.resized(size, None if hints.fixed is None else resize_mask(hints.fixed, size))
 
 
 def _refine(
@@ -69,7 +64,7 @@ def _refine(
     if flow is None and objects is None and proposals.is_road_known:
         # No proposal has more detail than the half grid, and a median does most of what the refinement would.
         selection = select(proposals, resize_flow(start, (small[0] // 2, small[1] // 2)), None)
-        refined = resize_flow(cv2.medianBlur(selection.flow, 5), size)
+        refined = np.asarray(cv2.medianBlur(selection.flow, 5))
     else:
         selection = select(proposals, resize_flow(start, size) if flow is None else flow, objects)
         refined = selection.flow
@@ -94,32 +89,31 @@ def _add_subpixel_detail(
 
 def _unveil_road(flow: Flow, proposals: Proposals, veiled: Region) -> None:
     """Give the road's flow to the pixels that show mainly reflections."""
-    road = _to_full_grid(
-        cv2.merge(tuple(proposals.candidates.road - proposals.pair.pixels)), proposals.pair.size
-    )
-    cv2.copyTo(resize_flow(road, flow.shape), veiled.astype(np.uint8), flow)
+    road = _flow_to(proposals.candidates.road, proposals.pair, flow.shape)
+    cv2.copyTo(road, resize_mask(veiled, flow.shape).astype(np.uint8), flow)
 
 
 def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds | None) -> Scene:
     """Find what moves under the final flow and the depth of the rest, and return both at the flow's size."""
-    pair, geometry, small = proposals.pair, proposals.geometry, proposals.pair.size
-    targets = pair.targets_of(resize_flow(flow, small))
+    pair, geometry, size = proposals.pair, proposals.geometry, flow.shape[:2]
+    targets = pair.targets_of(resize_flow(flow, pair.size))
     moving = np.zeros(pair.texture.shape, bool)
     if geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
     parallax = static_parallax(proposals, targets, moving)
-    static = cv2.merge(tuple(geometry.camera.targets(parallax) - pair.pixels))
     scene = Scene(
         flow=flow,
-        confidence=_to_full_grid(selection.confidence, small),
-        moving=_to_full_grid(np.uint8(255) * (moving & (proposals.objects == 0)), small) > 100,
+        confidence=_from_half_grid(selection.confidence, pair, size),
+        moving=_from_half_grid(np.uint8(255) * (moving & (proposals.objects == 0)), pair, size) > 100,
         status=geometry.status,
         reason=geometry.reason,
         has_road=geometry.road is not None,
-        camera=geometry.motion,
-        inverse_depth=_to_full_grid(parallax, small) if geometry.status == "driving" else None,
-        static_flow=_to_full_grid(static, small) if geometry.motion else flow.copy(),
-    ).resized(flow.shape[:2])
+        camera=geometry.motion and geometry.motion.warped(scaling(pair.size, size)),
+        inverse_depth=_from_half_grid(parallax, pair, size) if geometry.status == "driving" else None,
+        static_flow=_flow_to(geometry.camera.targets(parallax), pair, size)
+        if geometry.motion
+        else flow.copy(),
+    )
     if objects is not None:  # A labeled object keeps its exact outline.
         is_moving = np.bincount(proposals.objects[moving], minlength=objects.max() + 1) > 0
         np.copyto(scene.moving, is_moving[objects], where=objects > 0)
@@ -128,11 +122,18 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
     return scene
 
 
-def _to_full_grid(values: np.ndarray, size: tuple[int, int]) -> np.ndarray:
-    """Interpolate bilinearly, as the mean of 2 x 2 repeated points, which is faster than a warp."""
-    doubled = cv2.resize(values, None, fx=2, fy=2, interpolation=cv2.INTER_NEAREST)[: size[0], : size[1]]
-    mean = np.full(2, 0.5)
-    return np.asarray(cv2.sepFilter2D(doubled, -1, mean, mean, None, (0, 0), 0, cv2.BORDER_REPLICATE))
+def _from_half_grid(values: np.ndarray, pair: ImagePair, size: tuple[int, ...]) -> np.ndarray:
+    """Interpolate values on the half grid bilinearly at the pixels of an image of any size."""
+    to_grid, flags = scaling(size, pair.size)[:2] / 2, cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+    return np.asarray(cv2.warpAffine(values, to_grid, (size[1], size[0]), None, flags, cv2.BORDER_REPLICATE))
+
+
+def _flow_to(targets: Positions, pair: ImagePair, size: tuple[int, ...]) -> Flow:
+    """Return the flow to the targets of the half grid, for images of any size."""
+    factors = scaling(pair.size, size).diagonal()[:2, None, None].astype(np.float32)
+    return np.asarray(
+        cv2.merge([_from_half_grid(axis, pair, size) for axis in (targets - pair.pixels) * factors])
+    )
 
 
 def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:

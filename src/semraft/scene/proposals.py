@@ -63,8 +63,7 @@ def propose(
     pair = prepare_pair(image1, image2, hints.fixed)
     if flow is None:
         # Where a sequence has given the road, the other proposals correct most of what DIS gets wrong.
-        grays = [gray.astype(np.uint8) for gray in pair.grays]
-        flow = dense_inverse_search(grays[0], grays[1], is_rough=hints.road is not None)
+        flow = dense_inverse_search(*pair.grays, is_rough=hints.road is not None)
         given = dis = pair.targets_of(flow)
     else:
         given = pair.targets_of(flow)

@@ -96,7 +96,8 @@ def verify_road(pair: ImagePair, camera: Camera, road: Map, marks: Region) -> Ma
     some = some[:: 1 + len(some) // 600]
     factors = np.geomspace(1, 4, 48, dtype=np.float32) * road[-1].mean()
     parallax = np.vstack([road.ravel()[some].clip(0), factors[:, None] * level.ravel()[some]])
-    targets = camera._replace(at_infinity=camera.at_infinity.reshape(3, 1, -1)[..., some]).targets(parallax)
+    far = camera.at_infinity.reshape(3, 1, -1)[..., some].repeat(len(parallax), axis=1)
+    targets = camera._replace(at_infinity=far).targets(parallax)
     sources = np.tile(pair.sources.reshape(-1, 4)[some], (len(parallax), 1, 1))
     cost = feature_distance(sources, sample(pair.features[1], targets))
     support = ((NEUTRAL_COST - cost).clip(0) * pair.contains(targets)).sum(axis=1)

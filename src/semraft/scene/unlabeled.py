@@ -11,10 +11,13 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
+from semraft.geometry.derived import once_per_frame
 from semraft.kernels.cpu import matching_numba
+from semraft.kernels.cpu.fitting_numba import grow_group
 from semraft.scene.matching import (
     NEUTRAL_COST,
     Box,
+    Features,
     ImagePair,
     Map,
     Positions,
@@ -23,7 +26,6 @@ from semraft.scene.matching import (
     length,
     local_mean,
     normalize_contrast,
-    transform,
 )
 from semraft.scene.object_motion import MAX_SEARCH_PX, Affine, Points, align, fit_affine, to_motion
 from semraft.scene.two_view import TwoView
@@ -42,6 +44,8 @@ HULL_BONUS = 0.15
 
 _PATCH, _CORNERS, _CANDIDATES = 9, 800, 6000
 """The patch size on the half grid, and the numbers of patches that are sampled in image 1 and image 2."""
+_FULL_POINTS = 115_000
+"""A half grid with fewer points gets fewer patches, in proportion to its side."""
 _BAND = 16
 """The patches of image 2 are sorted within bands of this many rows, so that a block of them is compact."""
 
@@ -94,10 +98,8 @@ def find_unlabeled_objects(
 def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) -> tuple[Points, Points]:
     """Match corners of image 1 with image 2 by mutual best correlation, in regions below the row `top`."""
     region1, region2, share = region1[top:], region2[top:], 1 - top / len(region1)
-    halves = (
-        cv2.GaussianBlur(features[2 * top :: 2, ::2, 3].copy(), (0, 0), 0.45) for features in pair.features
-    )
-    image1, image2 = (normalize_contrast(half, 15) for half in halves)
+    share *= min(pair.texture.size / _FULL_POINTS, 1) ** 0.5
+    image1, image2 = (_halve(features)[top:] for features in pair.features)
     corners = cv2.goodFeaturesToTrack(image1, round(share * _CORNERS), 1e-3, 2, mask=region1.astype(np.uint8))
     # All textured pixels of image 2 are candidates, because a corner detector does not select the same points
     # twice.
@@ -125,6 +127,12 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) 
     )
 
 
+@once_per_frame
+def _halve(features: Features) -> Map:
+    """Return the normalized brightness on the half grid."""
+    return normalize_contrast(cv2.GaussianBlur(features[::2, ::2, 3].copy(), (0, 0), 0.45), 15)
+
+
 def _patches(image: Map, points: np.ndarray) -> Float32[np.ndarray, "blocks pixels block"]:
     """Extract a zero-mean, unit-norm patch around each point, so that dot products are correlations."""
     patches = np.zeros(
@@ -136,37 +144,20 @@ def _patches(image: Map, points: np.ndarray) -> Float32[np.ndarray, "blocks pixe
 
 def _propose_motions(starts: Points, ends: Points) -> Iterator[tuple[Affine, Points]]:
     """Yield the affine motions of groups of neighboring matches, the largest first, each with its matches."""
-    flow = ends - starts
-    apart_px = length(starts[:, None] - starts[..., None])
-    agree = (apart_px < NEIGHBOR_PX) & (
-        length(flow[:, None] - flow[..., None]) < AGREE_PX + MAX_STRAIN * apart_px
-    )
-    unused = np.ones(starts.shape[1], bool)
+    starts, ends = np.ascontiguousarray(starts), np.ascontiguousarray(ends)
+    apart_px, flows_apart_px = (length(one[:, None] - one[..., None]) for one in (starts, ends - starts))
+    agree = (apart_px < NEIGHBOR_PX) & (flows_apart_px < AGREE_PX + MAX_STRAIN * apart_px)
+    is_near, unused = apart_px < NEIGHBOR_PX / 2, np.ones(starts.shape[1], bool)
     for _ in range(MAX_PROPOSALS):
-        support = (agree & unused).sum(axis=1) * unused
+        support = np.count_nonzero(agree[unused], axis=0) * unused
         if support.max(initial=0) < MIN_MATCHES:
             return
         group = agree[support.argmax()] & unused
         unused &= ~group
         motion = fit_affine(starts[:, group], ends[:, group], AGREE_PX)
-        for _ in range(4):  # The group grows over the whole object.
-            if motion is not None:
-                fits = length(transform(motion, starts) - ends) < AGREE_PX
-                group = fits & (apart_px[:, group & fits] < NEIGHBOR_PX / 2).any(axis=1)
-                motion = (
-                    _least_squares(starts[:, group], flow[:, group]) if group.sum() >= MIN_MATCHES else None
-                )
-        if motion is not None:
+        if motion is not None and grow_group(starts, ends, is_near, AGREE_PX, MIN_MATCHES, motion, group):
             unused &= ~group
             yield motion, starts[:, group]
-
-
-def _least_squares(starts: Points, flow: Points) -> Affine:
-    """Fit an affine motion, regularized toward a translation where the matches span only a few pixels."""
-    center = starts.mean(axis=1)
-    centered = (starts - center[:, None]).astype(np.float64)
-    gradient = np.linalg.solve(centered @ centered.T + 50 * np.eye(2), centered @ flow.T).T
-    return np.column_stack([np.eye(2) + gradient, flow.mean(axis=1) - gradient @ center])
 
 
 def _surroundings(points: Points, size: tuple[int, ...]) -> tuple[Box, Region]:

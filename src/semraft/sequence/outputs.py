@@ -81,7 +81,7 @@ class PairOutput:
     @property
     def depth(self) -> np.ndarray | None:
         """The depth in meters."""
-        return None if self.found.scene is None else metric_depth(self.found.scene, self.travel)
+        return None if self.found.scene is None else metric_depth(self.found.scene, self.travel.distance_m)
 
 
 def _write_colmap(output: PairOutput, place: Callable[[str], Path]) -> None:

@@ -20,11 +20,12 @@ from semraft.drive.object_flow import mark_moving, useful_labels
 from semraft.drive.persistence import confirm_moving
 from semraft.drive.tracks import Reading, Tracks, View, follow_objects
 from semraft.drive.update import DriveState, Step
+from semraft.geometry.derived import share
 from semraft.geometry.lens import centered_intrinsics
-from semraft.geometry.sizes import resize_mask, scaling
+from semraft.geometry.sizes import resize_mask, scaling, shrink
 from semraft.geometry.types import Hints, Scene
 from semraft.inference.api import to_hints
-from semraft.inference.finishing import estimate_pair, to_full_size, with_scene
+from semraft.inference.finishing import estimate_pair, to_full_size, with_scene, working_size
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
@@ -144,6 +145,7 @@ class Steps:
         """
         follows, self._next_name = pair.name == self._next_name, pair.name2
         hints = self.hints_for(pair.image1.shape)
+        share(pair.image1, pair.image2)
         if self.uses_sequence and not is_alone:
             drive = Drive(
                 hints.fixed, hints.intrinsics, self.drive_state, self.options.height_m, self.options.max_side
@@ -198,14 +200,19 @@ class Steps:
             before = Handover() if task.preceding is None else task.preceding.result()
             if (scene := found.scene) is None:
                 return to_full_size(found, image1.shape, hints)
+            working = working_size(image1.shape, task.settings)
             if task.objects is not None and task.readings and not scene.is_rejected:
+                if scene.moving.shape != working:  # The labels have exact outlines.
+                    scene = scene.resized(working)
                 reduced = Instances(resize_mask(task.objects.ids, scene.moving.shape))
                 scene = mark_moving(scene, reduced, task.readings[: reduced.count])
             if task.step.is_repeated:
                 handover = before
             elif task.is_drive:
-                scene, depth = use_known_depth(before.depth, scene, image1, image2)
-                handover = Handover(scene, depth)
+                images = shrink(image1, working), shrink(image2, working)
+                scene, depth = use_known_depth(before.depth, scene, *images)
+                # The caller may change the arrays of the result.
+                handover = Handover(replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy()), depth)
         finally:
             task.handover.set_result(handover)  # The next task must not wait forever, also after an error.
         if task.is_drive and not task.step.is_repeated:
@@ -232,7 +239,7 @@ class Steps:
                 motions += describe_objects(task.objects, readings, scene, view)
             if not task.step.is_repeated:
                 flow = None if (earlier := self.state.handover.scene) is None else earlier.flow
-                if flow is not None and flow.shape != scene.flow.shape:  # It has the working size.
+                if flow is not None and flow.shape != scene.flow.shape:  # It has a reduced size.
                     flow = flow * np.float32(scene.flow.shape[1] / flow.shape[1])
                 regions = self._discovered.update(task.pair.image1, regions, flow)
                 readings, tracks = follow_objects(tracks, regions, images, view, scene.flow, is_labeled=False)

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
@@ -48,8 +49,13 @@ class StreamResult:
     """The camera's speed, or None if it or the time between the frames is not known."""
     speed_std_m_s: float | None = None
     """The standard deviation of the speed, if the lens and the camera's height are right."""
-    depth_m: np.ndarray | None = None
-    """The depth (H, W) in meters, with NaN where it is not known. It is None without a scene."""
+    distance_m: float | None = None
+    """The distance that the camera has moved between the frames, or None if it is not known."""
+
+    @cached_property
+    def depth_m(self) -> np.ndarray | None:
+        """The depth (H, W) in meters, with NaN where it is not known. It is None without a scene."""
+        return None if self.scene is None else metric_depth(self.scene, self.distance_m)
 
 
 class _Frame(NamedTuple):
@@ -182,11 +188,7 @@ class Stream:
 
     def _predict(self, task: Task, number: int) -> StreamResult:
         found, step, travel = self._steps.solve(task), task.step, measured_travel(task.step)
-        motions = self._steps.conclude(task, found, discover(task, found))
-        # The steps keep these two arrays for the next pair.
-        scene = found.scene and replace(
-            found.scene, flow=found.scene.flow.copy(), moving=found.scene.moving.copy()
-        )
+        motions, scene = self._steps.conclude(task, found, discover(task, found)), found.scene
         was_rejected, self._was_rejected = self._was_rejected, scene is not None and scene.is_rejected
         if scene is not None and scene.is_rejected and not was_rejected:
             warn(f"frames {number} and {number + 1} are not refined by the geometry: {scene.reason}")
@@ -201,7 +203,7 @@ class Stream:
             is_repeated=step.is_repeated,
             speed_m_s=travel.speed_m_s,
             speed_std_m_s=travel.speed_std_m_s,
-            depth_m=None if scene is None else metric_depth(scene, travel),
+            distance_m=travel.distance_m,
         )
 
     def reset(self) -> None:

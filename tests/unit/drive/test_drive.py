@@ -203,7 +203,9 @@ def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
     travel = Travel(camera=truth.camera, distance_m=distance_m)
     adopted, road = adopt_travel(scene, travel), pair.sample.labels1 == 0
     assert adopted.camera is truth.camera
-    assert np.nanmedian(np.abs(metric_depth(adopted, travel) * pair.inverse_depth - 1)[road]) < 0.03
+    assert (
+        np.nanmedian(np.abs(metric_depth(adopted, travel.distance_m) * pair.inverse_depth - 1)[road]) < 0.03
+    )
     np.testing.assert_array_equal(adopted.confidence, scene.confidence)
 
 

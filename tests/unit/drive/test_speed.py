@@ -14,7 +14,7 @@ from semraft.data.frames import FramePair
 from semraft.drive import speed
 from semraft.drive.camera_state import Drive, learn_mounting
 from semraft.drive.clock import Clock
-from semraft.kernels.cpu.drive_numba import epipolar_equations, match_patches, trace_path
+from semraft.kernels.cpu.drive_numba import match_patches, trace_path
 from tests.helpers import REAL_DATA, needs_real_data
 
 FOOTAGE = {
@@ -143,24 +143,6 @@ def test_the_patches_costs_equal_a_slow_reference():
         )
         own, other, difference = (one.var(axis=2).mean(axis=1) for one in (patches, seen, patches - seen))
         np.testing.assert_allclose(costs[:, at], difference * 2 * own / (own + other), rtol=1e-3)
-
-
-def test_the_epipolar_equations_have_the_slopes_of_their_distances():
-    rng = np.random.default_rng(0)
-    first, second = (np.c_[rng.normal(0, 0.3, (9, 2)), np.ones(9)] for _ in range(2))
-
-    def evaluate(angles):
-        misses, normal = np.empty(9), np.zeros((6, 7))
-        epipolar_equations(
-            first, second, cv2.Rodrigues(angles)[0], np.array([0.6, 0, -0.8]), 300.0, 2.0, misses, normal
-        )
-        return misses, normal
-
-    misses, normal = evaluate(np.zeros(3))
-    slopes = np.array([(evaluate(1e-6 * axis)[0] - misses) / 1e-6 for axis in np.eye(3)])
-    np.testing.assert_allclose(
-        normal[:3, [0, 1, 2, 6]], slopes / (4 + misses**2) @ np.c_[slopes.T, misses], rtol=1e-3
-    )
 
 
 def test_the_traced_path_is_the_best_of_all_paths():

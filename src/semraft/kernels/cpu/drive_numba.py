@@ -1,4 +1,4 @@
-"""Numba kernels of a drive: the road's patches, the fit of the camera's motion and the hood's outline."""
+"""Numba kernels of a drive: the road's patches and the hood's outline."""
 
 from typing import no_type_check
 
@@ -70,37 +70,6 @@ def smooth_rows(rows, widths):
             row[entry] += keep * (row[entry - 1] - row[entry])
         for entry in range(len(row) - 2, -1, -1):
             row[entry] += keep * (row[entry + 1] - row[entry])
-
-
-@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
-@no_type_check
-def epipolar_equations(first, second, rotation, translation, focal_px, scale_px, misses, normal):
-    """Write the distances of matched rays (N, 3) from their epipolar lines, and their normal equations.
-
-    `normal` (6, 7) gets the weighted products of the slopes in the rotation and the translation, followed by
-    their products with the distances. The weights are those of a Cauchy loss with the scale `scale_px`.
-    """
-    t, ray, row = translation, np.empty(3), np.empty(7)
-    for at in range(len(first)):
-        x, y = second[at, 0], second[at, 1]
-        for axis in range(3):
-            ray[axis] = (
-                rotation[axis, 0] * first[at, 0] + rotation[axis, 1] * first[at, 1] + rotation[axis, 2]
-            )
-        line_x, line_y, line_z = y * t[2] - t[1], t[0] - x * t[2], x * t[1] - y * t[0]
-        scale = focal_px / (np.sqrt(line_x * line_x + line_y * line_y) + 0.02)
-        miss = misses[at] = scale * (line_x * ray[0] + line_y * ray[1] + line_z * ray[2])
-        row[0] = scale * (ray[1] * line_z - ray[2] * line_y)
-        row[1] = scale * (ray[2] * line_x - ray[0] * line_z)
-        row[2] = scale * (ray[0] * line_y - ray[1] * line_x)
-        row[3] = scale * (ray[1] - ray[2] * y) - miss * t[0]
-        row[4] = scale * (ray[2] * x - ray[0]) - miss * t[1]
-        row[5] = scale * (ray[0] * y - ray[1] * x) - miss * t[2]
-        row[6] = miss
-        weight = 1 / (scale_px * scale_px + miss * miss)
-        for one in range(6):
-            for other in range(7):
-                normal[one, other] += weight * row[one] * row[other]
 
 
 @njit(cache=True, nogil=True, fastmath=True, error_model="numpy")

@@ -65,6 +65,19 @@ def planes_of_moments(moments, ridge, fit):
 
 @kernel
 @no_type_check
+def targets_of_parallax(far, epipole, parallax, least, out):
+    """Write `far + parallax * epipole` (`3 N`), divided by its third row, which is at least `least`."""
+    x, y, z = epipole[0], epipole[1], epipole[2]
+    for at in range(len(parallax)):
+        depth = max(far[2, at] + parallax[at] * z, least)
+        out[0, at], out[1, at] = (
+            (far[0, at] + parallax[at] * x) / depth,
+            (far[1, at] + parallax[at] * y) / depth,
+        )
+
+
+@kernel
+@no_type_check
 def parallax_of_targets(far, epipole, targets, out):
     """Write the parallax that best explains each target (`2 N`), and the flow per unit of parallax."""
     x, y, z = epipole[0], epipole[1], epipole[2]

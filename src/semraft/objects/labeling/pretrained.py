@@ -187,6 +187,8 @@ def _fold_norms(model: torch.nn.Module) -> None:
         statistics = norm.running_mean, norm.running_var, 1e-5, norm.weight, norm.bias
         new.weight, new.bias = torch.nn.utils.fuse_conv_bn_weights(old.weight, None, *statistics)
         layer.convolution, layer.normalization = new, torch.nn.Identity()
+        if isinstance(getattr(layer, "activation", None), torch.nn.ReLU):
+            layer.activation.inplace = True
         if old.in_channels == 3:
             layer.register_forward_pre_hook(lambda _, inputs: in_fast_format(inputs[0]))
 

@@ -31,6 +31,20 @@ def test_the_weights_of_cells_are_interpolated_and_normalized(rng):
     np.testing.assert_allclose(weights, reference / reference.sum(axis=2, keepdims=True), rtol=1e-5)
 
 
+def test_the_targets_of_a_parallax_are_divided_by_a_limited_depth(rng):
+    far, parallax, out = (
+        rng.random((3, 9), np.float32),
+        rng.random(9, np.float32),
+        np.empty((2, 9), np.float32),
+    )
+    scene_numba.targets_of_parallax(
+        far, epipole := np.float32([30, -20, -0.5]), parallax, np.float32(0.3), out
+    )
+    points = far + parallax * epipole[:, None]
+    assert points[2].min() < 0.3 < points[2].max()
+    np.testing.assert_allclose(out, points[:2] / points[2].clip(0.3), rtol=1e-5)
+
+
 def test_the_parallax_of_targets_is_the_least_squares_solution(rng):
     far, targets, out = (rng.random((rows, 9), np.float32) + 1 for rows in (3, 2, 2))
     epipole = np.float32([30, -20, 0.5])

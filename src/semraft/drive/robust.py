@@ -1,0 +1,22 @@
+"""The solution of linear equations of which some are outliers."""
+
+import numpy as np
+from jaxtyping import Float
+
+from semraft.kernels.cpu.fitting_numba import fit_reweighted
+
+
+def fit_robustly(
+    rows: Float[np.ndarray, "N K M"],
+    wanted: Float[np.ndarray, "N K"],
+    start: Float[np.ndarray, " M"],
+    scales: tuple[float, ...],
+    power: int = 2,
+    ridge: float = 1.0,
+) -> tuple[Float[np.ndarray, " M"], Float[np.ndarray, " N"]]:
+    """Solve `rows @ x = wanted` as `fit_reweighted` describes, and return x and each group's squared miss."""
+    equations = np.empty((*wanted.shape, len(start) + 1))
+    equations[..., :-1], equations[..., -1] = rows, wanted
+    solution, misses = np.array(start, float), np.empty(len(rows))
+    fit_reweighted(equations, np.array(scales, float), power, ridge, solution, misses)
+    return solution, misses

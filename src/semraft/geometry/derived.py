@@ -1,0 +1,45 @@
+"""Images that are derived from a frame only once, although it is part of two pairs and of several stages."""
+
+import weakref
+from collections.abc import Callable, Hashable
+from functools import wraps
+from typing import Concatenate, ParamSpec
+
+import cv2
+import numpy as np
+
+Arguments = ParamSpec("Arguments")
+Derivation = Callable[Concatenate[np.ndarray, Arguments], np.ndarray]
+
+_derived: dict[int, dict[Hashable, np.ndarray]] = {}
+"""What has been derived from each shared image, by the image's `id`."""
+
+
+def share(*images: np.ndarray) -> None:
+    """Promise that images do not change any more, so that what is derived from each can live as long."""
+    for image in images:
+        if id(image) not in _derived:
+            _derived[id(image)] = {}
+            weakref.finalize(image, _derived.pop, id(image), None)
+
+
+def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:
+    """Keep a function's result for each shared image. The result is shared too, and must not be changed."""
+
+    @wraps(function)
+    def derive(image: np.ndarray, /, *arguments: Arguments.args, **options: Arguments.kwargs) -> np.ndarray:
+        known, key = _derived.get(id(image)), (function, arguments, *options.items())
+        if known is not None and key in known:
+            return known[key]
+        result = function(image, *arguments, **options)
+        if known is not None and not np.may_share_memory(result, image):  # A view would keep its image alive.
+            share(known.setdefault(key, result))
+        return result
+
+    return derive
+
+
+@once_per_frame
+def to_gray(image: np.ndarray) -> np.ndarray:
+    """Convert an RGB image to gray levels."""
+    return cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)

@@ -1,0 +1,84 @@
+"""What is derived from a frame only once, and the arrays of a scene that are resized on demand."""
+
+import copy
+import dataclasses
+import gc
+import pickle
+import weakref
+from itertools import islice
+
+import numpy as np
+import pytest
+
+import semraft
+from semraft.geometry import types
+from semraft.geometry.derived import share, to_gray
+from semraft.geometry.sizes import resize, shrink
+from semraft.scene import matching
+from semraft.sequence import steps
+from tests.unit.sequence.drives import drive_pairs
+
+
+def test_only_a_shared_image_keeps_what_is_derived_from_it_and_only_while_it_lives():
+    image = np.zeros((8, 12, 3), np.uint8)
+    assert to_gray(image).max() == 0
+    image += 9
+    assert to_gray(image).min() == 9
+    share(image)
+    assert shrink(to_gray(image), (4, 6)) is shrink(to_gray(image), (4, 6))
+    assert shrink(to_gray(image), (2, 3)).shape == (2, 3)
+    assert resize(image, (8, 12)) is image
+    gone = weakref.ref(image), weakref.ref(shrink(to_gray(image), (4, 6)))
+    del image
+    gc.collect()
+    assert [one() for one in gone] == [None, None]
+
+
+def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(monkeypatch):
+    calls, normalize = [], matching.normalize_contrast
+    monkeypatch.setattr(matching, "normalize_contrast", lambda *given: calls.append(1) or normalize(*given))
+
+    def last_flow():
+        stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0)
+        return [stream.push(pair.sample.image1) for pair in islice(drive_pairs(), 4)][-1].flow
+
+    flow = last_flow()
+    assert len(calls) == 4
+    monkeypatch.setattr(steps, "share", lambda *_: None)
+    np.testing.assert_array_equal(last_flow(), flow)
+    assert len(calls) == 4 + 6
+
+
+@pytest.fixture
+def scene():
+    ones = np.ones((4, 6), np.float32)
+    return types.Scene(
+        flow=np.dstack([ones, ones]),
+        confidence=ones / 2,
+        moving=ones > 0,
+        status="driving",
+        reason="",
+        has_road=False,
+        camera=None,
+        inverse_depth=ones / 4,
+        static_flow=np.dstack([3 * ones, ones]),
+    )
+
+
+def test_a_resized_scene_computes_an_array_once_and_only_if_it_is_read(scene, monkeypatch):
+    fixed = np.arange(8)[:, None].repeat(18, axis=1) == 7
+    large, calls, interpolate = scene.resized((8, 18), fixed), [], types.interpolate
+    monkeypatch.setattr(types, "interpolate", lambda *given: calls.append(1) or interpolate(*given))
+    assert large.confidence is large.confidence
+    assert len(calls) == 1
+    fields = large.flow, large.static_flow, large.confidence, large.inverse_depth, large.moving
+    assert [one[0, 0].tolist() for one in fields] == [[3, 2], [9, 2], 0.5, 0.25, True]
+    assert [one[7, 0].tolist() for one in fields] == [[0, 0], [0, 0], 1, 0, False]
+    assert not hasattr(large, "depth")
+
+
+@pytest.mark.parametrize(
+    "duplicate", [copy.copy, copy.deepcopy, dataclasses.replace, lambda one: pickle.loads(pickle.dumps(one))]
+)
+def test_a_copy_of_a_resized_scene_has_all_its_arrays(scene, duplicate):
+    assert duplicate(scene.resized((8, 12))).static_flow[7, 11].tolist() == [6, 2]
