@@ -14,7 +14,7 @@ from semraft.sample import Image, Mask
 
 CONTEXT_FRAC = 0.04
 """The model sees this fraction of the image's width above and below the boxes."""
-WINDOW_CELLS = 4
+WINDOW_CELLS = 6
 """The decoder reads the features of a box and of this many cells of 16 x 16 input pixels around it."""
 _MEAN, _STD = np.array([[123.675, 116.28, 103.53], [58.395, 57.12, 57.375]], np.float32)
 """The statistics of ImageNet, by which SAM 2 normalizes its input."""
