@@ -1,4 +1,4 @@
-"""Shared support for the Numba kernels: dispatch, threading and a writable cache directory.
+"""Shared support for the Numba kernels: decorators, dispatch, threading and a writable cache directory.
 
 Numba caches compiled code next to the sources or in the user's home directory. It fails if neither is
 writable, as in a container whose user owns no files. In that case the cache goes to a private folder in the
@@ -9,6 +9,7 @@ which adds three seconds to the first call. They loop over slices rather than fr
 array, where Numba's check for negative indices makes a loop eight times slower.
 """
 
+import inspect
 import os
 import stat
 import tempfile
@@ -29,6 +30,29 @@ from semraft.notices import inform, warn
 
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
+
+
+def _decorator(**options: Any) -> Callable[[Callable[..., Any]], Any]:
+    """Return `njit` with these options. It removes the tests' type checks, which Numba cannot compile.
+
+    Numba's cache does not notice a change of the options, so delete the cached kernels after one.
+    """
+    return lambda func: njit(**options)(inspect.unwrap(func))
+
+
+kernel = _decorator(cache=True, nogil=True, fastmath=REORDERED_SUMS, error_model="numpy")
+"""Compile a kernel that may reorder sums. NaN keeps its meaning, and division by zero does not raise."""
+checked_kernel = _decorator(cache=True, nogil=True, fastmath=REORDERED_SUMS)
+"""Like `kernel`, but division by zero raises an error."""
+exact_kernel = _decorator(cache=True, nogil=True, error_model="numpy")
+"""Like `kernel`, but operations keep their order and rounding."""
+exact_checked_kernel = _decorator(cache=True, nogil=True)
+finite_kernel = _decorator(cache=True, nogil=True, fastmath=True, error_model="numpy")
+"""Like `kernel`, but all values are assumed to be finite, and functions may be approximated."""
+inlined = _decorator(cache=True, nogil=True, error_model="numpy", forceinline=True)
+"""An `exact_kernel` that is inlined, because a call with many arrays costs as much as several points."""
+expanded = _decorator(inline="always")
+"""Copy a function into each kernel that calls it, where it is compiled with that kernel's options."""
 
 
 def require_cache() -> None:

@@ -1,13 +1,16 @@
-"""The Numba kernels work when neither the package folder nor the home folder is writable."""
+"""The kernels' decorators, and their cache when the package and home folders are not writable."""
 
+import math
 import os
 from pathlib import Path
 
 import numba
 import pytest
+from jaxtyping import jaxtyped
 from numba.core import caching
 
 from semraft.kernels import compiled
+from tests.first_calls import checked
 
 
 def _nothing_is_writable(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:
@@ -54,3 +57,15 @@ def test_code_is_not_loaded_from_a_folder_that_others_can_write(
     numba.config.reload_config()
     assert folder.name != f"semraft-{os.getuid()}"
     assert folder.stat().st_mode & 0o077 == 0
+
+
+def _divide(one, other):
+    return one / other
+
+
+def test_kernels_compile_under_type_checks_and_only_checked_ones_raise(monkeypatch, tmp_path):
+    monkeypatch.setattr(numba.config, "CACHE_DIR", str(tmp_path))
+    wrapped = jaxtyped(typechecker=checked)(_divide)
+    assert compiled.kernel(wrapped)(1.0, 0.0) == math.inf
+    with pytest.raises(ZeroDivisionError):
+        compiled.checked_kernel(wrapped)(1, 0)  # Another signature, because the cache ignores the options.

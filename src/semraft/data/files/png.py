@@ -9,13 +9,13 @@ Source: W3C, Portable Network Graphics (PNG) Specification, third edition, 5 (ch
 import struct
 import sys
 from pathlib import Path
-from typing import NamedTuple, cast, no_type_check
+from typing import NamedTuple, cast
 
 import numpy as np
 from isal import isal_zlib
 from jaxtyping import UInt8, UInt16
 
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import exact_checked_kernel, exact_kernel
 from semraft.sample import DamagedFile, Window
 from semraft.storage.npz import MAX_INFLATED, require_size
 
@@ -147,8 +147,7 @@ def stored_pixels(
     return pixels if header.depth == 8 else pixels.view(">u2").astype(np.uint16)
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _unfilter(rows, pixel_bytes, samples):
     """Undo the row filters into `samples`, which has a leading row and a leading pixel of zeros."""
     ahead, end = np.uint64(pixel_bytes), np.uint64(samples.shape[1])  # Unsigned indices skip wraparound.
@@ -171,8 +170,7 @@ def _unfilter(rows, pixel_bytes, samples):
                 row[x] = stored[x - ahead] + _paeth(row[x - ahead], above[x], above[x - ahead])
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _paeth(left, above, corner):
     """Return the Paeth predictor: the neighbor closest to left + above - corner, the first on a tie."""
     # The choice is unpredictable, so 16-bit arithmetic without branches halves the time.

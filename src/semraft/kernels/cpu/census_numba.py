@@ -1,7 +1,6 @@
 """Numba kernels for the soft census difference and its gradient. The reference is `ops.census`."""
 
 from collections.abc import Callable
-from typing import no_type_check
 
 import numpy as np
 import torch
@@ -9,7 +8,7 @@ from jaxtyping import Float
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import REORDERED_SUMS, in_threads, njit
+from semraft.kernels.compiled import exact_checked_kernel, in_threads, kernel
 
 CENSUS_RADIUS_PX = 3
 PATCH_PX = 2 * CENSUS_RADIUS_PX + 1
@@ -48,16 +47,14 @@ _CENTRE = CENSUS_RADIUS_PX * PATCH_PX + CENSUS_RADIUS_PX
 _SOFT, _HALF = np.float32(CENSUS_SOFTNESS**2), np.float32(HAMMING_SOFTNESS)
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _inner(padded, image, y):
     """Return a row of a padded image without its padding."""
     return padded[image, y + CENSUS_RADIUS_PX, CENSUS_RADIUS_PX : padded.shape[2] - CENSUS_RADIUS_PX]
 
 
 # error_model="numpy" removes the check for division by zero, so the loops over x can be vectorized.
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS, error_model="numpy")
-@no_type_check
+@kernel
 def _sum_differences(start, stop, grey1, grey2, difference):
     _, height, width = difference.shape
     for line in range(start, stop):
@@ -77,8 +74,7 @@ def _sum_differences(start, stop, grey1, grey2, difference):
             total[x] *= np.float32(1 / (PATCH_PX**2 - 1))
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS, error_model="numpy")
-@no_type_check
+@kernel
 def _sum_slopes(start, stop, grey1, grey2, gradient, of_grey2):
     """Accumulate the gradient. Each pair of neighboring pixels contributes through both of their patches."""
     _, height, width = of_grey2.shape

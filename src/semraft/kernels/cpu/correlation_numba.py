@@ -7,13 +7,12 @@ the existing gradients.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import no_type_check
 
 import numpy as np
 from jaxtyping import Float
 from torch import Tensor
 
-from semraft.kernels.compiled import REORDERED_SUMS, in_threads, njit
+from semraft.kernels.compiled import checked_kernel, expanded, in_threads
 
 
 def look_up(
@@ -76,8 +75,7 @@ def _levels(pyramid: Sequence[Tensor], windows: Tensor) -> Iterator[tuple[float,
         yield 0.5**level, maps.numpy(), windows.numpy()[..., level * taps : (level + 1) * taps]
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _place(point, scale, radius, height, width):
     """Return a window's top-left corner and fractional offsets. Distant and NaN points move just outside."""
     x, y = point[0] * np.float32(scale), point[1] * np.float32(scale)
@@ -88,8 +86,7 @@ def _place(point, scale, radius, height, width):
     return int(left) - radius, int(top) - radius, x - left, y - top
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _look_up(start, stop, volume, points, scale, radius, windows):
     size = 2 * radius + 2
     _, height, width = volume.shape
@@ -106,8 +103,7 @@ def _look_up(start, stop, volume, points, scale, radius, windows):
         _blend(cells, dx, dy, windows[n])
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _blend(cells, dx, dy, window):
     """Interpolate an integer window bilinearly. The output is ordered by x, then by y."""
     size = cells.shape[0] - 1
@@ -118,8 +114,7 @@ def _blend(cells, dx, dy, window):
             window[j * size + i] = upper + dy * (lower - upper)
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _unblend(window, dx, dy, cells):
     """Apply the transpose of `_blend`, which distributes the samples' gradient over the integer window."""
     size = cells.shape[0] - 1
@@ -135,8 +130,7 @@ def _unblend(window, dx, dy, cells):
             cells[i + 1, j + 1] += dx * lower
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _spread(start, stop, gradient, points, scale, radius, total):
     size = 2 * radius + 2
     _, height, width = total.shape
@@ -149,8 +143,7 @@ def _spread(start, stop, gradient, points, scale, radius, total):
                 total[n, top + i, left + j] += cells[i, j]
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _correlate(start, stop, features1, features2, points, scale, radius, windows):
     size = 2 * radius + 2
     _, height, width, channels = features2.shape
@@ -171,8 +164,7 @@ def _correlate(start, stop, features1, features2, points, scale, radius, windows
         _blend(cells, dx, dy, windows[image, cell])
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _correlate_backward(
     start, stop, gradient, features1, features2, points, scale, radius, gradient1, gradient2
 ):

@@ -1,13 +1,11 @@
 """Numba kernel for the truncated distance transform. The reference is `ops.distance.squared_by_windows`."""
 
-from typing import no_type_check
-
 import numpy as np
 import torch
 from jaxtyping import Bool, Int16
 from torch import Tensor
 
-from semraft.kernels.compiled import in_threads, njit
+from semraft.kernels.compiled import exact_checked_kernel, in_threads
 
 
 def squared_distances(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Tensor, "M H W"]:
@@ -17,8 +15,7 @@ def squared_distances(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Tens
     return squared
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _search(start, stop, mask, radius_px, squared):
     """Scan each row in both directions, then take the minimum over all vertical offsets."""
     _, height, width = mask.shape
@@ -45,8 +42,7 @@ def _search(start, stop, mask, radius_px, squared):
                     _lower(nearest, of_rows[y + step], further)
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _lower(nearest, there, further):
     for x in range(nearest.size):
         found = np.int16(there[x] + further)

@@ -1,14 +1,11 @@
 """Numba kernels of a drive: the road's patches and the hood's outline."""
 
-from typing import no_type_check
-
 import numpy as np
 
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import finite_kernel
 
 
-@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
-@no_type_check
+@finite_kernel
 def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
     """Write the mean squared difference of each patch (P, lines, samples) at each level to `costs` (P, L).
 
@@ -60,8 +57,7 @@ def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
             last, last_x, last_y = at, center_x, center_y
 
 
-@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
-@no_type_check
+@finite_kernel
 def smooth_rows(rows, widths):
     """Smooth each row in place with a two-sided exponential filter that has its own width in entries."""
     for at in range(len(rows)):
@@ -72,8 +68,7 @@ def smooth_rows(rows, widths):
             row[entry] += keep * (row[entry + 1] - row[entry])
 
 
-@njit(cache=True, nogil=True, fastmath=True, error_model="numpy")
-@no_type_check
+@finite_kernel
 def trace_path(gains, step_costs, path):
     """Write the row in each column of the path with the largest sum of gains, less the costs of its steps."""
     (height, width), reach = gains.shape, len(step_costs) - 1

@@ -1,14 +1,12 @@
 """Numba kernels of the iterative fits, whose many small steps would cost more in NumPy than their sums."""
 
-from typing import no_type_check
-
 import numpy as np
 
-from semraft.kernels.cpu.vectors import kernel, load
+from semraft.kernels.compiled import kernel
+from semraft.kernels.cpu.vectors import load
 
 
 @kernel
-@no_type_check
 def solve(system):
     """Return the solution of positive definite equations (M, M + 1), which this overwrites."""
     count = len(system)
@@ -24,7 +22,6 @@ def solve(system):
 
 
 @kernel
-@no_type_check
 def _add_equation(system, equation, weight):
     """Add an equation (M + 1), whose last entry is its right side, to normal equations (M, M + 1)."""
     for row in range(len(system)):
@@ -33,7 +30,6 @@ def _add_equation(system, equation, weight):
 
 
 @kernel
-@no_type_check
 def fit_reweighted(equations, scales, power, ridge, solution, misses):
     """Improve the `solution` (M) of groups of equations (N, K, M + 1) by reweighted least squares.
 
@@ -60,7 +56,6 @@ def fit_reweighted(equations, scales, power, ridge, solution, misses):
 
 
 @kernel
-@no_type_check
 def align_motion(features, wanted, terms, base, slope_gain, coefficients):
     """Take robust Gauss-Newton steps until the brightness at `coefficients @ terms + base` is `wanted`.
 
@@ -99,7 +94,6 @@ def align_motion(features, wanted, terms, base, slope_gain, coefficients):
 
 
 @kernel
-@no_type_check
 def grow_group(starts, ends, is_near, tolerance_px, least, motion, group):
     """Fit an affine `motion` (2, 3) to more and more matches (2, N), and return whether `least` remain.
 
@@ -134,7 +128,6 @@ def grow_group(starts, ends, is_near, tolerance_px, least, motion, group):
 
 
 @kernel
-@no_type_check
 def fit_epipolar(first, second, focal_px, scale_px, precision, expected, rotation, translation, misses):
     """Write the distances of matched rays (N, 3) from their epipolar lines, and return a Gauss-Newton step.
 

@@ -1,17 +1,15 @@
 """Numba kernels that compute the features of images, and compare them at points and in patches."""
 
-from typing import no_type_check
-
 import numpy as np
 
-from semraft.kernels.cpu.vectors import kernel, lane_max, lane_sum, load, store, where
+from semraft.kernels.compiled import kernel
+from semraft.kernels.cpu.vectors import lane_max, lane_sum, load, store, where
 
 BLOCK = 32
 """The number of patches of image 2 that are compared with a patch of image 1 at once."""
 
 
 @kernel
-@no_type_check
 def normalize_contrast(padded, window, noise, out):
     """Write each value minus its window's mean, divided by `noise` plus the window's standard deviation."""
     width, share = out.shape[1], np.float32(1 / window**2)
@@ -39,7 +37,6 @@ def normalize_contrast(padded, window, noise, out):
 
 
 @kernel
-@no_type_check
 def match_costs(sources, features, is_open, targets, neutral, costs, cells):
     """Write the cost of matching `sources` (`h w 4`) with `features` (`H W 4`), interpolated at `targets`.
 
@@ -72,7 +69,6 @@ def match_costs(sources, features, is_open, targets, neutral, costs, cells):
 
 
 @kernel
-@no_type_check
 def unit_patches(padded, points, side, patches):
     """Write the patch at each point, with a mean of 0 and a norm of 1, as `N/BLOCK side*side BLOCK`."""
     for number in range(points.shape[1]):
@@ -94,7 +90,6 @@ def unit_patches(padded, points, side, patches):
 
 
 @kernel
-@no_type_check
 def best_correlations(patches1, patches2, points1, points2, reach_x, reach_y, best, best_scores, rivals):
     """Write the best match within reach of each patch of image 1, and the best score of each of image 2.
 

@@ -19,7 +19,7 @@ from numba.extending import overload, register_jitable
 from torch import Tensor
 from torch.autograd.function import once_differentiable
 
-from semraft.kernels.compiled import REORDERED_SUMS, in_threads, njit
+from semraft.kernels.compiled import checked_kernel, in_threads
 
 BLOCK = 64
 """Number of pixels that are summed in float32 before the sum is accumulated in float64."""
@@ -169,8 +169,7 @@ def _groups(x: Tensor, per_image: bool) -> np.ndarray:
     return as_array(x.permute(0, 2, 3, 1).reshape(shape))
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _sums(pixels, first_pixel, total, squares):
     """Write each group's first pixel, and the sums of the differences from it and of their squares.
 
@@ -200,8 +199,7 @@ def _sums(pixels, first_pixel, total, squares):
                 squares[g, c] += part_squares[c]
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _scale(start, stop, pixels, factor, shift, floor, result):
     groups, _, channels = pixels.shape
     bits = np.empty(BLOCK * channels, np.uint32)
@@ -218,8 +216,7 @@ def _scale(start, stop, pixels, factor, shift, floor, result):
             close(result[g, first:last], bits)
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _gradient_sums(pixels, gradients, mean, scale, weight, bias, floor, total, products):
     """Sum the ReLU-masked gradient, and its product with the normalized input, over the pixels."""
     groups, count, channels = pixels.shape
@@ -247,8 +244,7 @@ def _gradient_sums(pixels, gradients, mean, scale, weight, bias, floor, total, p
                 products[g, c] += part_products[c]
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _input_gradient(
     start, stop, pixels, gradients, mean, scale, weight, bias, floor, total, products, result
 ):

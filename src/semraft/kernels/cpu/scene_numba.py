@@ -1,18 +1,15 @@
 """Numba kernels of the scene estimation: edge-aware filtering, local planes and the selection."""
 
-from typing import no_type_check
-
 import numpy as np
 
-from semraft.kernels.compiled import njit
-from semraft.kernels.cpu.vectors import kernel, lane_sum, load, store, where
+from semraft.kernels.compiled import expanded, kernel
+from semraft.kernels.cpu.vectors import lane_sum, load, store, where
 
 LANES = 8
 """The number of proposals that the selection has room for."""
 
 
 @kernel
-@no_type_check
 def spread_along_links(values, row_links, column_links, channels):
     """Filter `values` (`h w C`) in place with the domain transform (Gastal and Oliveira, SIGGRAPH 2011).
 
@@ -36,7 +33,6 @@ def spread_along_links(values, row_links, column_links, channels):
 
 
 @kernel
-@no_type_check
 def weighted_moments(values, weights, moments):
     """Write the nine weighted products of 1, x, y and the value that the fit of a plane needs."""
     for y in range(values.shape[0]):
@@ -48,7 +44,6 @@ def weighted_moments(values, weights, moments):
 
 
 @kernel
-@no_type_check
 def planes_of_moments(moments, ridge, fit):
     """Solve for each pixel's least-squares plane from its moment sums, and write the plane's value there."""
     for y in range(fit.shape[0]):
@@ -64,7 +59,6 @@ def planes_of_moments(moments, ridge, fit):
 
 
 @kernel
-@no_type_check
 def targets_of_parallax(far, epipole, parallax, least, out):
     """Write `far + parallax * epipole` (`3 N`), divided by its third row, which is at least `least`."""
     x, y, z = epipole[0], epipole[1], epipole[2]
@@ -77,7 +71,6 @@ def targets_of_parallax(far, epipole, parallax, least, out):
 
 
 @kernel
-@no_type_check
 def parallax_of_targets(far, epipole, targets, out):
     """Write the parallax that best explains each target (`2 N`), and the flow per unit of parallax."""
     x, y, z = epipole[0], epipole[1], epipole[2]
@@ -89,7 +82,6 @@ def parallax_of_targets(far, epipole, targets, out):
 
 
 @kernel
-@no_type_check
 def count_arrivals(targets, cost, cell_px, counts, lowest):
     """Count the targets in each cell of image 2, and write the lowest cost among them."""
     height, width = counts.shape
@@ -102,7 +94,6 @@ def count_arrivals(targets, cost, cell_px, counts, lowest):
 
 
 @kernel
-@no_type_check
 def weigh_proposals(cells, fits, weights):
     """Write the half grid's weights (`h w LANES`): those of the nearest cells, times a point's `fits`."""
     height, width = cells.shape[:2]
@@ -119,7 +110,6 @@ def weigh_proposals(cells, fits, weights):
 
 
 @kernel
-@no_type_check
 def blend_proposals(given, xs, ys, weights, columns, rows, scale, objects, grid_objects, out, given_share):
     """Write the weighted mean of each pixel's heaviest group of proposals within 1 px + 3 % of one of them.
 
@@ -170,8 +160,7 @@ def blend_proposals(given, xs, ys, weights, columns, rows, scale, objects, grid_
                         break
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _interpolate(values, at, pitch, corners):
     upper = load(values, at, LANES) * corners[0] + load(values, at + LANES, LANES) * corners[1]
     return (

@@ -1,12 +1,9 @@
 """Numba kernel for the connected components of a label map."""
 
-from typing import no_type_check
-
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import exact_checked_kernel
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def first_pixels(ids, ignore, first):
     """Write the row-major index of the first pixel of each pixel's segment. Ignored pixels stay separate.
 
@@ -30,8 +27,7 @@ def first_pixels(ids, ignore, first):
         first[here] = first[first[here]]
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _root(first, here):
     while first[here] != here:
         first[here] = first[first[here]]

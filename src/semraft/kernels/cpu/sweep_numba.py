@@ -3,12 +3,10 @@
 Volumes are `h w L`, where the number of levels L is a multiple of `LANES`.
 """
 
-from typing import no_type_check
-
 import numpy as np
 
-from semraft.kernels.compiled import njit
-from semraft.kernels.cpu.vectors import convert, kernel, lane_min, load, store, view, where
+from semraft.kernels.compiled import expanded, kernel
+from semraft.kernels.cpu.vectors import convert, lane_min, load, store, view, where
 
 LANES = 16
 _LARGE = 16000
@@ -16,7 +14,6 @@ _LARGE = 16000
 
 
 @kernel
-@no_type_check
 def sweep_costs(codes1, codes2, far, epipole, levels, outside_cost, max_cost, costs):
     """Write the matching cost of each pixel of `codes1` at each level of parallax.
 
@@ -51,7 +48,6 @@ def sweep_costs(codes1, codes2, far, epipole, levels, outside_cost, max_cost, co
 
 
 @kernel
-@no_type_check
 def average_and_add_priors(costs, slope, expected, pull, lowest, below_cost):
     """Replace `costs` by their 3 x 3 mean, plus two penalties that are full at 1 / `slope` levels.
 
@@ -88,7 +84,6 @@ def average_and_add_priors(costs, slope, expected, pull, lowest, below_cost):
 
 
 @kernel
-@no_type_check
 def semi_global_levels(costs, row_jumps, column_jumps, step, best):
     """Write the best level under semi-global matching (Hirschmueller, TPAMI 2008) in four directions.
 
@@ -136,8 +131,7 @@ def semi_global_levels(costs, row_jumps, column_jumps, step, best):
                     best[y, x] = k + min(max(slope / max(2.0 * bend, 1e-6), -1.0), 1.0)
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _passed_on(paths, at, least, step, jump):
     """Return what reaching these levels from the path's last pixel costs. A jump of 0 starts a path."""
     near = min(load(paths, at - 1, LANES), load(paths, at + 1, LANES)) + step
@@ -145,7 +139,6 @@ def _passed_on(paths, at, least, step, jump):
 
 
 @kernel
-@no_type_check
 def best_at_same_target(values, targets, cost, use, best):
     """Write the value of the best of the used matches that share a target on the half grid."""
     lowest, winners = np.full(use.shape, np.inf, np.float32), np.empty_like(values)

@@ -1,6 +1,6 @@
 """Numba kernels for convex upsampling by a factor of 8. The reference is in `models.update`."""
 
-from typing import Any, no_type_check
+from typing import Any
 
 import numpy as np
 import torch
@@ -9,7 +9,7 @@ from torch import Tensor
 from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import REORDERED_SUMS, in_threads, njit
+from semraft.kernels.compiled import checked_kernel, in_threads
 
 STRIDE = 8
 
@@ -65,8 +65,7 @@ def _neighbours(cells: Tensor) -> np.ndarray:
     return columns.permute(0, 3, 4, 2, 1).contiguous().numpy()
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _combine(start, stop, weights, neighbours, pixels):
     _, height, width, _, channels = neighbours.shape
     total = np.empty(64, np.float32)
@@ -84,8 +83,7 @@ def _combine(start, stop, weights, neighbours, pixels):
                         pixels[image, c, 8 * y + i, 8 * x + j] = total[8 * i + j]
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def _combine_backward(start, stop, weights, neighbours, gradient, of_mask, of_neighbours):
     """Compute the gradients. For a logit, this is weight * (weight gradient - weighted mean gradient)."""
     _, height, width, _, channels = neighbours.shape

@@ -12,11 +12,6 @@ from llvmlite import ir
 from numba.core import cgutils, types
 from numba.extending import intrinsic, lower_builtin, models, register_model, type_callable
 
-from semraft.kernels.compiled import REORDERED_SUMS, njit
-
-kernel = njit(cache=True, nogil=True, fastmath=REORDERED_SUMS, error_model="numpy")
-"""Compile a kernel. NaN keeps its meaning, so that a test of an index can be relied on."""
-
 
 class Vector(types.Type):
     """The Numba type of `lanes` numbers of one `dtype`."""

@@ -1,13 +1,13 @@
 """Numba kernels for bilinear sampling and its gradient. All channels share one search for the corners."""
 
-from typing import Any, no_type_check
+from typing import Any
 
 import numpy as np
 import torch
 from torch import Tensor
 from torch.autograd.function import once_differentiable
 
-from semraft.kernels.compiled import in_threads, njit
+from semraft.kernels.compiled import exact_checked_kernel, in_threads
 
 
 class _Blend(torch.autograd.Function):
@@ -42,8 +42,7 @@ def _arrays(*tensors: Tensor) -> list[np.ndarray]:
     return [tensor.detach().contiguous().numpy() for tensor in tensors]
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _corners(x, y, height, width, places, shares):
     """Write the index of the top-left pixel, the offsets to its right and lower neighbors, and the weights.
 
@@ -57,8 +56,7 @@ def _corners(x, y, height, width, places, shares):
         shares[0, i], shares[1, i] = x[i] - np.float32(left), y[i] - np.float32(top)
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _look_up(start, stop, image, x, y, blended):
     _, channels, height, width = image.shape
     places, shares = np.empty((3, x.shape[2]), np.uint64), np.empty((2, x.shape[2]), np.float32)
@@ -75,8 +73,7 @@ def _look_up(start, stop, image, x, y, blended):
                 result[i] = upper + shares[1, i] * (lower - upper)
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _spread(start, stop, gradient, x, y, of_image):
     """Accumulate the image's gradient, one plane at a time so that no two threads write to the same value."""
     _, channels, height, width = of_image.shape
@@ -96,8 +93,7 @@ def _spread(start, stop, gradient, x, y, of_image):
                 plane[place + right + below] += shares[0, i] * lower
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _slopes(start, stop, image, x, y, gradient, of_x, of_y):
     _, channels, height, width = image.shape
     places, shares = np.empty((3, x.shape[2]), np.uint64), np.empty((2, x.shape[2]), np.float32)

@@ -7,11 +7,9 @@ first channel in the concatenation of all inputs. The innermost loops run over t
 compile to vector instructions.
 """
 
-from typing import no_type_check
-
 import numpy as np
 
-from semraft.kernels.compiled import REORDERED_SUMS, njit
+from semraft.kernels.compiled import checked_kernel, expanded
 
 # `no_type_check` keeps the tests' type checker from wrapping functions that Numba compiles.
 
@@ -22,8 +20,7 @@ float32."""
 _NEAR2, _NEAR3, _FAR2, _FAR3 = NEAR**2, NEAR**3, FAR**2, FAR**3
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _input_6(d0, d1, d2, d3, d4, d5):
     """Compute the input transform B^T d for 3 taps, from the six values of a tile."""
     a, b = d4 - _FAR2 * d2, NEAR * (d3 - _FAR2 * d1)
@@ -33,8 +30,7 @@ def _input_6(d0, d1, d2, d3, d4, d5):
     return first, a + b, a - b, c + d, c - d, last
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _output_6(m0, m1, m2, m3, m4, m5):
     """Compute the output transform A^T m, which interpolates six products to four outputs."""
     even, odd, even_far, odd_far = m1 + m2, m1 - m2, m3 + m4, m3 - m4
@@ -42,8 +38,7 @@ def _output_6(m0, m1, m2, m3, m4, m5):
     return m0 + even + even_far, second, third, _NEAR3 * odd + _FAR3 * odd_far + m5
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _gradient_6(g0, g1, g2, g3):
     """Compute A g, the transpose of `_output_6`."""
     a, b = g0 + _NEAR2 * g2, NEAR * g1 + _NEAR3 * g3
@@ -51,8 +46,7 @@ def _gradient_6(g0, g1, g2, g3):
     return g0, a + b, a - b, c + d, c - d, g3
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _input_8(d0, d1, d2, d3, d4, d5, d6, d7):
     """Compute the input transform B^T d for 5 taps."""
     large, small, five, quarter = np.float32(5.25), np.float32(4.25), np.float32(5), np.float32(0.25)
@@ -65,8 +59,7 @@ def _input_8(d0, d1, d2, d3, d4, d5, d6, d7):
     return first, a + b, a - b, c + d, c - d, e + f, e - f, last
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _output_8(m0, m1, m2, m3, m4, m5, m6, m7):
     even, odd, even2, odd2, even_half, odd_half = m1 + m2, m1 - m2, m3 + m4, m3 - m4, m5 + m6, m5 - m6
     second = odd + np.float32(2) * odd2 + np.float32(0.5) * odd_half
@@ -75,8 +68,7 @@ def _output_8(m0, m1, m2, m3, m4, m5, m6, m7):
     return m0 + even + even2 + even_half, second, third, fourth
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _gradient_8(g0, g1, g2, g3):
     a, b = g0 + g2, g1 + g3
     c, d = g0 + np.float32(4) * g2, np.float32(2) * g1 + np.float32(8) * g3
@@ -84,15 +76,13 @@ def _gradient_8(g0, g1, g2, g3):
     return g0, a + b, a - b, c + d, c - d, e + f, e - f, g3
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _pixel(image, y, x, outside):
     """Return the channels of a pixel, or zeros outside the image."""
     return image[y, x] if 0 <= y < image.shape[0] and 0 <= x < image.shape[1] else outside
 
 
-@njit(inline="always")
-@no_type_check
+@expanded
 def _corner(tile, tiles):
     """Return the image that a tile belongs to, and the tile's row and column in that image."""
     image, inside = divmod(tile, tiles[0] * tiles[1])
@@ -100,8 +90,7 @@ def _corner(tile, tiles):
     return image, row, column
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def to_points_3x3(start, stop, images, spectra, offset, first, tiles, down):
     channels = images.shape[3]
     outside, half = np.zeros(channels, np.float32), np.empty((6, 6, channels), np.float32)
@@ -126,8 +115,7 @@ def to_points_3x3(start, stop, images, spectra, offset, first, tiles, down):
                 spectra[s + 3, t, k], spectra[s + 4, t, k], spectra[s + 5, t, k] = v3, v4, v5
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def from_points_3x3(start, stop, products, results, shift, first, tiles, down):
     _, height, width, channels = results.shape
     half, line = np.empty((4, 6, channels), np.float32), np.empty((4, channels), np.float32)
@@ -151,8 +139,7 @@ def from_points_3x3(start, stop, products, results, shift, first, tiles, down):
                     result[4 * row + i, 4 * column + j, c] = line[j, c]
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def gradient_to_points_3x3(start, stop, gradients, spectra, first, tiles, down):
     channels = gradients.shape[3]
     outside, half = np.zeros(channels, np.float32), np.empty((6, 4, channels), np.float32)
@@ -175,8 +162,7 @@ def gradient_to_points_3x3(start, stop, gradients, spectra, first, tiles, down):
                 spectra[s + 3, t, c], spectra[s + 4, t, c], spectra[s + 5, t, c] = v3, v4, v5
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def to_points_5(start, stop, images, spectra, offset, first, tiles, down):
     """Apply the input transform for 5 taps, horizontally or, if `down` is true, vertically."""
     channels = images.shape[3]
@@ -200,8 +186,7 @@ def to_points_5(start, stop, images, spectra, offset, first, tiles, down):
             spectra[4, t, k], spectra[5, t, k], spectra[6, t, k], spectra[7, t, k] = v4, v5, v6, v7
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def from_points_5(start, stop, products, results, shift, first, tiles, down):
     _, height, width, channels = results.shape
     line = np.empty((4, channels), np.float32)
@@ -220,8 +205,7 @@ def from_points_5(start, stop, products, results, shift, first, tiles, down):
                 pixel[c] = line[j, c]
 
 
-@njit(cache=True, nogil=True, fastmath=REORDERED_SUMS)
-@no_type_check
+@checked_kernel
 def gradient_to_points_5(start, stop, gradients, spectra, first, tiles, down):
     channels = gradients.shape[3]
     outside = np.zeros(channels, np.float32)

@@ -4,7 +4,7 @@ This is a fast version of `data.checks.alignment`. It runs on every training bat
 """
 
 import functools
-from typing import NamedTuple, no_type_check
+from typing import NamedTuple
 
 import numpy as np
 import torch
@@ -12,7 +12,7 @@ from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import exact_checked_kernel
 from semraft.ops.bounds import in_frame
 
 STRIDE_PX = 4
@@ -113,8 +113,7 @@ def _lengths(device: torch.device) -> Float[Tensor, " N"]:
     return torch.tensor(LENGTHS, device=device)
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _sum_misfits(pictures1, pictures2, flows, trusted, lengths, sums, stride):
     """Accumulate point counts and errors in `sums`, one row per sample, in the order of `_readings`."""
     count, height, width = pictures1.shape
@@ -146,8 +145,7 @@ def _sum_misfits(pictures1, pictures2, flows, trusted, lengths, sums, stride):
                     sums[b, 3 + k] += missed
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _moments(picture):
     """Return the mean and standard deviation of an image on the grid. The deviation is at least 1."""
     points = picture[STRIDE_PX // 2 :: STRIDE_PX, STRIDE_PX // 2 :: STRIDE_PX]
@@ -155,8 +153,7 @@ def _moments(picture):
     return mean, max(np.sqrt(np.square(points - mean).sum() / (points.size - 1)), 1.0)
 
 
-@njit(cache=True, nogil=True)
-@no_type_check
+@exact_checked_kernel
 def _bilinear(picture, y, x):
     top, left = int(y), int(x)
     bottom, right = min(top + 1, picture.shape[0] - 1), min(left + 1, picture.shape[1] - 1)

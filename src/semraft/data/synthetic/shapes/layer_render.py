@@ -6,7 +6,7 @@ float64 without `fastmath`, so every processor computes the same image.
 """
 
 import math
-from typing import NamedTuple, no_type_check
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float32, Int16
@@ -15,8 +15,8 @@ from semraft.data.synthetic.shapes.layer_textures import LEVEL_STARTS, LEVELS, T
 from semraft.data.synthetic.shapes.layer_textures import SIDE as TEXTURE_SIDE
 from semraft.data.synthetic.shapes.layered_scene import Layers
 from semraft.data.synthetic.shapes.outlines import EVERYWHERE, OutlineBank
-from semraft.data.synthetic.shapes.points import distances, inlined, onto_surface, slopes
-from semraft.kernels.compiled import njit
+from semraft.data.synthetic.shapes.points import distances, onto_surface, slopes
+from semraft.kernels.compiled import exact_kernel, inlined
 
 NEAR_PX = 0.75
 """A pixel counts as near a border if the border is closer than this."""
@@ -52,8 +52,7 @@ def render(
     return image
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _paint(layers, frame, fields, texels, color, layer, near, clear):
     """Paint all layers front to back. `clear` is each pixel's remaining transparency and starts at 1."""
     to_plane, _, shears, shear_count, _, outline, form, texture, to_texel, palette, _ = layers
@@ -105,7 +104,6 @@ def _paint(layers, frame, fields, texels, color, layer, near, clear):
 
 
 @inlined
-@no_type_check
 def _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, found, middles, steep):
     """List the tiles in a layer's box that are not yet opaque, skipping 4x4 blocks outside its outline.
 
@@ -138,7 +136,6 @@ def _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, found, middl
 
 
 @inlined
-@no_type_check
 def _level(to_texel, k, steep, i):
     """Return the finest mip level that has at most `_FINEST` texels per pixel."""
     ax, ay, bx, by = steep[0, i], steep[1, i], steep[2, i], steep[3, i]
@@ -152,7 +149,6 @@ def _level(to_texel, k, steep, i):
 
 
 @inlined
-@no_type_check
 def _lattice(x, y, edge, xs, ys):
     """Write the points of the tile at (x, y) and a margin of `edge` pixels, row by row. Return their
     count."""
@@ -164,7 +160,6 @@ def _lattice(x, y, edge, xs, ys):
 
 
 @inlined
-@no_type_check
 def _reach(steep, number, shears, shear_count, frame, k, radius_px):
     """Bound the distance on a layer's surface that corresponds to `radius_px` around a tile's center.
 
@@ -183,7 +178,6 @@ def _reach(steep, number, shears, shear_count, frame, k, radius_px):
 
 
 @inlined
-@no_type_check
 def _find_texels(to_texel, k, level, start, a, b, indices, shares):
     """Write each point's four texels (first index, offsets right and down) and its interpolation weights."""
     side, shrink = np.int32(TEXTURE_SIDE >> level), 1.0 / (1 << level)
@@ -203,7 +197,6 @@ def _find_texels(to_texel, k, level, start, a, b, indices, shares):
 
 
 @inlined
-@no_type_check
 def _read_texels(texels, indices, shares, corners, levels):
     """Sample each channel of a texture bilinearly at each point, and round the result to an integer level."""
     for channel in range(texels.shape[1]):
@@ -220,7 +213,6 @@ def _read_texels(texels, indices, shares, corners, levels):
 
 
 @inlined
-@no_type_check
 def _coverage(signed, close, covered):
     """Compute the fraction of each pixel that an outline covers, from the distances of a tile with margin.
 
@@ -245,7 +237,6 @@ def _coverage(signed, close, covered):
 
 
 @inlined
-@no_type_check
 def _drop_edge(points):
     """Remove a tile's margin by moving its inner points to the front of the array."""
     for n in range(len(points)):
@@ -255,7 +246,6 @@ def _drop_edge(points):
 
 
 @inlined
-@no_type_check
 def _paint_tile(k, close, signed, covered, colors, red, green, blue, top, left, color, layer, near, clear):
     """Paint one layer on one tile, and return whether the tile has become fully opaque."""
     height, width = layer.shape
@@ -283,7 +273,6 @@ def _paint_tile(k, close, signed, covered, colors, red, green, blue, top, left, 
 
 
 @inlined
-@no_type_check
 def _fill_tile(k, colors, red, green, blue, top, left, color, layer):
     """Paint a layer that fully covers an unpainted tile. This fast path handles half of all pixels."""
     for row in range(_TILE):

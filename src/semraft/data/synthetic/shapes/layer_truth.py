@@ -1,7 +1,5 @@
 """Exact forward and backward flow and occlusion of layered scenes, computed from the layers' geometry."""
 
-from typing import no_type_check
-
 import numpy as np
 from jaxtyping import Bool, Float32
 
@@ -9,7 +7,7 @@ from semraft.data.synthetic.shapes.layer_render import Rendered
 from semraft.data.synthetic.shapes.layered_scene import Layers
 from semraft.data.synthetic.shapes.outlines import OutlineBank
 from semraft.data.synthetic.shapes.points import distances, move, onto_surface, project
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import exact_kernel
 
 
 def flow_and_occlusion(
@@ -34,8 +32,7 @@ def flow_and_occlusion(
     return flow, occluded, stays
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _follow(layers, frame, layer, other_layer, near, flow, occluded, stays, asked):
     """Compute every pixel's flow, processing runs of pixels on the same layer together.
 
@@ -90,8 +87,7 @@ def _follow(layers, frame, layer, other_layer, near, flow, occluded, stays, aske
     return questions
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _cover(layers, frame, fields, asked, occluded):
     """Mark as occluded each pixel in `asked` whose match is covered by a layer in front of its layer."""
     to_plane, _, shears, shear_count, boxes, outline, form = layers[:7]

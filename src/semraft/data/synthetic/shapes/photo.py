@@ -2,14 +2,13 @@
 
 import math
 from functools import cache
-from typing import no_type_check
 
 import cv2
 import numpy as np
 from jaxtyping import Float32, UInt8
 
 from semraft.data.synthetic.shapes.palettes import Light
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import exact_kernel
 
 _NOISE_LENGTH = 1 << 19
 
@@ -46,8 +45,7 @@ def _noise_table() -> np.ndarray:
     return np.rint(np.clip(table, -127, 127)).astype(np.int8)
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _expose(color, gain, offset, strength, slope, table, start, picture):
     height, width = color.shape
     along_x = np.empty(width)

@@ -3,19 +3,13 @@
 They take arrays so that their loops are vectorized. A point's result does not depend on the other points.
 """
 
-from typing import no_type_check
-
 import numpy as np
 
 from semraft.data.synthetic.shapes.outlines import BARS, EVERYWHERE, SIDE
-from semraft.kernels.compiled import njit
-
-inlined = njit(cache=True, nogil=True, error_model="numpy", forceinline=True)
-"""Decorator that inlines a function, because a call with many arrays costs as much as several points."""
+from semraft.kernels.compiled import inlined
 
 
 @inlined
-@no_type_check
 def project(planes, frame, k, x, y, count):
     """Apply the homography of a frame and layer `k` to the points."""
     a, b, c = planes[frame, k, 0, 0], planes[frame, k, 0, 1], planes[frame, k, 0, 2]
@@ -27,7 +21,6 @@ def project(planes, frame, k, x, y, count):
 
 
 @inlined
-@no_type_check
 def bend(shears, k, number, sign, x, y, count):
     """Apply one shear of layer `k` to the points, or invert it if `sign` is -1.
 
@@ -44,7 +37,6 @@ def bend(shears, k, number, sign, x, y, count):
 
 
 @inlined
-@no_type_check
 def move(shears, shear_count, frame, k, x, y, count):
     """Apply the motion shears of layer `k` to points of its plane, from one frame to the other."""
     shears_of_motion = shear_count[k, 0]
@@ -56,7 +48,6 @@ def move(shears, shear_count, frame, k, x, y, count):
 
 
 @inlined
-@no_type_check
 def onto_surface(to_plane, shears, shear_count, frame, k, x, y, count):
     """Map points of a frame to their positions on the surface of layer `k`."""
     project(to_plane, frame, k, x, y, count)
@@ -67,7 +58,6 @@ def onto_surface(to_plane, shears, shear_count, frame, k, x, y, count):
 
 
 @inlined
-@no_type_check
 def distances(outline, form, fields, k, a, b, signed, count):
     """Compute the signed distance, negative inside, from points on a layer's surface to its outline."""
     number = outline[k]
@@ -99,7 +89,6 @@ def distances(outline, form, fields, k, a, b, signed, count):
 
 
 @inlined
-@no_type_check
 def slopes(to_plane, shears, shear_count, frame, k, x, y, steep, count):
     """Map points like `onto_surface`, and also write the Jacobian: da/dx, da/dy, db/dx, db/dy."""
     of_x, of_y = to_plane[frame, k, 0], to_plane[frame, k, 1]

@@ -6,7 +6,7 @@ object.
 
 import math
 import random
-from typing import NamedTuple, no_type_check
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Float32, Float64, Int64
@@ -14,7 +14,7 @@ from jaxtyping import Float32, Float64, Int64
 from semraft.data.synthetic.shapes import layer_motion
 from semraft.data.synthetic.shapes.outlines import REACH, SIDE, OutlineBank
 from semraft.data.synthetic.shapes.points import distances, project
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import exact_kernel
 
 
 class Shadows(NamedTuple):
@@ -60,8 +60,7 @@ def cast(shadows: Shadows, frame: int, outlines: OutlineBank, color: Float32[np.
     _darken(frame, *arrays, form, outlines.fields, color)
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _darken(frame, to_plane, outline, softness, light, form, fields, color):
     height, width, _ = color.shape
     points = np.empty((3, width))

@@ -1,14 +1,12 @@
 """Shading of the driving world: mipmapped texture lookup, lighting and fog."""
 
-from typing import no_type_check
-
 import cv2
 import numpy as np
 from jaxtyping import Float32, Shaped
 
 from semraft.data.synthetic.world.geometry import View, centred_axes
 from semraft.data.synthetic.world.textures import LEVELS, SIDE, TextureBank
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import exact_kernel
 
 
 def shade(
@@ -45,8 +43,7 @@ def shade(
     return image
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _find_texels(texels, slopes, origins, x, y, patch, inverse_depth, places):
     """Write each pixel's position in the atlas and in the detail texture, which is 8 times as fine."""
     height, width = patch.shape
@@ -64,8 +61,7 @@ def _find_texels(texels, slopes, origins, x, y, patch, inverse_depth, places):
                 )
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _level_position(texel, footprint):
     """Map a wrapping texel coordinate to a position in an atlas cell, given the footprint in texels per
     pixel.
@@ -81,8 +77,7 @@ def _level_position(texel, footprint):
     return np.float32(level + 2 * SIDE * (1.0 - scale) + turns * (np.float32(SIDE) * scale))
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _color(tints, means, contrast, fog_color, patch, colors, detail, clear, image):
     """Combine texture, tint and detail, and blend the result with fog of transmittance `clear`."""
     height, width = patch.shape

@@ -3,11 +3,9 @@
 The kernels do not use `fastmath`, so every processor computes the same scene.
 """
 
-from typing import no_type_check
-
 import numpy as np
 
-from semraft.kernels.compiled import njit
+from semraft.kernels.compiled import exact_kernel
 
 EDGE_BAND = 1.02
 """A pixel outside a patch is uncertain within this distance of an edge, because the edge may then cross a
@@ -16,8 +14,7 @@ BORDER_TOLERANCE_PX = 1e-3
 """A match this far outside the frame still counts as inside, which absorbs rounding for a static camera."""
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def find_nearest(order, boxes, edges, ellipse, x, y, patch, nearest, beside):
     """Write each pixel's nearest patch and its inverse depth. Ties go to the first patch in `order`.
 
@@ -44,8 +41,7 @@ def find_nearest(order, boxes, edges, ellipse, x, y, patch, nearest, beside):
                     beside[row, column] = max(beside[row, column], inverse_depth)
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def follow(
     matches, shifts, x, y, patch, other_patch, uncertain, order, reach, surfaces, boxes, ellipse,
     flow, stretch, occluded,
@@ -87,8 +83,7 @@ def follow(
                 )
 
 
-@njit(cache=True, nogil=True, error_model="numpy")
-@no_type_check
+@exact_kernel
 def _is_covered(match, x, y, own, left, top, order, reach, surfaces, boxes, ellipse):
     """Return whether another patch hides a pixel's point at its exact position in the other view."""
     across = match[0, 0] * x + match[0, 1] * y + match[0, 2]
