@@ -53,9 +53,6 @@ class Processes:
 def join_processes(device: torch.device) -> Processes:
     """Join the process group that torchrun has started, or run as a single process without torchrun.
 
-    Args:
-        device: The device that this process trains on.
-
     Raises:
         ValueError: If srun has started the command several times, or the device type does not support
             distributed training.

@@ -193,11 +193,7 @@ def _to_arrays(*arguments: Any) -> tuple[Flow, Flow, Mask]:
 
 
 def endpoint_error(flow: Flow, flow_gt: Flow, valid: Mask) -> Float64[np.ndarray, " N"]:
-    """Compute the endpoint error of each valid pixel in raster order. A non-finite error becomes Inf.
-
-    Raises:
-        ValueError: See `evaluate_flow`.
-    """
+    """Compute the endpoint error of each valid pixel in raster order. A non-finite error becomes Inf."""
     for name, array, kinds in (("flow", flow, "fi"), ("flow_gt", flow_gt, "fi"), ("valid", valid, "b")):
         if not isinstance(array, np.ndarray) or array.dtype.kind not in kinds:
             found = array.dtype if isinstance(array, np.ndarray) else type(array).__name__
@@ -231,9 +227,6 @@ def measure(
 
     The stratum `out_of_frame` is always added. `masks` are named as in STRATA. `labels` are indices into
     `class_names`, and a larger label belongs to no class.
-
-    Raises:
-        ValueError: See `evaluate_flow`.
     """
     error = endpoint_error(flow, flow_gt, valid)
     truth = _at(flow_gt, valid)
@@ -387,9 +380,6 @@ def split_metric_name(name: str) -> tuple[str, str]:
     """Split a name into metric and stratum: `1px_speed_10_40` gives (`1px`, `speed_10_40`).
 
     A name without a suffix has the stratum `all`.
-
-    Raises:
-        ValueError: The name does not start with a metric of METRICS.
     """
     for metric in sorted(METRICS, key=len, reverse=True):
         if f"{name}_".startswith(f"{metric}_"):

@@ -71,11 +71,7 @@ def without_fingerprints(runs: Sequence[Run]) -> list[str]:
 
 
 def refuse_extended(run: Run) -> None:
-    """Check that a run of a study was not trained for more steps than the study specifies.
-
-    Raises:
-        ValueError: The run was extended.
-    """
+    """Raise a ValueError if a run of a study was trained for more steps than the study specifies."""
     if extensions := run.environment.get("extensions"):
         raise ValueError(
             f"{run.path} was extended from {extensions[0]['after_step']} to {run.steps} steps and is no "
@@ -84,12 +80,9 @@ def refuse_extended(run: Run) -> None:
 
 
 def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> None:
-    """Check that runs agree in the settings and the data that they should share.
+    """Raise a ValueError if runs differ in `protocol`, in their data, or in their last validation's step.
 
     `protocol` maps configuration fields, such as `optim.steps`, to the value that every run must have.
-
-    Raises:
-        ValueError: The runs differ in a field, in their data, or in the step of their last validation.
     """
     for run in runs:
         refuse_extended(run)

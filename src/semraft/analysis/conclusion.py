@@ -128,7 +128,6 @@ def verdict(
     Args:
         comparisons: The comparisons of a summary, with their states.
         are_paired: Whether any variant shares a counted seed with its reference.
-        metric: The deciding metric.
 
     Returns:
         `answer` is one sentence per validation set, `results` has an entry per variant and validation set,

@@ -73,9 +73,7 @@ def compare_with_initial(
 def describe_changes(initial: Mapping[str, Any], splits: Mapping[str, Any]) -> list[str]:
     """State for each validation set which variants end better or worse than they began.
 
-    Args:
-        initial: The entry `initial` of a summary.
-        splits: The entry `splits` of a summary. Sets of training pairs come first in the result.
+    `initial` and `splits` are entries of a summary. Sets of training pairs come first in the result.
     """
     sentences = []
     for mean in sorted(initial["means"], key=lambda mean: not mean["split"].endswith(TRAIN_SUFFIX)):

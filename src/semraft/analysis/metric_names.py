@@ -76,13 +76,10 @@ def explain_metrics(metrics: Sequence[str]) -> str:
 
 
 def require_deciding_metric(metric: str, where: str) -> None:
-    """Check that variants can be ranked by a metric.
+    """Raise a ValueError if a metric cannot rank variants, because it is unknown or has no better direction.
 
     The region is not checked, because the classes and conditions depend on the dataset. The verdict reports a
     region that a validation set does not have.
-
-    Raises:
-        ValueError: The metric is unknown, or neither a higher nor a lower value is better.
     """
     if not is_compared(metric):
         raise ValueError(

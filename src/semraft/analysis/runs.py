@@ -120,12 +120,7 @@ class SavedPair:
 
 
 def load_run(path: Path) -> Run:
-    """Load a run directory.
-
-    Raises:
-        ValueError: A required file is missing.
-        DamagedFile: A file is corrupt.
-    """
+    """Load a run directory."""
     for name in (CONFIG, ENVIRONMENT):
         if not (path / name).is_file():
             raise ValueError(f"{path} is not a run directory: {name} is missing")
@@ -200,11 +195,7 @@ def broken_losses(run: Run) -> Iterable[tuple[str, int, int]]:
 
 
 def load_pair(path: Path) -> SavedPair:
-    """Load a saved validation pair.
-
-    Raises:
-        DamagedFile: The file or one of its arrays is missing, or an array has the wrong type or shape.
-    """
+    """Load a saved validation pair, or raise DamagedFile if it is missing, incomplete or malformed."""
     arrays = read_npz(path, PAIR_LAYOUT, may_lack=PAIR_MAY_LACK)
     return SavedPair(**arrays | {"id": str(arrays["id"])})
 

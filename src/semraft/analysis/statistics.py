@@ -13,7 +13,6 @@ from jaxtyping import Float64, Int
 from scipy import special
 
 CONFIDENCE = 0.95
-"""The confidence level of the intervals."""
 
 POWER = 0.8
 """The statistical power that `seeds_needed` and `smallest_visible` require."""
@@ -25,7 +24,6 @@ DRAWS = 4000
 """The number of bootstrap samples. With this many, the ends of an interval vary by about 1 % of its width."""
 
 MAX_SEEDS = 10_000
-"""The largest number of seeds that `seeds_needed` returns."""
 
 
 class Interval(NamedTuple):

@@ -18,7 +18,6 @@ WITHIN_STUDY = 5
 """The number of parts of start/runs/VARIANT-seedK/checkpoints/last.pt, which stay when a study is moved."""
 
 DEFAULT_METRIC = "epe"
-"""The metric that decides a comparison unless the study names another."""
 
 VARIANT = r"[A-Za-z0-9][\w.+-]*"
 """The pattern for the name of a study or variant, which must be a valid file name."""
@@ -45,12 +44,7 @@ class StudyFile(TypedDict):
 
 
 def read_study(folder: Path) -> dict[str, Any]:
-    """Read the study.json of a folder, filling in defaults for the optional fields.
-
-    Raises:
-        ValueError: The file is missing.
-        DamagedFile: The file does not have the expected structure.
-    """
+    """Read the study.json of a folder, filling in defaults for the optional fields."""
     if not (folder / STUDY).is_file():
         raise ValueError(f"{folder} is not a study: it has no {STUDY}")
     check_json_format(folder / STUDY, "study")

@@ -91,11 +91,9 @@ def compare(
     """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
 
     Args:
-        runs: The runs of all variants.
         protocol: The configuration fields that all runs share.
         base: The variant that the others are compared with.
         against: The reference of each variant that is not compared with `base`.
-        metric: The deciding metric.
         scored: Runs that have only scored their initial weights.
 
     Raises:

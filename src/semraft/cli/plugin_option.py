@@ -18,11 +18,7 @@ PLUGIN_COMMANDS = (
 
 
 def split_plugins(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Split a command line into the values of `--plugin` and all other words.
-
-    Raises:
-        ValueError: `--plugin` has no value.
-    """
+    """Split a command line into the values of `--plugin` and all other words."""
     plugins, others, words = [], [], iter(arguments)
     for word in words:
         option, equals, value = word.partition("=")

@@ -19,11 +19,7 @@ _NORMALIZE, _KIND, _STEP = "--loss.normalize", "--fault.kind", "--fault.step"
 
 
 def split_retired_options(options: Sequence[str]) -> tuple[list[str], dict[str, str]]:
-    """Separate the retired options from a command line.
-
-    Returns:
-        The words for the parser, and the value of each retired option for `apply_retired_options`.
-    """
+    """Split a command line into the words for the parser and the value of each retired option."""
     words, retired, remaining = [], {}, iter(options)
     for word in remaining:
         name, equals, value = word.partition("=")

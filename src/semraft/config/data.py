@@ -310,9 +310,6 @@ def parse_roots(text: str, names: Sequence[str]) -> dict[str, Path | None]:
 
     `text` has the form that `by_name` describes. If it is a single folder, each dataset uses the subfolder
     with its name if that exists, and otherwise the folder itself.
-
-    Raises:
-        ValueError: See `by_name`.
     """
     folders = {name: Path(value).expanduser() for name, value in by_name(text, names, "data.root").items()}
     if not is_by_name(text):

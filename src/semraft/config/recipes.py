@@ -435,4 +435,3 @@ RECIPES = assign_recipe_names(
         },
     }
 )
-"""All recipes by name."""

@@ -27,13 +27,10 @@ def hide_truth(
     backward flow is dropped too, because no dataset marks the moving objects of frame 2.
 
     Args:
-        truth: "static" removes the ground truth of moving objects.
+        truth: "static" removes the ground truth of moving objects, which the dataset must mark.
         truth_frac: The fraction of the pairs that keep their ground truth.
         draw_seed: The seed that selects these pairs.
         no_truth_in: The conditions, such as "night", whose pairs lose their ground truth.
-
-    Raises:
-        ValueError: `truth` is "static" and the dataset does not mark moving objects.
     """
     if truth == "all" and truth_frac == 1 and not no_truth_in:
         return dataset

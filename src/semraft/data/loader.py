@@ -144,7 +144,6 @@ def training_batches(
         config: The data configuration, with `workers` resolved to a number.
         first_step: 0, or the number of steps that a resumed run has completed.
         rank: The index of this process among `processes`. It gets a contiguous part of every batch.
-        device: The device of the returned tensors.
         resized: The function that resizes a sample to the crop.
 
     Raises:
@@ -283,9 +282,6 @@ def validation_draw(dataset: FlowDataset, pairs: int, draw_seed: int) -> tuple[i
     The subset consists of the pairs with the smallest SHA-256 of seed and id. It is therefore the same on
     every machine, with every NumPy version and for any order of the pairs. A pair that is missing on one
     machine changes only one element.
-
-    Raises:
-        ValueError: `pairs` is below 1.
     """
     if pairs < 1:
         raise ValueError(f"the validation subset of {dataset.name} needs at least 1 pair, got {pairs}")

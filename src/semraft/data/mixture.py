@@ -27,9 +27,6 @@ def sample_address(
     Args:
         lengths: The number of pairs of each dataset.
         weights: The relative weight of each dataset.
-
-    Raises:
-        ValueError: A weight is too small to give one sample per block.
     """
     block, place = divmod(number, BLOCK)
     order = _block_order(seed, block, block_shares(tuple(weights)))

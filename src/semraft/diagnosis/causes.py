@@ -153,9 +153,6 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
     """Return a command that tests a cause, and a sentence that explains how to interpret its result.
 
     Most commands repeat the run in a neighboring folder with one setting changed.
-
-    Args:
-        term: The loss term that the cause refers to.
     """
     config, data, rate = record.config, record.config.data, record.config.optim.learning_rate
     acting = record.pulse.finite("rate_ratio")[1]

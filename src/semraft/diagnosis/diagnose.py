@@ -74,14 +74,7 @@ class Diagnosis:
 
 
 def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
-    """Diagnose a finished or unfinished run from its files.
-
-    Args:
-        against: A healthy run to compare with.
-
-    Raises:
-        ValueError: If one of the folders is not a run.
-    """
+    """Diagnose a finished or unfinished run from its files, optionally `against` a healthy run."""
     record, lacks = _read(run)
     other = _read(against)[0] if against else None
     compared = compare_records(record, other, against.resolve().name) if other and against else None

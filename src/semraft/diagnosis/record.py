@@ -148,11 +148,7 @@ class RecordReader:
 
 
 def read_record(run: Path) -> Record:
-    """Read the record of a run directory. A missing file counts as empty.
-
-    Raises:
-        ValueError: If the folder is not a run, or its configuration cannot be read.
-    """
+    """Read the record of a run directory. A missing file counts as empty."""
     return RecordReader(run).read()
 
 

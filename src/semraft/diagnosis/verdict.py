@@ -71,11 +71,7 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
 
 
 def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) -> None:
-    """Write verdict.json atomically. The write is skipped if nothing changed, because disks can be slow.
-
-    Args:
-        rollbacks: Descriptions of the run's earlier rollbacks.
-    """
+    """Write verdict.json atomically. The write is skipped if nothing changed, because disks can be slow."""
     more = {"rollbacks": list(rollbacks), "notes": validation_notes(run)}
     content = verdict.to_json() | {name: texts for name, texts in more.items() if texts}
     path, text = run / VERDICT, json.dumps(content, indent=2) + "\n"

@@ -50,9 +50,6 @@ def best_constant(samples: Iterable[FlowSample]) -> Float32[np.ndarray, " 2"]:
 
     One valid pixel in 97 is used. Weiszfeld's algorithm runs with distances smoothed by 0.01 px, until the
     estimate changes by less than 1e-4 px.
-
-    Raises:
-        ValueError: No sample has a valid pixel.
     """
     vectors = np.concatenate(
         [np.zeros((0, 2)), *(sample.flow[sample.valid][::_CONSTANT_STEP] for sample in samples)]

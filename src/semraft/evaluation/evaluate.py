@@ -180,7 +180,6 @@ def score_pairs(
     `non_finite`. If `damaged` is "skip", a pair that cannot be read is listed in `skipped`.
 
     Raises:
-        DamagedFile: A pair cannot be read and `damaged` is "refuse".
         ValueError: A prediction has the wrong shape.
     """
     skipped: list[Problem] = []

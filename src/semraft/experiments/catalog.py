@@ -272,4 +272,3 @@ STUDIES = {
         ),
     )
 }
-"""All built-in studies by name."""

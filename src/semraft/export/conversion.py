@@ -26,12 +26,9 @@ PARITY_PX = 1e-3
 
 
 def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> FlowNetwork:
-    """Interpolate linearly between the weights of two networks (Wortsman et al., CVPR 2022).
+    """Interpolate between the weights of two networks with the same layers (Wortsman et al., CVPR 2022).
 
     Returns a copy of `model` whose weights are `(1 - other_frac) * model + other_frac * other`.
-
-    Raises:
-        ValueError: If the architectures or heads differ, or `other_frac` is not between 0 and 1.
     """
     if not 0 <= other_frac <= 1:
         raise ValueError(f"{option('mix_frac')} is {other_frac}: expected a fraction from 0 to 1")

@@ -70,14 +70,12 @@ def write_submission(
     Args:
         benchmark: The benchmark. `kitti` stands for `kitti-2012` if `root` holds KITTI 2012.
         root: The folder of the dataset, with the test frames.
-        out: The .zip file or the folder to write.
         num_updates: Number of flow update iterations. Default: the number stored with the weights; if they
             store none, 32 for Sintel and 24 otherwise.
         start: The initial flow. `previous` warm-starts each pair from the preceding pair of its sequence.
         partial: Whether to accept an incomplete test set, and write the files of the pairs that exist.
         finish: The post-processing, as for `predict`.
         objects: "detect", or the files of the objects, as for `open_objects`. It implies the finish "rigid".
-        object_options: How the objects are read or detected.
         max_side: The working resolution, as for `predict`.
 
     Raises:

@@ -164,11 +164,7 @@ def option_values(term: Term, config: TermConfig) -> dict[str, Any]:
 
 
 def check_options(term: Term, config: TermConfig) -> None:
-    """Check the options of a term.
-
-    Raises:
-        ValueError: An option is unknown or has an invalid value, or two options exclude each other.
-    """
+    """Raise a ValueError if an option of a term is unknown or invalid, or if two exclude each other."""
     for field in fields(TermConfig):
         if field.name in COMMON_OPTIONS or field.name in term.place:
             continue

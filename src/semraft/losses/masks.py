@@ -12,11 +12,7 @@ from semraft.sample import IGNORE_LABEL, FlowBatch, Prediction, required
 def region(
     where: str, labels1: Int64[Tensor, "B H W"] | None, trusted: Bool[Tensor, "B H W"]
 ) -> Bool[Tensor, "B H W"]:
-    """Return the mask for the option `where`: all pixels, pixels without ground truth, or some classes.
-
-    Raises:
-        ValueError: `where` names an unknown class.
-    """
+    """Return the mask for the option `where`: all pixels, pixels without ground truth, or some classes."""
     if where == "all":
         return torch.ones_like(trusted)
     if where == "unsupervised":

@@ -42,14 +42,11 @@ def needed_passes(config: LossConfig) -> frozenset[str]:
 def check_terms(
     config: LossConfig, provides: dict[str, frozenset[str]], heads: frozenset[str] = frozenset()
 ) -> None:
-    """Check that each loss term exists, is listed once, and has the inputs that it needs.
+    """Raise a ValueError unless each loss term exists, is listed once, and has the inputs that it needs.
 
     Args:
         provides: The optional sample fields of each dataset.
         heads: The optional fields of a prediction that the network returns.
-
-    Raises:
-        ValueError: A check failed. The message names the term, the missing input and its source.
     """
     for dataset, given in provides.items():
         if config.occluded == "leave-out" and "occluded1" not in given:

@@ -115,8 +115,6 @@ def make_lookup(
     Args:
         features1: Features of frame 1, in float32 or float64.
         features2: Features of frame 2, with the same type.
-        levels: Number of pyramid levels.
-        radius: Radius of the window.
         num_updates: Number of lookups that will follow. `auto` uses it to choose the faster method.
         kind: Whether to store the volume or to compute products on demand. The plain lookup, whether selected
             or used as a fallback, always stores the volume.
@@ -179,7 +177,6 @@ class Read:
 
     tensors: Tensors
     forward: Callable[[Tensors, Tensor], Tensor]
-    """The function that computes one lookup from the tensors and the points."""
     backward: Callable[[Tensor, Tensors, Tensor, Tensors], None]
     """The backward function of a lookup, which accumulates the gradients in its last argument."""
     sums: Tensors = ()

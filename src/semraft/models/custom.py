@@ -133,11 +133,7 @@ def unwrap_module(module: nn.Module) -> nn.Module:
 
 
 def as_network(model: object) -> FlowNetwork:
-    """Return one of semraft's networks with its stored settings, and wrap any other in a `CustomNetwork`.
-
-    Raises:
-        ValueError: `model` is not a torch.nn.Module.
-    """
+    """Return one of semraft's networks with its stored settings, and wrap any other in a `CustomNetwork`."""
     if not isinstance(model, nn.Module):
         raise ValueError(
             f"model: expected a torch.nn.Module, got {type(model).__name__}; `semraft.load` reads weights"

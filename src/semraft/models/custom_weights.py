@@ -14,11 +14,7 @@ from semraft.storage.user_code import PluginError, PluginRecord, describe_change
 
 
 def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> CustomNetwork:
-    """Build the network of an active plugin, with a warning if the plugin differs from the `recorded` one.
-
-    Raises:
-        PluginError: No active plugin defines `arch`. The message names the recorded plugin.
-    """
+    """Build the network of an active plugin, with a warning if the plugin differs from the `recorded` one."""
     if arch not in CUSTOM_ARCHITECTURES:
         known = [*ARCHITECTURES, *CUSTOM_ARCHITECTURES]
         raise PluginError(describe_missing("architecture", arch, recorded, known))

@@ -65,7 +65,6 @@ def read_tensors(path: Path | str) -> Any:
 
     Raises:
         DamagedFile: The file cannot be read, or it holds other objects.
-        ValueError: `path` is a folder. The message lists the weights files in it.
     """
     if Path(path).is_dir():
         inside = sorted(str(file) for file in Path(path).rglob("*.pt"))

@@ -113,11 +113,7 @@ def settle_batch_norm(config: ModelConfig) -> ModelConfig:
 
 
 def resolve_arch(config: ModelConfig) -> ModelConfig:
-    """Replace `arch="auto"` with the architecture of the configuration's weights.
-
-    Raises:
-        DamagedFile, ValueError, OSError: See `load_model`.
-    """
+    """Replace `arch="auto"` with the architecture of the configuration's weights."""
     if config.arch != "auto":
         return config
     return replace(config, arch=load_model(config.weights).arch)
@@ -261,11 +257,7 @@ def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, T
 
 
 def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
-    """Validate the content of a checkpoint against the schema `shape`, and return it.
-
-    Raises:
-        DamagedFile: The checkpoint has another version or does not match the schema.
-    """
+    """Validate the content of a checkpoint against the schema `shape`, and return it."""
     if not isinstance(source, Mapping) or "semraft" not in source:
         raise DamagedFile(path, "is not a semraft checkpoint")
     check_format_version(path, "checkpoint", source["semraft"])
@@ -273,14 +265,7 @@ def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:
 
 
 def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
-    """Recognize the layout and architecture of a state dict by its names and shapes, and convert it.
-
-    Returns:
-        The architecture and the state dict in semraft's layout.
-
-    Raises:
-        ValueError: See `load_state`.
-    """
+    """Recognize a state dict by its names and shapes, and convert it as `load_state` describes."""
     if state and not any(isinstance(value, Tensor) for value in state.values()):
         raise ValueError(f"expected a dictionary of tensors, but its keys are {shorten(state)}")
     state = {name: value for name, value in state.items() if isinstance(value, Tensor)}

@@ -73,11 +73,7 @@ _ROWS_DECODER = msgspec.json.Decoder(list[dict[str, Any]])
 
 
 def read_json_file(path: Path) -> DetectionFile:
-    """Read a file of COCO or labelme, or a list of rows.
-
-    Raises:
-        DamagedFile: The file is of none of these formats, or an entry is wrong. The message names the place.
-    """
+    """Read a file of COCO or labelme, or a list of rows."""
     content = read_user_text(path).encode()
     try:
         if content.lstrip().startswith(b"[") and not re.search(rb'"(bbox|segmentation)"\s*:', content):

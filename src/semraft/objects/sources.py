@@ -88,7 +88,6 @@ def open_objects(
     Args:
         objects: "detect", a file, or a folder of files.
         frames: The frames of the input. "detect" does not need them.
-        options: How the objects are read or detected.
         device: The device for the models of "detect".
 
     Raises:

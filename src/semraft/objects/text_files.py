@@ -61,9 +61,6 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
     Args:
         stated: Its format, or "auto" to recognize it from a sample of the rows.
         yolo: The layout of the rows, if the file belongs to a set of YOLO files.
-
-    Raises:
-        DamagedFile: A line does not fit the format. The message names it.
     """
     titles, lines = _read_lines(path, is_yolo=yolo is not None)
     if not lines:

@@ -7,11 +7,7 @@ Positions = TypeVar("Positions", bound=Any)
 
 
 def in_frame(x: Positions, y: Positions, frame: tuple[int, int] | None = None) -> Positions:
-    """Return the mask of points (x, y) within the outer pixel centers, inclusive. NaN counts as outside.
-
-    Args:
-        frame: Height and width of the frame. Default: the shape of `x`.
-    """
+    """Return the mask of points (x, y) within the outer pixel centers, inclusive. NaN counts as outside."""
     height, width = frame or x.shape[-2:]
     inside: Positions = (x >= 0) & (x <= width - 1) & (y >= 0) & (y <= height - 1)
     return inside

@@ -37,11 +37,7 @@ SKY = 7
 
 
 def class_ids(names: Iterable[str]) -> tuple[int, ...]:
-    """Return the ids of the named classes.
-
-    Raises:
-        ValueError: A name is unknown.
-    """
+    """Return the ids of the named classes."""
     known = {entry.name: entry.id for entry in CLASSES}
     unknown = [name for name in names if name not in known]
     if unknown:

@@ -27,9 +27,6 @@ def flow_to_color(
     largest valid magnitude; set it to make images comparable. Invalid and non-finite pixels are black.
 
     The wheel is continuous. In the published code, the 55 shades span 54/55 of a turn and jump at the right.
-
-    Raises:
-        ValueError: `max_px` is not positive.
     """
     if max_px is not None and not max_px > 0:
         raise ValueError(f"max_px must be positive, got {max_px}")
@@ -61,11 +58,7 @@ def color_wheel_legend(size_px: int) -> UInt8[np.ndarray, "S S 3"]:
 def labels_to_color(
     labels: UInt8[np.ndarray, "H W"], palette: UInt8[np.ndarray, "K 3"]
 ) -> UInt8[np.ndarray, "H W 3"]:
-    """Convert labels to an RGB image, using row k of `palette` (such as `taxonomy.PALETTE`) for label k.
-
-    Raises:
-        ValueError: A label has no row in the palette.
-    """
+    """Convert labels to an RGB image, using row k of `palette` (such as `taxonomy.PALETTE`) for label k."""
     if labels.size and labels.max() >= len(palette):
         raise ValueError(f"labels go up to {labels.max()}, but the palette has only {len(palette)} colors")
     return palette.take(labels, axis=0)

@@ -23,9 +23,6 @@ def distance_to(mask: Bool[Tensor, "*N H W"], radius_px: int) -> Float[Tensor, "
 
     The float32 result is the exact distance between pixel centers (Felzenszwalb and Huttenlocher, 2012, with
     the search limited to the radius).
-
-    Raises:
-        ValueError: The radius is less than 1 or greater than `MAX_RADIUS_PX`.
     """
     if not 1 <= radius_px <= MAX_RADIUS_PX:
         raise ValueError(f"radius_px is {radius_px}: expected 1 to {MAX_RADIUS_PX}")

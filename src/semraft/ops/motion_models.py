@@ -55,7 +55,6 @@ def model_segments(segments: Int64[Tensor, "B H W"], min_pixels: int, max_segmen
 
     Args:
         segments: Segment ids from `ops.labels.segment_ids`.
-        min_pixels: Segments with fewer pixels are skipped.
     """
     ids = segments.cpu().numpy()
     modelled = np.isin(np.arange(INSTANCE_STEP), (*PLANAR, *RIGID))

@@ -18,7 +18,6 @@ from semraft.storage.user_code import CodeLocation, PluginError, report_errors
 PluginSource = str | os.PathLike[str] | ModuleType
 """The path of a Python file, the name of a module, or an imported module."""
 Plugins = PluginSource | Sequence[PluginSource]
-"""One plugin or several."""
 
 KINDS = {"TERMS": "loss term", "DATASETS": "dataset", "ARCHITECTURES": "architecture"}
 """The dicts that a plugin may define, with the display name of their entries for messages."""

@@ -18,11 +18,7 @@ _OWN_SCALARS = ("flow_loss", "total_loss")
 
 
 def checked_term(plugin: Plugin, name: str, term: object) -> Term:
-    """Return a plugin's loss term with a function that checks its result.
-
-    Raises:
-        PluginError: The entry is not a valid `Term`.
-    """
+    """Return a plugin's loss term with a function that checks its result."""
     entry, what = plugin.locate_entry("TERMS", name), f"loss term {name!r}"
     if not isinstance(term, Term) or not callable(term.values):
         raise PluginError(
@@ -58,11 +54,7 @@ def checked_term(plugin: Plugin, name: str, term: object) -> Term:
 
 
 def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[], CustomNetwork]:
-    """Return a function that builds a plugin's network inside a `CustomNetwork`.
-
-    Raises:
-        PluginError: The entry is not a function.
-    """
+    """Return a function that builds a plugin's network inside a `CustomNetwork`."""
     entry, what = plugin.locate_entry("ARCHITECTURES", name), f"architecture {name!r}"
     if isinstance(build, nn.Module) or not callable(build):
         raise PluginError(

@@ -49,13 +49,10 @@ def plugin_options_of(run: Path) -> list[str]:
 
 
 def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> None:
-    """Check that every part of a configuration is built in or comes from an active plugin.
+    """Raise a ValueError if a part of a configuration is neither built in nor from an active plugin.
 
     Args:
         recorded: The plugins of the run that is resumed or repeated.
-
-    Raises:
-        ValueError: A part is unknown. The message names the plugin to pass if it was recorded.
     """
     from semraft.data import kind_of  # It imports torch, which a diagnosis does not need.
 

@@ -66,7 +66,6 @@ def write_report(
 
     Args:
         paths: Run directories, folders of runs, or the directory of one study.
-        out: The HTML file to write.
         without_pictures: Validation sets whose scores are shown, but not their frames, labels or flow.
         metric: The deciding metric of runs that are not a study. Default: `epe`.
 

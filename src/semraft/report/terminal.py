@@ -11,7 +11,6 @@ from semraft.report.caveats import caveats
 from semraft.report.tables import Table, tables
 
 WIDTH = 110
-"""Sentences are wrapped at this many characters."""
 
 _NO_BREAK = "\N{NO-BREAK SPACE}"
 

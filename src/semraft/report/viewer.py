@@ -31,11 +31,7 @@ REPORT = "/report"
 
 
 def make_server(folder: Path, port: int) -> ThreadingHTTPServer:
-    """Create a server for a folder on 127.0.0.1, without starting it. Port 0 selects a free port.
-
-    Raises:
-        ValueError: The path is not a folder.
-    """
+    """Create a server for a folder on 127.0.0.1, without starting it. Port 0 selects a free port."""
     if not folder.is_dir():
         raise ValueError(f"{folder} {'is not a folder' if folder.exists() else 'does not exist'}")
     pages = Pages(folder.resolve())

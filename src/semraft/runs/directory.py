@@ -46,9 +46,6 @@ def create_run(run: Path, config: str) -> None:
 
     If the folder holds a run with the same configuration and no checkpoint, its records are removed and the
     run starts again.
-
-    Raises:
-        ValueError: The folder holds a run with a checkpoint, or a run with another configuration.
     """
     require_new_run(run, config)
     (run / CHECKPOINTS).mkdir(parents=True, exist_ok=True)
@@ -59,11 +56,7 @@ def create_run(run: Path, config: str) -> None:
 
 
 def require_new_run(run: Path, config: str) -> None:
-    """Check that `create_run` may use a folder, without writing anything.
-
-    Raises:
-        ValueError: The folder holds a run with a checkpoint, or a run with another configuration.
-    """
+    """Raise a ValueError if a folder holds a run with a checkpoint or with another configuration."""
     resume = shell_command("semraft", "train", "--resume", run)
     if (run / CHECKPOINTS / "last.pt").exists():
         raise ValueError(

@@ -18,12 +18,7 @@ class LaterFormat(DamagedFile):
 
 
 def check_format_version(path: Path | str, kind: Kind, version: object) -> None:
-    """Check the format version that a file states.
-
-    Raises:
-        LaterFormat: The version is later than the one that this semraft writes.
-        DamagedFile: The version is not a positive integer.
-    """
+    """Raise LaterFormat if a file states a later format version, and DamagedFile for an invalid one."""
     if type(version) is not int or version < 1:
         raise DamagedFile(path, f"has the invalid {kind} format version {version!r:.40}")
     if version > FORMAT_VERSIONS[kind]:

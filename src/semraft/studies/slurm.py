@@ -11,7 +11,6 @@ import subprocess
 from contextlib import suppress
 
 TIMEOUT_S = 10.0
-"""Time limit for each request to the SLURM controller."""
 
 
 def terminate_job_steps(session: int) -> bool:

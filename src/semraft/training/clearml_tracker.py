@@ -59,12 +59,8 @@ class ClearMLSession:
     run creates a separate session.
 
     Args:
-        run: The run directory.
         first_step: The first step that will be trained.
         project: The ClearML project of a new task.
-
-    Raises:
-        ValueError: If ClearML is not installed.
     """
 
     def __init__(self, run: Path, first_step: int, project: str = PROJECT) -> None:
@@ -209,11 +205,7 @@ class ClearMLSession:
 
 
 def check_credentials() -> None:
-    """Log in to the ClearML server, unless the run will be offline.
-
-    Raises:
-        ValueError: If the server rejects the credentials.
-    """
+    """Log in to the ClearML server unless the run will be offline. Raise a ValueError if it is refused."""
     from clearml import Task
     from clearml.backend_api import Session
     from clearml.backend_api.session.session import LoginError

@@ -12,12 +12,9 @@ from semraft.config import OptimConfig
 def make_optimizer(
     model: nn.Module, config: OptimConfig, extra: Collection[nn.Parameter] = ()
 ) -> torch.optim.AdamW:
-    """Create AdamW for the trainable parameters of a model.
+    """Create AdamW for the trainable parameters of a model, and for `extra` ones without weight decay.
 
     On a GPU the optimizer is fused: one kernel updates all weights, and the step counters are on the device.
-
-    Args:
-        extra: Additional parameters, which get no weight decay.
     """
     trained = [parameter for parameter in model.parameters() if parameter.requires_grad]
     fused = trained[0].device.type != "cpu"

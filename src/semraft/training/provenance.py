@@ -35,7 +35,6 @@ def fingerprints(
     """Compute digests of a run's initial weights, its sample order and its first augmented samples.
 
     Args:
-        config: The run's configuration.
         weights: The network's state before the first step.
         shares: The weight of each dataset in the mixture.
         draw_seed: Seed of the sample order and the augmentation.

@@ -90,11 +90,7 @@ def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["tra
 
 
 def checked_training_data(config: RunConfig) -> tuple[list[FlowDataset], list[float]]:
-    """Open the training data, and check that it provides everything that the losses and the network read.
-
-    Raises:
-        ValueError: See `training_data`. Also raised if a dataset or a head lacks a required field.
-    """
+    """Open the training data, and check that it provides everything that the losses and the network read."""
     training, weights = training_data(config.data)
     provides = {dataset.name: dataset.provides for dataset in training}
     # What a custom network returns is known only after a forward pass, which `try_plugin_parts` checks.
@@ -134,11 +130,7 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
 
 
 def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:
-    """Open the validation data, and check that it has the labels that the network is conditioned on.
-
-    Raises:
-        ValueError: See `validation_data`. Also raised if a dataset lacks the labels.
-    """
+    """Open the validation data, and check that it has the labels that the network is conditioned on."""
     validation, left_out = validation_data(config.data)
     require_labels(config.model.conditioning, (dataset for dataset, _ in validation.values()))
     return validation, left_out

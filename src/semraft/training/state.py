@@ -240,11 +240,7 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
 
 
 def load_checkpoint(path: Path) -> TrainingCheckpoint:
-    """Load a checkpoint that `TrainingState.save` wrote, with all tensors on the CPU.
-
-    Raises:
-        DamagedFile: The file is not a semraft training checkpoint.
-    """
+    """Load a checkpoint that `TrainingState.save` wrote, with all tensors on the CPU."""
     return checked_checkpoint(path, read_tensors(path), TrainingCheckpoint)
 
 

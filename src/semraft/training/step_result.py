@@ -17,7 +17,6 @@ class StepResult:
     prediction: Prediction
     losses: Objective
     weights: dict[str, float]
-    """The weight of each loss term."""
     log_variances: dict[str, float]
     """The log variance of each loss term that has a learned weight."""
     measured: dict[str, float]

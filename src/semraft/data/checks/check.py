@@ -28,7 +28,6 @@ LABEL_FILES = 50
 MAX_MOVING_FRAC = 0.8
 """A mask of moving objects is considered inverted if it covers more than this fraction of a frame."""
 MAX_NAMED = 20
-"""Maximum number of problems that the text report lists."""
 _BINS_PER_PX = 32
 _BINS = 2048 * _BINS_PER_PX
 

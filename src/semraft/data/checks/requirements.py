@@ -9,13 +9,10 @@ from semraft.sample import DamagedFile, FlowDataset
 
 
 def refuse_problems(dataset: FlowDataset, damaged: str, missing: str, prefix: str = "") -> None:
-    """Raise an error if a dataset has corrupt or missing files that may not be skipped.
+    """Raise DamagedFile if a dataset has corrupt or missing files that may not be skipped.
 
     `damaged` and `missing` are "refuse" or "skip". `prefix` is the start of their options in the message.
     Missing files are normal in VIPER, where the second frame of some pairs was never published.
-
-    Raises:
-        DamagedFile: The message names the first such file, their number, and the option that skips them.
     """
     for is_missing, choice, name in ((False, damaged, "damaged"), (True, missing, "missing")):
         bad = [problem for problem in dataset.problems if (problem.kind == "missing") is is_missing]
@@ -35,21 +32,13 @@ def doubtful_table(dataset: FlowDataset) -> str:
 
 
 def refuse_doubtful_table(dataset: FlowDataset) -> None:
-    """Raise an error if the label files clearly follow another label table than the one in use.
-
-    Raises:
-        ValueError: The message names the likely table, an example, and the option that selects the table.
-    """
+    """Raise a ValueError if the label files clearly follow another label table than the one in use."""
     if line := doubtful_table(dataset):
         raise ValueError(line)
 
 
 def require_labels(conditioning: Conditioning, datasets: Iterable[FlowDataset]) -> None:
-    """Check that the datasets have labels if the network is conditioned on ground-truth labels.
-
-    Raises:
-        ValueError: A dataset lacks labels.
-    """
+    """Raise a ValueError if the network is conditioned on ground-truth labels and a dataset lacks them."""
     for dataset in datasets:
         missing = [name for name in ("labels1", "labels2") if name not in dataset.provides]
         if conditioning == "truth" and missing:

@@ -27,9 +27,6 @@ def index(
     `clean/left/future/0000006`. The frame numbers run through all sequences, so the flow files define the
     pairs: the last frame of a sequence has none. A rendering that is not unpacked is skipped. Occlusion masks
     are required if their folder exists.
-
-    Raises:
-        ValueError: If the flow folder or both renderings are missing.
     """
     folder = pairs.find_folder(
         "flying-things-subset", root / split / "flow", root / SUBSET_FOLDER / split / "flow"

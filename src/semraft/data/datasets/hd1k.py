@@ -20,9 +20,6 @@ def index(root: Path, split: str) -> FlowDataset:
     `root` holds hd1k_input/ and hd1k_flow_gt/. Both `train` and `val` are all pairs with ground truth, so
     `hd1k_challenge` is not read. Pair ids have the form `000000_0010`, and each drive is a scene. The last
     frame of a drive has a flow file but no second frame, and is skipped.
-
-    Raises:
-        ValueError: If hd1k_flow_gt/flow_occ or hd1k_input/image_2 is missing.
     """
     flows = find_folder("hd1k", root / "hd1k_flow_gt" / "flow_occ")
     images = find_folder("hd1k", root / "hd1k_input" / "image_2")

@@ -44,12 +44,8 @@ def index(root: Path, split: str, label_table: LabelTable = "label-ids", name: s
 
     Args:
         root: The folder that holds training/, or training/ itself.
-        split: `train` or `val`.
         label_table: The table of the ids in the `semantic` folder.
         name: `kitti` or `kitti-2012`.
-
-    Raises:
-        ValueError: If there is no flow_occ folder.
     """
     folder = pairs.find_folder(name, root / "training" / "flow_occ", root / "flow_occ").parent
     images = folder / IMAGES[name]
@@ -77,7 +73,7 @@ def index(root: Path, split: str, label_table: LabelTable = "label-ids", name: s
 def index_2012(root: Path, split: str, label_table: LabelTable = "label-ids") -> FlowDataset:
     """KITTI 2012: 194 real pairs with sparse flow of the static scene.
 
-    The color images are used if they are present. See `index` for the arguments and errors.
+    The color images are used if they are present. See `index` for the arguments.
     """
     return index(root, split, label_table, name="kitti-2012")
 

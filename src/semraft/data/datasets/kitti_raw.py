@@ -112,7 +112,6 @@ def index(root: Path, split: str) -> FlowDataset:
 
     Args:
         root: The folder of a drive (`2011_09_26_drive_0013_sync`), of a day, or of several days.
-        split: `train` or `val`.
 
     Raises:
         ValueError: If there is no drive, or a calibration file is missing or corrupt.

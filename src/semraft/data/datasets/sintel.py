@@ -15,9 +15,6 @@ def index(root: Path, split: str, rendering: str = "clean") -> FlowDataset:
     `root` is the folder that holds training/, or training/ itself. Both `train` and `val` are all training
     pairs, because published results use all of them. Pair ids have the form `alley_1/frame_0001`. The
     occlusion and invalid masks are required if their folders exist.
-
-    Raises:
-        ValueError: If there are no images of the requested rendering.
     """
     name = "sintel" if rendering == "clean" else f"sintel-{rendering}"
     folder = pairs.find_folder(name, root / "training" / rendering, root / rendering).parent

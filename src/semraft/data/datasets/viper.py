@@ -32,7 +32,6 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
 
     Args:
         root: The folder that holds train/ and val/, or the folder of the split.
-        split: `train` or `val`.
         label_table: The table of the ids in the `cls` folder.
 
     Raises:

@@ -58,9 +58,6 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
             (vkitti_2.0.3_rgb/Scene01), or a mixture of both layouts.
         split: `val` for `VALIDATION_SCENES`, or `train` for the other scenes. Both include all variants.
         cameras: The cameras to use. Camera 1 is the right stereo view of the same moments.
-
-    Raises:
-        ValueError: If there are no RGB frames or no forward flow.
     """
     found = {modality: _home(root, f"frames/{modality}", modality) for modality, _, _ in FILES.values()}
     homes = {modality: home for modality, home in found.items() if home}
@@ -125,9 +122,6 @@ def read_moving_tracks(path: Path) -> dict[tuple[int, int], frozenset[int]]:
     """Read the ids of the moving tracks for each (frame, camera) from a bbox.txt file.
 
     The result is cached, because all pairs of a drive share one file.
-
-    Raises:
-        DamagedFile: If a column is missing, or a value can't be parsed.
     """
     header, *rows = read_text(path).splitlines() or [""]
     columns = header.split()

@@ -19,11 +19,7 @@ Channels = tuple[str, ...]
 
 
 def parse_channels(text: str) -> Channels:
-    """Parse channel names such as `red`, `green blue`, `G+B` or `gb`.
-
-    Raises:
-        ValueError: If the text names no channel, an unknown channel, or a channel twice.
-    """
+    """Parse channel names such as `red`, `green blue`, `G+B` or `gb`."""
     by_initial = {name[0]: name for name in CHANNELS}
     names: list[str] = []
     for word in re.findall(r"\w+", text.lower()):

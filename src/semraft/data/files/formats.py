@@ -173,9 +173,6 @@ def read_pfm(path: Path | str) -> Float32[np.ndarray, "H W ..."]:
 
     Values are returned as stored. Of the scale in the header, only the sign is used: negative means little
     endian. The file stores the bottom row first.
-
-    Raises:
-        DamagedFile: If the header is wrong, or the file size does not match it.
     """
     path = Path(path)
     data = read_bytes(path)
@@ -210,11 +207,7 @@ def _read_flo(path: Path) -> Float32[np.ndarray, "H W 2"]:
 
 
 def hdf5() -> Any:
-    """Import and return h5py, which reads and writes .flo5 files.
-
-    Raises:
-        ValueError: If h5py is not installed.
-    """
+    """Import and return h5py, which reads and writes .flo5 files."""
     try:
         import h5py
     except ImportError as error:
@@ -223,13 +216,9 @@ def hdf5() -> Any:
 
 
 def read_flo5(path: Path, choose: Choose) -> Float32[np.ndarray, "h w 2"]:
-    """Read the window that `choose` selects from the flow in an HDF5 file. Unknown flow is NaN.
+    """Read the window that `choose` selects from the dataset `flow` of an HDF5 file. Unknown flow is NaN.
 
     Only the blocks that overlap the window are decompressed.
-
-    Raises:
-        ValueError: If h5py is not installed.
-        DamagedFile: If the file is corrupt, or has no float dataset `flow` of shape `(H, W, 2)`.
     """
     h5py = hdf5()
     if path.stat().st_size == 0:

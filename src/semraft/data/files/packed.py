@@ -98,7 +98,6 @@ def pack(
 
     Raises:
         ValueError: If `out` holds anything but this incomplete pack, or the dataset has no files.
-        DamagedFile: If a pair is corrupt and `damaged` is "refuse".
     """
     datasets = {split: source(split) for split in splits}
     bad = [bad for dataset in datasets.values() for bad in dataset.problems if bad.kind != "missing"]

@@ -88,11 +88,7 @@ class PackedFile:
     """A packed file, from which any window of its arrays can be read."""
 
     def __init__(self, path: Path) -> None:
-        """Read the header.
-
-        Raises:
-            DamagedFile: If the file is not a packed file, or its header is corrupt.
-        """
+        """Read the header. This and `read` raise DamagedFile for a corrupt or foreign file."""
         self.path = path
         with path.open("rb") as file:
             start = file.read(len(_MAGIC) + 8)
@@ -113,11 +109,7 @@ class PackedFile:
                 raise DamagedFile(path, f"{name} is {found}, expected {kind}")
 
     def read(self, window: Window) -> dict[str, Array]:
-        """Read a window of every array, with the values and the dtype that it had before packing.
-
-        Raises:
-            DamagedFile: If the data is corrupt.
-        """
+        """Read a window of every array, with the values and the dtype that it had before packing."""
         arrays: dict[str, Array] = {}
         offset = self._first_body
         with self.path.open("rb") as file:

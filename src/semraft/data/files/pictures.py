@@ -186,11 +186,7 @@ def _jpeg_size(data: bytes) -> tuple[int, int] | None:
 
 
 def write_image(path: Path | str, image: UInt8[np.ndarray, "H W 3"]) -> None:
-    """Write an RGB image as PNG or PPM (lossless), or as JPEG (lossy, with quality 95).
-
-    Raises:
-        ValueError: If the path has any other suffix.
-    """
+    """Write an RGB image as PNG or PPM (lossless), or as JPEG (lossy, with quality 95)."""
     suffix = Path(path).suffix.lower()
     if suffix not in (".png", ".ppm", ".jpg", ".jpeg"):
         raise ValueError(f"{path}: images can be written as .png, .ppm or .jpg, not {suffix!r}")
@@ -198,11 +194,7 @@ def write_image(path: Path | str, image: UInt8[np.ndarray, "H W 3"]) -> None:
 
 
 def holds_ids(path: Path | str) -> bool:
-    """Return whether a PNG file is a grayscale or palette image, which has one number per pixel.
-
-    Raises:
-        DamagedFile: If the file is not a PNG file.
-    """
+    """Return whether a PNG file is a grayscale or palette image, which has one number per pixel."""
     path = Path(path)
     with path.open("rb") as file:
         head = file.read(26)
@@ -218,9 +210,6 @@ def read_ids(
 
     The result is uint8 for up to 8 bits per pixel, and int32 for 16 bits. Values are returned as stored, so a
     1-bit image gives 0 and 1.
-
-    Raises:
-        DamagedFile: If the file is not a PNG file, is truncated, or is a color image.
     """
     path = Path(path)
     chunks, choose = png.split_png(path, read_bytes(path)), chosen(path, part)
@@ -232,11 +221,7 @@ def read_ids(
 
 
 def write_ids(path: Path | str, ids: Integer[np.ndarray, "H W"]) -> None:
-    """Write ids as a grayscale PNG file, with 8 bits for uint8 and 16 bits for other integer types.
-
-    Raises:
-        ValueError: If the suffix is not `.png`, or an id lies outside 0..65535.
-    """
+    """Write ids in 0..65535 as a grayscale PNG file, with 8 bits for uint8 and 16 bits for other types."""
     _require_png(path)
     if ids.dtype != np.uint8:
         if ids.min() < 0 or ids.max() > 65535:
@@ -246,11 +231,7 @@ def write_ids(path: Path | str, ids: Integer[np.ndarray, "H W"]) -> None:
 
 
 def write_palette(path: Path | str, ids: UInt8[np.ndarray, "H W"], palette: UInt8[np.ndarray, "K 3"]) -> None:
-    """Write ids as an 8-bit palette PNG file. Viewers show id k in the RGB color `palette[k]`.
-
-    Raises:
-        ValueError: If the suffix is not `.png`, or the palette has no color for an id.
-    """
+    """Write ids as an 8-bit palette PNG file. Viewers show id k in the RGB color `palette[k]`."""
     _require_png(path)
     if ids.max() >= len(palette):
         raise ValueError(f"ids go up to {ids.max()}, but the palette has only {len(palette)} colors")
@@ -280,11 +261,7 @@ def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.nda
 
 
 def read_mask(path: Path | str, part: FramePart | None = None) -> Bool[np.ndarray, "H W"]:
-    """Read a PNG file as a mask that is True where a pixel is not zero, or not black.
-
-    Raises:
-        DamagedFile: If the file is not a PNG file or is truncated.
-    """
+    """Read a PNG file as a mask that is True where a pixel is not zero, or not black."""
     values = read_ids(path, part)[..., None] if holds_ids(path) else read_colors(path, part)
     mask: Bool[np.ndarray, "H W"] = np.any(values != 0, axis=-1)
     return mask
@@ -298,11 +275,7 @@ def write_mask(path: Path | str, mask: Bool[np.ndarray, "H W"]) -> None:
 def stored_pixels(
     path: Path, chunks: png.Chunks, choose: Choose
 ) -> UInt8[np.ndarray, "h w c"] | UInt16[np.ndarray, "h w c"]:
-    """Return a window of the stored samples of a PNG file: gray values, palette indices, or R, G and B.
-
-    Raises:
-        DamagedFile: If the pixel data does not match the header.
-    """
+    """Return a window of the stored samples of a PNG file: gray values, palette indices, or R, G and B."""
     header = png.header_of(chunks)
     if png.is_plain(header):
         return png.stored_pixels(path, chunks, choose(header.size))

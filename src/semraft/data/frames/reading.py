@@ -19,7 +19,6 @@ from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, holds_vide
 from semraft.notices import option
 
 MAX_NAMED_PAIRS = 5
-"""A notice about scene changes names at most this many pairs."""
 
 
 def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:

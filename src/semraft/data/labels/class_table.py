@@ -26,7 +26,6 @@ from semraft.storage.spreadsheet import format_csv, unescape_formula
 _RGB = CHANNELS[:3]
 COLUMNS = ("id", "color", "name", "common", "thing", "moves", "channel", *_RGB)
 COMMON = {entry.name: entry.id for entry in CLASSES} | {"ignored": IGNORE_LABEL}
-"""The id of each common class, by name."""
 IDS = (*range(254), 255)
 """The ids that a class can have. Ids have 8 bits, and 254 is reserved for unknown values."""
 _NAMES = {number: name for name, number in COMMON.items()}

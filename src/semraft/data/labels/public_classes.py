@@ -112,7 +112,6 @@ SYNTHIA_SEQS_CLASSES = (
     SourceClass(12, "lane marking", (0, 175, 0), 0),
     SourceClass(15, "traffic light", (0, 128, 128), 5),
 )
-"""Classes of the SYNTHIA video sequences."""
 
 BDD100K_PANOPTIC_CLASSES = (
     *_as_in_cityscapes(0, "unlabeled", "dynamic", "ego vehicle", "ground", "static", "parking", "rail track"),

@@ -105,9 +105,7 @@ _TABLES: dict[LabelTable, tuple[str, tuple[SourceClass, ...]]] = {
     "common-ids": ("common classes", COMMON_CLASSES),
 }
 LABEL_TABLES = {table: classes for table, (_, classes) in _TABLES.items()}
-"""The classes of each label table, by the table's name."""
 TABLE_NAMES = {table: name for table, (name, _) in _TABLES.items()}
-"""The display name of each label table in messages."""
 
 _UNKNOWN = 254  # No table uses this id.
 
@@ -228,11 +226,7 @@ def virtual_kitti_instances(path: Path | str, part: FramePart | None = None) -> 
 
 
 def kitti_instances(path: Path | str, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:
-    """Read a KITTI `instance` PNG as labelId * 256 + n, or as 0 where the instance number n is 0.
-
-    Raises:
-        DamagedFile: If `read_ids` fails, or the file has only 8 bits, which cannot hold the class.
-    """
+    """Read a 16-bit KITTI `instance` PNG as labelId * 256 + n, or as 0 where the instance number n is 0."""
     values = read_ids(path, part)
     if values.dtype == np.uint8 and values.any():
         raise DamagedFile(Path(path), "has 8 bits per pixel, but instances need 16 (labelId * 256 + n)")

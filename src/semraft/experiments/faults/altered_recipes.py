@@ -45,4 +45,3 @@ def _as_it_was_recipes() -> dict[str, Recipe]:
 
 
 ALTERED_RECIPES = assign_recipe_names({**_as_it_was_recipes(), **_fault_recipes()})
-"""All altered recipes by name."""

@@ -58,7 +58,6 @@ class FaultConfig:
 
 
 SOUND = FaultConfig()
-"""The default value, which injects no fault."""
 
 
 def fault_of(altered: Sequence[str]) -> FaultConfig:

@@ -34,7 +34,6 @@ SUMMED = 64
 """Number of channels per partial sum. Adding partial sums is more accurate than one long sum."""
 
 KERNELS = ((3, 3), (1, 5), (5, 1))
-"""The supported kernel sizes."""
 
 _TRANSFORMS = {
     3: (kernels.to_points_3x3, kernels.from_points_3x3, kernels.gradient_to_points_3x3),

@@ -45,7 +45,8 @@ def look_up(
     `points` are (x, y) coordinates at level 0, with integers at the cell centers.
 
     Raises:
-        ValueError: A tensor is not contiguous, or a level is not half the size of the previous level.
+        ValueError: A tensor is not contiguous, or a level is not half the size of the previous level. The
+            other three functions check the same.
     """
     size = check([volume.shape[1:] for volume in volumes], [*volumes, points])
     samples = points.new_empty(len(points), len(volumes) * (2 * radius + 1) ** 2)
@@ -62,9 +63,6 @@ def look_up_backward(
     """Add the gradient of `look_up` with respect to its volumes to `gradients`, in place.
 
     Each program writes only its own rows, so the kernel needs no atomics or temporaries and is deterministic.
-
-    Raises:
-        ValueError: See `look_up`.
     """
     size = check([volume.shape[1:] for volume in gradients], [gradient, points, *gradients])
     own = (tuple(gradients),)
@@ -77,11 +75,7 @@ def correlate(
     points: Float32[Tensor, "B n 2"],
     radius: int,
 ) -> Float32[Tensor, "B n D"]:
-    """Compute `look_up` for the volumes f1(p) . f2_l(q) / sqrt(C) without storing them.
-
-    Raises:
-        ValueError: See `look_up`.
-    """
+    """Compute `look_up` for the volumes f1(p) . f2_l(q) / sqrt(C) without storing them."""
     size = check([features.shape[1:3] for features in features2], [features1, *features2, points])
     batch, cells, channels = features1.shape
     samples = points.new_empty(batch, cells, len(features2) * (2 * radius + 1) ** 2)
@@ -102,9 +96,6 @@ def correlate_backward(
     """Add the gradients of `correlate` with respect to its features to `gradient1` and `gradients2`.
 
     The windows of neighboring cells overlap, so the kernel uses atomic adds and is not deterministic.
-
-    Raises:
-        ValueError: See `look_up`.
     """
     tensors = [gradient, features1, *features2, points, gradient1, *gradients2]
     size = check([features.shape[1:3] for features in features2], tensors)

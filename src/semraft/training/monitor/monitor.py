@@ -57,7 +57,6 @@ class Monitor:
     tracker: directory.Tracker | None = None
     """The writer of the run's metrics, or None on ranks that do not write."""
     verdict: Verdict | None = field(default=None, init=False)
-    """The most recent verdict."""
 
     def __post_init__(self, step: int) -> None:
         self.ranges = ActivationRanges(self.model)

@@ -48,11 +48,7 @@ class TextureBank:
         self._made: Bool[np.ndarray, " N"] = np.zeros(self.count, bool)
 
     def make(self, number: int) -> None:
-        """Generate or load a texture, unless it already exists.
-
-        Raises:
-            DamagedFile: An image cannot be read.
-        """
+        """Generate or load a texture, unless it already exists."""
         if self._made[number]:
             return
         if self.pictures:

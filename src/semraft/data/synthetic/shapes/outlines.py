@@ -12,7 +12,6 @@ import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
 COUNT = 240
-"""Number of outlines in a bank."""
 SIDE = 128
 """Number of samples along each side of a field."""
 REACH = 54.0

@@ -79,8 +79,7 @@ def with_effects(light: Light, rng: random.Random, camera_px: tuple[float, float
 
 
 def draw_palette(rng: random.Random, channels: int) -> Float64[np.ndarray, "256 3"]:
-    """Sample a palette that maps a texture's levels to unlit, unclamped colors (per channel for RGB
-    textures).
+    """Sample a palette that maps a texture's levels, per channel if it is RGB, to unlit, unclamped colors.
 
     A palette interpolates two to four colors around a base color. As in photographs, low and high contrast
     are equally frequent and the saturation is moderate.
@@ -111,8 +110,7 @@ def draw_palette(rng: random.Random, channels: int) -> Float64[np.ndarray, "256 
 def apply_light(
     colors: Float64[np.ndarray, "N 256 3"], depths: Float64[np.ndarray, " N"], light: Light
 ) -> Float32[np.ndarray, "N 256 3"]:
-    """Apply the scene's lighting and fog to the palettes of layers at depths of 0 to 1. The result is 0 to
-    255.
+    """Apply lighting and fog to the palettes of layers at depths of 0 to 1. The result is 0 to 255.
 
     A film-like tone curve compresses shadows and highlights, so that no large area is pure black or white.
     """

@@ -17,7 +17,6 @@ from semraft.data.synthetic.shapes.shadows import cast
 from semraft.sample import OPTIONAL_FIELDS, FlowDataset, FlowSample, Pair
 
 VALIDATION_SCENES = 1000
-"""Number of held-out scenes."""
 _SPLITS = ("train", "val")
 
 
@@ -48,10 +47,6 @@ def scene(shapes: ShapesConfig, index: int, split: str = "train") -> FlowSample:
     """Render one image pair, at least 64 px per side, with all of its ground truth.
 
     Instances are numbered from 1, nearest first, and 0 is the background. Every pixel has valid flow.
-
-    Raises:
-        ValueError: The index is negative.
-        DamagedFile: A texture image cannot be read.
     """
     if index < 0:
         raise ValueError(f"index must be non-negative, got {index}")

@@ -114,9 +114,6 @@ def scene(
     `size` is the height and width, at least 64 each. The same (seed, index, split) shows the same street at
     any size of similar aspect ratio. `interval_s` changes only the motion, and `photographs` changes only the
     appearance.
-
-    Raises:
-        ValueError: A side is smaller than 64 px, or the seed or index is negative.
     """
     height, width = size
     if min(size) < 64:

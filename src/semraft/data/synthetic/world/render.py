@@ -63,8 +63,7 @@ def _find_texels(texels, slopes, origins, x, y, patch, inverse_depth, places):
 
 @exact_kernel
 def _level_position(texel, footprint):
-    """Map a wrapping texel coordinate to a position in an atlas cell, given the footprint in texels per
-    pixel.
+    """Map a wrapping texel coordinate to a position in an atlas cell. `footprint` is in texels per pixel.
 
     The mip level is the nearest power of two, which is read from the exponent bits of the footprint.
     """
