@@ -11,9 +11,6 @@ import numpy as np
 
 from semraft.kernels.compiled import checked_kernel, expanded
 
-# `no_type_check` keeps the tests' type checker from wrapping functions that Numba compiles.
-
-
 NEAR, FAR = np.float32(0.625), np.float32(1.5)
 """The points for 3 taps are 0, +-NEAR, +-FAR and infinity. Both values and their powers are exact in
 float32."""
