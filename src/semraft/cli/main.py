@@ -14,13 +14,7 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
-from semraft.cli import (
-    data_commands,
-    export_commands,
-    network_commands,
-    stop,
-    study_commands,
-)
+from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
 from semraft.cli.adapt_command import adapt
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label

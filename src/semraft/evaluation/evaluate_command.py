@@ -21,11 +21,7 @@ from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.comparison import equalize
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate, write_per_sample
 from semraft.evaluation.flow_files import flow_files
-from semraft.evaluation.geometry import (
-    open_sample_objects,
-    score_other_method,
-    score_with_finish,
-)
+from semraft.evaluation.geometry import open_sample_objects, score_other_method, score_with_finish
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
 from semraft.inference.loading import load

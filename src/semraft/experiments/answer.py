@@ -128,12 +128,7 @@ REAL = Study(
 
 _LATE = changed(
     _BASE,
-    data={
-        "crop": (64, 128),
-        "validation": ("world",),
-        "validation_pairs": 50,
-        "world": {"size": (80, 256)},
-    },
+    data={"crop": (64, 128), "validation": ("world",), "validation_pairs": 50, "world": {"size": (80, 256)}},
     optim=OptimConfig(steps=6000, batch=2, learning_rate=1e-4, weight_decay=1e-5),
     num_updates=4,
     validation_updates=8,

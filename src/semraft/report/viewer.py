@@ -13,12 +13,7 @@ from urllib.parse import unquote, urlsplit
 from semraft.analysis.study_file import RUNS, STUDY, read_study
 from semraft.analysis.summary import SUMMARY, finished_runs
 from semraft.analysis.variants import variants
-from semraft.report.gallery import (
-    file_for_browser,
-    gallery_page,
-    is_shown,
-    simple_page,
-)
+from semraft.report.gallery import file_for_browser, gallery_page, is_shown, simple_page
 from semraft.report.report import write_report
 from semraft.runs.find import find_runs, is_run
 

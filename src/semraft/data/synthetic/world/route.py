@@ -8,15 +8,7 @@ import numpy as np
 from jaxtyping import Float64, Shaped
 
 from semraft.data.synthetic.world import bodies, layout
-from semraft.data.synthetic.world.bodies import (
-    BUILDING,
-    CAR,
-    LARGE_VEHICLE,
-    PERSON,
-    SKY,
-    THIN,
-    VEGETATION,
-)
+from semraft.data.synthetic.world.bodies import BUILDING, CAR, LARGE_VEHICLE, PERSON, SKY, THIN, VEGETATION
 from semraft.data.synthetic.world.geometry import camera_rotation
 
 _BLOCK_M = 75.0
