@@ -2,7 +2,9 @@
 
 import dataclasses
 import json
+import os
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import cv2
@@ -10,6 +12,7 @@ import numpy as np
 import pytest
 
 import semraft
+from semraft.data.checks import check
 from semraft.data.checks.check import Report, as_text, check_dataset
 from semraft.data.datasets import kitti, viper, virtual_kitti
 from semraft.data.files.formats import read_flow, write_flow
@@ -356,3 +359,12 @@ def test_other_readings_are_printed_only_if_the_flow_is_not_aligned(tmp_path: Pa
         report, alignment=dataclasses.replace(report.alignment, verdict="undecided")
     )
     assert ["frames swapped" in as_text(one) for one in (report, doubted)] == [False, True]
+
+
+def test_the_check_uses_only_the_cores_that_it_may_use(monkeypatch):
+    sizes = []
+    monkeypatch.setattr(os, "cpu_count", lambda: 64)
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: {5}, raising=False)
+    monkeypatch.setattr(check, "ThreadPoolExecutor", lambda n: sizes.append(n) or ThreadPoolExecutor(n))
+    check_dataset(dataset_of(textured_sample()), alignment_pairs=0)
+    assert sizes == [1]

@@ -2,7 +2,6 @@
 
 import dataclasses
 import hashlib
-import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -21,6 +20,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.labels.class_table import COMMON
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.data.labels.taxonomy import CLASSES, classes_of, read_source_ids, table_name
+from semraft.limits import usable_cores
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, WrongSize, spread
 
 LABEL_FILES = 50
@@ -134,7 +134,7 @@ def check_dataset(
     tested = set(spread(numbers, alignment_pairs))
     problems, misfits, scene_changes = list(dataset.problems), list[Problem](), list[str]()
     sums, sizes, longest_px, moving = Sums(), Counter[str](), 0.0, dict[bytes, Pair]()
-    pool = ThreadPoolExecutor(min(8, os.cpu_count() or 1))  # Decoding releases the GIL.
+    pool = ThreadPoolExecutor(min(8, usable_cores()))  # Decoding releases the GIL.
     try:
         results = pool.map(lambda number: _measure(dataset, number, number in tested), numbers)
         for number, result in zip(numbers, progress(results, total=len(numbers)), strict=True):
