@@ -60,13 +60,13 @@ def open_pairs(
     if _is_video(inputs, cut, chapters):
         return _video_pairs(join_chapters([index_video(path, track, frames_per_s) for path in inputs]), cut)
     if len(inputs) == 2 and all(path.is_file() and not is_video(path) for path in inputs):
-        name1, name2 = name_files(inputs)
+        files = list(dict.fromkeys(inputs))  # The same file may be given twice.
         found = FramePairs(frames=2, count=1, files=[(inputs[0], inputs[1])])
-        found.names = {inputs[0]: name1} | {inputs[1]: name2}
+        found.names = dict(zip(files, name_files(files), strict=True))
         if frames_per_s:
-            found.times_s = {inputs[0]: 0.0} | {inputs[1]: 1 / frames_per_s}
+            found.times_s = {file: number / frames_per_s for number, file in enumerate(files)}
             found.timing = Timing(frames_per_s, option("frames_per_s"))
-        found.pairs = read_pairs([(name1, inputs[0], name2, inputs[1])], found)
+        found.pairs = read_pairs([_with_names(found, *inputs)], found)
         return found
     if len(inputs) == 1 and inputs[0].is_dir():
         return folder_pairs(inputs[0], frames_per_s)
@@ -115,12 +115,15 @@ def spread_pairs(path: Path, cut: Cut, most: int) -> Iterator[FramePair]:
 def pairs_at(found: FramePairs, cut: Cut, at: int, count: int = 1) -> Iterator[FramePair]:
     """Read `count` pairs from pair number `at` on, without changing `found`, which was opened with `cut`."""
     if found.video is None:
-        named = [
-            (found.names[one], one, found.names[other], other) for one, other in found.files[at:][:count]
-        ]
+        named = [_with_names(found, *files) for files in found.files[at:][:count]]
         return read_pairs(named, FramePairs(frames=0, count=0, times_s=found.times_s))
     first, count = cut.first + at * cut.every, min(count, found.frames - 1 - at)
     return _video_pairs(found.video, Cut(first, first + count * cut.every, cut.every), seek=True).pairs
+
+
+def _with_names(found: FramePairs, one: Path, other: Path) -> tuple[str, Path, str, Path]:
+    """Name the files of a pair for `read_pairs`. A file that is paired with itself gets a second name."""
+    return found.names[one], one, name_files([one, other])[1] if one == other else found.names[other], other
 
 
 def is_video(path: Path) -> bool:

@@ -9,6 +9,7 @@ import pytest
 
 from semraft.data.files.pictures import write_image
 from semraft.data.frames import Cut, FramePairs, frame_pairs, single_frames
+from semraft.data.frames.reading import open_pairs, pairs_at
 from tests.unit.data.frames.clips import frame
 
 
@@ -400,3 +401,11 @@ def test_a_narrow_range_of_16_bits_keeps_its_contrast(tmp_path, offset, span):
         assert pair.image1[1:-3].std() > 0.9 * frame(0)[..., 0].std()
         np.testing.assert_array_equal(pair.image1[1:-4, :-3], pair.image2[2:-3, 3:])
     assert sum("stretched" in notice for notice in found.notices) == 1
+
+
+def test_a_file_that_is_given_twice_has_the_same_names_when_it_is_read_again(tmp_path):
+    write_image(path := tmp_path / "car.png", np.zeros((8, 9, 3), np.uint8))
+    found = open_pairs([path, path], frames_per_s=10)
+    pairs = [*found.pairs, *pairs_at(found, Cut(), 0)]
+    assert [(pair.name, pair.name2, pair.time_s) for pair in pairs] == [("car", "car_2", 0)] * 2
+    assert found.names == {path: "car"}
