@@ -12,6 +12,7 @@ from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
 
+Region = Bool[np.ndarray, "_ _"]
 Status = Literal["driving", "standing", "unknown", "not rigid", "no texture"]
 """How two views are related.
 
@@ -89,7 +90,8 @@ class CameraMotion:
 
     def warped(self, pixel_map: Matrix) -> "CameraMotion":
         """Return the same motion for images that are cropped or resized by an affine map of their pixels."""
-        return replace(self, intrinsics=pixel_map @ self.intrinsics)
+        # A drive keeps its camera, and the user may change that of a result.
+        return CameraMotion(pixel_map @ self.intrinsics, np.copy(self.rotation), np.copy(self.translation))
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,11 +115,11 @@ class Hints:
     """What is known about a pair from outside it, in the pixels of its images."""
 
     intrinsics: Matrix | None = None
-    fixed: Bool[np.ndarray, "_ _"] | None = None
+    fixed: Region | None = None
     """The pixels that are fixed to the camera. They get zero flow and have no vote."""
     road: RoadMotion | None = None
     """The road as fitted to a sequence. It replaces the search for the road in the pair."""
-    veiled: Bool[np.ndarray, "_ _"] | None = None
+    veiled: Region | None = None
     """The pixels of that road that show mainly reflections. Unless labeled, they get the road's flow."""
     is_standing: bool = False
     """Whether a sequence shows that the camera stands, whatever the traffic suggests."""
@@ -152,7 +154,7 @@ class Scene(Deferring):
     """The flow in pixels. It is finite for every status."""
     confidence: Float32[np.ndarray, "_ _"]
     """A score from 0 to 1. Pixels with a low score are likeliest to be wrong by more than 3 px and 5 %."""
-    moving: Bool[np.ndarray, "_ _"]
+    moving: Region
     """The pixels that move independently of the static scene. It is empty for a rejected pair."""
     status: Status
     reason: str
@@ -174,10 +176,11 @@ class Scene(Deferring):
         """Whether the pair shows no rigid scene, so that its flow has no geometry."""
         return self.camera is None
 
-    def resized(self, size: tuple[int, ...], fixed: Bool[np.ndarray, "_ _"] | None = None) -> "Scene":
+    def resized(self, size: tuple[int, ...], fixed: Region | None = None, on_demand: bool = False) -> "Scene":
         """Return the scene for images of another height and width, in which the pixels `fixed` stand still.
 
-        Few callers read the confidence, the depth and the static flow, so these are computed on demand.
+        Few callers read the confidence, the depth and the static flow. With `on_demand`, these are resized
+        when they are first read, so the result keeps this scene alive, which must not change.
         """
 
         def convert(values: np.ndarray, on_fixed: float = 0) -> np.ndarray:
@@ -200,4 +203,4 @@ class Scene(Deferring):
             inverse_depth=lambda: None if self.inverse_depth is None else convert(self.inverse_depth),
             static_flow=lambda: convert(self.static_flow),
         )
-        return scene
+        return scene if on_demand else replace(scene)

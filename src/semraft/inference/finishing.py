@@ -82,7 +82,7 @@ def to_full_size(found: Estimate, size: tuple[int, ...], hints: Hints) -> Estima
         return found
     if (scene := found.scene) is None:
         return _resized(found, size[:2])
-    scene = scene.resized(size[:2], hints.fixed)
+    scene = scene.resized(size[:2], hints.fixed, on_demand=True)
     return _resized(with_scene(found, scene), size[:2])
 
 

@@ -203,7 +203,7 @@ class Steps:
             working = working_size(image1.shape, task.settings)
             if task.objects is not None and task.readings and not scene.is_rejected:
                 if scene.moving.shape != working:  # The labels have exact outlines.
-                    scene = scene.resized(working)
+                    scene = scene.resized(working, hints.resized(image1.shape, working).fixed)
                 reduced = Instances(resize_mask(task.objects.ids, scene.moving.shape))
                 scene = mark_moving(scene, reduced, task.readings[: reduced.count])
             if task.step.is_repeated:

@@ -54,7 +54,7 @@ class StreamResult:
 
     @cached_property
     def depth_m(self) -> np.ndarray | None:
-        """The depth (H, W) in meters, with NaN where it is not known. It is None without a scene."""
+        """The depth (H, W) in meters, with NaN where it is not known. It is computed from `scene`, if any."""
         return None if self.scene is None else metric_depth(self.scene, self.distance_m)
 
 
@@ -162,7 +162,7 @@ class Stream:
         if others:
             raise ValueError(f"frame: expected one image, got a batch of {len(others) + 1}")
         if objects is None and self._detect is not None:
-            objects = self._detect(image)
+            objects = self._detect(image.copy())  # A detector may draw on its image.
         if objects is not None and self._steps.settings.finish != "rigid":
             raise ValueError(f"objects requires finish 'rigid', but got {self._steps.settings.finish!r}")
         instances = None if objects is None else deepcopy(to_instances(objects, image.shape))

@@ -16,7 +16,7 @@ from semraft.geometry.derived import share, to_gray
 from semraft.geometry.sizes import resize, shrink
 from semraft.scene import matching
 from semraft.sequence import steps
-from tests.unit.sequence.drives import drive_pairs
+from tests.unit.sequence.drives import SIZE, drive_pairs, turning_pairs
 
 
 def test_only_a_shared_image_keeps_what_is_derived_from_it_and_only_while_it_lives():
@@ -67,7 +67,7 @@ def scene():
 
 def test_a_resized_scene_computes_an_array_once_and_only_if_it_is_read(scene, monkeypatch):
     fixed = np.arange(8)[:, None].repeat(18, axis=1) == 7
-    large, calls, interpolate = scene.resized((8, 18), fixed), [], types.interpolate
+    large, calls, interpolate = scene.resized((8, 18), fixed, on_demand=True), [], types.interpolate
     monkeypatch.setattr(types, "interpolate", lambda *given: calls.append(1) or interpolate(*given))
     assert large.confidence is large.confidence
     assert len(calls) == 1
@@ -81,4 +81,40 @@ def test_a_resized_scene_computes_an_array_once_and_only_if_it_is_read(scene, mo
     "duplicate", [copy.copy, copy.deepcopy, dataclasses.replace, lambda one: pickle.loads(pickle.dumps(one))]
 )
 def test_a_copy_of_a_resized_scene_has_all_its_arrays(scene, duplicate):
-    assert duplicate(scene.resized((8, 12))).static_flow[7, 11].tolist() == [6, 2]
+    assert duplicate(scene.resized((8, 12), on_demand=True)).static_flow[7, 11].tolist() == [6, 2]
+
+
+def test_a_users_small_copy_of_a_scene_does_not_keep_the_large_one_alive(scene):
+    large = dataclasses.replace(scene, confidence=scene.confidence.copy())
+    small, gone = large.resized((2, 3)), weakref.ref(large.confidence)
+    del large
+    assert gone() is None
+    assert small.confidence[0, 0] == 0.5
+
+
+@pytest.mark.extended
+def test_a_user_may_draw_on_the_frame_of_a_detector_and_change_the_camera_of_a_result():
+    def last_result(edits):
+        def detect(image):
+            image[: 40 * edits] = 255
+
+        stream = semraft.Stream(semraft.load(), detect, fast=True, frames_per_s=20.0)
+        for pair in islice(turning_pairs(), 4):
+            if (result := stream.push(pair.sample.image1)) and edits:
+                result.scene.camera.translation[:] *= -5
+                result.scene.camera.rotation[:] = np.eye(3)
+        return result
+
+    plain, edited = last_result(False), last_result(True)
+    assert edited.speed_m_s == plain.speed_m_s > 0
+    np.testing.assert_array_equal(edited.flow, plain.flow)
+
+
+def test_the_mask_stays_fixed_if_the_only_label_is_too_small_to_be_used(monkeypatch):
+    monkeypatch.setattr(steps, "useful_labels", lambda *_: None)
+    mask = np.indices(SIZE).sum(axis=0) > 220
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0, mask=mask)
+    for pair in islice(drive_pairs(), 4):
+        result = stream.push(pair.sample.image1, np.array([[10, 20, 16, 26]]))
+    assert not result.flow[mask].any()
+    assert (result.scene.confidence[mask] == 1).all()
