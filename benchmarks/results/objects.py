@@ -44,12 +44,14 @@ def follow(frames: list[Path], labels: Iterable[Instances | None]) -> Iterator[S
 def detect(frames: list[Path], cache: Path) -> Iterator[Instances | None]:
     """Yield the objects of the key frames of `--objects detect`, and None for the other frames."""
     cache.mkdir(parents=True, exist_ok=True)
+    source = None
     for number, path in enumerate(frames):
         if number % semraft.ObjectOptions().detect_every:
             yield None
             continue
         if not (file := cache / f"{number}.npz").exists():
-            found = semraft.label(semraft.read_image(path))
+            source = source or open_objects("detect", None, in_drive=True)
+            found = source.instances(path, semraft.read_image(path))
             np.savez_compressed(file, ids=found.ids, classes=found.classes or ())
         with np.load(file) as stored:
             yield Instances(stored["ids"], tuple(stored["classes"].tolist()))

@@ -131,6 +131,8 @@ class View(NamedTuple):
     is_repeated: bool = False
     frame_s: float | None = None
     """The time between the two frames of the input. After a repeated frame, the travel lasts longer."""
+    is_carried: bool = False
+    """Whether the outlines were only carried along the flow. One that the border had cut then looks whole."""
 
     @property
     def duration_s(self) -> float:
@@ -183,7 +185,7 @@ def follow_objects(
         track = earlier.get(number)
         if track is None or not (track.was_whole or view.is_repeated):
             track = _start_track(kind, len(mask), view, track)
-        if not view.is_repeated and _is_whole(objects.ids, box, mask, view.fixed):
+        if not (view.is_repeated or view.is_carried) and _is_whole(objects.ids, box, mask, view.fixed):
             track = _add_outline(track, box, view, not is_labeled)
         body = _body_of(track, kind, box, view)
         if not view.is_repeated and len(mask) >= MIN_HEIGHT_PX:

@@ -16,6 +16,9 @@ from semraft.objects.labeling.labeler import instances_of_classes, shared_labele
 from semraft.objects.matching import FrameKey, InputFrames
 from semraft.sample import FlowSample, Image
 
+DRIVE_SIDE_PX = 960
+"""The longer side at which the models see the key frames of a drive. A smaller one misses distant cars."""
+
 
 @runtime_checkable
 class ObjectSource(Protocol):
@@ -42,7 +45,8 @@ class ModelSource:
 
     skipped = frozenset[FrameKey]()
 
-    def __init__(self, options: ObjectOptions, device: torch.device) -> None:
+    def __init__(self, options: ObjectOptions, device: torch.device, in_drive: bool = False) -> None:
+        self._max_side = DRIVE_SIDE_PX if in_drive and options.detect_every > 1 else None
         inform(f"loading {options.model} to find the objects")
         self.labeler = shared_labeler(
             options.model, options.mask_model, device, options.min_score, options.object_classes
@@ -57,7 +61,7 @@ class ModelSource:
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of a frame."""
-        found = self.labeler.run(image)[0]
+        found = self.labeler.run(image, self._max_side)[0]
         self.frames, self.objects = self.frames + 1, self.objects + found.count
         self.share += float(np.mean(found.ids > 0))
         return found
@@ -82,6 +86,7 @@ def open_objects(
     frames: InputFrames | None,
     options: ObjectOptions = ObjectOptions(),
     device: torch.device | str = "cpu",
+    in_drive: bool = False,
 ) -> ObjectSource:
     """Open the source that the option `--objects` names, for one input.
 
@@ -89,13 +94,14 @@ def open_objects(
         objects: "detect", a file, or a folder of files.
         frames: The frames of the input. "detect" does not need them.
         device: The device for the models of "detect".
+        in_drive: Whether the objects are tracked, so that "detect" may work at a smaller size.
 
     Raises:
         ValueError: A model cannot be loaded, or the files are not recognized or do not fit the frames.
         DamagedFile: A file is malformed or too large.
     """
     if objects == "detect":
-        return ModelSource(options, torch.device(device))
+        return ModelSource(options, torch.device(device), in_drive)
     if frames is None or not Path(objects).exists():
         hint = (
             "`dataset` is only for `semraft evaluate`" if objects == "dataset" else "no such file or folder"

@@ -96,7 +96,9 @@ class Job:
         self._size = size = first.image1.shape[:2]
         if options.objects:
             device = reference_tensor(self.network).device
-            self.source = open_objects(options.objects, clip.frames(size), options.object_options, device)
+            self.source = open_objects(
+                options.objects, clip.frames(size), options.object_options, device, self._is_drive
+            )
             if clip.found.count > 1:
                 inform(f"objects of {clip.name}: {self.source.description}")
         is_metric = options.overlay or {"pairs", "objects", *formats_that_need("drive")} & {*options.formats}

@@ -173,8 +173,8 @@ class Steps:
         readings, self._tracks = list[Reading](), self._tracks if follows else {}
         is_drive = self.uses_sequence and not (is_alone or step.is_cut)
         if objects is not None and is_drive:
-            images = pair.image1, pair.image2
-            readings, self._tracks = follow_objects(self._tracks, objects, images, self._view(pair, step))
+            view = self._view(pair, step)._replace(is_carried=self._labeled.carried > 0)
+            readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), view)
         state = StepsState(
             self._next_name, step.is_cut, self.drive_state, self._labeled.state(), labeled_tracks=self._tracks
         )

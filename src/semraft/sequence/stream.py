@@ -129,7 +129,11 @@ class Stream:
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
         device = reference_tensor(network).device
-        source = open_objects("detect", None, object_options, device) if objects == "detect" else None
+        source = (
+            open_objects("detect", None, object_options, device, not independent)
+            if objects == "detect"
+            else None
+        )
         self._steps = Steps(network, options, settings, source)
         self._frames = 0
         self._clock = Clock(frames_per_s)

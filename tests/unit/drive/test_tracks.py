@@ -72,6 +72,16 @@ def test_distance_speed_and_time_follow_the_car_also_on_lower_ground(own_m_s, dr
     assert last.time_to_collision_s == (pytest.approx(12 / (8 - own_m_s), rel=0.08) if own_m_s < 8 else None)
 
 
+def test_an_outline_that_was_only_carried_does_not_measure_the_distance():
+    # A car enters the view, and its cut mask moves away from the border until the detector runs again.
+    frames, tracks = [frame(12, jitter_px=14 * (at < 3)) for at in range(8)], {}
+    for at, ((image1, objects), (image2, _)) in enumerate(pairwise(frames)):
+        view = view_of(8)._replace(is_carried=at < 3)
+        (reading,), tracks = follow_objects(tracks, objects, (image1, image2), view)
+    assert reading.distance_m == pytest.approx(12, rel=0.08)
+    assert follow(frames, 8)[0][-1].distance_m > 14
+
+
 def test_a_slow_approach_is_timed_by_the_texture_and_not_by_a_jittering_outline():
     depths, jitters = 7 - 0.07 * np.arange(12), np.random.default_rng(0).integers(-3, 4, 12)
     readings, _ = follow(

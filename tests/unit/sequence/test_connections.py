@@ -64,6 +64,20 @@ def test_the_stages_that_correct_the_moving_pixels_decide_the_result(stage, monk
     assert last.scene.moving[sample.instances1 > 0].all()
 
 
+def test_the_tracks_learn_which_outlines_were_only_carried(monkeypatch):
+    carried, follow = [], steps.follow_objects
+
+    def record(earlier, objects, images, view, *flow, is_labeled=True):
+        carried.extend([view.is_carried] * is_labeled)
+        return follow(earlier, objects, images, view, *flow, is_labeled=is_labeled)
+
+    monkeypatch.setattr(steps, "follow_objects", record)
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
+    for at, pair in enumerate(drive_pairs()[:4]):
+        stream.push(pair.sample.image1, None if at == 1 else pair.sample.instances1)
+    assert carried == [False, True, False]
+
+
 @pytest.mark.extended
 def test_the_tracks_give_the_cars_of_a_turn_their_flow_speed_and_distance():
     assert mean_error(labeled_turn(), lambda sample: sample.valid & (sample.instances1 > 0)) < 1.2

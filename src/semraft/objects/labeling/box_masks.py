@@ -20,8 +20,13 @@ _MEAN, _STD = np.array([[123.675, 116.28, 103.53], [58.395, 57.12, 57.375]], np.
 """The statistics of ImageNet, by which SAM 2 normalizes its input."""
 
 
-def masks_of_boxes(sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"]) -> Iterator[Mask]:
-    """Yield the mask of the object in each box. Boxes are (left, top, right, bottom) in pixels."""
+def masks_of_boxes(
+    sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"], max_side: int | None = None
+) -> Iterator[Mask]:
+    """Yield the mask of the object in each box, which is (left, top, right, bottom) in pixels.
+
+    `max_side` limits the input of SAM 2.
+    """
     side, size = sam.model.config.prompt_encoder_config.image_size, image.shape[:2]
     # The encoder's time grows with the number of rows, and the objects of a road lie in a narrow band.
     margin, rows = CONTEXT_FRAC * max(size), slice(0, size[0])
@@ -30,7 +35,7 @@ def masks_of_boxes(sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"
         rows = slice(int(max(top - margin, 0)), int(bottom + margin))
     image, boxes = image[rows], boxes - (0, rows.start) * 2
     if sam.processor is None:
-        levels, height, width = _embed_with_sam2(sam.model, image, side)
+        levels, height, width = _embed_with_sam2(sam.model, image, min(side, max_side or side))
     else:
         inputs = sam.processor(images=image, return_tensors="pt", input_data_format="channels_last")
         pixels = inputs["pixel_values"].to(sam.model.device)

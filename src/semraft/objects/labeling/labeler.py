@@ -100,13 +100,19 @@ class Labeler:
         return ImageLabels(classes, objects.ids)
 
     @torch.inference_mode()
-    def run(self, image: Image) -> tuple[Instances, Labels]:
-        """Return the objects of an image, and the common class of each pixel."""
+    def run(self, image: Image, max_side: int | None = None) -> tuple[Instances, Labels]:
+        """Return the objects of an image, and the common class of each pixel.
+
+        `max_side` limits the longer side of the input of DETR and SAM 2, which work at any size.
+        """
         model, processor, task = self.pretrained
-        inputs = processor(images=image, return_tensors="pt", input_data_format="channels_last")
+        options: dict[str, Any] = {"return_tensors": "pt", "input_data_format": "channels_last"}
+        if max_side and model.config.model_type == "detr" and (processor.size.longest_edge or 0) > max_side:
+            options["size"] = dict(processor.size) | {"longest_edge": max_side}
+        inputs = processor(images=image, **options)
         outputs, size = model(**inputs.to(model.device)), image.shape[:2]
         if task == "detection":
-            objects = paint(self._detections(outputs, image), size)
+            objects = paint(self._detections(outputs, image, max_side), size)
             common = [IGNORE_LABEL, *map(common_class, objects.classes or ())]
             return objects, np.array(common, np.uint8)[objects.ids]
         if task == "semantic":
@@ -118,7 +124,7 @@ class Labeler:
         class_of = {segment["id"]: segment["label_id"] for segment in found["segments_info"]}
         return self._segments(found["segmentation"].cpu().numpy().astype(np.int32), class_of)
 
-    def _detections(self, outputs: Any, image: Image) -> list[Detection]:
+    def _detections(self, outputs: Any, image: Image, max_side: int | None) -> list[Detection]:
         (found,) = self.pretrained.processor.post_process_object_detection(
             outputs, threshold=self.min_score, target_sizes=[image.shape[:2]]
         )
@@ -128,7 +134,7 @@ class Labeler:
         ]
         if self.sam is None or not boxes:
             return boxes
-        masks = masks_of_boxes(self.sam, image, np.array([one.box for one in boxes]))
+        masks = masks_of_boxes(self.sam, image, np.array([one.box for one in boxes]), max_side)
         return without_duplicates(zip(boxes, masks, strict=True))
 
     def _segments(self, segments: np.ndarray, class_of: dict[int, int]) -> tuple[Instances, Labels]:

@@ -180,6 +180,9 @@ def _load(transformers: Any, name: str, place: str, device: torch.device) -> Pre
 def _fold_norms(model: torch.nn.Module) -> None:
     """Merge each frozen norm of DETR's ResNet into its convolution, and use semraft's faster convolutions."""
     layer: Any
+    for layer in model.modules():
+        if isinstance(layer, torch.nn.ReLU):
+            layer.inplace = True
     for layer in [one for one in model.modules() if hasattr(one, "convolution")]:
         old, norm = layer.convolution, layer.normalization
         with torch.device("meta"):
@@ -187,8 +190,6 @@ def _fold_norms(model: torch.nn.Module) -> None:
         statistics = norm.running_mean, norm.running_var, 1e-5, norm.weight, norm.bias
         new.weight, new.bias = torch.nn.utils.fuse_conv_bn_weights(old.weight, None, *statistics)
         layer.convolution, layer.normalization = new, torch.nn.Identity()
-        if isinstance(getattr(layer, "activation", None), torch.nn.ReLU):
-            layer.activation.inplace = True
         if old.in_channels == 3:
             layer.register_forward_pre_hook(lambda _, inputs: in_fast_format(inputs[0]))
 

@@ -14,7 +14,7 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, write_image
-from semraft.objects import InputFrames, ObjectOptions, open_objects
+from semraft.objects import InputFrames, ObjectOptions, open_objects, sources
 from semraft.objects.detections import Detection
 from semraft.objects.labeling import box_masks, pretrained
 from semraft.objects.labeling.box_masks import _decode, _embed_with_sam2, _embed_without_padding
@@ -63,6 +63,26 @@ def test_a_detector_fills_its_boxes_or_asks_the_mask_model(models):
     masked = Labeler(str(models / "detector"), str(models / "sam"))(street().image1)
     assert not np.array_equal(masked.instances, instances)
     np.testing.assert_array_equal(masked.classes == 10, masked.instances == 1)
+
+
+@pytest.mark.parametrize(
+    ("in_drive", "every", "widths"), [(True, 4, [64, 64]), (True, 1, [96, 128]), (False, 4, [96, 128])]
+)
+def test_the_models_see_the_key_frames_of_a_drive_at_a_smaller_size(
+    in_drive, every, widths, models, families, monkeypatch
+):
+    monkeypatch.setattr(sources, "DRIVE_SIDE_PX", 64)
+    monkeypatch.setattr(sources, "shared_labeler", Labeler)
+    options = ObjectOptions(
+        model=str(models / "detector"), mask_model=str(families / "sam2"), detect_every=every
+    )
+    source, seen = open_objects("detect", None, options, in_drive=in_drive), []
+    model, processor, _ = source.labeler.pretrained
+    processor.size = type(processor.size)(shortest_edge=64, longest_edge=96)
+    for encoder in (model.model.backbone, source.labeler.sam.model.vision_encoder):
+        encoder.register_forward_pre_hook(lambda _, inputs: seen.append(inputs[0].shape[3]))
+    assert source.instances(0, street().image1).ids.shape == street().objects.shape
+    assert seen == widths
 
 
 def test_a_car_that_is_detected_twice_keeps_its_best_mask():
