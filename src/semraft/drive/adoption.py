@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.road import Map
 from semraft.drive.travel import Travel
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.scene.camera import to_camera
+from semraft.scene.matching import Map
 
 DOUBTFUL = 0.3
 """The largest confidence of a road whose speed is not known."""
@@ -23,21 +23,15 @@ def adopt_travel(scene: Scene, travel: Travel) -> Scene:
     elif scene.status == "standing" and travel.camera is not None:
         scene = replace(scene, camera=travel.camera)
     elif scene.inverse_depth is not None and travel.camera is not None and travel.camera.translation.any():
-        scene = replace(
-            scene,
-            camera=travel.camera,
-            inverse_depth=_convert_depth(scene, scene.inverse_depth, travel.camera),
-        )
+        inverse_depth = _convert_depth(scene, scene.inverse_depth, travel.camera)
+        scene = replace(scene, camera=travel.camera, inverse_depth=inverse_depth)
     if travel.distance_m is None:
         focus = scene.camera and scene.camera.focus_of_expansion
         height = len(scene.moving)
         is_ground = np.arange(height)[:, None] > (focus[1] if focus and 0 < focus[1] < height else height / 2)
-        is_doubtful = (
-            is_ground & ~scene.moving & (scene.confidence < 1)
-        )  # Fixed pixels have a confidence of 1.
-        scene = replace(
-            scene, confidence=np.where(is_doubtful, scene.confidence * np.float32(DOUBTFUL), scene.confidence)
-        )
+        is_doubtful = is_ground & ~scene.moving & (scene.confidence < 1)  # Fixed pixels have exactly 1.
+        confidence = np.where(is_doubtful, scene.confidence * np.float32(DOUBTFUL), scene.confidence)
+        scene = replace(scene, confidence=confidence)
     return scene
 
 
@@ -50,14 +44,11 @@ def _convert_depth(scene: Scene, inverse_depth: Map, camera: CameraMotion) -> Ma
     grid = np.s_[:: 1 + height // SAMPLES_PER_SIDE, :: 1 + width // SAMPLES_PER_SIDE]
     rows, columns = (axis.astype(np.float32) for axis in np.ogrid[:height, :width])
     pixels = np.stack(np.broadcast_arrays(columns[:, grid[1]], rows[grid[0]]))
-    flow = scene.static_flow[grid].transpose(2, 0, 1)
-    wanted, weights = to_camera(camera.intrinsics, camera.rotation, camera.translation, pixels).parallax(
-        pixels + flow
-    )
+    on_grid = to_camera(camera.intrinsics, camera.rotation, camera.translation, pixels)
+    wanted, weights = on_grid.parallax(pixels + scene.static_flow[grid].transpose(2, 0, 1))
     weights = (weights * (inverse_depth[grid] != 0)).ravel()
     terms = np.stack([inverse_depth[grid], *pixels, np.ones_like(wanted)]).reshape(4, -1).astype(float)
-    factor, by_x, by_y, offset = np.linalg.lstsq((terms * weights).T, wanted.ravel() * weights)[0].astype(
-        np.float32
-    )
+    solution = np.linalg.lstsq((terms * weights).T, wanted.ravel() * weights)[0]
+    factor, by_x, by_y, offset = solution.astype(np.float32)
     converted = factor * inverse_depth + by_x * columns + (by_y * rows + offset)
     return np.asarray(np.maximum(converted, 0) * (inverse_depth != 0))

@@ -11,14 +11,15 @@ from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.drive import speed
 from semraft.drive.clock import ASSUMED_STEP_S, Clock, measure_change
-from semraft.drive.corners import Gray, View, track_corners
-from semraft.drive.mounting import Mounting, Region
+from semraft.drive.corners import View, track_corners
+from semraft.drive.mounting import Mounting
 from semraft.drive.update import DriveState, Step, find_road, update_speed, update_state
 from semraft.geometry.derived import to_gray
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
-from semraft.geometry.types import Hints
+from semraft.geometry.types import Hints, Region
 from semraft.sample import Image
+from semraft.scene.matching import Gray
 
 ENOUGH_PAIRS, WARM_UP_PAIRS = 30, 90
 """The number of pairs that `learn_mounting` reads if they show the speed, and the most that it reads."""
@@ -60,11 +61,9 @@ class Drive:
         if min(image1.shape[:2]) < MIN_SIDE_PX:
             return Step(self._given, is_repeated=np.array_equal(image1, image2))
         full, grays = image1.shape[:2], _reduce(image1, image2, max_side=self._max_side)
-        state = (
-            self.state
-            if self.state and self.state.mounting.fixed.shape == grays[0].shape
-            else _blank(grays[0].shape)
-        )
+        state = self.state
+        if state is None or state.mounting.fixed.shape != grays[0].shape:
+            state = _blank(grays[0].shape)
         state = state if follows else _after_gap(state, grays[0], is_cut=False)
         view = _view(state, grays, self._given, full)
         if _is_cut(view, image1, image2):
@@ -77,11 +76,8 @@ class Drive:
         hints = replace(step.hints, fixed=fixed if fixed.any() else None).resized(fixed.shape, full)
         if self._given.fixed is not None:
             hints = replace(hints, fixed=self._given.fixed | (False if hints.fixed is None else hints.fixed))
-        camera = step.travel.camera and step.travel.camera.warped(scaling(fixed.shape, full))
-        return step._replace(
-            hints=replace(hints, intrinsics=self._given.intrinsics),
-            travel=replace(step.travel, camera=camera),
-        )
+        hints, travel = replace(hints, intrinsics=self._given.intrinsics), step.travel
+        return step._replace(hints=hints, travel=travel.resized(fixed.shape, full))
 
 
 def learn_mounting(
@@ -156,6 +152,5 @@ def _after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
             cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.mounting.fixed] for image in (state.exposure.gray, gray)
         )
         is_same = old @ new / (np.linalg.norm(old) * np.linalg.norm(new) + 1) > 0.5
-    return (
-        replace(state, belief=speed.Belief(), clock=Clock(), odometry=None) if is_same else _blank(gray.shape)
-    )
+    kept = replace(state, belief=speed.Belief(), clock=Clock(), odometry=None)
+    return kept if is_same else _blank(gray.shape)

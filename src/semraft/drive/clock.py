@@ -5,7 +5,8 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.drive.corners import Gray, Tracks
+from semraft.drive.corners import Tracks
+from semraft.scene.matching import Gray
 
 ASSUMED_STEP_S = 1 / 15
 """The time of a pair whose time is unknown. It only scales the accelerations that are allowed."""
@@ -60,6 +61,5 @@ def is_repeat(clock: Clock, grays: list[Gray], change: float, tracks: Tracks, is
         return True
     strictness = 4 if is_standing else 1  # Traffic that leaves the image also ends the change.
     is_frozen = clock.change > strictness * MIN_CHANGE and strictness * change < REPEAT_FRAC * clock.change
-    return is_frozen and 4 * (np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX).sum() <= len(
-        tracks.starts
-    )
+    moves = np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX
+    return is_frozen and 4 * moves.sum() <= len(moves)

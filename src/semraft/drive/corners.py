@@ -4,11 +4,11 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool, Float, UInt8
+from jaxtyping import Bool, Float
 
 from semraft.geometry.sizes import Matrix
+from semraft.scene.matching import Gray, Region, dilate
 
-Gray = UInt8[np.ndarray, "_ _"]
 Points = Float[np.ndarray, "_ 2"]
 Values = Float[np.ndarray, " _"]
 
@@ -49,21 +49,19 @@ class View(NamedTuple):
     """A pair at the working size of a drive."""
 
     grays: list[Gray]
-    ignored: Bool[np.ndarray, "_ _"]
+    ignored: Region
     """The pixels that are fixed to the camera."""
     intrinsics: Matrix
     tracks: Tracks
 
 
-def track_corners(gray1: Gray, gray2: Gray, ignored: Bool[np.ndarray, "_ _"]) -> Tracks:
+def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> Tracks:
     """Follow the strongest corner of each cell with the Lucas-Kanade method."""
     strength = cv2.cornerMinEigenVal(gray1, 5)
-    strength[cv2.dilate(ignored.view(np.uint8), np.ones((11, 11), np.uint8)) > 0] = 0
+    strength[dilate(ignored, 11)] = 0
     rows, columns = ((side - 8) // CELL_PX for side in gray1.shape)
-    squares = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX].reshape(
-        rows, CELL_PX, columns, CELL_PX
-    )
-    cells = squares.transpose(0, 2, 1, 3).reshape(rows, columns, -1)
+    inner = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX]
+    cells = inner.reshape(rows, CELL_PX, columns, CELL_PX).transpose(0, 2, 1, 3).reshape(rows, columns, -1)
     best = cells.max(axis=2)
     row, column = np.nonzero(best > max(FAINT_CORNER, np.quantile(best, 0.35)))
     y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)

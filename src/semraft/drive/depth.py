@@ -68,9 +68,8 @@ def use_known_depth(
         epipole = (camera.intrinsics @ camera.translation).astype(np.float32)
         along, ratio = epipole[:2, None, None] - static * epipole[2], _depth_ratio(camera, pixels, depth)
         both = np.minimum(known.trust, trust) > GOOD_TRUST
-        expected = _align(
-            known.inverse_depth, depth, tolerance_px * ratio / (length(along) + 1e-3), pixels, both
-        )
+        tolerance = tolerance_px * ratio / (length(along) + 1e-3)
+        expected = _align(known.inverse_depth, depth, tolerance, pixels, both)
         if expected is not None:
             change = expected - depth
             proposed = static + change * along / np.maximum(ratio + change * epipole[2], np.float32(0.2))
@@ -105,14 +104,9 @@ def _paste(scene: Scene, region: Region, flow: Positions, inverse_depth: Map) ->
     use = ((interpolate(weight, full) > 0.5) & ~scene.moving).view(np.uint8)
     use &= cv2.inRange(scene.flow, (0, 0), (0, 0)) == 0
     large = resize_flow(np.ascontiguousarray(values[..., :2]), full)
-    return replace(
-        scene,
-        flow=cv2.copyTo(large, use, scene.flow.copy()),
-        static_flow=cv2.copyTo(large, use, scene.static_flow.copy()),
-        inverse_depth=cv2.copyTo(
-            interpolate(values[..., 2].copy(), full), use, required(scene.inverse_depth).copy()
-        ),
-    )
+    flow, static_flow = (cv2.copyTo(large, use, old.copy()) for old in (scene.flow, scene.static_flow))
+    depth = cv2.copyTo(interpolate(values[..., 2].copy(), full), use, required(scene.inverse_depth).copy())
+    return replace(scene, flow=flow, static_flow=static_flow, inverse_depth=depth)
 
 
 def _depth_ratio(camera: CameraMotion, pixels: Positions, inverse_depth: Map) -> Map:
@@ -133,9 +127,8 @@ def _carry_forward(depth: Map, trust: Map, targets: Positions) -> KnownDepth:
     landed = cv2.morphologyEx(nearest, cv2.MORPH_CLOSE, square)
     landed = np.where(landed > 0, landed, cv2.dilate(landed, square))
     sources = landed.astype(np.int64) % depth.size
-    return KnownDepth(
-        cv2.medianBlur(depth.ravel()[sources], 5), cv2.medianBlur(trust.ravel()[sources] * (landed > 0), 5)
-    )
+    depth, trust = depth.ravel()[sources], trust.ravel()[sources] * (landed > 0)
+    return KnownDepth(cv2.medianBlur(depth, 5), cv2.medianBlur(trust, 5))
 
 
 def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Region) -> Map | None:
@@ -149,10 +142,8 @@ def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Re
         return None
     limits = tolerance.ravel()[some].astype(float)
     rows, wanted = terms.reshape(4, -1)[:, some] / limits, depth.ravel()[some] / limits
-    scales = 8, 4, 2, 1, 0.5, 0.5
-    factors, misses = fit_robustly(
-        rows.T[:, None], wanted[:, None], np.eye(4)[0], scales, power=1, ridge=1e-3
-    )
+    start, scales = np.eye(4)[0], (8, 4, 2, 1, 0.5, 0.5)
+    factors, misses = fit_robustly(rows.T[:, None], wanted[:, None], start, scales, power=1, ridge=1e-3)
     if (misses < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
         return None
     return np.asarray(np.tensordot(factors.astype(np.float32), terms, 1))

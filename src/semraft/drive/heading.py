@@ -6,9 +6,10 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.corners import Gray, Values, View
+from semraft.drive.corners import Values, View
 from semraft.drive.odometry import Odometry, mounted_heading, search_odometry
 from semraft.geometry.sizes import Matrix
+from semraft.scene.matching import Gray
 
 KEPT_SIGHTS, FIRST_SIGHTS, SIGHT_EVERY_S = 96, 24, 0.5
 """The number of measurements that are kept. After the first ones, they are taken at this interval."""

@@ -62,22 +62,14 @@ def measure_pair(
     road = None
     if abs(camera.translation[2]) > MIN_FORWARD_COSINE and prior.heading_std < UNKNOWN_STD:
         # What is fixed to the camera stays in the mean image.
-        mean = (
-            0
-            if exposure is None
-            else exposure.gray * np.float32(min(exposure.frames // 4 * 4 / MEAN_FRAMES, 1))
-        )
+        mean: np.ndarray | int = 0
+        if exposure is not None:
+            mean = exposure.gray * np.float32(min(exposure.frames // 4 * 4 / MEAN_FRAMES, 1))
         images = [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in view.grays]
         road = match_road(images, view.ignored, camera, tilt, height_m)
     is_enough = still >= MIN_LANDMARKS or (was_slow and still >= max(KEPT_LANDMARKS, 2 * moving))
-    return Sight(
-        camera,
-        CameraMotion(view.intrinsics, rotation, np.zeros(3)),
-        odometry,
-        road,
-        still + moving,
-        still * is_enough,
-    )
+    standing = CameraMotion(view.intrinsics, rotation, np.zeros(3))
+    return Sight(camera, standing, odometry, road, still + moving, still * is_enough)
 
 
 def weigh_distances(sight: Sight, height_m: float, step_s: float, was_below_drag: bool) -> Values:

@@ -50,9 +50,8 @@ def describe_objects(
 ) -> list[ObjectMotion]:
     """Return the motion of each object of the scene's first frame."""
     motions = []
-    for at, ((left, top, right, bottom), reading) in enumerate(
-        zip(objects.boxes.tolist(), readings, strict=True)
-    ):
+    for at, (box, reading) in enumerate(zip(objects.boxes.tolist(), readings, strict=True)):
+        left, top, right, bottom = box
         mask = objects.ids[top:bottom, left:right] == at + 1
         step = max(min(round(mask.size**0.5) // MAX_SAMPLED_SIDE, min(mask.shape) // 16), 1)
         grid = slice(top, bottom, step), slice(left, right, step)
@@ -64,6 +63,7 @@ def describe_objects(
             moves = None if moves is False else True
         elif view.translation_m is None and not view.is_repeated:
             moves = _moves_in_pair(scene, scene.moving[grid][inside])
+        relative_flow = None if scene.is_rejected else _median((flow - scene.static_flow[grid])[inside])
         has_seconds = view.travel.duration_s is not None
         motions.append(
             ObjectMotion(
@@ -73,9 +73,7 @@ def describe_objects(
                 box=(left, top, right, bottom),
                 mask=mask,
                 flow=_median(flow[inside]),
-                relative_flow=None
-                if scene.is_rejected
-                else _median((flow - scene.static_flow[grid])[inside]),
+                relative_flow=relative_flow,
                 is_moving=None if scene.is_rejected and moves is None else bool(moves),
                 time_to_collision_frames=time_s and time_s / (view.frame_s or view.duration_s),
                 time_to_collision_s=time_s if has_seconds else None,

@@ -10,14 +10,11 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool
 
-from semraft.drive.corners import Gray
-from semraft.drive.road import Map, road_homography
+from semraft.drive.road import road_homography
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.kernels.cpu.drive_numba import trace_path
-
-Region = Bool[np.ndarray, "_ _"]
+from semraft.scene.matching import Gray, Map, Region, dilate, sample
 
 MEMORY_FRAMES, RECENT_FRAMES = 75, 5
 """The means cover about this many frames of driving."""
@@ -87,9 +84,8 @@ def add_agreement(exposure: Exposure, grays: list[Gray], road: RoadMotion) -> Ma
     changes = (gray - exposure.gray for gray in grays)
     near, far = (np.clip((cv2.blur(image, (3, 3)) - cv2.blur(image, (9, 9))) / 4, -1, 1) for image in changes)
     homography = road_homography(road)
-    if (
-        road.camera.translation[2] < 0
-    ):  # Compare in the image in which the road is nearer, and all of it is seen.
+    # Compare in the image in which the road is nearer, and all of it is seen.
+    if road.camera.translation[2] < 0:
         near, far, homography = far, near, np.linalg.inv(homography)
     flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
     product = near * cv2.warpPerspective(far, homography, near.shape[::-1], flags=flags)
@@ -157,28 +153,22 @@ def find_mounting(exposure: Exposure, camera: CameraMotion, before: Mounting) ->
         # The road's agreement 5 rows above and below each pixel, along the flow.
         road = cv2.blur(np.clip(exposure.agreement / ROAD_AGREEMENT, -1, 1), (5, 3))
         slant = np.clip(along_x * along_y / (along_y**2 + 1), -3, 3)
-        upper, lower = (
-            cv2.remap(
-                road, columns + rise * slant, rows + rise, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE
-            )
-            for rise in (-5, 5)
-        )
+        upper, lower = (sample(road, np.stack([columns + rise * slant, rows + rise])) for rise in (-5, 5))
         # Only the road behind it tells a tall reflection from a hood. A side camera has no such road.
         if exposure.frames < MIN_FRAMES or (is_ahead.any() and not exposure.agreement.any()):
             edges[: int((1 - HOOD_FRAC / 2) * len(edges))] = 0
         fixed |= _find_hood(edges, np.maximum(upper, 0), lower)
     reflection = np.zeros_like(kept)
     if exposure.frames >= MIN_FRAMES:
-        is_clear = ~is_ahead & ~_dilate(fixed, 5, 5)
+        is_clear = ~is_ahead & ~dilate(fixed, 5)
         contrast = cv2.morphologyEx(exposure.gray, cv2.MORPH_GRADIENT, np.ones((5, 5), np.uint8))
         fixed |= _find_text(x, y, (persistence > 0.75) & is_clear & (contrast > TEXT_CONTRAST))
-        lasting = across & (persistence > 2 * needed) & ~_dilate(fixed, 9, 9)
+        lasting = across & (persistence > 2 * needed) & ~dilate(fixed, 9)
         reflection = cv2.blur(kept * lasting, (WINDOW_PX, WINDOW_PX))
     # A hood's outline vanishes for a while if the paint mirrors something of the road's brightness.
-    support = np.maximum(
-        fixed * np.float32(exposure.frames >= MIN_FRAMES), before.support - 1 / KEPT_SEARCHES
-    )
-    return Mounting(_dilate(fixed | (support > 0), 3, 3), reflection, support)
+    found = fixed * np.float32(exposure.frames >= MIN_FRAMES)
+    support = np.maximum(found, before.support - 1 / KEPT_SEARCHES)
+    return Mounting(dilate(fixed | (support > 0), 3), reflection, support)
 
 
 def find_veiled_road(mounting: Mounting, exposure: Exposure, gray: Gray, road: RoadMotion) -> Region | None:
@@ -195,10 +185,6 @@ def find_veiled_road(mounting: Mounting, exposure: Exposure, gray: Gray, road: R
     return veiled if veiled.mean() > 0.005 else None
 
 
-def _dilate(region: Region, height: int, width: int) -> Region:
-    return np.asarray(cv2.dilate(region.view(np.uint8), np.ones((height, width), np.uint8)) > 0)
-
-
 def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Region:
     """Find the dark and constant regions at the image's border whose outline is a persistent edge.
 
@@ -206,11 +192,11 @@ def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Reg
     """
     level = min(DARK_LEVEL, 0.4 * float(exposure.gray.mean()))  # At night, most of the image is dark.
     dark = (exposure.gray < level) & (exposure.squares - exposure.gray**2 < DARK_SPREAD**2)
-    dark = _dilate(~_dilate(~dark, 3, 3), 3, 3)
+    dark = dilate(~dilate(~dark, 3), 3)
     count, parts = cv2.connectedComponents(dark.view(np.uint8))
-    outline = dark & _dilate(~dark, 3, 3)
+    outline = dark & dilate(~dark, 3)
     length = np.bincount(parts[outline], minlength=count)
-    sharp = np.bincount(parts[outline & _dilate(edges, 5, 5)], minlength=count)
+    sharp = np.bincount(parts[outline & dilate(edges, 5)], minlength=count)
     at_border = np.bincount(np.r_[parts[0], parts[-1], parts[:, 0], parts[:, -1]], minlength=count)
     is_fixed = (sharp > 0.75 * length) & (at_border > 0.3 * length) & (length > 30)
     is_fixed[parts[is_ahead]] = False
@@ -221,8 +207,8 @@ def _find_text(x: Map, y: Map, persistent: Region) -> Region:
     """Find rows of persistent strokes of high contrast."""
     xx, xy, yy = (cv2.blur(product * persistent, (9, 5)) for product in (x * x, x * y, y * y))
     weaker = (xx + yy) / 2 - np.hypot((xx - yy) / 2, xy)
-    strokes = persistent & (x * x + y * y > TEXT_GRADIENT**2) & _dilate(weaker > TEXT_GRADIENT**2, 7, 11)
-    lines = ~_dilate(~_dilate(strokes, 5, 21), 5, 21)  # This covers digits that change, too.
+    strokes = persistent & (x * x + y * y > TEXT_GRADIENT**2) & dilate(weaker > TEXT_GRADIENT**2, 7, 11)
+    lines = ~dilate(~dilate(strokes, 5, 21), 5, 21)  # This covers digits that change, too.
     _, parts, boxes, _ = cv2.connectedComponentsWithStats(lines.view(np.uint8))
     return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 16)[parts])
 
@@ -241,12 +227,10 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map) -> Region:
     rows, columns = np.arange(len(edges))[:, None], np.arange(edges.shape[1])
     floor = np.full(len(columns), len(edges))
     for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
-        gains, path = (
-            np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty),
-            np.empty_like(columns),
-        )
+        gains = np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty)
+        path = np.empty_like(columns)
         trace_path(gains.astype(np.float32), np.array([0, 0.3, 0.9], np.float32), path)
-        on_edge = _dilate(edges > 0.5, 3, 3)[path, columns]
+        on_edge = dilate(edges > 0.5, 3)[path, columns]
         changes = np.flatnonzero(np.diff(np.r_[False, path < floor - 1, False]))
         for start, stop in zip(changes[::2], changes[1::2], strict=True):
             line, seen = (path[start:stop], columns[start:stop]), on_edge[start:stop].mean()
@@ -254,9 +238,8 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map) -> Region:
             is_opaque = through[line].sum() < 0.3 + MAX_TRANSMISSION * np.square(road_above[line]).sum()
             # A chain of reflections has gaps and corners.
             is_main = floor[start:stop].min() == len(edges) or stop - start > 0.6 * len(path)
-            is_outline = (is_main and seen > 1 - 0.12 * (stop - start) / len(path)) or (
-                seen > 0.6 and _is_arc(line[0], len(path))
-            )
+            is_unbroken = seen > 1 - 0.12 * (stop - start) / len(path)
+            is_outline = (is_main and is_unbroken) or (seen > 0.6 and _is_arc(line[0], len(path)))
             if is_long and is_outline and is_opaque:
                 floor[start:stop] = line[0]
         edges[np.abs(rows - path) <= 2] = 0

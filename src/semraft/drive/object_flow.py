@@ -17,9 +17,8 @@ def useful_labels(objects: Instances | None, readings: list[Reading]) -> ObjectI
     """Return the labels without the small objects that stand, which the static scene explains as well."""
     if objects is None or not readings:
         return None if objects is None else objects.ids
-    is_small = (
-        np.prod(objects.boxes[:, 2:] - objects.boxes[:, :2], axis=1) < MIN_SHAPED_FRAC * objects.ids.size
-    )
+    areas = np.prod(objects.boxes[:, 2:] - objects.boxes[:, :2], axis=1)
+    is_small = areas < MIN_SHAPED_FRAC * objects.ids.size
     is_kept = np.r_[False, ~(is_small & [one.stands for one in readings])]
     return (is_kept * np.arange(len(is_kept))).astype(np.int32)[objects.ids] if is_kept.any() else None
 

@@ -94,7 +94,8 @@ def fit_odometry(view: View, prior: Prior) -> Odometry | None:
         return None
     first, second = (rays[moves] for rays in tracks.rays(intrinsics))
     rotation, translation, misses_px = _refine(first, second, focal_px, prior)
-    turned, along = first @ rotation.T, _along(second, translation)
+    # Parallax moves each point of the normalized image in the direction `along`.
+    turned, along = first @ rotation.T, translation[:2] - second[:, :2] * translation[2]
     rest = second[:, :2] * turned[:, 2:] - turned[:, :2]
     inverse_depth = (rest * along).sum(axis=1) / ((along**2).sum(axis=1) + 1e-6)
     parallax_px = focal_px * inverse_depth * np.linalg.norm(along, axis=1)
@@ -155,9 +156,8 @@ def _drives(
         return False
     # Reflections in a windshield can outvote the street. But traffic seldom comes on both sides and above.
     x, y = (rays[:, :2] - translation[:2] / translation[2]).T
-    return bool(
-        min((x < -0.1).sum(), (x > 0.1).sum()) >= 4 and (y < -0.03).sum() > max(10, 0.12 * len(still))
-    )
+    left, right, above = (x < -0.1).sum(), (x > 0.1).sum(), (y < -0.03).sum()
+    return bool(min(left, right) >= 4 and above > max(10, 0.12 * len(still)))
 
 
 def distance_ratio(before: Odometry, now: Odometry) -> tuple[float, float] | None:
@@ -180,11 +180,6 @@ def distance_ratio(before: Odometry, now: Odometry) -> tuple[float, float] | Non
     ratio = float(np.median(ratios[is_large]))
     scatter = 2 * np.median(np.abs(ratios[is_large] - ratio)) / is_large.sum() ** 0.5
     return ratio, float(np.linalg.norm([scatter, 0.1 / np.median(parallax_px[is_large]), 0.003]))
-
-
-def _along(rays: np.ndarray, translation: np.ndarray) -> np.ndarray:
-    """Return the direction in which parallax moves each point of the normalized image."""
-    return np.asarray(translation[:2] - rays[:, :2] * translation[2])
 
 
 def _search_heading(first: np.ndarray, second: np.ndarray, focal_px: float) -> Values:

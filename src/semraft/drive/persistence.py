@@ -24,17 +24,16 @@ def confirm_moving(previous: Scene, scene: Scene, objects: ObjectIds | None) -> 
     """Unmark the moving regions that were static in the preceding pair.
 
     A new object is therefore marked from its second pair on. Labeled objects are left as they are.
-
-    Args:
-        previous: The scene of the preceding pair, without this check.
+    `previous` is the scene of the preceding pair, without this check.
     """
     if previous.is_rejected or scene.is_rejected:
         return scene
-    unlabeled = scene.moving if objects is None else scene.moving & (objects == 0)
+    size = scene.moving.shape
+    unlabeled = scene.moving if objects is None else scene.moving & (resize_mask(objects, size) == 0)
     if not unlabeled.any():
         return scene
     parts, moving = number_parts(unlabeled)[unlabeled], scene.moving.copy()
-    confirmed = np.bincount(parts, resize_mask(_carry_forward(previous), moving.shape)[unlabeled])
+    confirmed = np.bincount(parts, resize_mask(_carry_forward(previous), size)[unlabeled])
     moving[unlabeled] = (confirmed >= MIN_CONFIRMED_FRAC * np.bincount(parts))[parts]
     return replace(scene, moving=moving)
 

@@ -12,14 +12,13 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool, Float, Float32
+from jaxtyping import Float
 
 from semraft.drive.corners import Values
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.kernels.cpu.drive_numba import match_patches, smooth_rows
-
-Map = Float32[np.ndarray, "_ _"]
+from semraft.scene.matching import Map, Region, dilate, sample
 
 LEVEL_STEP = 0.02
 LEVELS = (0.03 * np.expm1(LEVEL_STEP * np.arange(256))).astype(np.float32)
@@ -112,25 +111,15 @@ def ground_axes(camera: CameraMotion, tilt: Tilt) -> Matrix:
 
 
 def match_road(
-    images: Sequence[Map], ignored: Bool[np.ndarray, "_ _"], camera: CameraMotion, tilt: Tilt, height_m: float
+    images: Sequence[Map], ignored: Region, camera: CameraMotion, tilt: Tilt, height_m: float
 ) -> RoadMatches:
     """Match the patches of the road of two smoothed gray images at all `LEVELS`."""
-    (near, far), axes, rotation, translation = (
-        images,
-        ground_axes(camera, tilt),
-        camera.rotation,
-        camera.translation,
-    )
-    if (
-        translation[2] < 0
-    ):  # Start from the image in which the road is nearer, so that no patch leaves the other.
-        near, far, axes, rotation, translation = (
-            far,
-            near,
-            rotation @ axes,
-            rotation.T,
-            -rotation.T @ translation,
-        )
+    near, far = images
+    axes, rotation, translation = ground_axes(camera, tilt), camera.rotation, camera.translation
+    # Start from the image in which the road is nearer, so that no patch leaves the other.
+    if translation[2] < 0:
+        near, far = far, near
+        axes, rotation, translation = rotation @ axes, rotation.T, -rotation.T @ translation
     to_ground, epipole = axes.T @ np.linalg.inv(camera.intrinsics), camera.intrinsics @ translation
     focus = camera.intrinsics @ axes[:, 0]
     centers, priors = _choose_patches(near, far, ignored, to_ground, focus[:2] / focus[2], LANE_M / height_m)
@@ -141,11 +130,8 @@ def match_road(
     x = centers[:, :1, None] + PATCH[0] * along[0] - PATCH[1] * along[1]
     y = centers[:, 1:, None] + PATCH[0] * along[1] + PATCH[1] * along[0]
     points = np.stack([x, y, np.ones_like(x)]).astype(np.float32)
-    xs, ys = points[:2].reshape(2, len(centers), -1)
-    patches, unmoved = (
-        cv2.remap(image, xs, ys, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE).reshape(x.shape)
-        for image in (near, far)
-    )
+    at = points[:2].reshape(2, len(centers), -1)
+    patches, unmoved = (sample(image, at).reshape(x.shape) for image in (near, far))
     turn = camera.intrinsics @ rotation @ np.linalg.inv(camera.intrinsics)
     at_infinity, dips = (np.tensordot(one, points, 1).astype(np.float32) for one in (turn, to_ground[2]))
     costs = np.empty((len(centers), len(LEVELS)), np.float32)
@@ -166,7 +152,7 @@ def match_road(
 
 
 def _choose_patches(
-    near: Map, far: Map, ignored: Bool[np.ndarray, "_ _"], to_ground: Matrix, focus: Values, lane: float
+    near: Map, far: Map, ignored: Region, to_ground: Matrix, focus: Values, lane: float
 ) -> tuple[Float[np.ndarray, "P 2"], Values]:
     """Return the places of the most telling patches of the road, and the prior odds that each is road."""
     height, width = near.shape
@@ -187,10 +173,8 @@ def _choose_patches(
     upright = cv2.blur(x * x, (5, 3)) / (cv2.blur(x * x + y * y, (5, 3)) + 1e-3)
     lane_line = np.maximum(dip * dip / (dip * dip + aside * aside + 1e-9), 0.3)
     priors *= np.clip(1 - 4 * (upright - lane_line - 0.1), 0, 1)
-    is_clear = cv2.dilate(ignored[grid].astype(np.uint8), np.ones((7, 7), np.uint8)) == 0
-    scores = (
-        np.log(np.maximum(slopes / MIN_SLOPE**2, 1)) * priors * (is_clear & (dip > MIN_DIP) & (priors > 0.02))
-    )
+    is_candidate = ~dilate(ignored[grid], 7) & (dip > MIN_DIP) & (priors > 0.02)
+    scores = np.log(np.maximum(slopes / MIN_SLOPE**2, 1)) * priors * is_candidate
     side = CELL_PX // 2 + 1
     row, column = np.nonzero((scores > 0) & (scores == cv2.dilate(scores, np.ones((side, side), np.uint8))))
     best = np.argsort(-scores[row, column], kind="stable")[:MAX_PATCHES]

@@ -8,14 +8,12 @@ from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Float
 
+from semraft.drive.corners import Points
 from semraft.drive.robust import fit_robustly
 from semraft.geometry.body import Body, Vector
 from semraft.geometry.sizes import Matrix
 from semraft.sample import Flow, Mask
-
-Points = Float[np.ndarray, "N 2"]
 
 PATCH_PX, MARGIN_PX, WINDOW_PX = 80, 12, 9
 """An object is matched at about this size, with this margin around it, in windows of this size."""
@@ -44,7 +42,6 @@ def measure_shift(
         pyramids: Both gray images, each at its size and repeatedly halved.
         box: The object's left, top, right and bottom edge.
         mask: Its pixels within the box.
-        body: Its shape.
         guesses: Expected shifts. The later ones are tried only if the earlier ones match poorly.
     """
     step = max(mask.size**0.5 / PATCH_PX, 0.7)
@@ -108,9 +105,8 @@ def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> 
     length = np.linalg.norm(flows, axis=1, keepdims=True)
     along = np.where(length > 0, flows, (1, 0)) / np.where(length > 0, length, 1)
     relief = min(RELIEF_M / body.depth_m, 0.15)
-    axes = (
-        np.stack([along, along[:, ::-1] * (1, -1)], 1) / np.hypot(noise, length * (relief, 0.01))[..., None]
-    )
+    spreads = np.hypot(noise, length * (relief, 0.01))
+    axes = np.stack([along, along[:, ::-1] * (1, -1)], 1) / spreads[..., None]
     rows = body.nearness(starts[:, :1, None]) * np.dstack([axes, -axes @ ends[..., None]])
     wanted = (axes @ flows[..., None])[..., 0]
     # Each pair of points gives a start, so that a minority on the background cannot pull the fit.

@@ -1,10 +1,11 @@
 """How the camera has traveled in one pair of a drive, in meters and seconds."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 from jaxtyping import Float32
 
+from semraft.geometry.sizes import scaling
 from semraft.geometry.types import CameraMotion, Scene
 
 MAX_DEPTH_M = 200.0
@@ -35,6 +36,10 @@ class Travel:
         if self.distance_std_m is None or not self.duration_s:
             return None
         return self.distance_std_m / self.duration_s
+
+    def resized(self, old: tuple[int, ...], new: tuple[int, ...]) -> "Travel":
+        """Return the travel for images that are resized from one height and width to another."""
+        return replace(self, camera=self.camera and self.camera.warped(scaling(old, new)))
 
 
 def metric_depth(scene: Scene, distance_m: float | None) -> Float32[np.ndarray, "_ _"]:

@@ -70,9 +70,8 @@ def update_state(
     step_s, change = duration_s or ASSUMED_STEP_S, measure_change(*view.grays)
     if is_repeat(state.clock, view.grays, change, view.tracks, state.is_standing):
         return replace(state, clock=state.clock.repeat(step_s)), Step(Hints(), is_repeated=True)
-    heading = observe_heading(
-        state.heading, view, step_s, _rough_distance_m(state, step_s), state.is_standing
-    )
+    distance_m = _rough_distance_m(state, step_s)
+    heading = observe_heading(state.heading, view, step_s, distance_m, state.is_standing)
     state, sight = update_speed(replace(state, heading=heading), view, step_s, height_m)
     state = replace(state, clock=state.clock.advance(change, step_s, state.belief.duration_s))
     state, road = find_road(state, sight, height_m)
@@ -87,12 +86,10 @@ def update_speed(state: DriveState, view: View, step_s: float, height_m: float) 
     sight = measure_pair(view, prior, state.tilt, state.exposure, slow > CERTAIN, height_m)
     ratio = distance_ratio(state.odometry, sight.odometry) if state.odometry and sight.odometry else None
     evidence = weigh_distances(sight, height_m, step_s, state.belief.below(DRAG_M_S) > CERTAIN)
-    belief = speed.update(
-        speed.predict(state.belief, step_s, state.clock.frozen_s, ratio), height_m * LEVELS, evidence
-    )
-    return replace(
-        state, heading=heading.facing(sight.odometry), belief=belief, odometry=sight.odometry
-    ), sight
+    predicted = speed.predict(state.belief, step_s, state.clock.frozen_s, ratio)
+    belief = speed.update(predicted, height_m * LEVELS, evidence)
+    heading = heading.facing(sight.odometry)
+    return replace(state, heading=heading, belief=belief, odometry=sight.odometry), sight
 
 
 def _update_fixed_parts(state: DriveState, view: View, sight: Sight, road: RoadMotion | None) -> DriveState:
@@ -131,18 +128,11 @@ def _travel(state: DriveState, sight: Sight, is_timed: bool) -> Travel:
     seconds, known = state.belief.duration_s, state.speed_within(MAX_STD_FRAC)
     duration_s = seconds * state.clock.stretch if is_timed else None
     if state.is_standing:
-        return Travel(
-            camera=sight.still,
-            distance_m=0.0,
-            distance_std_m=STANDING_M_S / 2 * seconds,
-            duration_s=duration_s,
-        )
+        std_m = STANDING_M_S / 2 * seconds
+        return Travel(camera=sight.still, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
     if known is None:
         is_driving = sight.odometry is not None or state.speed_within(MAX_ROAD_STD_FRAC) is not None
         return Travel(camera=sight.camera if is_driving else None, duration_s=duration_s)
-    return Travel(
-        camera=sight.camera,
-        distance_m=known.speed_m_s * seconds,
-        distance_std_m=float(np.hypot(known.std_m_s, known.speed_m_s * state.tilt.distance_std)) * seconds,
-        duration_s=duration_s,
-    )
+    distance_m = known.speed_m_s * seconds
+    std_m = float(np.hypot(known.std_m_s, known.speed_m_s * state.tilt.distance_std)) * seconds
+    return Travel(camera=sight.camera, distance_m=distance_m, distance_std_m=std_m, duration_s=duration_s)

@@ -13,6 +13,7 @@ from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
 
 Region = Bool[np.ndarray, "_ _"]
+"""A boolean mask over the points of a grid."""
 Status = Literal["driving", "standing", "unknown", "not rigid", "no texture"]
 """How two views are related.
 

@@ -110,10 +110,7 @@ def predict(
 
 
 def refine_flow(
-    image1: AnyImage,
-    image2: AnyImage,
-    flow: np.ndarray | torch.Tensor,
-    objects: AnyObjects = None,
+    image1: AnyImage, image2: AnyImage, flow: np.ndarray | torch.Tensor, objects: AnyObjects = None
 ) -> Any:
     """Improve the flow of any method with the geometry of a driving scene and the motions of its objects.
 
@@ -199,10 +196,8 @@ def estimate_scene(
     first, second = pairs[0]
     _require_pair(first, second)
     given = None if flow is None else np.array(to_flow_arrays("flow", flow, 1)[0].clip(-1e9, 1e9), np.float32)
-    if given is not None and given.shape[:2] != first.shape[:2]:
-        raise ValueError(
-            f"flow has height and width {given.shape[:2]}, but the images have {first.shape[:2]}"
-        )
+    if given is not None and (size := given.shape[:2]) != first.shape[:2]:
+        raise ValueError(f"flow has height and width {size}, but the images have {first.shape[:2]}")
     ids = None if objects is None else to_instances(objects, first.shape).ids
     scene = refine_scene(first, second, given, ids, options, to_hints(intrinsics, fixed, first.shape))
     _warn_if_rejected(scene)
@@ -257,15 +252,9 @@ def estimate(
     backward flow are post-processed. The other arguments are as for `predict`.
     """
     network = as_network(model)
+    implying = "" if objects is None else "objects"
     settings = resolve_settings(
-        network,
-        num_updates,
-        precision,
-        start,
-        finish,
-        fast=fast,
-        needs_geometry="" if objects is None else "objects",
-        max_side=max_side,
+        network, num_updates, precision, start, finish, fast=fast, needs_geometry=implying, max_side=max_side
     )
     image1, image2 = require_image_array("image1", image1), require_image_array("image2", image2)
     _require_pair(image1, image2)
@@ -279,12 +268,10 @@ def estimate(
 
 def _require_pair(image1: np.ndarray, image2: np.ndarray) -> None:
     """Check that two images have the same size and are large enough."""
-    sizes = [f"{image.shape[1]}x{image.shape[0]}" for image in (image1, image2)]
-    if sizes[0] != sizes[1]:
-        raise ValueError(
-            f"image1 is {sizes[0]} (width x height), but image2 is {sizes[1]}: they must be equal"
-        )
+    size1, size2 = (f"{image.shape[1]}x{image.shape[0]}" for image in (image1, image2))
+    if size1 != size2:
+        raise ValueError(f"image1 is {size1} (width x height), but image2 is {size2}: they must be equal")
     if min(image1.shape[:2]) < MIN_SIZE_PX:
         raise ValueError(
-            f"the images are {sizes[0]}, but each side needs at least {MIN_SIZE_PX} px: enlarge them"
+            f"the images are {size1}, but each side needs at least {MIN_SIZE_PX} px: enlarge them"
         )

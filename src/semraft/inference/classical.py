@@ -45,12 +45,10 @@ def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -
     far = np.minimum(*(_length(proposals - other) for other in dense)) > _REACH_PX
     costs[far] = 1
     costs[1:] += _OTHER_COST
-    coarse_costs = np.stack(
-        [cv2.resize(cv2.blur(cost, (5, 5)), size, interpolation=cv2.INTER_AREA) for cost in costs]
-    )
+    coarse_costs = [cv2.resize(cv2.blur(cost, (5, 5)), size, interpolation=cv2.INTER_AREA) for cost in costs]
     coarse = np.stack([cv2.resize(proposal, size, interpolation=cv2.INTER_NEAREST) for proposal in proposals])
     brightness = cv2.resize(grey1, size, interpolation=cv2.INTER_AREA).astype(np.float32)
-    of_cells = _choose(coarse_costs, coarse, brightness).astype(np.uint8)
+    of_cells = _choose(np.stack(coarse_costs), coarse, brightness).astype(np.uint8)
     of_pixels = cv2.resize(of_cells, (width, height), interpolation=cv2.INTER_NEAREST).astype(np.intp)
     best = np.take_along_axis(proposals, of_pixels[None, ..., None], axis=0)[0]
     return refine_variationally(image1, image2, best)
@@ -59,8 +57,7 @@ def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -
 def _length(vectors: Float32[np.ndarray, "*N 2"]) -> Float32[np.ndarray, "*N"]:
     """Return the length of each vector. `np.linalg.norm` takes five times as long over an axis of two."""
     x, y = vectors[..., 0], vectors[..., 1]
-    length: Float32[np.ndarray, "*N"] = np.sqrt(x * x + y * y)
-    return length
+    return np.asarray(np.sqrt(x * x + y * y))
 
 
 def _plane_motions(flow: Flow, other: Flow) -> list[Flow]:

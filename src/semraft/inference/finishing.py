@@ -37,7 +37,6 @@ def estimate_pair(
     image1: Image,
     image2: Image,
     settings: Settings,
-    *,
     objects: ObjectIds | None = None,
     hints: Hints = Hints(),
     keep: Keep = "last",
@@ -80,10 +79,9 @@ def to_full_size(found: Estimate, size: tuple[int, ...], hints: Hints) -> Estima
     """Resize an estimate to the height and width of the images."""
     if found.flows[-1].shape[:2] == size[:2]:
         return found
-    if (scene := found.scene) is None:
-        return _resized(found, size[:2])
-    scene = scene.resized(size[:2], hints.fixed, on_demand=True)
-    return _resized(with_scene(found, scene), size[:2])
+    if found.scene is not None:
+        found = with_scene(found, found.scene.resized(size[:2], hints.fixed, on_demand=True))
+    return _resized(found, size[:2])
 
 
 def run_network(
@@ -151,21 +149,15 @@ def apply_finish(
     """Post-process the last flow of an estimate, and its backward flow if it has one.
 
     Args:
-        image1: The first image.
-        image2: The second image.
-        found: The network's output.
         early: For "fused", the flow after `EARLY_UPDATES` iterations, or after the last if there are fewer.
-        finish: "none", "fused" or "rigid".
         objects: The objects of image 1. The backward flow is refined without them.
-        hints: What else is known about the pair.
     """
     *before, last = found.flows
     back = found.backward_flow
     if finish == "fused":
         back = None if back is None else fuse_with_classical(image2, image1, back, back)
-        return replace(
-            found, flows=[*before, fuse_with_classical(image1, image2, last, early)], backward_flow=back
-        )
+        last = fuse_with_classical(image1, image2, last, early)
+        return replace(found, flows=[*before, last], backward_flow=back)
     if finish == "none" or not np.isfinite(last).all():  # A diverged network must not seem to work.
         return found
     if back is not None and np.isfinite(back).all():
@@ -174,9 +166,8 @@ def apply_finish(
 
 
 def _refine_backward(image1: Image, image2: Image, back: Flow | None, hints: Hints) -> Flow:
-    return refine_scene(
-        image2, image1, back, hints=replace(hints, road=hints.road and hints.road.reversed())
-    ).flow
+    hints = replace(hints, road=hints.road and hints.road.reversed())
+    return refine_scene(image2, image1, back, hints=hints).flow
 
 
 def with_scene(found: Estimate, scene: Scene) -> Estimate:

@@ -109,9 +109,9 @@ def _default_network() -> FlowNetwork:
             f"the plugins define several networks: choose one of {', '.join(CUSTOM_ARCHITECTURES)} with "
             f"{option('arch')}, or name the weights ({shipped.DEFAULT} for the included ones)"
         )
-    return (
-        _load_pretrained(*CUSTOM_ARCHITECTURES, is_default=True) if CUSTOM_ARCHITECTURES else load_model("")
-    )
+    if not CUSTOM_ARCHITECTURES:
+        return load_model("")
+    return _load_pretrained(*CUSTOM_ARCHITECTURES, is_default=True)
 
 
 def _load_pretrained(arch: str, *, is_default: bool = False) -> FlowNetwork:

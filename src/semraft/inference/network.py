@@ -91,10 +91,8 @@ def run_model(
         first = on_cells(coarse.flow * growth)
         if coarse.backward_flow is not None:
             first_back = on_cells(coarse.backward_flow * growth)
-    images = [
-        padded(torch.from_numpy(np.ascontiguousarray(image)).permute(2, 0, 1)[None])
-        for image in (image1, image2)
-    ]
+    tensors = (torch.from_numpy(np.ascontiguousarray(image)) for image in (image1, image2))
+    images = [padded(image.permute(2, 0, 1)[None]) for image in tensors]
     is_conditioned = model.conditioning == "truth"
     classes = [
         padded(torch.tensor(labels)[None]).long() if is_conditioned and labels is not None else None
@@ -161,5 +159,4 @@ def to_estimate(prediction: Prediction) -> Estimate:
 
 
 def _to_array(flow: Float[torch.Tensor, "1 2 H W"]) -> Flow:
-    array: Flow = flow[0].permute(1, 2, 0).float().cpu().numpy()
-    return array
+    return flow[0].permute(1, 2, 0).float().cpu().numpy()

@@ -78,9 +78,8 @@ def resolve_settings(
     """
     if max_side is not None and max_side < MIN_SIZE_PX:
         raise ValueError(f"{option('max_side')}: expected at least {MIN_SIZE_PX} pixels, got {max_side}")
-    chosen = resolve_finish(
-        finish, model.validation_finish, needs_geometry or (option("fast") if fast else "")
-    )
+    needs_geometry = needs_geometry or (option("fast") if fast else "")
+    chosen = resolve_finish(finish, model.validation_finish, needs_geometry)
     return Settings(
         num_updates=model.validation_updates if num_updates is None else num_updates,
         precision=precision_of(model, precision),

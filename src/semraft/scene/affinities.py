@@ -49,19 +49,13 @@ def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], lea
     if not objects.any():
         return affinities
     inside = ((objects[one] == objects[other]) & (objects[one] > 0) for one, other in _NEIGHBORS)
-    return Affinities(
-        *(np.maximum(old, np.float32(least) * tied) for old, tied in zip(affinities, inside, strict=True))
-    )
+    return Affinities(*map(np.maximum, affinities, (np.float32(least) * tied for tied in inside)))
 
 
 def fit_local_planes(values: Map, known: Region, px_per_unit: Map, affinities: Affinities) -> Map:
-    """Interpolate known values by fitting a robust, edge-aware local plane at each point.
+    """Interpolate the `known` values of the half grid by fitting a robust, edge-aware plane at each point.
 
-    Args:
-        values: The values on the half grid.
-        known: The mask of the values that may be used.
-        px_per_unit: The flow that one unit of the value causes. A residual of 1 px halves a value's weight.
-        affinities: The affinities of the grid.
+    `px_per_unit` is the flow that one unit of the value causes. A residual of 1 px halves a value's weight.
     """
     weights = known.astype(np.float32)
     moments, fit = np.empty((*values.shape, 9)), np.empty_like(values)

@@ -31,9 +31,8 @@ def crop(image: Image, rows: tuple[int, int], columns: tuple[int, int]) -> np.nd
 
 def _brightest(image1: Image, image2: Image) -> np.ndarray:
     """Return the largest value of each pixel. A maximum along the short last axis is many times slower."""
-    return np.asarray(
-        reduce(np.maximum, (image[..., channel] for image in (image1, image2) for channel in range(3)))
-    )
+    channels = (image[..., channel] for image in (image1, image2) for channel in range(3))
+    return np.asarray(reduce(np.maximum, channels))
 
 
 def _between_bars(lines: np.ndarray) -> slice:

@@ -4,7 +4,7 @@ import numpy as np
 
 from semraft.scene.affinities import Affinities, spread
 from semraft.scene.matches import ObjectIds
-from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, length, local_mean
+from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, length
 from semraft.scene.objects import object_masks
 
 MIN_FILLED_FRAC = 0.97
@@ -34,10 +34,8 @@ def find_background(
 ) -> Region:
     """Return the points of the boxes that follow the static scene, and not the motion of their object."""
     # Background near the rim, which the object is about to cover, matches under neither motion.
-    gain = np.minimum(local_mean(pair.cost(static), 3), NEUTRAL_COST + prior.clip(0) / 4) - local_mean(
-        pair.cost(moved), 3
-    )
-    gain += PRIOR_WEIGHT * prior
+    static_cost = np.minimum(pair.local_cost(static, 3), NEUTRAL_COST + prior.clip(0) / 4)
+    gain = static_cost - pair.local_cost(moved, 3) + PRIOR_WEIGHT * prior
     # Oncoming traffic also fits the static scene, but with the flow of its own motion.
     differs = length(static - moved) > SAME_PX
     return np.asarray(boxed & differs & (spread(gain[None], boxed, affinities)[0] < 0))

@@ -33,26 +33,22 @@ class Camera(NamedTuple):
     def targets(self, parallax: Map) -> Positions:
         """Compute the targets of static points with the given parallax."""
         targets = np.empty((2, *self.at_infinity.shape[1:]), np.float32)
-        far, values = (np.ascontiguousarray(one, np.float32) for one in (self.at_infinity, parallax))
-        scene_numba.targets_of_parallax(
-            far.reshape(3, values.size),
-            self.epipole,
-            values.ravel(),
-            _MIN_DEPTH_RATIO,
-            targets.reshape(2, -1),
-        )
+        values = np.ascontiguousarray(parallax, np.float32).ravel()
+        far = self._flatten(len(values))
+        scene_numba.targets_of_parallax(far, self.epipole, values, _MIN_DEPTH_RATIO, targets.reshape(2, -1))
         return targets
 
     def parallax(self, targets: Positions) -> tuple[Map, Map]:
         """Return the parallax that best explains the targets, and the flow per unit of parallax."""
         found = np.empty((2, *targets.shape[1:]), np.float32)
-        far, points = (
-            np.ascontiguousarray(one, np.float32).reshape(len(one), -1) for one in (self.at_infinity, targets)
-        )
+        points = np.ascontiguousarray(targets, np.float32).reshape(2, -1)
         scene_numba.parallax_of_targets(
-            far.reshape(3, points.shape[1]), self.epipole, points, found.reshape(2, -1)
+            self._flatten(points.shape[1]), self.epipole, points, found.reshape(2, -1)
         )
         return found[0], found[1]
+
+    def _flatten(self, count: int) -> Float32[np.ndarray, "3 _"]:
+        return np.ascontiguousarray(self.at_infinity, np.float32).reshape(3, count)
 
     def at(self, rows: slice, columns: slice) -> "Camera":
         """Return the camera for a part of its grid."""
@@ -109,15 +105,13 @@ def _fit_fundamental(
 ) -> tuple[Matrix, float]:
     """Return the fundamental matrix (RANSAC, then reweighted least squares) and its inlier fraction."""
     equations = (second[:, None] * first[None]).reshape(9, -1).T
-    some, matrices = np.s_[:, :: max(1, len(equations) // 300)], guesses
+    step, matrices = max(1, len(equations) // 300), guesses
+    some = first[:, ::step], second[:, ::step]
     # A guess that fits needs no rivals, and fewer iterations.
-    if (
-        not len(guesses)
-        or np.median(_sampson_distances(guesses, first[some], second[some])[0]) > 2 * tolerance
-    ):
+    if not len(guesses) or np.median(_sampson_distances(guesses, *some)[0]) > 2 * tolerance:
         samples = equations[np.random.default_rng(0).integers(len(equations), size=(HYPOTHESES, 8))]
         matrices = _with_rank_two(np.linalg.qr(samples.transpose(0, 2, 1), "complete")[0][..., -1])
-        distances, _ = _sampson_distances(matrices, first[some], second[some])
+        distances, _ = _sampson_distances(matrices, *some)
         # Several are refined, because the best fit to eight noisy points may lead to a local minimum.
         best = np.argsort(np.minimum(distances, 2 * tolerance).sum(axis=1), kind="stable")[: 4 - len(guesses)]
         matrices = np.concatenate([guesses, matrices[best]])

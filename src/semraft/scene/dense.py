@@ -23,21 +23,13 @@ def opencv_flow(
     `dis` is Dense Inverse Search (Kroeger et al., ECCV 2016) with the preset medium. `farneback` is
     polynomial expansion (Farneback, SCIA 2003) with 5 pyramid levels and 15 px windows.
     """
-    gray1, gray2 = to_gray(image1), to_gray(image2)
+    grays = to_gray(image1), to_gray(image2)
     if method == "dis":
-        return dense_inverse_search(gray1, gray2, start)
-    first: Any = None if start is None else start.copy()
+        return dense_inverse_search(*grays, start)
+    flow: Any = None if start is None else start.copy()
+    flags = 0 if start is None else cv2.OPTFLOW_USE_INITIAL_FLOW
     flow = cv2.calcOpticalFlowFarneback(
-        gray1,
-        gray2,
-        first,
-        pyr_scale=0.5,
-        levels=5,
-        winsize=15,
-        iterations=3,
-        poly_n=5,
-        poly_sigma=1.2,
-        flags=0 if start is None else cv2.OPTFLOW_USE_INITIAL_FLOW,
+        *grays, flow, pyr_scale=0.5, levels=5, winsize=15, iterations=3, poly_n=5, poly_sigma=1.2, flags=flags
     )
     return np.asarray(flow, dtype=np.float32)
 

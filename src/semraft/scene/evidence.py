@@ -11,15 +11,7 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.kernels.cpu import scene_numba
-from semraft.scene.matching import (
-    NEUTRAL_COST,
-    ImagePair,
-    Map,
-    Positions,
-    length,
-    local_mean,
-    sample,
-)
+from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, length, local_mean, sample
 from semraft.scene.proposals import Candidates, Proposals
 
 CELL_PX = 4
@@ -79,6 +71,7 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
     channels += [apart.get(frozenset(two), same) for two in combinations(keys, 2)]
     masks = proposals.objects > 0, proposals.matched, proposals.has_object_motion, proposals.hulls
     ones = np.ones_like(gray)
+    corner = np.array(pair.size[::-1], np.float32)[:, None, None]
     channels += [
         *(to_cells(mask) for mask in masks),
         _log(to_cells(pair.texture)) / 1.5 - 1,
@@ -89,9 +82,7 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
         ones * (geometry.status == "driving"),
         ones * (geometry.status == "standing"),
         pixels[1] * np.float32(2 / pair.size[0]) - 1,
-        _log(np.minimum(pixels, np.array(pair.size[::-1], np.float32)[:, None, None] - pixels).min(axis=0))
-        / 2
-        - 2,
+        _log(np.minimum(pixels, corner - pixels).min(axis=0)) / 2 - 2,
     ]
     return np.stack(channels), [costs[key] for key in keys]
 

@@ -7,15 +7,7 @@ import numpy as np
 from jaxtyping import Int32
 
 from semraft.scene.affinities import Affinities, find_affinities
-from semraft.scene.matching import (
-    NEUTRAL_COST,
-    ImagePair,
-    Positions,
-    Region,
-    dilate,
-    local_mean,
-    to_half_grid,
-)
+from semraft.scene.matching import NEUTRAL_COST, ImagePair, Positions, Region, dilate, to_half_grid
 
 ObjectIds = Int32[np.ndarray, "_ _"]
 """An instance map with 0 for the background and 1 to N for the objects."""
@@ -43,9 +35,9 @@ def find_matches(
     pair: ImagePair, given: Positions, dis: Positions, objects: ObjectIds, fixed: Region, min_texture: float
 ) -> Matches:
     """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
-    targets, cost = given, local_mean(pair.cost(given), 5)
+    targets, cost = given, pair.local_cost(given)
     if dis is not given:
-        other_cost = local_mean(pair.cost(dis), 5)
+        other_cost = pair.local_cost(dis)
         is_better = pair.contains(given) & (other_cost < cost)
         targets, cost = np.where(is_better, dis, given), np.where(is_better, other_cost, cost)
     outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0

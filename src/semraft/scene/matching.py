@@ -4,9 +4,10 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool, Float, Float32, UInt8
+from jaxtyping import Float, Float32, UInt8
 
 from semraft.geometry.derived import once_per_frame, to_gray
+from semraft.geometry.types import Region as Region
 from semraft.kernels.cpu import matching_numba
 from semraft.ops.bounds import in_frame
 from semraft.sample import Image
@@ -16,8 +17,6 @@ Positions = Float32[np.ndarray, "2 _ _"]
 Map = Float32[np.ndarray, "_ _"]
 """A scalar value for each point of a grid."""
 Gray = UInt8[np.ndarray, "_ _"]
-Region = Bool[np.ndarray, "_ _"]
-"""A boolean mask over the points of a grid."""
 Features = Float32[np.ndarray, "_ _ 4"]
 """The locally normalized brightness, its gradients in x and y, and the gray level."""
 Box = tuple[slice, slice]
@@ -81,6 +80,16 @@ class ImagePair(NamedTuple):
         )
         return cost
 
+    def local_cost(self, targets: Positions, side: int = 5, box: Box = EVERYWHERE) -> Map:
+        """Average the cost over a square window around each point."""
+        return local_mean(self.cost(targets, box), side)
+
+    def cost_of_points(self, points: Positions, targets: Positions) -> Map:
+        """Compute the cost of matching any points of image 1 with their targets."""
+        apart = cv2.absdiff(sample(self.features[0], points), sample(self.features[1], targets))
+        cost = np.minimum(cv2.transform(apart, _COST_WEIGHTS), 1)
+        return np.where(self.contains(targets), cost, NEUTRAL_COST)
+
     def targets_of(self, flow: Float32[np.ndarray, "_ _ 2"]) -> Positions:
         """Return the targets of the half grid under a flow of the whole image."""
         return np.ascontiguousarray(self.pixels + flow[HALF].transpose(2, 0, 1))
@@ -128,11 +137,6 @@ def normalize_contrast(gray: Map, window_px: int) -> Map:
     return relative
 
 
-def feature_distance(one: Features, other: Features) -> Map:
-    """Return the cost of matching two features, from 0 to 1."""
-    return np.minimum(cv2.transform(cv2.absdiff(one, other), _COST_WEIGHTS), 1)
-
-
 def local_mean(values: Map, side: int) -> Map:
     """Apply a box filter, which averages over a square window around each point."""
     return np.asarray(cv2.blur(values, (side, side)))
@@ -153,6 +157,6 @@ def transform(matrix: Float[np.ndarray, "rows 3"], points: Float32[np.ndarray, "
     return np.stack([a * points[0] + b * points[1] + c for a, b, c in matrix.astype(np.float32)])
 
 
-def dilate(region: Region, side: int) -> Region:
-    """Dilate a mask with a square structuring element."""
-    return np.asarray(cv2.dilate(region.astype(np.uint8), np.ones((side, side), np.uint8)) > 0)
+def dilate(region: Region, height: int, width: int | None = None) -> Region:
+    """Dilate a mask with a rectangle, which is a square by default."""
+    return np.asarray(cv2.dilate(region.view(np.uint8), np.ones((height, width or height), np.uint8)) > 0)

@@ -50,13 +50,12 @@ def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
             cv2.resize(array.astype(np.float32), size, interpolation=cv2.INTER_AREA)
             for array in (pair.grays[0][box], mask)
         )
+        covered = coverage > 0.9
         # Up to half of the object may have left the image.
         padded = cv2.copyMakeBorder(area, 0, height // 2, width // 2, width // 2, cv2.BORDER_REPLICATE)
-        if (coverage > 0.9).sum() < 20 or padded.shape[0] < height or padded.shape[1] < width:
+        if covered.sum() < 20 or padded.shape[0] < height or padded.shape[1] < width:
             continue
-        scores = cv2.matchTemplate(
-            padded, patch, cv2.TM_CCOEFF_NORMED, mask=(coverage > 0.9).astype(np.float32)
-        )
+        scores = cv2.matchTemplate(padded, patch, cv2.TM_CCOEFF_NORMED, mask=covered.astype(np.float32))
         # On flat regions the normalized correlation is NaN or unbounded.
         _, peak, _, (x, y) = cv2.minMaxLoc(np.where(np.abs(scores) < 1.001, scores, 0))
         if peak > best:
@@ -105,10 +104,7 @@ def to_motion(affine: Affine, points: Points) -> Motion:
 def align(motion: Motion, points: Points, scales: Sequence[tuple[Features, Features]]) -> Motion:
     """Refine a motion by robust Gauss-Newton steps on the photometric error (Lucas and Kanade, 1981).
 
-    Args:
-        motion: The initial motion.
-        points: The pixels of the object in image 1.
-        scales: The features of both images, from the most blurred to the sharpest.
+    `points` are the object's pixels in image 1, and `scales` both images' features from blurred to sharp.
     """
     terms, coefficients = motion.terms(points).T.astype(float, "C"), motion.coefficients.astype(float, "C")
     base = np.zeros(points.shape) if motion.base is None else motion.base.targets(*points).astype(float, "C")

@@ -7,16 +7,7 @@ import numpy as np
 from semraft.geometry.body import Body
 from semraft.scene.camera import Camera
 from semraft.scene.matches import Matches, ObjectIds
-from semraft.scene.matching import (
-    NEUTRAL_COST,
-    Box,
-    ImagePair,
-    Positions,
-    Region,
-    contrast_features,
-    feature_distance,
-    sample,
-)
+from semraft.scene.matching import Box, ImagePair, Positions, Region, contrast_features
 from semraft.scene.object_motion import Motion, Points, align, fit_affine, search_affine, to_motion
 from semraft.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 
@@ -68,12 +59,10 @@ def move_objects(
         costs = [_mean_cost(pair, some, motion) for motion in motions]
         if body is not None:
             expected = to_motion(np.zeros((2, 3)), some)._replace(base=body)
-            motions += [expected, align(expected, some, scales)]
             bonus = TRACK_BONUS + LEAVING_BONUS * (1 - pair.contains(expected.targets(some)).mean())
-            costs += [
-                _mean_cost(pair, some, motions[-2]) - bonus,
-                _mean_cost(pair, some, motions[-1]) - 0.8 * bonus,
-            ]
+            for motion, share in ((expected, 1), (align(expected, some, scales), 0.8)):
+                motions.append(motion)
+                costs.append(_mean_cost(pair, some, motion) - share * bonus)
         if not motions:
             continue
         motion = motions[np.argmin(costs)]
@@ -105,6 +94,4 @@ def _to_full_grid(box: Box, mask: Region) -> tuple[Box, Region]:
 
 
 def _mean_cost(pair: ImagePair, points: Points, motion: Motion) -> float:
-    targets = motion.targets(points)
-    features = sample(pair.features[0], points[:, None]), sample(pair.features[1], targets[:, None])
-    return float(np.where(pair.contains(targets), feature_distance(*features), NEUTRAL_COST).mean())
+    return float(pair.cost_of_points(points[:, None], motion.targets(points)[:, None]).mean())

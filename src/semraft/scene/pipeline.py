@@ -103,6 +103,7 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
     if geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
     parallax = static_parallax(proposals, targets, moving)
+    static_flow = _flow_to(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()
     scene = Scene(
         flow=flow,
         confidence=_from_half_grid(selection.confidence, pair, size),
@@ -112,9 +113,7 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
         has_road=geometry.road is not None,
         camera=geometry.motion and geometry.motion.warped(scaling(pair.size, size)),
         inverse_depth=_from_half_grid(parallax, pair, size) if geometry.status == "driving" else None,
-        static_flow=_flow_to(geometry.camera.targets(parallax), pair, size)
-        if geometry.motion
-        else flow.copy(),
+        static_flow=static_flow,
     )
     if objects is not None:  # A labeled object keeps its exact outline.
         is_moving = np.bincount(proposals.objects[moving], minlength=objects.max() + 1) > 0
@@ -133,9 +132,8 @@ def _from_half_grid(values: np.ndarray, pair: ImagePair, size: tuple[int, ...]) 
 def _flow_to(targets: Positions, pair: ImagePair, size: tuple[int, ...]) -> Flow:
     """Return the flow to the targets of the half grid, for images of any size."""
     factors = scaling(pair.size, size).diagonal()[:2, None, None].astype(np.float32)
-    return np.asarray(
-        cv2.merge([_from_half_grid(axis, pair, size) for axis in (targets - pair.pixels) * factors])
-    )
+    flow = (targets - pair.pixels) * factors
+    return np.asarray(cv2.merge([_from_half_grid(axis, pair, size) for axis in flow]))
 
 
 def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:

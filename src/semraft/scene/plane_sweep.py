@@ -8,13 +8,7 @@ from semraft.kernels.cpu import sweep_numba
 from semraft.ops.bounds import in_frame
 from semraft.scene.affinities import Affinities
 from semraft.scene.camera import Camera
-from semraft.scene.matching import (
-    Features,
-    ImagePair,
-    Map,
-    Region,
-    local_mean,
-)
+from semraft.scene.matching import Features, ImagePair, Map, Region
 
 NEAREST = 1.6
 """The upper end of the sweep, as a multiple of the 99th percentile of the known parallax."""
@@ -53,13 +47,10 @@ def sweep(
     """Match every pixel of the half grid along its epipolar line.
 
     Args:
-        pair: The images.
-        camera: The camera's motion.
         parallax: The parallax of the matches.
         px_per_unit: The flow that one unit of parallax causes.
         known: Where the given parallax is trusted. It sets the range of the sweep and breaks ties.
         lowest: The smallest plausible parallax of each pixel.
-        affinities: The affinities of the grid.
         is_road_known: Whether the road comes from a sequence.
 
     Returns:
@@ -69,24 +60,21 @@ def sweep(
     spacing = levels[1] - levels[0]
     costs = np.empty((*known.shape, len(levels)), np.uint8)
     codes = _to_codes(pair.sources), _to_codes(pair.features[1])
-    sweep_numba.sweep_costs(
-        *codes, camera.at_infinity, camera.epipole, levels, int(OUTSIDE_COST * _UNIT), _UNIT, costs
-    )
+    outside = int(OUTSIDE_COST * _UNIT)
+    sweep_numba.sweep_costs(*codes, camera.at_infinity, camera.epipole, levels, outside, _UNIT, costs)
     pull, below = known * np.float32(PULL_COST * _UNIT), np.float32(BELOW_ROAD_COST * _UNIT)
     expected, floor = ((one - levels[0]) / spacing for one in (parallax, lowest))
-    sweep_numba.average_and_add_priors(
-        costs, px_per_unit * (spacing / SURFACE_PX), expected, pull, floor, below
-    )
+    surfaces_per_level = px_per_unit * (spacing / SURFACE_PX)
+    sweep_numba.average_and_add_priors(costs, surfaces_per_level, expected, pull, floor, below)
     best, unoccluded = np.empty_like(parallax), np.empty_like(parallax)
     jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
     sweep_numba.semi_global_levels(costs, *jumps, np.int16(STEP_COST * _UNIT), best)
 
     found = levels[0] + spacing * best
     targets = camera.targets(found)
-    cost = local_mean(pair.cost(targets), 5)
-    reliable = in_frame(targets[0] - 4, targets[1] - 4, (pair.size[0] - 8, pair.size[1] - 8)) & (
-        cost < MAX_MATCH_COST
-    )
+    cost = pair.local_cost(targets)
+    height, width = pair.size
+    reliable = in_frame(targets[0] - 4, targets[1] - 4, (height - 8, width - 8)) & (cost < MAX_MATCH_COST)
     sweep_numba.best_at_same_target(found, targets, cost, reliable, unoccluded)
     reliable &= np.abs(unoccluded - found) * px_per_unit < SURFACE_PX
     patches = np.where(reliable, best + 1.5, 0).astype(np.int16)

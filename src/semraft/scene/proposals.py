@@ -9,8 +9,8 @@ from semraft.sample import Flow, Image
 from semraft.scene.affinities import Affinities, add_local_offset, cut_outlines
 from semraft.scene.boxes import find_background, rate_boxes
 from semraft.scene.dense import dense_inverse_search, opencv_flow
-from semraft.scene.matches import ObjectIds, find_matches
-from semraft.scene.matching import HALF, ImagePair, Positions, Region, local_mean, prepare_pair
+from semraft.scene.matches import Matches, ObjectIds, find_matches
+from semraft.scene.matching import HALF, ImagePair, Map, Positions, Region, local_mean, prepare_pair
 from semraft.scene.objects import move_objects
 from semraft.scene.static_scene import solve_static_scene
 from semraft.scene.two_view import TwoView, estimate_two_view
@@ -41,12 +41,12 @@ class Proposals(NamedTuple):
     """The labeled objects that are large enough."""
     matched: Region
     """The points whose static flow was matched and not interpolated."""
-    has_object_motion: Region
-    hulls: Region
-    """The convex hulls of the matches of discovered objects."""
     affinities: Affinities
     is_road_known: bool
     """Whether the road comes from the hints."""
+    has_object_motion: Region
+    hulls: Region
+    """The convex hulls of the matches of discovered objects."""
     behind: Region
     """The background inside the labels that are boxes, which is not part of `objects`."""
 
@@ -80,51 +80,61 @@ def propose(
     matches = find_matches(pair, given, dis, ids * ~boxed, fixed, options.min_texture)
     matches = matches._replace(voters=matches.voters & ~boxed)
     geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
-    static, matched = dis, nowhere
-    if options.static_scene and geometry.status == "driving":
-        is_searched = options.road and hints.road is None
-        static, matched, plane = solve_static_scene(pair, geometry, matches, is_searched)
-        geometry = geometry._replace(road=plane)
-    elif options.static_scene and geometry.status == "standing":
+    geometry, static, road, matched = _propose_background(pair, geometry, matches, dis, hints, options)
+    candidates = Candidates(given, dis, static, road, affine=static, near=static)
+    is_road_known = hints.road is not None and geometry.road is not None
+    found = Proposals(
+        pair, geometry, candidates, ids, matched, matches.affinities, is_road_known, nowhere, nowhere, nowhere
+    )
+    if options.object_motion and ids.any():
+        found = _add_labeled_objects(found, matches._replace(objects=ids), boxed, prior, hints, options)
+    if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
+        found = _add_unlabeled_objects(found, fixed)
+    return found, flow
+
+
+def _propose_background(
+    pair: ImagePair, geometry: TwoView, matches: Matches, dis: Positions, hints: Hints, options: SceneOptions
+) -> tuple[TwoView, Positions, Positions, Region]:
+    """Return the geometry with its final road, the candidates `static` and `road`, and the matched points."""
+    static, matched = dis, np.zeros_like(matches.voters)
+    if options.static_scene and geometry.status == "standing":
         still = geometry.camera.targets(np.zeros_like(pair.texture))
         static = add_local_offset(still, pair.pixels, matches.targets, matches.voters, matches.affinities)
-    road = static
-    if geometry.road is not None or (options.static_scene and geometry.status == "standing"):
-        road = geometry.camera.targets(
-            np.zeros_like(pair.texture) if geometry.road is None else geometry.road.clip(0)
-        )
+        return geometry, static, still, matched
+    if options.static_scene and geometry.status == "driving":
+        static, matched, plane = solve_static_scene(pair, geometry, matches, options.road and not hints.road)
+        geometry = geometry._replace(road=plane)
+    road = static if geometry.road is None else geometry.camera.targets(geometry.road.clip(0))
+    return geometry, static, road, matched
 
-    affine, near, has_motion, hulls, behind = static, static, nowhere, nowhere, nowhere
-    if options.object_motion and ids.any():
-        affine, near, has_motion = move_objects(
-            pair,
-            matches._replace(objects=ids),
-            geometry.camera,
-            static,
-            options.near_objects,
-            hints.bodies,
-            prior > 0,
-        )
-        if boxed.any():
-            behind = find_background(pair, matches.affinities, boxed, prior, static, near)
-            affine, near = np.where(behind, static, affine), np.where(behind, static, near)
-            ids, has_motion = ids * ~behind, has_motion & ~behind
-            cut_outlines(matches.affinities, ids * boxed)
-    if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
-        explained = static
-        if has_motion.any():
-            explained = np.where(local_mean(pair.cost(near) - pair.cost(static), 9) < 0, near, static)
-        found, around, hulls = find_unlabeled_objects(
-            pair, geometry, explained, ~has_motion & ~fixed, hints.road is not None
-        )
-        has_bodies, affine, has_motion = (
-            has_motion.any(),
-            np.where(around, found, affine),
-            has_motion | around,
-        )
-        near = np.where(around, found, near) if has_bodies else affine
-    candidates = Candidates(given, dis, static, road, affine, near)
-    is_road_known = hints.road is not None and geometry.road is not None
-    return Proposals(
-        pair, geometry, candidates, ids, matched, has_motion, hulls, matches.affinities, is_road_known, behind
-    ), flow
+
+def _add_labeled_objects(
+    found: Proposals, matches: Matches, boxed: Region, prior: Map, hints: Hints, options: SceneOptions
+) -> Proposals:
+    """Give each label its motions, and leave the background in a box to the static scene."""
+    pair, static, ids, behind = found.pair, found.candidates.static, found.objects, found.behind
+    affine, near, has_motion = move_objects(
+        pair, matches, found.geometry.camera, static, options.near_objects, hints.bodies, prior > 0
+    )
+    if boxed.any():
+        behind = find_background(pair, found.affinities, boxed, prior, static, near)
+        affine, near = np.where(behind, static, affine), np.where(behind, static, near)
+        ids, has_motion = ids * ~behind, has_motion & ~behind
+        cut_outlines(found.affinities, ids * boxed)
+    candidates = found.candidates._replace(affine=affine, near=near)
+    return found._replace(candidates=candidates, objects=ids, has_object_motion=has_motion, behind=behind)
+
+
+def _add_unlabeled_objects(found: Proposals, fixed: Region) -> Proposals:
+    """Search for motions where neither the static scene nor a labeled object matches."""
+    pair, before, labeled = found.pair, found.candidates, found.has_object_motion
+    explained, free = before.static, ~labeled & ~fixed
+    if labeled.any():
+        is_better = local_mean(pair.cost(before.near) - pair.cost(before.static), 9) < 0
+        explained = np.where(is_better, before.near, before.static)
+    moved, around, hulls = find_unlabeled_objects(pair, found.geometry, explained, free, found.is_road_known)
+    affine = np.where(around, moved, before.affine)
+    near = np.where(around, moved, before.near) if labeled.any() else affine
+    candidates = before._replace(affine=affine, near=near)
+    return found._replace(candidates=candidates, has_object_motion=labeled | around, hulls=hulls)

@@ -11,7 +11,7 @@ from jaxtyping import Float, Float32
 
 from semraft.scene.camera import Camera, to_pixels
 from semraft.scene.dense import dense_inverse_search
-from semraft.scene.matching import NEUTRAL_COST, Box, ImagePair, Positions, Region, length, local_mean, sample
+from semraft.scene.matching import NEUTRAL_COST, Box, ImagePair, Positions, Region, length, sample
 from semraft.scene.object_motion import Motion
 
 NEAR_POINTS = 500
@@ -28,7 +28,7 @@ def fit_rigid_body(
     """
     pixels = pair.pixels[:, *box]
     model, matches = motion.targets(pixels), _match_along(pair, box, motion)
-    use = mask & pair.contains(matches) & (local_mean(pair.cost(matches, box), 5) < NEUTRAL_COST)
+    use = mask & pair.contains(matches) & (pair.local_cost(matches, box=box) < NEUTRAL_COST)
     use &= length(matches - model) < 4 + 0.15 * length(model - pixels)
     if motion.base and not stands:  # A track knows more about the points that leave than an extrapolation.
         leaves = mask & ~pair.contains(model)
@@ -68,9 +68,8 @@ def _fit_epipole(
     """Find the point in which the lines through all pairs of points meet, by reweighted least squares."""
     unit_px, (x, y) = 300.0, targets.mean(axis=1)
     to_image = np.array([[unit_px, 0, x], [0, unit_px, y], [0, 0, 1]])
-    first, second = (
-        np.linalg.solve(to_image, np.vstack([xy, np.ones(xy.shape[1])])).T for xy in (starts, targets)
-    )
+    points = (np.vstack([xy, np.ones(xy.shape[1])]) for xy in (starts, targets))
+    first, second = (np.linalg.solve(to_image, one).T for one in points)
     lines, weights = np.cross(first, second), np.ones(len(first))
     for _ in range(8):
         epipole = np.linalg.eigh((lines.T * weights) @ lines)[1][:, 0]

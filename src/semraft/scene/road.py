@@ -4,17 +4,7 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from semraft.scene.camera import Camera
-from semraft.scene.matching import (
-    NEUTRAL_COST,
-    ImagePair,
-    Map,
-    Positions,
-    Region,
-    feature_distance,
-    length,
-    sample,
-    transform,
-)
+from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, length, transform
 
 LOWER_FRAC = 0.4
 """The lower fraction of the image in which the road plane is estimated."""
@@ -61,10 +51,8 @@ def find_road(pair: ImagePair, camera: Camera, matches: Positions, voters: Regio
     planes = (np.linalg.pinv(points[triples]) @ values[triples][..., None])[..., 0]
     height, width = pair.size
     normals = np.c_[planes[:, :2] * 0.6 * width, planes @ [width / 2, height / 2, 1]]  # For a typical lens.
-    planes = planes[
-        _could_be_road(planes, width)
-        & (np.abs(planes @ camera.epipole) < MAX_CLIMB * np.linalg.norm(normals, axis=1))
-    ]
+    is_along = np.abs(planes @ camera.epipole) < MAX_CLIMB * np.linalg.norm(normals, axis=1)
+    planes = planes[_could_be_road(planes, width) & is_along]
     if len(planes) == 0:
         return None
     plane = planes[np.minimum(np.abs(planes @ points.T - values) * scale, 1).sum(axis=1).argmin()]
@@ -98,9 +86,8 @@ def verify_road(pair: ImagePair, camera: Camera, road: Map, marks: Region) -> Ma
     parallax = np.vstack([road.ravel()[some].clip(0), factors[:, None] * level.ravel()[some]])
     far = camera.at_infinity.reshape(3, 1, -1)[..., some].repeat(len(parallax), axis=1)
     targets = camera._replace(at_infinity=far).targets(parallax)
-    sources = np.tile(pair.sources.reshape(-1, 4)[some], (len(parallax), 1, 1))
-    cost = feature_distance(sources, sample(pair.features[1], targets))
-    support = ((NEUTRAL_COST - cost).clip(0) * pair.contains(targets)).sum(axis=1)
+    points = pair.pixels.reshape(2, 1, -1)[..., some].repeat(len(parallax), axis=1)
+    support = (NEUTRAL_COST - pair.cost_of_points(points, targets)).clip(0).sum(axis=1)
     best = support[1:].argmax()
     # An oncoming car also gives a peak, so a road that has support of its own is kept.
     is_better = support[0] < 1.1 * np.median(support) < 0.7 * support[1 + best]
@@ -109,9 +96,8 @@ def verify_road(pair: ImagePair, camera: Camera, road: Map, marks: Region) -> Ma
 
 def _below_frac(pair: ImagePair, camera: Camera, matches: Positions, voters: Region, road: Map) -> float:
     grid = np.s_[::3, ::3]
-    parallax, px_per_unit, on_line = static_matches(
-        pair.pixels[:, *grid], camera.at(*grid), matches[:, *grid]
-    )
+    pixels, targets = pair.pixels[:, *grid], matches[:, *grid]
+    parallax, px_per_unit, on_line = static_matches(pixels, camera.at(*grid), targets)
     use = voters[grid] & on_line & (road[grid] > 0)
     return float((use & (parallax < 0.9 * road[grid] - 1 / px_per_unit)).sum() / max(use.sum(), 1))
 

@@ -63,12 +63,9 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     scene_numba.spread_along_links(weights, *affinities, (0,) * scene_numba.LANES)
 
     to_pair = scaling(given.shape, pair.size).astype(np.float32)
-    columns, rows = (
-        (
-            (np.arange(given.shape[1 - axis], dtype=np.float32) * to_pair[axis, axis] + to_pair[axis, 2]) / 2
-        ).clip(0, weights.shape[1 - axis] - 1)
-        for axis in (0, 1)
-    )
+    x, y = (np.arange(side, dtype=np.float32) for side in given.shape[1::-1])
+    columns = ((x * to_pair[0, 0] + to_pair[0, 2]) / 2).clip(0, weights.shape[1] - 1)
+    rows = ((y * to_pair[1, 1] + to_pair[1, 2]) / 2).clip(0, weights.shape[0] - 1)
     xs, ys = (_to_lanes([targets[axis] for targets in proposals.candidates]) for axis in (0, 1))
     flow, given_share = np.empty_like(given), np.empty(given.shape[:2], np.float32)
     ids = np.zeros((0, 0), np.int32) if objects is None else np.ascontiguousarray(objects)

@@ -40,6 +40,7 @@ def solve_static_scene(
         The target that each point would have if it were static, the mask of the matched points, and the road.
     """
     camera, road, background = geometry.camera, geometry.road, matches.objects == 0
+    affinities = matches.affinities
     given, px_per_unit, on_line = static_matches(pair.pixels, camera, matches.targets)
     slope, lowest = _slope_along_lines(pair, camera), np.full_like(given, -1e3)
     if road is not None:
@@ -49,16 +50,8 @@ def solve_static_scene(
     if known.sum() < MIN_KNOWN_POINTS:
         return camera.targets(np.maximum(given, lowest)), known, road
 
-    found, reliable = sweep(
-        pair,
-        camera,
-        given,
-        px_per_unit,
-        known,
-        lowest,
-        matches.affinities,
-        road is not None and not search_road,
-    )
+    is_road_known = road is not None and not search_road
+    found, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
     confirmed = known & (np.abs(found - given) * px_per_unit < SAME_PX)
     parallax, known = np.where(confirmed, given, found), confirmed | (reliable & matches.usable)
     targets = camera.targets(parallax)
@@ -72,14 +65,14 @@ def solve_static_scene(
     if road is not None:
         # The ground beside the road may be lower. Much lower matches are reflections or traffic.
         lower = measured & (slope > MEASURED_SLOPE) & (road > 0) & (parallax > road / 4)
-        drop = spread((1 - parallax / np.maximum(road, 1e-6)).clip(0, 1)[None], lower, matches.affinities)[0]
+        drop = spread((1 - parallax / np.maximum(road, 1e-6)).clip(0, 1)[None], lower, affinities)[0]
         floor = np.where(background & (road > 0), road * (1 - drop), floor)
         known &= parallax > floor * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit
     if known.sum() < MIN_KNOWN_POINTS:
         return camera.targets(np.maximum(parallax, floor)), known, road
 
     # An extrapolated plane may not leave the range of the sweep, nor sink below the road.
-    filled = fit_local_planes(parallax, known, px_per_unit, matches.affinities)
+    filled = fit_local_planes(parallax, known, px_per_unit, affinities)
     filled = np.where(pair.contains(matches.targets), filled, np.maximum(filled, LEAVING_FRAC * given))
     filled = np.maximum(filled.clip(found.min(), found.max()), floor)
     known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)

@@ -110,9 +110,8 @@ def _fit_drive(
     if len(points[0]) < MIN_POINTS:
         return None, 0.0
     first, second = (np.linalg.solve(intrinsics, np.c_[xy, np.ones(len(xy))].T) for xy in points)
-    homography, translation, inlier_frac = fit_motion(
-        first, second, intrinsics, known.camera if known else None
-    )
+    start = known.camera if known else None
+    homography, translation, inlier_frac = fit_motion(first, second, intrinsics, start)
     found = TwoView(
         "driving",
         f"{inlier_frac:.0%} of the matches fit the camera's motion",
@@ -132,9 +131,8 @@ def _with_known_road(pair: ImagePair, drive: TwoView | None, known: RoadMotion) 
         targets = camera.targets(plane)
         parallax, _ = drive.camera.parallax(targets)
         targets, pixels = targets[:, *some], pair.pixels[:, *some]
-        apart = length(drive.camera.at(*some).targets(parallax[some]) - targets) / (
-            1 + 0.05 * length(targets - pixels)
-        )
+        apart_px = length(drive.camera.at(*some).targets(parallax[some]) - targets)
+        apart = apart_px / (1 + 0.05 * length(targets - pixels))
         if np.percentile(apart[is_road], 80) < 1 and np.median(parallax[some][is_road]) > 0:
             return drive._replace(road=np.where(plane > 0, parallax, plane))
     return TwoView("driving", "the camera's motion is known from the sequence", camera, motion, plane)

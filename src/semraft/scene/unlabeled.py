@@ -56,8 +56,6 @@ def find_unlabeled_objects(
     """Propose affine motions where the scene has no match.
 
     Args:
-        pair: The images.
-        geometry: The camera's motion and the road.
         explained: The targets of the static scene and of the labeled objects.
         free: The points that may belong to an unlabeled object.
         is_road_known: Whether the road comes from a sequence, so that the sky need not be searched.
@@ -66,7 +64,7 @@ def find_unlabeled_objects(
         The targets, the surroundings of the objects in which these are set, and the convex hulls of the
         objects' matches.
     """
-    unexplained1 = local_mean(pair.cost(explained), 5) > NEUTRAL_COST + 1e-3
+    unexplained1 = pair.local_cost(explained) > NEUTRAL_COST + 1e-3
     x, y = (explained / 2).astype(np.int32)
     reached = np.zeros_like(free)
     reached.ravel()[(y * free.shape[1] + x)[~unexplained1 & pair.contains(explained)]] = True
@@ -115,16 +113,13 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) 
     second = second[:, np.lexsort((second[0], second[1] // _BAND))].astype(np.int32)
     second = np.pad(second, ((0, 0), (0, -len(places) % matching_numba.BLOCK)), "edge")
     first, second, rivals = first.copy(), second.copy(), np.zeros(second.shape[1], np.float32)
-    patches = (
-        np.concatenate(_patches(image1, first).transpose(0, 2, 1))[: len(best)].copy(),
-        _patches(image2, second),
-    )
-    matching_numba.best_correlations(*patches, first, second, *reach, best, best_scores, rivals)
+    patches1 = np.concatenate(_patches(image1, first).transpose(0, 2, 1))[: len(best)].copy()
+    patches2 = _patches(image2, second)
+    matching_numba.best_correlations(patches1, patches2, first, second, *reach, best, best_scores, rivals)
     mutual = (best_scores > MIN_PATCH_CORRELATION) & (best_scores >= rivals[best])
-    corner = np.array([[0], [top]])
-    return 2 * (first[:, mutual] + corner).astype(np.float32), 2 * (second[:, best[mutual]] + corner).astype(
-        np.float32
-    )
+    matched = np.stack([first[:, mutual], second[:, best[mutual]]]) + np.array([[0], [top]])
+    starts, ends = 2 * matched.astype(np.float32)
+    return starts, ends
 
 
 @once_per_frame
@@ -135,9 +130,8 @@ def _halve(features: Features) -> Map:
 
 def _patches(image: Map, points: np.ndarray) -> Float32[np.ndarray, "blocks pixels block"]:
     """Extract a zero-mean, unit-norm patch around each point, so that dot products are correlations."""
-    patches = np.zeros(
-        (-(-points.shape[1] // matching_numba.BLOCK), _PATCH**2, matching_numba.BLOCK), np.float32
-    )
+    blocks = -(-points.shape[1] // matching_numba.BLOCK)
+    patches = np.zeros((blocks, _PATCH**2, matching_numba.BLOCK), np.float32)
     matching_numba.unit_patches(np.pad(image, _PATCH // 2, "edge"), points, _PATCH, patches)
     return patches
 

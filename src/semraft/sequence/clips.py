@@ -87,9 +87,8 @@ class Clip:
 
     def sequence_of(self, pair: FramePair) -> range:
         """Return the indices of the pairs that come from the same camera as this pair."""
-        return self._sequences[
-            max(bisect_right(self._sequences, self._index_of(pair), key=lambda one: one.start) - 1, 0)
-        ]
+        after = bisect_right(self._sequences, self._index_of(pair), key=lambda one: one.start)
+        return self._sequences[max(after - 1, 0)]
 
     def consecutive(self, first: FramePair, most: int) -> Iterator[FramePair]:
         """Read at most this many pairs from a pair on, up to the next gap."""
@@ -153,11 +152,8 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
     else:
         return {}
     places = {Path(os.path.abspath(path)): path for path in videos}
-    top = (
-        os.path.abspath(inputs[0])
-        if len(inputs) == 1
-        else os.path.commonpath([path.parent for path in places])
-    )
+    folders = [Path(os.path.abspath(inputs[0]))] if len(inputs) == 1 else [path.parent for path in places]
+    top = os.path.commonpath(folders)
     stems = {path: place.relative_to(top).with_suffix("").as_posix() for place, path in places.items()}
     counts = Counter(stems.values())
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
@@ -182,8 +178,7 @@ def find_recordings(inputs: Sequence[Path], chapters: bool) -> dict[tuple[Path, 
 def _has_pairs(folder: Path) -> bool:
     """Return whether a folder has consecutive frames, as opposed to the photos on a camera's card."""
     try:
-        return any(
-            not is_scene_change(one.image1, one.image2) for one in islice(open_pairs([folder]).pairs, 5)
-        )
+        pairs = islice(open_pairs([folder]).pairs, 5)
+        return any(not is_scene_change(one.image1, one.image2) for one in pairs)
     except ValueError:
         return False

@@ -45,9 +45,8 @@ class Clock:
             if duration_s is None:
                 self._report("no rate", "the frame rate is not known")
             return
-        fault = (
-            "goes back" if end_s < start_s else "jumps" if end_s - start_s > MAX_STEP_S else "hardly changes"
-        )
+        step_s = end_s - start_s
+        fault = "goes back" if step_s < 0 else "jumps" if step_s > MAX_STEP_S else "hardly changes"
         self._report(fault, f"time_s {fault} from {start_s:.13g} to {end_s:.13g}", duration_s)
 
     def _report(self, kind: str, fault: str, duration_s: float | None = None) -> None:

@@ -19,11 +19,9 @@ _RED, _BLUE, _ORANGE, _CYAN = (225, 0, 0), (0, 90, 255), (255, 140, 0), (0, 255,
 
 def untrusted(flow: Flow, backward: Flow) -> Mask:
     """Return True where a flow leaves the frame, or fails the forward-backward consistency check."""
-    forward, back = (
-        torch.from_numpy(np.ascontiguousarray(one)).permute(2, 0, 1)[None] for one in (flow, backward)
-    )
-    mask: Mask = (forward_backward(forward, back) | out_of_frame(forward))[0].numpy()
-    return mask
+    flows = (np.ascontiguousarray(one) for one in (flow, backward))
+    forward, back = (torch.from_numpy(one).permute(2, 0, 1)[None] for one in flows)
+    return np.asarray((forward_backward(forward, back) | out_of_frame(forward))[0])
 
 
 def contact_sheet(
@@ -36,14 +34,11 @@ def contact_sheet(
     """Draw four captioned images: frame 1 with its objects, frame 2, the flow, and the unreliable pixels.
 
     Args:
-        pair: The frames.
-        flow: The flow.
         doubtful: The result of `untrusted`. Pixels that leave the frame get a separate color.
         objects: The objects of frame 1, which are outlined.
         moving: The independently moving pixels, which are tinted.
     """
-    # With a higher percentile, the nearest part of the road would set the scale and the rest would look
-    # white.
+    # With a higher percentile, the nearest road would set the scale, and the rest would look white.
     full_color_px = max(float(np.percentile(np.hypot(flow[..., 0], flow[..., 1]), 95)), 1.0)
     leaves = ~in_frame(*match_positions(flow))
     inconsistent = doubtful & ~leaves
@@ -51,20 +46,15 @@ def contact_sheet(
     if moving is not None:
         first, first_caption = _tint(first, moving, _ORANGE), f"{first_caption}; orange: moving objects"
     if objects is not None:
-        outlines = (
-            cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0
-        )
-        first, first_caption = (
-            np.where(outlines[..., None], np.array(_CYAN, np.uint8), first),
-            f"{first_caption}; outlined: objects",
-        )
+        outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8))
+        first = np.where(outlines[..., None] > 0, np.array(_CYAN, np.uint8), first)
+        first_caption += "; outlined: objects"
+    doubts = _tint(_tint(pair.image1, inconsistent, _RED), leaves, _BLUE)
     images = {
         first_caption: first,
         "frame 2": pair.image2,
         f"flow, full color = {full_color_px:.1f} px": flow_to_color(flow, max_px=full_color_px),
-        f"red: doubtful ({inconsistent.mean():.0%}); blue: leaves the frame ({leaves.mean():.0%})": _tint(
-            _tint(pair.image1, inconsistent, _RED), leaves, _BLUE
-        ),
+        f"red: doubtful ({inconsistent.mean():.0%}); blue: leaves the frame ({leaves.mean():.0%})": doubts,
     }
     height, width = flow.shape[:2]
     if width > SHEET_WIDTH_PX:
@@ -76,8 +66,7 @@ def contact_sheet(
         tiles.append(np.vstack([bar, cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA)]))
     side = min(height, width) // 5
     tiles[2][-side:, -side:] = color_wheel_legend(side)
-    sheet: UInt8[np.ndarray, "S T 3"] = np.vstack([np.hstack(tiles[:2]), np.hstack(tiles[2:])])
-    return sheet
+    return np.vstack([np.hstack(tiles[:2]), np.hstack(tiles[2:])])
 
 
 def _tint(image: Image, mask: Mask, color: tuple[int, int, int]) -> Image:

@@ -71,8 +71,6 @@ class Job:
     """Predicts one input. Workers write to the workspace, and one thread publishes the pairs in order.
 
     Args:
-        network: The network.
-        clip: The input.
         options: The options, with the formats and the overlay of this input.
         settings: The result of `options.resolve`.
     """
@@ -125,10 +123,8 @@ class Job:
             overlay.frames = progress.done
         found = replace(clip.found, **(progress.report or {}))
         found.notices = [*found.notices, *(self._folder.finish() if self._folder else [])]
-        objects, tables = (
-            self.source.description if self.source else "",
-            tuple(home / file for file in self._tables),
-        )
+        objects = self.source.description if self.source else ""
+        tables = tuple(home / file for file in self._tables)
         return JobResult(clip.name, found, progress.done, Counter(progress.counts), objects, overlay, tables)
 
     def _resume(self, workspace: Workspace) -> Progress:
@@ -156,9 +152,8 @@ class Job:
         if progress.report is not None:
             inform(f"{self.clip.name}: all {progress.done} pairs are already done ({hint})")
         else:
-            inform(
-                f"{self.clip.name}: resuming after {progress.done} of {self.clip.found.count} pairs ({hint})"
-            )
+            count = self.clip.found.count
+            inform(f"{self.clip.name}: resuming after {progress.done} of {count} pairs ({hint})")
         return progress
 
     def _predict(self, pairs: Iterator[FramePair], workspace: Workspace) -> None:
@@ -170,9 +165,8 @@ class Job:
         inform(describe_settings(self.settings, self._is_drive, workers))
         if options.overlay is not None:
             state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.estimate_scale())
-            self._parts = workspace.enter_context(
-                OverlayParts(self._create_overlay(state), workspace.path, state)
-            )
+            parts = OverlayParts(self._create_overlay(state), workspace.path, state)
+            self._parts = workspace.enter_context(parts)
         backward = bool(formats_that_need("backward") & set(options.formats))
 
         def solve(numbered: tuple[int, Task]) -> _Solved:
@@ -188,9 +182,8 @@ class Job:
 
             if options.out is not None:
                 ids = None if task.objects is None else task.objects.ids
-                output = PairOutput(
-                    task.pair, estimate, ids, measured_travel(task.step), task.step.hints.fixed
-                )
+                travel = measured_travel(task.step)
+                output = PairOutput(task.pair, estimate, ids, travel, task.step.hints.fixed)
                 write_files(output, options.formats, stage)
             flow, moving = estimate.flows[-1], None if task.step.is_cut else estimate.moving1
             picture = self._parts.draw(task.pair.image1, flow, moving) if self._parts is not None else b""

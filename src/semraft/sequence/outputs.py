@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
-import torch
 
 from semraft.config.formats import FORMATS, HEAD_FORMATS
 from semraft.data.files.formats import write_flow
@@ -17,10 +16,10 @@ from semraft.data.files.pictures import write_ids, write_image, write_mask, writ
 from semraft.data.frames import FramePair
 from semraft.data.labels.taxonomy import PALETTE
 from semraft.drive.travel import Travel, metric_depth
+from semraft.geometry.derived import to_gray
 from semraft.notices import warn
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
-from semraft.ops.warp import warp
 from semraft.sample import Estimate, Flow, Mask
 from semraft.sequence.contact_sheet import contact_sheet, untrusted
 from semraft.storage.atomic import atomic_write
@@ -147,13 +146,13 @@ def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
     The residual of an iteration is the mean absolute difference of frame 1 and the warped frame 2, each minus
     its local mean. Two iterations are compared where both flows stay inside frame 2.
     """
-    greys = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype("f4") for image in (pair.image1, pair.image2)]
+    greys = [to_gray(image).astype(np.float32) for image in (pair.image1, pair.image2)]
     contrast1, contrast2 = (grey - cv2.blur(grey, (_BLUR_PX, _BLUR_PX)) for grey in greys)
 
     def compared(flow: Flow) -> tuple[np.ndarray, Mask]:
         """Return the residual at each pixel, and the mask of pixels whose flow stays inside frame 2."""
-        warped, seen = warp(torch.from_numpy(contrast2)[None, None], _as_tensor(flow))
-        return np.abs(contrast1 - warped[0, 0].numpy()), seen[0].numpy()
+        warped, seen = user_arrays.warp(contrast2, flow)
+        return np.abs(contrast1 - warped), seen
 
     last_difference, last_seen = compared(flows[-1])
     best: Undone | None = None
@@ -168,7 +167,3 @@ def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
         if last > UNDONE_RESIDUAL * here and (best is None or here < best.best_residual):
             best = Undone(number, here, last)
     return best
-
-
-def _as_tensor(flow: Flow) -> torch.Tensor:
-    return torch.from_numpy(np.ascontiguousarray(flow)).permute(2, 0, 1)[None]

@@ -166,11 +166,7 @@ class OverlayParts(ExitStack):
     """Writes an overlay in parts, so that a job that resumes from `state` ends with the same bytes.
 
     An encoder cannot be saved. Each part therefore has a new one, and the state holds its input so far.
-
-    Args:
-        overlay: The video that `join` writes.
-        folder: A folder for the parts.
-        state: The state to continue from.
+    The parts are kept in `folder` until `join` writes the `overlay`.
     """
 
     def __init__(self, overlay: Overlay, folder: Path, state: OverlayState) -> None:
@@ -223,9 +219,8 @@ class OverlayParts(ExitStack):
         if self.overlay.path.suffix.lower() != ".webm":
             return container.add_stream_from_template(template, opaque=True)
         # A copied stream would lose the frame rate, which WebM stores apart from the time stamps.
-        return container.add_mux_stream(
-            "vp9", self.overlay.rate, width=template.width, height=template.height
-        )
+        width, height = template.width, template.height
+        return container.add_mux_stream("vp9", self.overlay.rate, width=width, height=height)
 
 
 def part_path(folder: Path, number: int, overlay: Path) -> Path:

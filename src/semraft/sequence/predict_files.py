@@ -116,10 +116,9 @@ def predict_files(
         >>> semraft.predict_files(model, ["1.png", "2.png"], "flow", formats=["flo"]).written
         1
     """
-    of_objects = object_options or ObjectOptions(
-        label_table=label_table, model=label_model, mask_model=mask_model
-    )
-    options = JobOptions.from_arguments(locals(), object_options=of_objects)
+    if object_options is None:
+        object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
+    options = JobOptions.from_arguments(locals())
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
     first, *others = run_jobs(as_network(model), paths, options)
     found, last = first.found, (first, *others)[-1]

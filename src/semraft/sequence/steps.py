@@ -22,10 +22,10 @@ from semraft.drive.tracks import Reading, Tracks, View, follow_objects
 from semraft.drive.update import DriveState, Step
 from semraft.geometry.derived import share
 from semraft.geometry.lens import centered_intrinsics
-from semraft.geometry.sizes import resize_mask, scaling, shrink
+from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Hints, Scene
 from semraft.inference.api import to_hints
-from semraft.inference.finishing import estimate_pair, to_full_size, with_scene, working_size
+from semraft.inference.finishing import Keep, estimate_pair, to_full_size, with_scene, working_size
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
@@ -88,8 +88,6 @@ class Steps:
     """Predicts the pairs of one input.
 
     Args:
-        network: The network.
-        options: The options.
         settings: The result of `options.resolve`.
         source: The source of each frame's objects.
         state: An earlier value of the attribute `state`, to continue from.
@@ -144,25 +142,9 @@ class Steps:
             is_alone: The pair's sequence has no other pair.
         """
         follows, self._next_name = pair.name == self._next_name, pair.name2
-        hints = self.hints_for(pair.image1.shape)
         share(pair.image1, pair.image2)
-        if self.uses_sequence and not is_alone:
-            drive = Drive(
-                hints.fixed, hints.intrinsics, self.drive_state, self.options.height_m, self.options.max_side
-            )
-            step = drive.observe(pair.image1, pair.image2, follows or self._is_warm, pair.duration_s)
-            self.drive_state = drive.state
-        else:
-            step = Step(hints, is_scene_change(pair.image1, pair.image2), False)
-        self._is_warm = False
-        if not follows:
-            self._labeled.reset()
-        if objects is not None or (self.source is None and self._labeled.tracks):
-            objects = self._labeled.update(pair.image1, objects)
-        elif self.source is not None and self.options.independent:
-            objects = self._labeled.update(pair.image1, self.source.instances(pair.source, pair.image1))
-        elif self.source is not None:
-            objects = self._labeled.follow(self.source, pair.source, pair.image1)
+        step = self._observe(pair, follows, is_alone)
+        objects = self._label(pair, objects, follows)
         if step.is_cut:
             self._labeled.reset()
         settings = self.settings
@@ -180,49 +162,54 @@ class Steps:
         )
         return Task(pair, step, follows, is_drive, settings, objects, readings, preceding, self._last, state)
 
+    def _observe(self, pair: FramePair, follows: bool, is_alone: bool) -> Step:
+        hints, options = self.hints_for(pair.image1.shape), self.options
+        follows, self._is_warm = follows or self._is_warm, False
+        if is_alone or not self.uses_sequence:
+            return Step(hints, is_scene_change(pair.image1, pair.image2))
+        drive = Drive(hints.fixed, hints.intrinsics, self.drive_state, options.height_m, options.max_side)
+        step = drive.observe(pair.image1, pair.image2, follows, pair.duration_s)
+        self.drive_state = drive.state
+        return step
+
+    def _label(self, pair: FramePair, given: Instances | None, follows: bool) -> Instances | None:
+        if not follows:
+            self._labeled.reset()
+        if given is not None or (self.source is None and self._labeled.tracks):
+            return self._labeled.update(pair.image1, given)
+        if self.source is None:
+            return None
+        if self.options.independent:
+            return self._labeled.update(pair.image1, self.source.instances(pair.source, pair.image1))
+        return self._labeled.follow(self.source, pair.source, pair.image1)
+
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
-        image1, image2 = task.pair.image1, task.pair.image2
+        images = task.pair.image1, task.pair.image2
+        size, working = images[0].shape, working_size(images[0].shape, task.settings)
         ids, handover = useful_labels(task.objects, task.readings), Handover()
         hints = replace(task.step.hints, bodies=tuple(one.body for one in task.readings))
+        keep: Keep = "all" if keeps_all else "last"
         try:
             found = estimate_pair(
-                self.network,
-                image1,
-                image2,
-                task.settings,
-                objects=ids,
-                hints=hints,
-                keep="all" if keeps_all else "last",
-                backward=backward,
-                stays_reduced=True,
+                self.network, *images, task.settings, ids, hints, keep, backward, stays_reduced=True
             )
             before = Handover() if task.preceding is None else task.preceding.result()
-            if (scene := found.scene) is None:
-                return to_full_size(found, image1.shape, hints)
-            working = working_size(image1.shape, task.settings)
-            if task.objects is not None and task.readings and not scene.is_rejected:
-                if scene.moving.shape != working:  # The labels have exact outlines.
-                    scene = scene.resized(working, hints.resized(image1.shape, working).fixed)
-                reduced = Instances(resize_mask(task.objects.ids, scene.moving.shape))
-                scene = mark_moving(scene, reduced, task.readings[: reduced.count])
+            if found.scene is None:
+                return to_full_size(found, size, hints)
+            scene = _mark_tracks(found.scene, task, working)
             if task.step.is_repeated:
                 handover = before
             elif task.is_drive:
-                images = shrink(image1, working), shrink(image2, working)
-                scene, depth = use_known_depth(before.depth, scene, *images)
+                scene, depth = use_known_depth(before.depth, scene, *(shrink(one, working) for one in images))
                 # The caller may change the arrays of the result.
                 handover = Handover(replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy()), depth)
         finally:
             task.handover.set_result(handover)  # The next task must not wait forever, also after an error.
         if task.is_drive and not task.step.is_repeated:
-            labeled = None if ids is None else resize_mask(ids, scene.moving.shape)
-            scene = scene if before.scene is None else confirm_moving(before.scene, scene, labeled)
-            travel, to_working = task.step.travel, scaling(image1.shape, scene.moving.shape)
-            scene = adopt_travel(
-                scene, replace(travel, camera=travel.camera and travel.camera.warped(to_working))
-            )
-        return to_full_size(with_scene(found, scene), image1.shape, hints)
+            scene = scene if before.scene is None else confirm_moving(before.scene, scene, ids)
+            scene = adopt_travel(scene, task.step.travel.resized(size, scene.moving.shape))
+        return to_full_size(with_scene(found, scene), size, hints)
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
@@ -272,6 +259,15 @@ class Steps:
 def discover(task: Task, found: Estimate) -> Instances | None:
     """Return the moving regions that no label covers. Like `solve`, this may run in any thread."""
     return None if found.scene is None else moving_regions(found.scene.moving, task.objects)
+
+
+def _mark_tracks(scene: Scene, task: Task, working: tuple[int, ...]) -> Scene:
+    if task.objects is None or not task.readings or scene.is_rejected:
+        return scene
+    if scene.moving.shape != working:  # The labels have exact outlines.
+        scene = scene.resized(working, task.step.hints.resized(task.objects.ids.shape, working).fixed)
+    reduced = Instances(resize_mask(task.objects.ids, working))
+    return mark_moving(scene, reduced, task.readings[: reduced.count])
 
 
 def _fit_mask(mask: Mask, size: tuple[int, ...]) -> np.ndarray:

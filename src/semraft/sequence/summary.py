@@ -13,11 +13,10 @@ from semraft.sequence.trajectory import GUESSES
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:
     """Name the post-processing and the other settings in one line."""
     network = f"{settings.num_updates} iterations in {settings.precision}"
+    source = f"from DIS, or from the network ({network}) if a pair is not rigid"
     parts = [
         f"post-processing: {settings.finish}",
-        f"from DIS, or from the network ({network}) if a pair is not rigid"
-        if settings.fast
-        else f"after {network}",
+        source if settings.fast else f"after {network}",
         *(["using the sequence"] if uses_sequence else []),
         *([f"at a longer side of at most {settings.max_side} px"] if settings.max_side else []),
     ]

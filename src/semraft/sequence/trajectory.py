@@ -34,7 +34,6 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tu
 
     Args:
         end: The result for the preceding pair.
-        facts: The pair.
         every: The difference of the numbers of the pair's frames.
         assumed: The assumptions about the camera, for the first lines of the file.
 
@@ -61,9 +60,8 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tu
     elif end.name != pair.name:
         guess("broken")
         is_in_order = stamps[0] + end.shift > end.stamp
-        end = Waypoint(
-            pose=end.pose, shift=end.shift if is_in_order else end.stamp + stamps[1] - 2 * stamps[0]
-        )
+        shift = end.shift if is_in_order else end.stamp + stamps[1] - 2 * stamps[0]
+        end = Waypoint(pose=end.pose, shift=shift)
     stamps = stamps[0] + end.shift, stamps[1] + end.shift
     if end.name is None:
         lines.append(_format_pose(stamps[0], end.pose))

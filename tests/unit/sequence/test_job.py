@@ -336,9 +336,9 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
 def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeypatch):
     roads, estimate = [], steps.estimate_pair
 
-    def record(*arguments, hints, **options):
+    def record(network, image1, image2, settings, objects, hints, *others, **options):
         roads.append(hints.road)
-        return estimate(*arguments, hints=hints, **options)
+        return estimate(network, image1, image2, settings, objects, hints, *others, **options)
 
     monkeypatch.setattr(steps, "estimate_pair", record)
     folder = write_folder(tmp_path / "frames", film("turning")[1])
