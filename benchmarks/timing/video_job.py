@@ -12,12 +12,15 @@ Every job writes the flow, both tables and the overlay.
 
 import argparse
 import os
+import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 from typing import NamedTuple
 
@@ -63,7 +66,7 @@ def compare_cores(video: Path, pairs: int = 100) -> None:
         with ThreadPoolExecutor(2) as pool:  # Cores that share a processor slow each other down.
             apart_s = max(cost.wall_s for cost in pool.map(partial(measure, video, pairs, 1), (0, 1)))
         print(
-            f"{one.wall_s:.1f} s on one core, {two.wall_s:.1f} s on two (CPU time {two.cpu_s:.1f} s): "
+            f"{one.wall_s:.1f} s on one core, {two.wall_s:.1f} s on two ({two.cpu_s / two.wall_s:.2f} cores busy): "
             f"{one.wall_s / two.wall_s:.2f} x; two separate jobs: {2 * one.wall_s / apart_s:.2f} x"
         )
 
@@ -89,19 +92,32 @@ def compare_with_dis(video: Path, pairs: int = 100) -> None:
     model, frames = semraft.load(), list(frame_pairs([video], Cut(0, pairs)).pairs)
     cv2.setNumThreads(1)
     os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # A busy second core would slow only the job.
-    for count in (2, pairs, pairs, pairs):  # The first run loads the kernels.
-        with tempfile.TemporaryDirectory() as out:
-            all_s, main_s = time.process_time(), time.thread_time()
-            overlay = Path(out, "overlay.mp4")
-            semraft.predict_files(
-                model, video, out, formats=FORMATS, overlay=overlay, cut=Cut(0, count), fast=True
-            )
-            all_s, main_s = time.process_time() - all_s, time.thread_time() - main_s
-        started_s = time.process_time()
-        for pair in frames[:count]:
+
+    def time_dis(is_done: threading.Event) -> list[float]:
+        """Interrupt the job with DIS, because the speed of a shared machine changes within seconds."""
+        times_s = []
+        for pair in cycle(frames):
+            started_s = time.thread_time()
             opencv_flow(pair.image1, pair.image2)
-        ratio = all_s / (time.process_time() - started_s)
+            times_s.append(time.thread_time() - started_s)
+            if is_done.wait(0.7):
+                break
+        return times_s
+
+    for count in (2, pairs, pairs, pairs):  # The first run loads the kernels.
+        with tempfile.TemporaryDirectory() as out, ThreadPoolExecutor(1) as pool:
+            all_s, main_s = time.process_time(), time.thread_time()
+            dis, overlay = pool.submit(time_dis, is_done := threading.Event()), Path(out, "overlay.mp4")
+            try:
+                semraft.predict_files(
+                    model, video, out, formats=FORMATS, overlay=overlay, cut=Cut(0, count), fast=True
+                )
+            finally:
+                is_done.set()
+            dis_s = dis.result()
+            all_s, main_s = time.process_time() - all_s - sum(dis_s), time.thread_time() - main_s
         if count == pairs:
+            ratio = all_s / pairs / statistics.mean(dis_s)
             print(f"{all_s / pairs:.3f} s per pair, {ratio:.1f} x DIS, main thread {main_s / all_s:.0%}")
 
 

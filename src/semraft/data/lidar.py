@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from scipy.spatial import KDTree
+import scipy
 
 from semraft.notices import warn
 from semraft.sample import Flow, Image, Mask
@@ -150,8 +150,13 @@ def _moving_region(
         gone[seen] |= (behind > 1.02 * there[seen, 2] + 0.3) & (behind < FAR_M)
     # Beams hit leaves and wires by chance, so most of a point's neighbors must agree.
     if gone.any() and len(points) > 12:
-        gone[gone] = gone[KDTree(points, balanced_tree=False).query(points[gone], 12)[1]].mean(axis=1) > 0.7
-        distances_m = KDTree(points[gone]).query(points, distance_upper_bound=MOVING_RADIUS_M)[0]
+        gone[gone] = (
+            gone[scipy.spatial.KDTree(points, balanced_tree=False).query(points[gone], 12)[1]].mean(axis=1)
+            > 0.7
+        )
+        distances_m = scipy.spatial.KDTree(points[gone]).query(points, distance_upper_bound=MOVING_RADIUS_M)[
+            0
+        ]
         near = points[np.isfinite(distances_m)]
         # The lowest points of each square meter are the road.
         cells = np.unique(np.floor(near[:, 0]) + 1j * np.floor(near[:, 2]), return_inverse=True)[1]

@@ -103,7 +103,7 @@ def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None) -> I
     gray = np.ascontiguousarray(sources[..., 3])
     texture = np.sqrt(np.abs(local_mean(gray * gray, 5) - local_mean(gray, 5) ** 2))
     pixels = 2 * np.indices(gray.shape, np.float32)[::-1]
-    is_open = None if fixed is None else (~fixed).view(np.uint8)
+    is_open = None if fixed is None else np.ascontiguousarray(~fixed).view(np.uint8)
     return ImagePair(image1, grays, features, sources, np.ascontiguousarray(pixels), texture, is_open)
 
 

@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree
 
+import cv2
 import numpy as np
-from scipy.spatial.transform import Rotation
+import scipy
 
 from semraft.data.datasets import pairs
 from semraft.data.files.pictures import read_image, whole
@@ -73,7 +74,7 @@ class Drive:
         delays = -np.arctan2(points[:, 1], points[:, 0])[:, None] / (2 * np.pi)
         first, last = _span(self.poses, number)
         step, frames = np.linalg.solve(self.poses[first], self.poses[last]), max(last - first, 1)
-        points, turn = transform(self.from_lidar, points), Rotation.from_matrix(step[:3, :3]).as_rotvec()
+        points, turn = transform(self.from_lidar, points), cv2.Rodrigues(step[:3, :3])[0].ravel()
         return np.asarray(points + delays * (np.cross(turn, points) + step[:3, 3]) / frames)
 
     def moves(self, track: Track, number: int) -> bool:
@@ -178,6 +179,11 @@ def _read_calibration(path: Path, **sizes: int) -> list[np.ndarray]:
         return [np.array(entries[name].split(), float).reshape(size) for name, size in sizes.items()]
 
 
+def _rotation(axes: str, angles: float | np.ndarray) -> np.ndarray:
+    # SciPy imports a subpackage on its first use, which saves every other command a quarter of a second.
+    return np.asarray(scipy.spatial.transform.Rotation.from_euler(axes, angles).as_matrix())
+
+
 def _read_poses(folder: Path) -> Iterator[tuple[int, np.ndarray]]:
     """Yield the IMU-to-world transforms, in a Mercator projection that is true to scale at the first one."""
     radius_m = 0.0
@@ -187,7 +193,7 @@ def _read_poses(folder: Path) -> Iterator[tuple[int, np.ndarray]]:
             latitude, longitude = np.radians(np.asarray_chkfinite(values)[:2])
         radius_m = radius_m or EARTH_RADIUS_M * np.cos(latitude)
         place = np.array([radius_m * longitude, radius_m * np.arctanh(np.sin(latitude)), values[2]])
-        yield number, rigid(Rotation.from_euler("xyz", values[3:]).as_matrix(), place)
+        yield number, rigid(_rotation("xyz", values[3:]), place)
 
 
 def _read_tracklets(path: Path, from_lidar: np.ndarray) -> dict[int, Track]:
@@ -200,7 +206,7 @@ def _read_tracklets(path: Path, from_lidar: np.ndarray) -> dict[int, Track]:
             tracks[key] = Track(item.findtext("objectType", ""), {})
             for number, pose in enumerate(item.findall("poses/item"), int(item.findtext("first_frame", ""))):
                 *place, yaw = (float(pose.findtext(name, "")) for name in ("tx", "ty", "tz", "rz"))
-                corners = Rotation.from_euler("z", yaw).apply(box) + place
+                corners = box @ _rotation("z", yaw).T + place
                 tracks[key].corners[number] = transform(from_lidar, corners)
     return tracks
 
@@ -213,8 +219,6 @@ def _read_tracking_labels(path: Path, from_camera0: np.ndarray) -> dict[int, Tra
             height, width, length, x, y, z, yaw = map(float, row[10:17])
             if row[2] != "DontCare":
                 box = (_UNIT_BOX * (length, width, -height))[:, [0, 2, 1]]
-                corners = transform(
-                    from_camera0, Rotation.from_euler("y", yaw).apply(box) + np.array([x, y, z])
-                )
+                corners = transform(from_camera0, box @ _rotation("y", yaw).T + np.array([x, y, z]))
                 tracks.setdefault(int(row[1]), Track(row[2], {})).corners[int(row[0])] = corners
     return tracks

@@ -45,17 +45,22 @@ def match_costs(sources, features, is_open, targets, neutral, costs, cells):
     too, gets the sums over its 2 x 2 points of the four differences and of the points that are inside.
     """
     height, width = features.shape[:2]
-    zero, right, bottom = np.float32(0), np.float32(width - 1), np.float32(height - 1)
+    zero, half, right, bottom = np.float32(0), np.float32(0.5), np.float32(width - 1), np.float32(height - 1)
     shares = load(np.array([1 / 3, 1 / 3, 1 / 3, 0], np.float32), 0, 4)
+    places, parts = np.empty((2, costs.shape[1]), np.int32), np.empty((3, costs.shape[1]), np.float32)
     for y in range(costs.shape[0]):
-        for x in range(costs.shape[1]):
-            u, v = targets[0, y, x], targets[1, y, x]
-            is_inside = (u >= 0) & (v >= 0) & (u <= right) & (v <= bottom)
+        xs, ys = targets[0, y], targets[1, y]
+        for x in range(len(xs)):  # On its own, this loop is vectorized.
+            u, v = xs[x], ys[x]
+            parts[2, x] = (u >= 0) & (v >= 0) & (u <= right) & (v <= bottom)
             u, v = min(u, right) if u > 0 else zero, min(v, bottom) if v > 0 else zero
-            if is_open.size:
-                is_inside &= is_open[np.uint32(v + 0.5), np.uint32(u + 0.5)] > 0
             left, top = min(np.int32(u), np.int32(width - 2)), min(np.int32(v), np.int32(height - 2))
-            at, across, down = 4 * (top * width + left), u - np.float32(left), v - np.float32(top)
+            places[0, x], places[1, x] = top * width + left, np.int32(v + half) * width + np.int32(u + half)
+            parts[0, x], parts[1, x] = u - np.float32(left), v - np.float32(top)
+        for x in range(len(xs)):
+            at, across, down, is_inside = 4 * places[0, x], parts[0, x], parts[1, x], parts[2, x] > 0
+            if is_open.size:
+                is_inside &= load(is_open, places[1, x], 1)[0] > 0
             upper, lower = load(features, at, 4), load(features, at + 4 * width, 4)
             upper += (load(features, at + 4, 4) - upper) * across
             lower += (load(features, at + 4 * width + 4, 4) - lower) * across
