@@ -66,7 +66,7 @@ def compare_cores(video: Path, pairs: int = 100) -> None:
         with ThreadPoolExecutor(2) as pool:  # Cores that share a processor slow each other down.
             apart_s = max(cost.wall_s for cost in pool.map(partial(measure, video, pairs, 1), (0, 1)))
         print(
-            f"{one.wall_s:.1f} s on one core, {two.wall_s:.1f} s on two: {one.wall_s / two.wall_s:.2f} x, with "
+            f"{one.wall_s:.1f} s on one core, {two.wall_s:.1f} s on two: {one.wall_s / two.wall_s:.2f} x, "
             f"{two.cpu_s / two.wall_s:.2f} cores busy; two separate jobs: {2 * one.wall_s / apart_s:.2f} x"
         )
 
