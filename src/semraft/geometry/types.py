@@ -91,7 +91,7 @@ class CameraMotion:
 
     def warped(self, pixel_map: Matrix) -> "CameraMotion":
         """Return the same motion for images that are cropped or resized by an affine map of their pixels."""
-        # A drive keeps its camera, and the user may change that of a result.
+        # A drive keeps its camera, and the user may change a result's camera.
         return CameraMotion(pixel_map @ self.intrinsics, np.copy(self.rotation), np.copy(self.translation))
 
 

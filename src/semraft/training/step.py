@@ -90,6 +90,7 @@ def seeded_step(seed: int, step: int, device: torch.device) -> Iterator[None]:
     rank = torch.distributed.get_rank() if process_count() > 1 else 0
     number = int(np.random.SeedSequence([seed, step, rank, _STEPS]).generate_state(1)[0])
     gpus = [device] if device.type == "cuda" else []
+    # A plugin may draw from NumPy's legacy generator, and its run must still resume exactly.
     python_state, numpy_state = random.getstate(), np.random.get_state()  # noqa: NPY002
     with torch.random.fork_rng(devices=gpus):
         torch.default_generator.manual_seed(number)

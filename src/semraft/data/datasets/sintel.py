@@ -42,7 +42,7 @@ def index_final(root: Path, split: str) -> FlowDataset:
 
 
 def read_with_masks(pair: Pair, choose: Choose) -> pairs.Fields:
-    """Read a window of a pair, and apply those of the `MASKS` that the pair has."""
+    """Read a window of a pair, and apply each of the `MASKS` that the pair has."""
     arrays, part = pairs.read_frames(pair, choose, fields=dict.fromkeys(MASKS, read_mask))
     if "invalid" in arrays:
         arrays["valid"] &= ~arrays.pop("invalid")

@@ -83,7 +83,7 @@ class FramePairs:
 
 
 def start_and_duration(time1_s: float | None, time2_s: float | None) -> tuple[float | None, float | None]:
-    """Return the times of a pair, given those of its frames."""
+    """Return the times of a pair, given its frames' times."""
     if time1_s is None or time2_s is None:
         return None, None
     return round(time1_s, 9), (round(time2_s - time1_s, 9) if time2_s > time1_s else None)

@@ -34,7 +34,7 @@ def fit_reweighted(equations, scales, power, ridge, solution, misses):
     """Improve the `solution` (M) of groups of equations (N, K, M + 1) by reweighted least squares.
 
     There is one iteration for each of `scales`. A group whose squared miss is r has the weight
-    `(1 + r / scale**2) ** -power`. `misses` (N) gets those of the result.
+    `(1 + r / scale**2) ** -power`. `misses` (N) gets the final squared misses.
     """
     count = len(solution)
     for iteration in range(len(scales) + 1):
@@ -131,8 +131,8 @@ def grow_group(starts, ends, is_near, tolerance_px, least, motion, group):
 def fit_epipolar(first, second, focal_px, scale_px, precision, expected, rotation, translation, misses):
     """Write the distances of matched rays (N, 3) from their epipolar lines, and return a Gauss-Newton step.
 
-    The step (6) is in the rotation and the translation. The loss is Cauchy's with the scale `scale_px`, and
-    `precision` (3) is that of a Gaussian prior around the translation `expected`.
+    The step (6) is in the rotation and the translation. The loss is Cauchy's with the scale `scale_px`. The
+    translation has a Gaussian prior with the mean `expected` and the inverse variances `precision` (3).
     """
     t, ray, row, system = translation, np.empty(3), np.empty(7), np.eye(6, 7)
     for axis in range(3):
