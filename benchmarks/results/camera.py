@@ -29,9 +29,9 @@ from benchmarks.tools.footage import Dashcam, DrivePair, Footage, Motion, drive
 import semraft
 from semraft.data.datasets import kitti_raw
 from semraft.data.files.pictures import read_image
-from semraft.drive.camera_state import Drive, learn_mounting
-from semraft.drive.road import road_homography
-from semraft.drive.update import Step
+from semraft.drive.camera.follower import CameraFollower, warm_up
+from semraft.drive.camera.road import road_homography
+from semraft.drive.camera.state import Step
 from semraft.geometry.lens import CAMERA_HEIGHT_M
 from semraft.geometry.types import RoadMotion
 from semraft.sample import Image
@@ -67,13 +67,13 @@ KINDS = {
 }
 STEPS = {
     "none": {},
-    "ratio of the corners' depths": {"semraft.drive.update.distance_ratio": lambda *_: None},
-    "least speed from the corners": {"semraft.drive.odometry.Odometry.least_speed": lambda _: 1e-4},
-    "road's tilt": {"semraft.drive.road.Tilt.corrected": lambda tilt, *_: tilt},
-    "lane's direction": {"semraft.drive.heading.find_lane_direction": lambda *_: None},
-    "landmarks": {"semraft.drive.measurements.count_still_landmarks": lambda *_: (0, 0)},
-    "fixed parts": {"semraft.drive.mounting.find_mounting": lambda _, __, before: before},
-    "road behind reflections": {"semraft.drive.update.find_veiled_road": lambda *_: None},
+    "ratio of the corners' depths": {"semraft.drive.camera.state.distance_ratio": lambda *_: None},
+    "least speed from the corners": {"semraft.drive.camera.odometry.Odometry.least_speed": lambda _: 1e-4},
+    "road's tilt": {"semraft.drive.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
+    "lane's direction": {"semraft.drive.camera.heading.find_lane_direction": lambda *_: None},
+    "landmarks": {"semraft.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
+    "fixed parts": {"semraft.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before: before},
+    "road behind reflections": {"semraft.drive.camera.state.find_veiled_road": lambda *_: None},
     "carried depth": {"semraft.sequence.steps.use_known_depth": lambda _, scene, *__: (scene, None)},
     "confirmation of what moves": {"semraft.sequence.steps.confirm_moving": lambda _, scene, *__: scene},
 }
@@ -92,8 +92,8 @@ class Clip(NamedTuple):
 def follow(clip: Clip) -> list[Step]:
     """Follow the camera's state through a clip as a job does, without the flow."""
     pairs = to_pairs(clip.frames, clip.rate)
-    state = learn_mounting(pairs, None, clip.intrinsics, clip.height_m)
-    learner = Drive(None, clip.intrinsics, state, clip.height_m)
+    state = warm_up(pairs, None, clip.intrinsics, clip.height_m)
+    learner = CameraFollower(None, clip.intrinsics, state, clip.height_m)
     return [learner.observe(pair.image1, pair.image2, True, pair.duration_s) for pair in pairs]
 
 

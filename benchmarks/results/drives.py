@@ -29,7 +29,7 @@ from semraft import runtime
 from semraft.data.files.pictures import read_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.dashcam import draw_cockpit
-from semraft.drive.camera_state import ENOUGH_PAIRS
+from semraft.drive.camera.follower import ENOUGH_PAIRS
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene
 from semraft.sample import FlowSample, Image, Mask

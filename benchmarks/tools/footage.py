@@ -266,7 +266,7 @@ def drive(
     fixed, drops = cockpit.fixed, draw_drops(rng, footage.dashcam.drops, size)
     filmed = Drive(path, daylight, looks, split, size, footage.field_of_view_deg)
 
-    def film(frame: int) -> tuple[geometry.View, Image]:
+    def film(frame: int) -> tuple[geometry.Projection, Image]:
         view, color = filmed.render(frame / footage.frames_per_s, tints)
         if footage.condition == "night":
             color *= np.clip(7 * view.inverse_depth, 0.3, 1)[..., None]
@@ -292,7 +292,11 @@ def drive(
 
 
 def _annotate(
-    first: geometry.View, second: geometry.View, patches: np.ndarray, fixed: Mask, images: tuple[Image, Image]
+    first: geometry.Projection,
+    second: geometry.Projection,
+    patches: np.ndarray,
+    fixed: Mask,
+    images: tuple[Image, Image],
 ) -> tuple[FlowSample, Float32[np.ndarray, "H W"]]:
     """Compute the ground truth of two views behind the fixed pixels, and the ratio of their depths."""
     flow, depth_ratio, occluded = geometry.flow_and_occlusion(first, second, patches["ellipse"])
@@ -302,7 +306,7 @@ def _annotate(
     height, width = fixed.shape
     occluded |= fixed[np.rint(y).clip(0, height - 1).astype(int), np.rint(x).clip(0, width - 1).astype(int)]
 
-    def seen(field: str, view: geometry.View, on_fixed: int) -> np.ndarray:
+    def seen(field: str, view: geometry.Projection, on_fixed: int) -> np.ndarray:
         values = patches[field].copy()[view.patch]
         values[fixed] = on_fixed
         return np.asarray(values)

@@ -43,7 +43,8 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.data.world": "semraft.data.synthetic.world",
     "semraft.data.shapes": "semraft.data.synthetic.shapes",
     "semraft.scene_types": "semraft.geometry.types",
-    "semraft.sequence.motions": "semraft.drive.motions",
+    "semraft.sequence.motions": "semraft.drive.objects.motions",
+    "semraft.drive.motions": "semraft.drive.objects.motions",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
     "semraft.cli.__main__": "semraft.__main__",
@@ -107,6 +108,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.data.labels.taxonomy": {"SKY": "semraft.ops.classes:SKY"},
     "semraft.data.synthetic.shapes.palettes": {"lit": "apply_light"},
     "semraft.data.synthetic.world.bodies": {"dimmed": "scale_color"},
+    "semraft.data.synthetic.world.geometry": {"View": "Projection"},
     "semraft.data.synthetic.world.layout": {"after": "rescale_motion"},
     "semraft.diagnosis.evidence": {
         "around": "medians_around",

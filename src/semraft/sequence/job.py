@@ -16,7 +16,7 @@ from tqdm import tqdm
 from semraft.config.formats import FORMATS, formats_that_need
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
-from semraft.drive.camera_state import WARM_UP_PAIRS
+from semraft.drive.camera.follower import WARM_UP_PAIRS
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, logger, option, warn

@@ -15,7 +15,7 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
 from semraft.data.frames import FramePair
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.drive.travel import Travel, metric_depth
+from semraft.drive.camera.travel import Travel, metric_depth
 from semraft.geometry.derived import to_gray
 from semraft.notices import warn
 from semraft.ops import user_arrays

@@ -12,14 +12,14 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.drive.adoption import adopt_travel
-from semraft.drive.camera_state import Drive, learn_mounting
-from semraft.drive.depth import KnownDepth, use_known_depth
-from semraft.drive.motions import ObjectMotion, describe_objects
-from semraft.drive.object_flow import mark_moving, useful_labels
-from semraft.drive.persistence import confirm_moving
-from semraft.drive.tracks import Reading, Tracks, View, follow_objects
-from semraft.drive.update import DriveState, Step
+from semraft.drive.camera.agreement import adopt_travel
+from semraft.drive.camera.depth import KnownDepth, use_known_depth
+from semraft.drive.camera.follower import CameraFollower, warm_up
+from semraft.drive.camera.state import DriveState, Step
+from semraft.drive.objects.labels import mark_moving, useful_labels
+from semraft.drive.objects.motions import ObjectMotion, describe_objects
+from semraft.drive.objects.persistence import confirm_moving
+from semraft.drive.objects.tracks import CameraFacts, ObjectTracks, Reading, follow_objects
 from semraft.geometry.derived import share
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.sizes import resize_mask, shrink
@@ -56,8 +56,8 @@ class StepsState:
     drive: DriveState | None = None
     labeled: dict[str, np.ndarray] = field(default_factory=Tracker().state)
     discovered: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
-    labeled_tracks: Tracks = field(default_factory=dict)
-    discovered_tracks: Tracks = field(default_factory=dict)
+    labeled_tracks: ObjectTracks = field(default_factory=dict)
+    discovered_tracks: ObjectTracks = field(default_factory=dict)
     handover: Handover = Handover()
     start: np.ndarray | None = None
     """The warm start of the next pair."""
@@ -128,7 +128,7 @@ class Steps:
     def warm_up(self, pairs: Iterable[FramePair], size: tuple[int, ...]) -> None:
         """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
         hints = self.hints_for(size)
-        self.drive_state = learn_mounting(
+        self.drive_state = warm_up(
             pairs, hints.fixed, hints.intrinsics, self.options.height_m, self.options.max_side
         )
         self._is_warm = True
@@ -167,7 +167,9 @@ class Steps:
         follows, self._is_warm = follows or self._is_warm, False
         if is_alone or not self.uses_sequence:
             return Step(hints, is_scene_change(pair.image1, pair.image2))
-        drive = Drive(hints.fixed, hints.intrinsics, self.drive_state, options.height_m, options.max_side)
+        drive = CameraFollower(
+            hints.fixed, hints.intrinsics, self.drive_state, options.height_m, options.max_side
+        )
         step = drive.observe(pair.image1, pair.image2, follows, pair.duration_s)
         self.drive_state = drive.state
         return step
@@ -240,11 +242,11 @@ class Steps:
         )
         return motions
 
-    def _view(self, pair: FramePair, step: Step) -> View:
+    def _view(self, pair: FramePair, step: Step) -> CameraFacts:
         road, camera, intrinsics = step.hints.road, step.travel.camera, step.hints.intrinsics
         if intrinsics is None:
             intrinsics = centered_intrinsics(pair.image1.shape) if camera is None else camera.intrinsics
-        return View(
+        return CameraFacts(
             travel=replace(step.travel, duration_s=step.travel.duration_s or pair.duration_s),
             intrinsics=intrinsics,
             down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),

@@ -10,8 +10,8 @@ import numpy as np
 from torch import nn
 
 from semraft.data.frames import FramePair
-from semraft.drive.motions import ObjectMotion
-from semraft.drive.travel import metric_depth
+from semraft.drive.camera.travel import metric_depth
+from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.settings import Finish, NamedStart

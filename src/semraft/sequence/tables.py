@@ -7,9 +7,9 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.drive.motions import ObjectMotion
-from semraft.drive.travel import Travel
-from semraft.drive.update import Step
+from semraft.drive.camera.state import Step
+from semraft.drive.camera.travel import Travel
+from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.storage.spreadsheet import format_csv
 

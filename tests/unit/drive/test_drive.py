@@ -10,13 +10,13 @@ import pytest
 from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
-from semraft.drive.adoption import adopt_travel
-from semraft.drive.camera_state import Drive, learn_mounting
-from semraft.drive.depth import use_known_depth
-from semraft.drive.mounting import KEPT_SEARCHES, find_mounting
-from semraft.drive.persistence import confirm_moving
-from semraft.drive.road import road_homography
-from semraft.drive.travel import Travel, metric_depth
+from semraft.drive.camera.agreement import adopt_travel
+from semraft.drive.camera.depth import use_known_depth
+from semraft.drive.camera.fixed_parts import KEPT_SEARCHES, find_fixed_parts
+from semraft.drive.camera.follower import CameraFollower, warm_up
+from semraft.drive.camera.road import road_homography
+from semraft.drive.camera.travel import Travel, metric_depth
+from semraft.drive.objects.persistence import confirm_moving
 from semraft.geometry.types import CameraMotion, Scene
 
 SIZE = (180, 320)
@@ -42,7 +42,7 @@ def to_pairs(frames):
 
 
 def observe(frames, learner=None, rate=20):
-    learner = learner or Drive()
+    learner = learner or CameraFollower()
     return [learner.observe(*images, True, 1 / rate) for images in pairwise(frames)]
 
 
@@ -101,19 +101,19 @@ def test_traffic_on_a_dark_road_does_not_make_a_standing_camera_drive():
 
 
 def test_a_hood_outlasts_a_few_searches_that_miss_it():
-    state = learn_mounting(to_pairs(film("flat")[1]))
-    blank, mounting, found = replace(state.exposure, gray=0 * state.exposure.gray + 99), state.mounting, []
+    state = warm_up(to_pairs(film("flat")[1]))
+    blank, parts, found = replace(state.exposure, gray=0 * state.exposure.gray + 99), state.parts, []
     for _ in range(KEPT_SEARCHES):
-        mounting = find_mounting(
-            blank, CameraMotion(film("flat")[0][0].intrinsics, np.eye(3), -state.heading.direction), mounting
+        parts = find_fixed_parts(
+            blank, CameraMotion(film("flat")[0][0].intrinsics, np.eye(3), -state.heading.direction), parts
         )
-        found.append(bool(mounting.fixed[-20, 160]))
+        found.append(bool(parts.fixed[-20, 160]))
     assert found == [*(KEPT_SEARCHES - 1) * [True], False]
 
 
 def test_a_warm_up_serves_the_first_pair():
     pairs, frames = film("flat")
-    (step,) = observe(frames[:2], Drive(state=learn_mounting(to_pairs(frames))))
+    (step,) = observe(frames[:2], CameraFollower(state=warm_up(to_pairs(frames))))
     assert road_error(step, pairs[0]) < 0.15
     assert step.hints.fixed[pairs[0].fixed].mean() > 0.95
 
@@ -135,10 +135,12 @@ def test_a_cut_to_another_camera_forgets_the_mounting():
 
 
 def test_a_drive_continues_exactly_from_its_state():
-    frames, first = film("flat")[1], Drive()
+    frames, first = film("flat")[1], CameraFollower()
     observe(frames[:6], first)
     state = first.state
-    expected, found = (observe(frames[5:9], learner)[-1].hints for learner in (first, Drive(state=state)))
+    expected, found = (
+        observe(frames[5:9], learner)[-1].hints for learner in (first, CameraFollower(state=state))
+    )
     np.testing.assert_array_equal(found.road.plane, expected.road.plane)
     np.testing.assert_array_equal(found.fixed, expected.fixed)
 
@@ -148,7 +150,7 @@ def test_a_drive_continues_exactly_from_its_state():
 def test_blank_and_random_frames_give_only_the_given_hints(size, contrast):
     frames = np.random.default_rng(0).integers(0, contrast + 1, (4, *size, 3), np.uint8)
     for fixed in (np.eye(*size, dtype=bool), np.ones(size, bool)):
-        hints = observe(frames, Drive(fixed))[-1].hints
+        hints = observe(frames, CameraFollower(fixed))[-1].hints
         assert hints.road is None
         np.testing.assert_array_equal(hints.fixed, fixed)
 

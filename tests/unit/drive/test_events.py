@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.camera_state import Drive
+from semraft.drive.camera.follower import CameraFollower
 from semraft.geometry.sizes import scaling
 from tests.unit.drive.test_drive import observe
 from tests.unit.drive.test_speed import believe, film, follow, follow_film
@@ -22,17 +22,17 @@ def test_large_frames_give_the_same_speed_and_a_camera_in_their_own_pixels():
 
 
 def test_a_gap_forgets_the_speed():
-    frames, learner = film("turn")[1], Drive()
+    frames, learner = film("turn")[1], CameraFollower()
     observe(frames[:2], learner, 10)
     state = replace(learner.state, belief=believe(10 * [20]))
     for follows in (True, False):
-        learner = Drive(state=state)
+        learner = CameraFollower(state=state)
         learner.observe(frames[1], frames[1], follows, 0.1)
         assert (learner.state.speed_within(0.1) is not None) == follows
 
 
 def test_the_heading_turns_around_when_the_camera_backs_up():
-    frames, learner = film("stop")[1], Drive()
+    frames, learner = film("stop")[1], CameraFollower()
     observe(frames, learner, 10)
     assert learner.state.heading.direction[2] > 0.9
     observe(frames[:3:-1], learner, 10)

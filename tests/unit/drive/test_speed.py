@@ -11,9 +11,9 @@ import pytest
 from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
-from semraft.drive import speed
-from semraft.drive.camera_state import Drive, learn_mounting
-from semraft.drive.clock import Clock
+from semraft.drive.camera import speed
+from semraft.drive.camera.follower import CameraFollower, warm_up
+from semraft.drive.camera.repeats import Repeats
 from semraft.kernels.cpu.drive_numba import match_patches, trace_path
 from tests.helpers import REAL_DATA, needs_real_data
 
@@ -40,7 +40,7 @@ def film(kind):
 
 def follow(frames, rate, intrinsics=None, height_m=1.3):
     pairs = [FramePair("", *images, duration_s=rate and 1 / rate) for images in pairwise(frames)]
-    learner = Drive(None, intrinsics, learn_mounting(pairs, None, intrinsics, height_m), height_m)
+    learner = CameraFollower(None, intrinsics, warm_up(pairs, None, intrinsics, height_m), height_m)
     return [learner.observe(pair.image1, pair.image2, True, pair.duration_s) for pair in pairs]
 
 
@@ -98,10 +98,10 @@ def test_frames_that_were_dropped_or_repeated_before_lossy_encoding_leave_the_sp
 
 
 def test_a_padded_rate_stretches_the_time_of_the_other_pairs():
-    clock = Clock()
+    repeats = Repeats()
     for number in range(300):
-        clock = clock.repeat(1 / 30) if number % 6 == 5 else clock.advance(20.0, 1 / 30, 1 / 30)
-    assert clock.stretch == pytest.approx(30 / 25, rel=0.01)
+        repeats = repeats.repeat(1 / 30) if number % 6 == 5 else repeats.advance(20.0, 1 / 30, 1 / 30)
+    assert repeats.stretch == pytest.approx(30 / 25, rel=0.01)
 
 
 def believe(speeds_m_s, belief=None):

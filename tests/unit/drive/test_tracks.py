@@ -7,10 +7,10 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.drive.motions import describe_objects
-from semraft.drive.object_flow import mark_moving, useful_labels
-from semraft.drive.tracks import View, follow_objects
-from semraft.drive.travel import Travel
+from semraft.drive.camera.travel import Travel
+from semraft.drive.objects.labels import mark_moving, useful_labels
+from semraft.drive.objects.motions import describe_objects
+from semraft.drive.objects.tracks import CameraFacts, follow_objects
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.objects import Instances
 from tests.unit.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
@@ -35,7 +35,7 @@ def frame(depth_m, right_m=-0.9, drop_m=0.0, jitter_px=0, is_blank=False):
 def view_of(camera_m_s, duration_s=0.1):
     distance_m = None if camera_m_s is None else camera_m_s * duration_s
     travel = Travel(camera=CAMERA, distance_m=distance_m, distance_std_m=0.02, duration_s=duration_s)
-    return View(travel, LENS, np.array([0, 1.0, 0]), CAMERA_HEIGHT_M, True)
+    return CameraFacts(travel, LENS, np.array([0, 1.0, 0]), CAMERA_HEIGHT_M, True)
 
 
 def follow(frames, camera_m_s, durations_s=None):

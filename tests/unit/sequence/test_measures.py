@@ -13,9 +13,9 @@ import semraft
 from semraft.cli.main import run
 from semraft.cli.predict_command import predict
 from semraft.data.frames import FramePair
-from semraft.drive.motions import ObjectMotion
-from semraft.drive.travel import Travel
-from semraft.drive.update import Step
+from semraft.drive.camera.state import Step
+from semraft.drive.camera.travel import Travel
+from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.types import CameraMotion, Hints, Scene
 from semraft.notices import SemraftWarning
 from semraft.sample import Estimate

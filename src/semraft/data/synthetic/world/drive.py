@@ -35,7 +35,7 @@ class Drive(NamedTuple):
 
     def render(
         self, time_s: float, tints: Float32[np.ndarray, "Q 3"]
-    ) -> tuple[geometry.View, Float32[np.ndarray, "H W 3"]]:
+    ) -> tuple[geometry.Projection, Float32[np.ndarray, "H W 3"]]:
         """Return the view at a time, and the light that reaches the windshield from patches with `tints`."""
         position, rotation = self.path.pose(time_s)
         focal_px = max(

@@ -17,7 +17,7 @@ from jaxtyping import Bool, Float32, Float64, Shaped
 
 from semraft.data.synthetic.world import geometry, layout, photograph
 from semraft.data.synthetic.world.bodies import SKY, Vector
-from semraft.data.synthetic.world.geometry import Camera, View
+from semraft.data.synthetic.world.geometry import Camera, Projection
 from semraft.data.synthetic.world.layout import Ego
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
@@ -155,7 +155,7 @@ def scene(
 
 
 def _truth(
-    first: View, second: View, patches: Shaped[np.ndarray, " Q"]
+    first: Projection, second: Projection, patches: Shaped[np.ndarray, " Q"]
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"], Bool[np.ndarray, "H W"]]:
     """Compute the flow (0 where invalid), the valid mask and the occlusion mask from one view to the
     other."""

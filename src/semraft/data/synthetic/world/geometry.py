@@ -51,7 +51,7 @@ class Camera:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class View:
+class Projection:
     """The patches of a scene as seen by one camera in one frame.
 
     The points of patch q are corner + s * right + t * down. Where the ray of the centered pixel (x, y) meets
@@ -99,7 +99,7 @@ def planes_in_camera(
     return np.asarray(camera.rotation @ world)
 
 
-def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera) -> View:
+def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera) -> Projection:
     """Find the patch that is visible at each pixel center, with a depth buffer over exact plane equations."""
     planes = planes_in_camera(patches, frame, camera)
     flatness = np.linalg.det(planes)
@@ -117,7 +117,7 @@ def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera) -> View:
     inverse_depth = np.full(camera.size, _FARTHEST_INVERSE_M, np.float32)
     beside = np.zeros(camera.size, np.float32)
     find_nearest(order, boxes, edges, patches["ellipse"], x, y, patch, inverse_depth, beside)
-    return View(
+    return Projection(
         camera=camera,
         planes=planes,
         surfaces=surfaces,
@@ -130,7 +130,7 @@ def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera) -> View:
 
 
 def flow_and_occlusion(
-    first: View, second: View, ellipse: Bool[np.ndarray, " Q"]
+    first: Projection, second: Projection, ellipse: Bool[np.ndarray, " Q"]
 ) -> tuple[Float32[np.ndarray, "H W 2"], Float32[np.ndarray, "H W"], Bool[np.ndarray, "H W"]]:
     """Compute the flow from the first view to the second, the depth ratio second / first, and the occlusion.
 

@@ -17,7 +17,7 @@ from jaxtyping import Float32, Float64, Shaped, UInt8
 from semraft.data.synthetic.shapes.palettes import Light, draw_light, with_effects
 from semraft.data.synthetic.shapes.photo import develop
 from semraft.data.synthetic.world.bodies import CAR, ROAD, SIDEWALK, SKY, TERRAIN
-from semraft.data.synthetic.world.geometry import Camera, View
+from semraft.data.synthetic.world.geometry import Camera, Projection
 from semraft.data.synthetic.world.textures import SIDE, Split, noise, texture_bank
 
 _SHADOWS_END_M = 15.0
@@ -64,7 +64,7 @@ def take(
     looks: Looks,
     frame: int,
     color: Float32[np.ndarray, "H W 3"],
-    view: View,
+    view: Projection,
     patches: Shaped[np.ndarray, " Q"],
     split: Split,
 ) -> UInt8[np.ndarray, "H W 3"]:
@@ -76,7 +76,7 @@ def take(
 def add_shadows_and_reflections(
     looks: Looks,
     color: Float32[np.ndarray, "H W 3"],
-    view: View,
+    view: Projection,
     patches: Shaped[np.ndarray, " Q"],
     split: Split,
 ) -> None:

@@ -4,13 +4,13 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Shaped
 
-from semraft.data.synthetic.world.geometry import View, centred_axes
+from semraft.data.synthetic.world.geometry import Projection, centred_axes
 from semraft.data.synthetic.world.textures import LEVELS, SIDE, TextureBank
 from semraft.kernels.compiled import exact_kernel
 
 
 def shade(
-    seen: View,
+    seen: Projection,
     patches: Shaped[np.ndarray, " Q"],
     bank: TextureBank,
     tints: Float32[np.ndarray, "Q 3"],

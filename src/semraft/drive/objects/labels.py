@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.tracks import Reading
+from semraft.drive.objects.tracks import Reading
 from semraft.geometry.types import Scene
 from semraft.objects import Instances
 from semraft.scene.matches import ObjectIds

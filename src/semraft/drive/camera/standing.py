@@ -7,7 +7,7 @@ the bottom, a truck ahead is narrow, and the horizon and the lane's lines look t
 import cv2
 import numpy as np
 
-from semraft.drive.corners import REGION_COLUMNS, REGION_ROWS, STILL_PX, Values, View
+from semraft.drive.camera.corners import REGION_COLUMNS, REGION_ROWS, STILL_PX, GrayPair, Values
 from semraft.geometry.sizes import Matrix
 
 SHRINK = 4
@@ -21,15 +21,15 @@ MIN_OFF_AXIS = 0.15
 
 
 def count_still_landmarks(
-    view: View, rotation: Matrix, misses_px: Values, heading: Values
+    pair: GrayPair, rotation: Matrix, misses_px: Values, heading: Values
 ) -> tuple[int, int]:
     """Count the regions of the upper image whose large things are still, and those in which they move.
 
     `rotation` and `misses_px` are the result of `fit_rotation`.
     """
-    gray, tracks, intrinsics = view.grays[0], view.tracks, view.intrinsics
+    gray, tracks, intrinsics = pair.grays[0], pair.tracks, pair.intrinsics
     back = intrinsics @ rotation.T @ np.linalg.inv(intrinsics)
-    turned = cv2.warpPerspective(view.grays[1], back, gray.shape[::-1], borderMode=cv2.BORDER_REPLICATE)
+    turned = cv2.warpPerspective(pair.grays[1], back, gray.shape[::-1], borderMode=cv2.BORDER_REPLICATE)
     small, later = (cv2.medianBlur(cv2.pyrDown(one)[::2, ::2].copy(), 5) for one in (gray, turned))
     x, y = (cv2.Sobel(small, cv2.CV_32F, order, 1 - order, scale=1 / 8) for order in (1, 0))
     rows, columns = SHRINK * np.indices(small.shape, np.float32)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.corners import Values
+from semraft.drive.camera.corners import Values
 
 SPEEDS = np.expm1(np.linspace(0, np.log(101), 280))
 """In meters per second. The range allows for a wrong lens, height or frame rate."""

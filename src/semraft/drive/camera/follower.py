@@ -9,11 +9,11 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.drive import speed
-from semraft.drive.clock import ASSUMED_STEP_S, Clock, measure_change
-from semraft.drive.corners import View, track_corners
-from semraft.drive.mounting import Mounting
-from semraft.drive.update import DriveState, Step, find_road, update_speed, update_state
+from semraft.drive.camera import speed
+from semraft.drive.camera.corners import GrayPair, track_corners
+from semraft.drive.camera.fixed_parts import FixedParts
+from semraft.drive.camera.repeats import ASSUMED_STEP_S, Repeats, measure_change
+from semraft.drive.camera.state import DriveState, Step, find_road, update_speed, update_state
 from semraft.geometry.derived import to_gray
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
@@ -22,7 +22,7 @@ from semraft.sample import Image
 from semraft.scene.matching import Gray
 
 ENOUGH_PAIRS, WARM_UP_PAIRS = 30, 90
-"""The number of pairs that `learn_mounting` reads if they show the speed, and the most that it reads."""
+"""The number of pairs that `warm_up` reads if they show the speed, and the most that it reads."""
 WORKING_PIXELS = 130_000
 """Larger frames are reduced to this size, which all thresholds in pixels assume."""
 MIN_SIDE_PX = 48
@@ -30,7 +30,7 @@ CUT_FRAC = 0.25
 """A pair is tested for a cut if at most this fraction of its corners is found again."""
 
 
-class Drive:
+class CameraFollower:
     """Follows the state of a camera through consecutive pairs.
 
     It uses past frames only, and its time and memory for a pair are constant.
@@ -62,15 +62,15 @@ class Drive:
             return Step(self._given, is_repeated=np.array_equal(image1, image2))
         full, grays = image1.shape[:2], _reduce(image1, image2, max_side=self._max_side)
         state = self.state
-        if state is None or state.mounting.fixed.shape != grays[0].shape:
+        if state is None or state.parts.fixed.shape != grays[0].shape:
             state = _blank(grays[0].shape)
         state = state if follows else _after_gap(state, grays[0], is_cut=False)
-        view = _view(state, grays, self._given, full)
-        if _is_cut(view, image1, image2):
+        gray_pair = _track(state, grays, self._given, full)
+        if _is_cut(gray_pair, image1, image2):
             self.state, step = _after_gap(state, grays[1], is_cut=True), Step(Hints(), is_cut=True)
         else:
-            self.state, step = update_state(state, view, duration_s, self.height_m)
-        return self._at_full_size(step, self.state.mounting.fixed, full)
+            self.state, step = update_state(state, gray_pair, duration_s, self.height_m)
+        return self._at_full_size(step, self.state.parts.fixed, full)
 
     def _at_full_size(self, step: Step, fixed: Region, full: tuple[int, ...]) -> Step:
         hints = replace(step.hints, fixed=fixed if fixed.any() else None).resized(fixed.shape, full)
@@ -80,7 +80,7 @@ class Drive:
         return step._replace(hints=hints, travel=travel.resized(fixed.shape, full))
 
 
-def learn_mounting(
+def warm_up(
     pairs: Iterable[FramePair],
     fixed: Region | None = None,
     intrinsics: Matrix | None = None,
@@ -91,46 +91,48 @@ def learn_mounting(
 
     One pass learns the mounting. A second one follows the speed back from the last pair to the first.
     """
-    given, state, views = Hints(fixed=fixed, intrinsics=intrinsics), None, []
+    given, state, seen = Hints(fixed=fixed, intrinsics=intrinsics), None, []
     for pair in islice(pairs, WARM_UP_PAIRS):
         if min(pair.image1.shape[:2]) < MIN_SIDE_PX:
             break
         grays = _reduce(pair.image1, pair.image2, max_side=max_side)
         state = state or _blank(grays[0].shape)
-        if grays[0].shape != state.mounting.fixed.shape:
+        if grays[0].shape != state.parts.fixed.shape:
             break
-        view = _view(state, grays, given, pair.image1.shape[:2])
-        if _is_cut(view, pair.image1, pair.image2):
+        gray_pair = _track(state, grays, given, pair.image1.shape[:2])
+        if _is_cut(gray_pair, pair.image1, pair.image2):
             break
-        frozen_s = state.clock.frozen_s
-        state, step = update_state(state, view, pair.duration_s, height_m)
+        frozen_s = state.repeats.frozen_s
+        state, step = update_state(state, gray_pair, pair.duration_s, height_m)
         if not step.is_repeated:
-            views.append((view, pair.duration_s or ASSUMED_STEP_S, frozen_s))
-        if len(views) >= ENOUGH_PAIRS and step.travel.distance_m is not None:
+            seen.append((gray_pair, pair.duration_s or ASSUMED_STEP_S, frozen_s))
+        if len(seen) >= ENOUGH_PAIRS and step.travel.distance_m is not None:
             break
     if state is None:
         return None
     back = replace(state, belief=speed.Belief())
-    for view, step_s, frozen_s in reversed(views):
-        back = replace(back, odometry=None, clock=Clock(frozen_s=frozen_s))
-        back, _ = find_road(*update_speed(back, view, step_s, height_m), height_m)
+    for gray_pair, step_s, frozen_s in reversed(seen):
+        back = replace(back, odometry=None, repeats=Repeats(frozen_s=frozen_s))
+        back, _ = find_road(*update_speed(back, gray_pair, step_s, height_m), height_m)
     # The clip may begin with a repeat, which is recognized by the change of the pairs around it.
-    change = measure_change(*views[0][0].grays) if views else 0.0
-    return replace(back, odometry=None, clock=replace(state.clock, frozen_s=0.0, change=change))
+    change = measure_change(*seen[0][0].grays) if seen else 0.0
+    return replace(back, odometry=None, repeats=replace(state.repeats, frozen_s=0.0, change=change))
 
 
-def _view(state: DriveState, grays: list[Gray], given: Hints, full: tuple[int, ...]) -> View:
+def _track(state: DriveState, grays: list[Gray], given: Hints, full: tuple[int, ...]) -> GrayPair:
     """Track the corners of a pair that was reduced from the height and width `full`."""
-    ignored = state.mounting.fixed
+    ignored = state.parts.fixed
     if given.fixed is not None:
         ignored = ignored | resize_mask(given.fixed, ignored.shape)
     intrinsics = centered_intrinsics(full) if given.intrinsics is None else given.intrinsics
     tracks = track_corners(grays[0], grays[1], ignored)
-    return View(grays, ignored, scaling(full, ignored.shape) @ intrinsics, tracks)
+    return GrayPair(grays, ignored, scaling(full, ignored.shape) @ intrinsics, tracks)
 
 
-def _is_cut(view: View, image1: Image, image2: Image) -> bool:
-    return len(view.tracks.starts) <= CUT_FRAC * view.tracks.tried and is_scene_change(image1, image2)
+def _is_cut(gray_pair: GrayPair, image1: Image, image2: Image) -> bool:
+    return len(gray_pair.tracks.starts) <= CUT_FRAC * gray_pair.tracks.tried and is_scene_change(
+        image1, image2
+    )
 
 
 def _reduce(*images: Image, max_side: int | None) -> list[Gray]:
@@ -141,16 +143,16 @@ def _reduce(*images: Image, max_side: int | None) -> list[Gray]:
 
 
 def _blank(size: tuple[int, ...]) -> DriveState:
-    return DriveState(mounting=Mounting(np.zeros(size, bool), *np.zeros((2, *size), np.float32)))
+    return DriveState(parts=FixedParts(np.zeros(size, bool), *np.zeros((2, *size), np.float32)))
 
 
 def _after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
     """Forget the speed. Keep the mounting only if nothing suggests another camera."""
     is_same = not is_cut
-    if state.exposure is not None and state.mounting.fixed.any():
+    if state.exposure is not None and state.parts.fixed.any():
         old, new = (
-            cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.mounting.fixed] for image in (state.exposure.gray, gray)
+            cv2.Sobel(image, cv2.CV_32F, 0, 1)[state.parts.fixed] for image in (state.exposure.gray, gray)
         )
         is_same = old @ new / (np.linalg.norm(old) * np.linalg.norm(new) + 1) > 0.5
-    kept = replace(state, belief=speed.Belief(), clock=Clock(), odometry=None)
+    kept = replace(state, belief=speed.Belief(), repeats=Repeats(), odometry=None)
     return kept if is_same else _blank(gray.shape)

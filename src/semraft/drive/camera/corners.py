@@ -22,7 +22,7 @@ REGION_ROWS, REGION_COLUMNS = 6, 10
 """Where tracks vote, each part of this grid has one vote, so that one textured object does not decide."""
 
 
-class Tracks(NamedTuple):
+class CornerTracks(NamedTuple):
     """The corners that were followed from image 1 to image 2 and back, and the number of those tried."""
 
     starts: Points
@@ -45,17 +45,17 @@ class Tracks(NamedTuple):
         return first, second
 
 
-class View(NamedTuple):
+class GrayPair(NamedTuple):
     """A pair at the working size of a drive."""
 
     grays: list[Gray]
     ignored: Region
     """The pixels that are fixed to the camera."""
     intrinsics: Matrix
-    tracks: Tracks
+    tracks: CornerTracks
 
 
-def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> Tracks:
+def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> CornerTracks:
     """Follow the strongest corner of each cell with the Lucas-Kanade method."""
     strength = cv2.cornerMinEigenVal(gray1, 5)
     strength[dilate(ignored, 11)] = 0
@@ -67,11 +67,11 @@ def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> Tracks:
     y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)
     starts = np.stack([4 + column * CELL_PX + x, 4 + row * CELL_PX + y], axis=1).astype(np.float32)
     if not len(starts):
-        return Tracks(starts, starts, 0)
+        return CornerTracks(starts, starts, 0)
     ends, found = _follow(gray1, gray2, starts)
     back, found_back = _follow(gray2, gray1, ends)
     keep = found & found_back & (np.linalg.norm(back - starts, axis=1) < 0.5)
-    return Tracks(starts[keep], ends[keep], len(starts))
+    return CornerTracks(starts[keep], ends[keep], len(starts))
 
 
 def _follow(gray1: Gray, gray2: Gray, points: Points) -> tuple[Points, Bool[np.ndarray, " _"]]:

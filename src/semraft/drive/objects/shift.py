@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.corners import Points
+from semraft.drive.camera.corners import Points
 from semraft.drive.robust import fit_robustly
 from semraft.geometry.body import Body, Vector
 from semraft.geometry.sizes import Matrix

@@ -6,14 +6,14 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.corners import Values, View
-from semraft.drive.odometry import Odometry, mounted_heading, search_odometry
+from semraft.drive.camera.corners import GrayPair, Values
+from semraft.drive.camera.odometry import Odometry, mounted_heading, search_odometry
 from semraft.geometry.sizes import Matrix
 from semraft.scene.matching import Gray
 
-KEPT_SIGHTS, FIRST_SIGHTS, SIGHT_EVERY_S = 96, 24, 0.5
+KEPT_BEARINGS, FIRST_BEARINGS, BEARING_EVERY_S = 96, 24, 0.5
 """The number of measurements that are kept. After the first ones, they are taken at this interval."""
-SIGHT_STD = 0.02
+BEARING_STD = 0.02
 """The error of a good measurement, in radians. Others are outliers, such as the direction of a truck."""
 STREAK_PAIRS, STREAK_GAIN = 16, 12
 LONG_PX = 4.0
@@ -36,7 +36,7 @@ class Heading:
     direction: Values = field(default_factory=lambda: np.array([0, 0, 1.0]))
     std: float = 1.0
     """Its standard deviation in radians."""
-    sights: Float[np.ndarray, "_ 3"] = field(default_factory=lambda: np.zeros((0, 3)))
+    bearings: Float[np.ndarray, "_ 3"] = field(default_factory=lambda: np.zeros((0, 3)))
     """The measurements, each as a vector whose length is its weight and whose sign does not matter."""
     streaks: Gray | None = None
     """The mean difference of the last pairs' images."""
@@ -50,50 +50,50 @@ class Heading:
 
 
 def observe_heading(
-    before: Heading, view: View, step_s: float, distance_m: float, is_standing: bool
+    before: Heading, pair: GrayPair, step_s: float, distance_m: float, is_standing: bool
 ) -> Heading:
     """Measure the heading if that is due: from the tracks, and where they disagree, from the lane.
 
     The lane shows in the mean difference of the frames, in which dashes join and reflections vanish.
     """
-    streaks = cv2.convertScaleAbs(cv2.absdiff(*view.grays), alpha=STREAK_GAIN)
+    streaks = cv2.convertScaleAbs(cv2.absdiff(*pair.grays), alpha=STREAK_GAIN)
     if before.streaks is not None:
-        share = 1 / min(len(before.sights) + 2, STREAK_PAIRS)
+        share = 1 / min(len(before.bearings) + 2, STREAK_PAIRS)
         streaks = cv2.addWeighted(before.streaks, 1 - share, streaks, share, 0)
     heading = replace(before, streaks=streaks, age_s=before.age_s + step_s)
-    if len(before.sights) >= FIRST_SIGHTS and heading.age_s < SIGHT_EVERY_S:
+    if len(before.bearings) >= FIRST_BEARINGS and heading.age_s < BEARING_EVERY_S:
         return heading
-    odometry, agreeing = search_odometry(view, distance_m), 0.0
+    odometry, agreeing = search_odometry(pair, distance_m), 0.0
     if odometry is not None and odometry.is_driving:
-        agreeing = len(odometry.starts) / len(view.tracks.starts)
+        agreeing = len(odometry.starts) / len(pair.tracks.starts)
         length_px = np.median(np.linalg.norm(odometry.ends - odometry.starts, axis=1))
         weight = agreeing**2 * min(length_px / LONG_PX, 1) ** 0.5
-        heading = add_sight(heading, weight * mounted_heading(odometry, distance_m))
+        heading = add_bearing(heading, weight * mounted_heading(odometry, distance_m))
     if agreeing < MIN_AGREEING_FRAC and not is_standing:
-        picture = cv2.addWeighted(streaks, 1, view.grays[0], 0.5 * (agreeing == 0), 0)
-        if (lane := find_lane_direction(picture, view.intrinsics)) is not None:
-            heading = add_sight(heading, LANE_WEIGHT * lane)
+        picture = cv2.addWeighted(streaks, 1, pair.grays[0], 0.5 * (agreeing == 0), 0)
+        if (lane := find_lane_direction(picture, pair.intrinsics)) is not None:
+            heading = add_bearing(heading, LANE_WEIGHT * lane)
     return replace(heading, age_s=0.0)
 
 
-def add_sight(before: Heading, sight: Values) -> Heading:
+def add_bearing(before: Heading, bearing: Values) -> Heading:
     """Add a measurement, and find the mode of all. The result keeps its side of the camera if it can."""
-    sights = np.r_[before.sights[1 - KEPT_SIGHTS :], sight[None]]
-    weights = np.linalg.norm(sights, axis=1)
-    units = sights / weights[:, None]
+    bearings = np.r_[before.bearings[1 - KEPT_BEARINGS :], bearing[None]]
+    weights = np.linalg.norm(bearings, axis=1)
+    units = bearings / weights[:, None]
 
     def support(directions: np.ndarray) -> np.ndarray:
-        return np.asarray(weights * np.exp((np.abs(directions @ units.T) - 1) / SIGHT_STD**2))
+        return np.asarray(weights * np.exp((np.abs(directions @ units.T) - 1) / BEARING_STD**2))
 
     direction = units[support(units).sum(axis=1).argmax()]
     for _ in range(3):
         direction = (support(direction) * np.sign(units @ direction)) @ units
         direction /= np.linalg.norm(direction)
     agreeing = support(direction).sum()
-    if len(before.sights) and direction @ before.direction < -0.5:
+    if len(before.bearings) and direction @ before.direction < -0.5:
         direction = -direction
-    std = SIGHT_STD * weights.sum() / agreeing / (2 * agreeing) ** 0.5
-    return replace(before, direction=direction, std=float(std), sights=sights)
+    std = BEARING_STD * weights.sum() / agreeing / (2 * agreeing) ** 0.5
+    return replace(before, direction=direction, std=float(std), bearings=bearings)
 
 
 def find_lane_direction(gray: Gray, intrinsics: Matrix) -> Values | None:

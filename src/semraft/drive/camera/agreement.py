@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.travel import Travel
+from semraft.drive.camera.travel import Travel
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.scene.camera import to_camera
 from semraft.scene.matching import Map

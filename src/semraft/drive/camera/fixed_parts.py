@@ -11,7 +11,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.road import road_homography
+from semraft.drive.camera.road import road_homography
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.kernels.cpu.drive_numba import trace_path
 from semraft.scene.matching import Gray, Map, Region, dilate, sample
@@ -101,7 +101,7 @@ def _gradient(image: Map) -> tuple[Map, Map]:
     return cv2.Sobel(image, cv2.CV_32F, 1, 0, scale=1 / 8), cv2.Sobel(image, cv2.CV_32F, 0, 1, scale=1 / 8)
 
 
-class Mounting(NamedTuple):
+class FixedParts(NamedTuple):
     """What the mean image shows in front of the street."""
 
     fixed: Region
@@ -114,21 +114,21 @@ class Mounting(NamedTuple):
 
 def learn_fixed_parts(
     before: Exposure | None,
-    mounting: Mounting,
+    parts: FixedParts,
     grays: list[Gray],
     camera: CameraMotion,
     road: RoadMotion | None,
-) -> tuple[Exposure, Mounting]:
+) -> tuple[Exposure, FixedParts]:
     """Add a pair in which the camera drives to the means, and search them if that is due."""
     exposure = expose(before or expose(None, grays[0]), grays[1])
     if road is not None:
         exposure = replace(exposure, agreement=add_agreement(exposure, grays, road))
     if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
-        mounting = find_mounting(exposure, camera, mounting)
-    return exposure, mounting
+        parts = find_fixed_parts(exposure, camera, parts)
+    return exposure, parts
 
 
-def find_mounting(exposure: Exposure, camera: CameraMotion, before: Mounting) -> Mounting:
+def find_fixed_parts(exposure: Exposure, camera: CameraMotion, before: FixedParts) -> FixedParts:
     """Find the opaque parts that are fixed to the camera, and the reflections."""
     x, y = _gradient(exposure.gray)
     kept = x * x + y * y
@@ -168,16 +168,16 @@ def find_mounting(exposure: Exposure, camera: CameraMotion, before: Mounting) ->
     # A hood's outline vanishes for a while if the paint mirrors something of the road's brightness.
     found = fixed * np.float32(exposure.frames >= MIN_FRAMES)
     support = np.maximum(found, before.support - 1 / KEPT_SEARCHES)
-    return Mounting(dilate(fixed | (support > 0), 3), reflection, support)
+    return FixedParts(dilate(fixed | (support > 0), 3), reflection, support)
 
 
-def find_veiled_road(mounting: Mounting, exposure: Exposure, gray: Gray, road: RoadMotion) -> Region | None:
+def find_veiled_road(parts: FixedParts, exposure: Exposure, gray: Gray, road: RoadMotion) -> Region | None:
     """Find the road that shows less than the reflections do in image 1."""
-    veiled = mounting.reflection > MIN_REFLECTION
+    veiled = parts.reflection > MIN_REFLECTION
     if not veiled.any():
         return None
     x, y = _gradient(cv2.GaussianBlur(gray - exposure.recent, (5, 5), 1))
-    veiled &= cv2.blur(x * x + y * y, (WINDOW_PX, WINDOW_PX)) < 0.5 + mounting.reflection
+    veiled &= cv2.blur(x * x + y * y, (WINDOW_PX, WINDOW_PX)) < 0.5 + parts.reflection
     # A car that keeps its distance persists as well, but near the horizon.
     slope = np.linalg.solve(road.camera.intrinsics.T, road.plane / np.linalg.norm(road.plane))
     rows, columns = np.arange(len(veiled))[:, None], np.arange(veiled.shape[1])

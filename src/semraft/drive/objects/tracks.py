@@ -13,9 +13,9 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.clock import ASSUMED_STEP_S
-from semraft.drive.texture import measure_shift, shift_of_flow
-from semraft.drive.travel import MAX_DEPTH_M, Travel
+from semraft.drive.camera.repeats import ASSUMED_STEP_S
+from semraft.drive.camera.travel import MAX_DEPTH_M, Travel
+from semraft.drive.objects.shift import measure_shift, shift_of_flow
 from semraft.geometry.body import Body, Vector
 from semraft.geometry.derived import once_per_frame, to_gray
 from semraft.geometry.sizes import Matrix
@@ -114,11 +114,11 @@ class Track:
         return replace(self, mean=mean, covariance=covariance, unseen_s=unseen_s, passed_m=float(passed_m))
 
 
-Tracks = dict[int, Track]
+ObjectTracks = dict[int, Track]
 """The state of each id."""
 
 
-class View(NamedTuple):
+class CameraFacts(NamedTuple):
     """What is known about the camera in one pair."""
 
     travel: Travel
@@ -165,13 +165,13 @@ class Reading(NamedTuple):
 
 
 def follow_objects(
-    earlier: Tracks,
+    earlier: ObjectTracks,
     objects: Instances,
     images: tuple[Image, Image],
-    view: View,
+    view: CameraFacts,
     flow: Flow | None = None,
     is_labeled: bool = True,
-) -> tuple[list[Reading], Tracks]:
+) -> tuple[list[Reading], ObjectTracks]:
     """Measure the objects of a pair's first frame. Return a reading of each, and the next value of `earlier`.
 
     A `flow` gives a first guess of each motion. The outlines of objects without a label count little.
@@ -214,7 +214,7 @@ def _kind_of(name: str, is_slender: bool) -> Kind:
     return KINDS.get(name.lower(), KINDS.get(common, KINDS["slender" if is_slender else ""]))
 
 
-def _start_track(kind: Kind, height_px: int, view: View, guessed: Track | None) -> Track:
+def _start_track(kind: Kind, height_px: int, view: CameraFacts, guessed: Track | None) -> Track:
     """Return a track that knows only the class, and roughly the rate of an earlier track without a depth."""
     depth_m = max(view.intrinsics[1, 1] * kind.height_m / height_px, 1)
     rates = np.array([8, 2, 30]) / depth_m
@@ -238,7 +238,7 @@ def _is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray, fixed: Mask | 
     return bool(is_hidden[mask[-1]].mean() < 0.9)
 
 
-def _add_outline(track: Track, box: np.ndarray, view: View, is_rough: bool) -> Track:
+def _add_outline(track: Track, box: np.ndarray, view: CameraFacts, is_rough: bool) -> Track:
     """Measure the depth by the height of the box, and by the row in which it meets the ground."""
     height_px, focal_px, rows = box[3] - box[1], view.intrinsics[1, 1], np.zeros((2, 7))
     expected = view.height_m * np.exp(track.mean[SCALE] - track.mean[DEPTH])
@@ -254,14 +254,14 @@ def _add_outline(track: Track, box: np.ndarray, view: View, is_rough: bool) -> T
     return replace(track, was_whole=True, passed_m=0.0)
 
 
-def _body_of(track: Track, kind: Kind, box: np.ndarray, view: View) -> Body:
+def _body_of(track: Track, kind: Kind, box: np.ndarray, view: CameraFacts) -> Body:
     inner = float(np.clip(0, *(box[::2] - view.intrinsics[0, 2]) / view.intrinsics[0, 0]))
     rotation = np.eye(3) if view.travel.camera is None else view.travel.camera.rotation
     depth_m, length_m = float(np.exp(track.mean[DEPTH])), max(kind.length_m - track.passed_m, 0.1)
     return Body(view.intrinsics, rotation, track.mean[RATE] * view.duration_s, depth_m, length_m, inner)
 
 
-def _add_shift(track: Track, shift: Vector, covariance: Matrix, view: View) -> Track:
+def _add_shift(track: Track, shift: Vector, covariance: Matrix, view: CameraFacts) -> Track:
     turn_rad = 0.3 * view.duration_s if view.travel.camera is None else ROTATION_RAD
     # The points may all lie a little nearer or farther than the body has them.
     noise = covariance + np.diag([turn_rad**2, turn_rad**2, 0]) + 0.03**2 * np.outer(shift, shift)
@@ -269,7 +269,7 @@ def _add_shift(track: Track, shift: Vector, covariance: Matrix, view: View) -> T
     return track.updated(shift - rows @ track.mean, rows, noise)
 
 
-def _read(track: Track, kind: Kind, body: Body, view: View) -> Reading:
+def _read(track: Track, kind: Kind, body: Body, view: CameraFacts) -> Reading:
     """Decide whether the object moves. If it stands, its parallax also measures its depth."""
     moves, speed_m_s = (track.moves, track.speed_m_s) if view.is_repeated else (None, None)
     seems_static, is_vehicle = False, kind.speed_m_s >= KINDS["car"].speed_m_s

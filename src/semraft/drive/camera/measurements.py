@@ -5,11 +5,11 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.corners import Values, View
-from semraft.drive.mounting import Exposure
-from semraft.drive.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry, fit_rotation
-from semraft.drive.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
-from semraft.drive.standing import count_still_landmarks
+from semraft.drive.camera.corners import GrayPair, Values
+from semraft.drive.camera.fixed_parts import Exposure
+from semraft.drive.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry, fit_rotation
+from semraft.drive.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
+from semraft.drive.camera.standing import count_still_landmarks
 from semraft.geometry.types import CameraMotion
 
 MAX_EVIDENCE, CHANCE = 5.0, 1.0
@@ -27,7 +27,7 @@ MEAN_FRAMES = 20
 """The mean image of this many frames shows the reflections and little of the street."""
 
 
-class Sight(NamedTuple):
+class Measurements(NamedTuple):
     """The measurements of one pair."""
 
     camera: CameraMotion
@@ -44,47 +44,49 @@ class Sight(NamedTuple):
 
 
 def measure_pair(
-    view: View, prior: Prior, tilt: Tilt, exposure: Exposure | None, was_slow: bool, height_m: float
-) -> Sight:
+    pair: GrayPair, prior: Prior, tilt: Tilt, exposure: Exposure | None, was_slow: bool, height_m: float
+) -> Measurements:
     """Measure the camera's rotation and direction, the road, and what stays in its place.
 
     `was_slow` says that the camera is known to have stood or crept in the pair before.
     """
-    odometry = fit_odometry(view, prior)
+    odometry = fit_odometry(pair, prior)
     odometry = odometry if odometry is not None and odometry.is_driving else None
     rotation, still, moving = np.eye(3), 0, 0
     if odometry is None or prior.may_reverse:
-        rotation, misses_px = fit_rotation(view.tracks, view.intrinsics)
-        still, moving = count_still_landmarks(view, rotation, misses_px, prior.heading)
+        rotation, misses_px = fit_rotation(pair.tracks, pair.intrinsics)
+        still, moving = count_still_landmarks(pair, rotation, misses_px, prior.heading)
         if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None
-    camera = CameraMotion(view.intrinsics, rotation, -prior.heading) if odometry is None else odometry.camera
+    camera = CameraMotion(pair.intrinsics, rotation, -prior.heading) if odometry is None else odometry.camera
     road = None
     if abs(camera.translation[2]) > MIN_FORWARD_COSINE and prior.heading_std < UNKNOWN_STD:
         # What is fixed to the camera stays in the mean image.
         mean: np.ndarray | int = 0
         if exposure is not None:
             mean = exposure.gray * np.float32(min(exposure.frames // 4 * 4 / MEAN_FRAMES, 1))
-        images = [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in view.grays]
-        road = match_road(images, view.ignored, camera, tilt, height_m)
+        images = [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in pair.grays]
+        road = match_road(images, pair.ignored, camera, tilt, height_m)
     is_enough = still >= MIN_LANDMARKS or (was_slow and still >= max(KEPT_LANDMARKS, 2 * moving))
-    standing = CameraMotion(view.intrinsics, rotation, np.zeros(3))
-    return Sight(camera, standing, odometry, road, still + moving, still * is_enough)
+    standing = CameraMotion(pair.intrinsics, rotation, np.zeros(3))
+    return Measurements(camera, standing, odometry, road, still + moving, still * is_enough)
 
 
-def weigh_distances(sight: Sight, height_m: float, step_s: float, was_below_drag: bool) -> Values:
+def weigh_distances(measured: Measurements, height_m: float, step_s: float, was_below_drag: bool) -> Values:
     """Return the log-likelihood of each of `LEVELS`."""
     distances_m, evidence = height_m * LEVELS, np.zeros(len(LEVELS))
-    least = 0.0 if sight.odometry is None else min(sight.odometry.least_speed(), LEVELS[-1])
-    if sight.road is not None:
-        road, speeds = sight.road.log_likelihood(), distances_m / step_s
+    least = 0.0 if measured.odometry is None else min(measured.odometry.least_speed(), LEVELS[-1])
+    if measured.road is not None:
+        road, speeds = measured.road.log_likelihood(), distances_m / step_s
         chance = np.median(road[least / 2 <= LEVELS]) + CHANCE + TRAFFIC * np.exp(-speeds / TRAFFIC_M_S)
         road = np.maximum(road - chance, 0) * np.clip(2 * LEVELS / (least + 1e-9) - 1, 0, 1)
-        if sight.odometry is None and not (was_below_drag and sight.landmarks >= KEPT_LANDMARKS):
+        if measured.odometry is None and not (was_below_drag and measured.landmarks >= KEPT_LANDMARKS):
             road *= np.clip(2 * speeds / DRAG_M_S - 2, 0, 1)
         evidence += road * MAX_EVIDENCE / max(road.max(), MAX_EVIDENCE)
-    if sight.odometry is not None:
+    if measured.odometry is not None:
         evidence -= MAX_EVIDENCE * np.clip(1 - 2 * LEVELS / least, 0, 1)
-    elif sight.still_landmarks:
-        evidence -= np.minimum((distances_m / CREEP_M) ** 2, min(sight.still_landmarks - 1, 2 * MAX_EVIDENCE))
+    elif measured.still_landmarks:
+        evidence -= np.minimum(
+            (distances_m / CREEP_M) ** 2, min(measured.still_landmarks - 1, 2 * MAX_EVIDENCE)
+        )
     return evidence

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.drive.corners import Tracks
+from semraft.drive.camera.corners import CornerTracks
 from semraft.scene.matching import Gray
 
 ASSUMED_STEP_S = 1 / 15
@@ -19,7 +19,7 @@ MEMORY_S = 4.0
 
 
 @dataclass(frozen=True, slots=True)
-class Clock:
+class Repeats:
     """What the pairs so far show about their timing."""
 
     change: float = 0.0
@@ -35,16 +35,16 @@ class Clock:
         """The factor from a pair's stamps to its true duration, in a video with a padded rate."""
         return 1 + self.padded_s / max(self.used_s, 1e-9)
 
-    def repeat(self, step_s: float) -> "Clock":
+    def repeat(self, step_s: float) -> "Repeats":
         """Count a repeat. The change fades, so that a scene that comes to rest is not taken as frozen."""
         return replace(self, change=0.7 * self.change, frozen_s=self.frozen_s + step_s)
 
-    def advance(self, change: float, step_s: float, duration_s: float) -> "Clock":
+    def advance(self, change: float, step_s: float, duration_s: float) -> "Repeats":
         """Count a pair that is no repeat, and whose motion took `duration_s`."""
         keep = float(np.exp(-step_s / MEMORY_S))
         # Padding comes in single frames. A longer freeze has lost its time.
         padded_s = self.frozen_s if duration_s == step_s and self.frozen_s < 1.5 * step_s else 0.0
-        return Clock(change, 0.0, keep * self.used_s + duration_s, keep * self.padded_s + padded_s)
+        return Repeats(change, 0.0, keep * self.used_s + duration_s, keep * self.padded_s + padded_s)
 
 
 def measure_change(gray1: Gray, gray2: Gray) -> float:
@@ -55,11 +55,15 @@ def measure_change(gray1: Gray, gray2: Gray) -> float:
     return float(np.partition(differences, rank)[rank])
 
 
-def is_repeat(clock: Clock, grays: list[Gray], change: float, tracks: Tracks, is_standing: bool) -> bool:
+def is_repeat(
+    repeats: Repeats, grays: list[Gray], change: float, tracks: CornerTracks, is_standing: bool
+) -> bool:
     """Return whether image 2 is a copy of image 1. A standing camera's images may be equal by themselves."""
     if not is_standing and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
         return True
     strictness = 4 if is_standing else 1  # Traffic that leaves the image also ends the change.
-    is_frozen = clock.change > strictness * MIN_CHANGE and strictness * change < REPEAT_FRAC * clock.change
+    is_frozen = (
+        repeats.change > strictness * MIN_CHANGE and strictness * change < REPEAT_FRAC * repeats.change
+    )
     moves = np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX
     return is_frozen and 4 * moves.sum() <= len(moves)

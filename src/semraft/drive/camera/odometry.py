@@ -6,7 +6,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.drive.corners import REGION_COLUMNS, REGION_ROWS, Points, Tracks, Values, View
+from semraft.drive.camera.corners import REGION_COLUMNS, REGION_ROWS, CornerTracks, GrayPair, Points, Values
 from semraft.drive.robust import fit_robustly
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
@@ -69,26 +69,26 @@ class Prior(NamedTuple):
     may_reverse: bool
 
 
-def search_odometry(view: View, distance_m: float) -> Odometry | None:
+def search_odometry(pair: GrayPair, distance_m: float) -> Odometry | None:
     """Fit the motion of a pair alone, with any heading."""
-    moves, focal_px = view.tracks.moves, float(view.intrinsics[0, 0])
+    moves, focal_px = pair.tracks.moves, float(pair.intrinsics[0, 0])
     if moves.sum() < MIN_TRACKS:
         return None
-    first, second = (rays[moves] for rays in view.tracks.rays(view.intrinsics))
+    first, second = (rays[moves] for rays in pair.tracks.rays(pair.intrinsics))
     best = _search_heading(first, second, focal_px)
     # A front camera in a sharp turn resembles a side camera.
     headings = [best] if best[2] > 0.98 else [np.array([0, 0, 1.0]), best]
-    fits = filter(None, (fit_odometry(view, Prior(one, UNKNOWN_STD, distance_m, True)) for one in headings))
+    fits = filter(None, (fit_odometry(pair, Prior(one, UNKNOWN_STD, distance_m, True)) for one in headings))
     return max(fits, key=lambda fit: len(fit.starts) * (1 + (abs(fit.heading[2]) > 0.95) / 2), default=None)
 
 
-def fit_odometry(view: View, prior: Prior) -> Odometry | None:
+def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     """Fit the motion of a pair, or return None if too few tracks show one.
 
     One pair confuses a turn with a change of the heading, and follows large vehicles. The prior prevents
     both.
     """
-    tracks, intrinsics, size = view.tracks, view.intrinsics, view.ignored.shape
+    tracks, intrinsics, size = pair.tracks, pair.intrinsics, pair.ignored.shape
     moves, focal_px = tracks.moves, float(intrinsics[0, 0])
     if moves.sum() < MIN_TRACKS:
         return None
@@ -130,7 +130,7 @@ def _swing(rotation: Matrix, heading: Values, distance_m: float) -> Matrix:
     return np.asarray(cv2.Rodrigues(angles * (0.5, 0.5 - lever, 0.5))[0])
 
 
-def fit_rotation(tracks: Tracks, intrinsics: Matrix) -> tuple[Matrix, Values]:
+def fit_rotation(tracks: CornerTracks, intrinsics: Matrix) -> tuple[Matrix, Values]:
     """Fit a camera that only rotates, and return each track's distance from that motion in pixels."""
     first, second = tracks.rays(intrinsics)
     x, y = first[:, :2].T
@@ -141,7 +141,7 @@ def fit_rotation(tracks: Tracks, intrinsics: Matrix) -> tuple[Matrix, Values]:
 
 
 def _drives(
-    tracks: Tracks, size: tuple[int, ...], shows: np.ndarray, rays: np.ndarray, translation: Values
+    tracks: CornerTracks, size: tuple[int, ...], shows: np.ndarray, rays: np.ndarray, translation: Values
 ) -> bool:
     """Tell a drive from traffic in front of a standing camera, which also fits a translation.
 

@@ -14,7 +14,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
-from semraft.drive.corners import Values
+from semraft.drive.camera.corners import Values
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.kernels.cpu.drive_numba import match_patches, smooth_rows

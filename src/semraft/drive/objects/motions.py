@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 import cv2
 import numpy as np
 
-from semraft.drive.tracks import Reading, View
+from semraft.drive.objects.tracks import CameraFacts, Reading
 from semraft.geometry.types import Scene
 from semraft.objects import Instances
 
@@ -46,7 +46,7 @@ class ObjectMotion:
 
 
 def describe_objects(
-    objects: Instances, readings: list[Reading], scene: Scene, view: View, is_labeled: bool = True
+    objects: Instances, readings: list[Reading], scene: Scene, view: CameraFacts, is_labeled: bool = True
 ) -> list[ObjectMotion]:
     """Return the motion of each object of the scene's first frame."""
     motions = []
