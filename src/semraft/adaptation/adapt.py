@@ -26,7 +26,8 @@ from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.scores import read_scores
 from semraft.sample import spread
 from semraft.sequence.clips import Clip, find_videos
-from semraft.sequence.options import JobOptions, PathName
+from semraft.sequence.job_options import JobOptions
+from semraft.sequence.options import PathName
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 

@@ -118,7 +118,7 @@ def predict(
     with fast_imports():
         from semraft.inference.loading import choose_network, describe_network
         from semraft.models.kernel_choice import use_kernels
-        from semraft.sequence.options import JobOptions
+        from semraft.sequence.job_options import JobOptions
         from semraft.sequence.predict_files import run_jobs
 
     if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):

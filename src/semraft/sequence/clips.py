@@ -22,7 +22,7 @@ from semraft.geometry.sizes import reduced_size, resize
 from semraft.notices import inform, option, warn
 from semraft.objects import InputFrames
 from semraft.scene.dense import opencv_flow
-from semraft.sequence.options import JobOptions
+from semraft.sequence.job_options import JobOptions
 from semraft.sequence.overlay import choose_scale, is_overlay
 
 SCALE_PAIRS, SCALE_PIXELS = 7, 130_000

@@ -21,7 +21,8 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, warn
 from semraft.objects import ObjectSource
 from semraft.sequence.clips import Clip
-from semraft.sequence.options import JobOptions, StreamOptions
+from semraft.sequence.job_options import JobOptions
+from semraft.sequence.options import StreamOptions
 
 Description = dict[str, Any]
 """The content of a job's file of settings."""

@@ -25,7 +25,7 @@ from semraft.sample import Estimate
 from semraft.sequence.captions import Captions, caption_pair
 from semraft.sequence.clips import Clip
 from semraft.sequence.identity import describe_job, digest_files, report_change
-from semraft.sequence.options import JobOptions
+from semraft.sequence.job_options import JobOptions
 from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
 from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState, part_path
 from semraft.sequence.resume import JobFolder, Progress, Workspace, write_description

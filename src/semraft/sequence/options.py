@@ -1,4 +1,4 @@
-"""The options of a stream and of a job, each as one value.
+"""The options of a stream as one value. A job adds its own in `job_options`.
 
 An option is defined by its field here. `Stream`, `predict_files` and the command only name it as an argument.
 """
@@ -12,7 +12,6 @@ from typing import Any, Literal, TypeVar
 import numpy as np
 
 from semraft.data.files.pictures import read_full_depth
-from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.lens import CAMERA_HEIGHT_M, FIELD_OF_VIEW_DEG, centered_intrinsics
 from semraft.geometry.sizes import Matrix
 from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
@@ -62,7 +61,7 @@ class StreamOptions:
         return cls(**stated)
 
     def __post_init__(self) -> None:
-        _require_positive("frames_per_s", self.frames_per_s)
+        require_positive("frames_per_s", self.frames_per_s)
         for name, (low, high, unit) in RANGES.items():
             if (value := getattr(self, name)) is not None and not low <= value <= high:
                 raise ValueError(f"{option(name)} is {value}: expected {low} to {high} {unit}")
@@ -121,32 +120,6 @@ class StreamOptions:
         )
 
 
-@dataclass(frozen=True, kw_only=True, eq=False)
-class JobOptions(StreamOptions):
-    """The options of `predict_files`."""
-
-    out: Path | None = None
-    formats: tuple[str, ...] = ()
-    overlay: Path | None = None
-    overlay_scale: float | None = None
-    cut: Cut = WHOLE
-    track: int | None = None
-    chapters: bool = False
-    workers: int | None = None
-    restart: bool = False
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        _require_positive("overlay_scale", self.overlay_scale)
-        _require_positive("workers", self.workers)
-        if self.out is None and self.overlay is None:
-            raise ValueError(
-                f"pass {option('out')} DIR to write files, or {option('overlay')} FILE.mp4 to write a video"
-            )
-        if self.overlay_scale and self.overlay is None:
-            raise ValueError(f"{option('overlay_scale')} has no effect without {option('overlay')}")
-
-
 def read_fixed_mask(mask: PathName | np.ndarray | None) -> Mask | None:
     """Read the user's mask of the pixels that are fixed to the camera, which are its bright ones."""
     if mask is None:
@@ -192,6 +165,7 @@ _CONVERSIONS: dict[str, Callable[[Any], Any]] = {
 }
 
 
-def _require_positive(name: str, value: float | None) -> None:
+def require_positive(name: str, value: float | None) -> None:
+    """Raise a ValueError if an option is given and is not a positive number."""
     if value is not None and not 0 < value < np.inf:
         raise ValueError(f"{option(name)} is {value}: expected a positive number")

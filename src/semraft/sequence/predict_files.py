@@ -20,7 +20,8 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
 from semraft.sequence.clips import Clip, find_recordings
 from semraft.sequence.job import Job, JobResult
-from semraft.sequence.options import Intrinsics, JobOptions, PathName
+from semraft.sequence.job_options import JobOptions
+from semraft.sequence.options import Intrinsics, PathName
 from semraft.sequence.overlay import Overlay, choose_codec
 from semraft.sequence.resume import Workspace
 

@@ -18,7 +18,7 @@ from semraft.config.recipes import RECIPES, Recipe, retaining_start
 from semraft.data.files.pictures import write_ids, write_mask
 from semraft.data.frames import FramePairs
 from semraft.sequence.clips import Clip
-from semraft.sequence.options import JobOptions
+from semraft.sequence.job_options import JobOptions
 from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")

@@ -21,7 +21,8 @@ from semraft.notices import SemraftWarning
 from semraft.sample import Estimate
 from semraft.sequence import steps
 from semraft.sequence.captions import Caption, caption_pair, draw_captions
-from semraft.sequence.options import JobOptions, StreamOptions
+from semraft.sequence.job_options import JobOptions
+from semraft.sequence.options import StreamOptions
 from semraft.sequence.outputs import PairOutput, write_files
 from semraft.sequence.summary import list_outcomes
 from semraft.sequence.tables import TABLES, PairFacts
