@@ -25,8 +25,10 @@ from semraft.scene.dense import opencv_flow
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.overlay import choose_scale, is_overlay
 
-SCALE_PAIRS, SCALE_PIXELS = 7, 130_000
-"""The overlay's scale is chosen from this many pairs, spread over the input and reduced to this size."""
+SCALE_PAIRS = 7
+"""The overlay's scale is chosen from this many pairs, which are spread over the input."""
+SCALE_PIXELS = 130_000
+"""These pairs are reduced to this size."""
 
 
 class Clip:
@@ -42,14 +44,17 @@ class Clip:
     """
 
     def __init__(self, inputs: Sequence[Path], options: JobOptions, name: str = "") -> None:
-        self.inputs, self.cut = inputs, options.cut
+        self.inputs = inputs
+        self.cut = options.cut
         self.found = found = open_pairs(
             inputs, options.cut, options.track, options.frames_per_s, options.chapters
         )
-        path, video = Path(os.path.abspath(inputs[0])), found.video
+        path = Path(os.path.abspath(inputs[0]))
+        video = found.video
         self.name = name or (path.name if path.is_dir() else path.stem)
         self.files = list(found.names) if video is None else list(inputs)
-        self.frames_per_s = found.timing.frames_per_s and found.timing.frames_per_s / self.cut.every
+        rate = found.timing.frames_per_s
+        self.frames_per_s = rate / self.cut.every if rate else None
         """The usual rate of the selected frames, if it is known."""
         self._numbers = {file: number for number, file in enumerate(self.files)}
         self._pairs = {file: at for at, (file, _) in enumerate(found.files)}
@@ -68,7 +73,8 @@ class Clip:
         self._report_timing(any(FORMATS[name].is_table for name in options.formats))
 
     def _report_timing(self, writes_seconds: bool) -> None:
-        (rate, source), path = self.found.timing, self.inputs[0]
+        rate, source = self.found.timing
+        path = self.inputs[0]
         has_untimed_files = any(file not in self.found.times_s for file in self._pairs)
         if rate and (doubt := doubt_about_rate(rate)):
             self.found.notices.append(f"{path}: {doubt}")
@@ -165,13 +171,18 @@ def find_recordings(inputs: Sequence[Path], chapters: bool) -> dict[tuple[Path, 
     With `chapters`, the named videos are one recording. In a folder, the videos whose names differ only in
     their numbers are one, except that the last number in GoPro's names identifies the recording.
     """
-    videos, groups = find_videos(inputs), dict[object, list[Path]]()
+    videos = find_videos(inputs)
+    groups: dict[object, list[Path]] = {}
     # A shell sorts `10` before `2`. Any other order is the user's.
     is_sorted = chapters and list(videos) == sorted(videos)
     for path in sorted(videos, key=in_order) if is_sorted else videos:
-        gopro = re.fullmatch(r"G(?:OPR|[HXP]\d\d)(\d{4})", path.stem)
-        series = len(inputs) == 1 and (path.parent, gopro[1] if gopro else series_of(path.stem), path.suffix)
-        groups.setdefault(series if chapters else path, []).append(path)
+        recording: object = path
+        if chapters and len(inputs) > 1:
+            recording = "all"
+        elif chapters:
+            gopro = re.fullmatch(r"G(?:OPR|[HXP]\d\d)(\d{4})", path.stem)
+            recording = path.parent, gopro[1] if gopro else series_of(path.stem), path.suffix
+        groups.setdefault(recording, []).append(path)
     return {tuple(paths): videos[paths[0]] for paths in groups.values()}
 
 

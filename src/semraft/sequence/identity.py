@@ -59,16 +59,16 @@ def describe_job(
         "start": "previous" if options.start == "previous" else settings.start,
         "mask": None if options.mask is None else digest(options.mask),
         "intrinsics": None if options.intrinsics is None else options.intrinsics.tolist(),
-        "objects": source and digest(source.fingerprint),
+        "objects": None if source is None else digest(source.fingerprint),
         **(of_objects if source else {}),
         "every": options.cut.every,
-        "track": clip.found.video and clip.found.video.track,
+        "track": None if clip.found.video is None else clip.found.video.track,
     }
     outputs = {
         "name": clip.name,
         "frames": (options.cut.first, options.cut.last),
         "formats": sorted(options.formats),
-        "overlay": options.overlay and options.overlay.name,
+        "overlay": None if options.overlay is None else options.overlay.name,
         "overlay_scale": options.overlay_scale,
     }
     inputs = [path.resolve() for path in clip.inputs]
@@ -106,7 +106,8 @@ def digest_files(paths: Iterable[Path]) -> str:
 
 def digest_network(network: FlowNetwork) -> str:
     """Return a hash of a network's weights, of its modules' plain attributes and of their source files."""
-    attributes, sources = [], set()
+    attributes = []
+    sources = set()
     for module in network.modules():
         plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
         attributes.append(repr(plain | {"training": False, "source": ""}))

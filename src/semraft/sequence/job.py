@@ -76,7 +76,10 @@ class Job:
     """
 
     def __init__(self, network: FlowNetwork, clip: Clip, options: JobOptions, settings: Settings) -> None:
-        self.network, self.clip, self.options, self.settings = network, clip, options, settings
+        self.network = network
+        self.clip = clip
+        self.options = options
+        self.settings = settings
         self._is_drive = settings.finish == "rigid" and not options.independent and clip.found.count > 1
         self.progress = Progress()
         self.source: ObjectSource | None = None
@@ -88,14 +91,15 @@ class Job:
 
     def run(self) -> JobResult:
         """Predict the pairs that are not yet done. After an error or a signal, the progress is saved."""
-        clip, options = self.clip, self.options
+        clip = self.clip
+        options = self.options
         if (first := next(clip.found.pairs, None)) is None:
             return JobResult(clip.name, clip.found)
-        self._size = size = first.image1.shape[:2]
+        self._size = first.image1.shape[:2]
         if options.objects:
             device = reference_tensor(self.network).device
             self.source = open_objects(
-                options.objects, clip.frames(size), options.object_options, device, self._is_drive
+                options.objects, clip.frames(self._size), options.object_options, device, self._is_drive
             )
             if clip.found.count > 1:
                 inform(f"objects of {clip.name}: {self.source.description}")
@@ -106,8 +110,8 @@ class Job:
         key, self._description = describe_job(self.network, clip, options, self.settings, self.source)
         self._folder = None if options.out is None else JobFolder(options.out, key)
         with Workspace(home, key) as self.workspace:
-            self.progress = saved = self._resume(self.workspace)
-            if saved.report is None:
+            self.progress = self._resume(self.workspace)
+            if self.progress.report is None:
                 try:
                     self._predict(chain([first], clip.found.pairs), self.workspace)
                 finally:
@@ -117,7 +121,8 @@ class Job:
                         self.workspace.save(self.progress)
                         if self.progress.report is not None:
                             self.workspace.clear()
-        progress, overlay = self.progress, None
+        progress = self.progress
+        overlay = None
         if progress.overlay is not None:
             overlay = self._create_overlay(progress.overlay)
             overlay.frames = progress.done
@@ -129,12 +134,14 @@ class Job:
 
     def _resume(self, workspace: Workspace) -> Progress:
         """Return the saved progress if everything that it refers to is still there."""
-        progress, overlay, out = workspace.load(), self.options.overlay, self.options.out or Path()
+        progress = workspace.load()
+        overlay = self.options.overlay
+        out = self.options.out or Path()
         if not (self.options.restart or progress.done) and (earlier := workspace.find_earlier()) is not None:
             report_change(self.clip.name, earlier, self._description)
         if self.options.restart or not progress.done:
             return Progress()
-        lost = [self._folder and self._folder.find_lost(progress.done)]
+        lost = [] if self._folder is None else [self._folder.find_lost(progress.done)]
         lost += [
             out / file
             for file, size in progress.table_bytes.items()
@@ -157,7 +164,9 @@ class Job:
         return progress
 
     def _predict(self, pairs: Iterator[FramePair], workspace: Workspace) -> None:
-        options, found, done = self.options, self.clip.found, self.progress.done
+        options = self.options
+        found = self.clip.found
+        done = self.progress.done
         steps = Steps(self.network, options, self.settings, self.source, self.progress.steps)
         # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
         is_serial = found.count == 1 or options.start == "previous"
@@ -170,7 +179,8 @@ class Job:
         backward = bool(formats_that_need("backward") & set(options.formats))
 
         def solve(numbered: tuple[int, Task]) -> _Solved:
-            (index, task), files = numbered, dict[str, Path]()
+            index, task = numbered
+            files: dict[str, Path] = {}
             is_checked = index == 0 or "sheet" in options.formats
             estimate = steps.solve(task, keeps_all=is_checked, backward=backward)
             # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
@@ -185,7 +195,8 @@ class Job:
                 travel = measured_travel(task.step)
                 output = PairOutput(task.pair, estimate, ids, travel, task.step.hints.fixed)
                 write_files(output, options.formats, stage)
-            flow, moving = estimate.flows[-1], None if task.step.is_cut else estimate.moving1
+            flow = estimate.flows[-1]
+            moving = None if task.step.is_cut else estimate.moving1
             picture = self._parts.draw(task.pair.image1, flow, moving) if self._parts is not None else b""
             regions = discover(task, estimate) if "objects" in options.formats or picture else None
             return _Solved(task, estimate, files, picture, regions, undone)
@@ -204,7 +215,8 @@ class Job:
 
     def _prepare(self, pairs: Iterator[FramePair], steps: Steps) -> Iterator[Task]:
         """Yield the task of each pair. Before a new sequence, learn the mounting from its first pairs."""
-        clip, current = self.clip, self.progress.sequence
+        clip = self.clip
+        current = self.progress.sequence
         for pair in pairs:
             sequence = clip.sequence_of(pair)
             if steps.uses_sequence and sequence.start != current:
@@ -220,7 +232,8 @@ class Job:
 
     def _publish(self, solved: _Solved, steps: Steps, workspace: Workspace) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        (task, found, files, picture, regions, undone), progress = solved, self.progress
+        task, found, files, picture, regions, undone = solved
+        progress = self.progress
         if undone:
             warn(
                 f"{task.pair.name}: iteration {undone.best} matches frame 2 better than iteration "
@@ -228,7 +241,9 @@ class Job:
                 f"gray levels): try {option('num_updates')} {undone.best}"
             )
         motions = steps.conclude(task, found, regions)
-        outcomes, rows, path = ["cut"] if task.step.is_cut else [], dict[str, bytes](), progress.path
+        outcomes = ["cut"] if task.step.is_cut else []
+        rows: dict[str, bytes] = {}
+        path = progress.path
         captions: Captions = ()
         if found.scene is not None:  # A network whose flow is not finite has no scene.
             facts = PairFacts(task.pair, *self.clip.position(task.pair), task.step, found.scene, motions)
@@ -239,9 +254,12 @@ class Job:
         if not progress.done:
             workspace.begin(self._description)
         if self._parts is not None:
-            # A repeated frame has neither flow nor speed, so its own picture would flicker.
-            self._parts.append(*(task.step.is_repeated and self._parts.state.latest) or (picture, captions))
-        counts, examples = dict(progress.counts), dict(progress.examples)
+            if task.step.is_repeated and self._parts.state.latest is not None:
+                # A repeated frame has neither flow nor speed, so its own picture would flicker.
+                picture, captions = self._parts.state.latest
+            self._parts.append(picture, captions)
+        counts = dict(progress.counts)
+        examples = dict(progress.examples)
         for outcome in dict.fromkeys(outcomes):
             counts[outcome] = counts.get(outcome, 0) + 1
             examples[outcome] = (*examples.get(outcome, ()), task.pair.name)[:MAX_NAMED_PAIRS]
@@ -260,7 +278,8 @@ class Job:
 
     def _write(self, folder: JobFolder, files: dict[str, Path], rows: dict[str, bytes]) -> dict[str, int]:
         """Put the results of a pair into the output folder, and return the size of each table."""
-        done, sizes = self.progress.done, dict(self.progress.table_bytes)
+        done = self.progress.done
+        sizes = dict(self.progress.table_bytes)
         if not done:  # Earlier results stay in place until one pair has succeeded.
             folder.set_aside(self._is_result)
         for file, name in self._tables.items():
@@ -275,7 +294,9 @@ class Job:
 
     def _format_rows(self, facts: PairFacts) -> tuple[Waypoint, dict[str, bytes], list[str]]:
         """Return the end of the path, a pair's lines for each format, and what the path had to guess."""
-        options, path, guesses = self.options, self.progress.path, list[str]()
+        options = self.options
+        path = self.progress.path
+        guesses: list[str] = []
         rows = {name: table.lines(facts) for name, table in TABLES.items() if name in options.formats}
         if "trajectory" in options.formats:
             path, lines, guesses = extend_path(path, facts, options.cut.every, options.assumed)
@@ -292,7 +313,9 @@ class Job:
         )
 
     def _finish(self, workspace: Workspace) -> None:
-        found, progress, overlay = self.clip.found, self.progress, self.options.overlay
+        found = self.clip.found
+        progress = self.progress
+        overlay = self.options.overlay
         if self._parts is not None:
             self._parts.join()
         if self.source is not None:
@@ -301,7 +324,7 @@ class Job:
         self.progress = replace(
             progress,
             steps=None,
-            overlay=progress.overlay and OverlayState(progress.overlay.fastest_px),
+            overlay=None if progress.overlay is None else OverlayState(progress.overlay.fastest_px),
             overlay_digest=digest_files([overlay] if overlay else []),
             report={name: getattr(found, name) for name in _REPORTED},
         )

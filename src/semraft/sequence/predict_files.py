@@ -122,7 +122,8 @@ def predict_files(
     options = JobOptions.from_arguments(locals())
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
     first, *others = run_jobs(as_network(model), paths, options)
-    found, last = first.found, (first, *others)[-1]
+    found = first.found
+    last = (first, *others)[-1]
     for other in others:
         for name in ("frames", "count", "sequences", "left_out", "damaged", "notices"):
             setattr(found, name, getattr(found, name) + getattr(other.found, name))

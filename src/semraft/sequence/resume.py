@@ -27,10 +27,13 @@ JOBS = ".semraft-jobs"
 """The folder that has a subfolder for each job, in the output folder or next to the overlay."""
 EARLIER = ".semraft-earlier"
 """The subfolder to which the results of an earlier job on the same frames are moved."""
-LOCK, PROGRESS, SETTINGS = "lock", "progress.msgpack", "settings.json"
-"""The files that stay in the folder of a job."""
-SAVE_RATIO, MAX_UNSAVED_S = 30, 10.0
-"""The progress is saved after this multiple of the time that saving takes, or after this many seconds."""
+LOCK = "lock"
+PROGRESS = "progress.msgpack"
+SETTINGS = "settings.json"
+SAVE_RATIO = 30
+"""The progress is saved after this multiple of the time that saving takes."""
+MAX_UNSAVED_S = 10.0
+"""The progress is saved at least this often."""
 
 
 class JobFile(WrittenFile, total=False):
@@ -69,10 +72,12 @@ class Workspace(ExitStack):
 
     def __init__(self, parent: Path, key: JobKey) -> None:
         super().__init__()
-        self.key, self.path = key, parent / JOBS / "-".join(key)
+        self.key = key
+        self.path = parent / JOBS / "-".join(key)
         self._created = [folder for folder in self.path.parents if not folder.exists()]
         self.path.mkdir(parents=True, exist_ok=True)
-        self._file, self._due_s = self.path / PROGRESS, 0.0
+        self._file = self.path / PROGRESS
+        self._due_s = 0.0
         lock = self.enter_context(open(self.path / LOCK, "ab"))  # noqa: SIM115
         try:
             lock_file(lock, wait=False)
@@ -141,7 +146,8 @@ class JobFolder(OutputFolder):
     def __init__(self, path: Path, key: JobKey) -> None:
         self._known_bytes = (path / RECORD).stat().st_size if (path / RECORD).exists() else 0
         lines: list[JobFile] = read_lines(path / RECORD, JobFile).records
-        self.key, self.job = key, "-".join(key)
+        self.key = key
+        self.job = "-".join(key)
         self._jobs = {line["file"]: line.get("job", "--") for line in lines}
         self._pairs = {line["file"]: line.get("pair", 0) for line in lines if line.get("job") == self.job}
         self._set_aside: set[str] = set()

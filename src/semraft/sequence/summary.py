@@ -25,8 +25,8 @@ def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> 
 
 def list_outcomes(facts: PairFacts, is_drive: bool) -> list[str]:
     """Return the counts to which a pair with a scene adds. Only the pairs of a drive can have a speed."""
-    step, scene = facts.step, facts.scene
-    if step.is_repeated:
+    scene = facts.scene
+    if facts.step.is_repeated:
         return ["repeated"]
     applies = {
         "rejected": scene.is_rejected,
@@ -48,7 +48,8 @@ def describe_outcomes(progress: Progress, formats: Collection[str]) -> list[str]
     }
     if "depth" in formats:
         consequences["no distance"] = "have no known distance of travel", "their depth is NaN"
-    counts, examples = progress.counts, progress.examples
+    counts = progress.counts
+    examples = progress.examples
     untimed = f"the trajectory has frame numbers in place of times: {option('frames_per_s')} gives the rate"
     return [
         *([untimed] if "untimed" in counts else []),

@@ -31,8 +31,11 @@ WAITING_TASKS = 2
 
 def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None) -> int:
     """Return one worker per core, and another that feeds a GPU, as far as half of the memory allows."""
-    memory, each = usable_memory(), BYTES_PER_PIXEL * pixels
-    cores = own_cores() + (reference_tensor(network).device.type != "cpu")
+    memory = usable_memory()
+    each = BYTES_PER_PIXEL * pixels
+    cores = own_cores()
+    if reference_tensor(network).device.type != "cpu":
+        cores += 1
     workers = asked or int(max(min(cores, MAX_WORKERS, min(memory / 2, memory - BASE_BYTES) / each), 1))
     if (needed := BASE_BYTES + workers * each / 4) > memory:  # Without the margin.
         remedy = f"lower {option('workers')}" if workers > 1 else f"allow more, or pass {option('max_side')}"
@@ -53,7 +56,8 @@ def map_in_order(
     if not workers:
         yield from map(function, tasks)
         return
-    device, torch_threads = reference_tensor(network).device, torch.get_num_threads()
+    device = reference_tensor(network).device
+    torch_threads = torch.get_num_threads()
 
     def start_thread() -> None:
         if device.type != "cpu":
