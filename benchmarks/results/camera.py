@@ -112,7 +112,7 @@ def kitti_drives(data: Path) -> dict[str, Path]:
 
 def kitti_clips(data: Path) -> Iterator[tuple[str, Clip]]:
     for name, folder in kitti_drives(data).items():
-        truth, frames = kitti_raw.Drive(folder), read_folder(folder / "image_02/data")
+        truth, frames = kitti_raw.RawDrive(folder), read_folder(folder / "image_02/data")
         poses = [np.eye(4)]
         for number, images in enumerate(pairwise(frames)):
             poses.append(poses[-1] @ np.linalg.inv(truth.flow(number, *images).motion))
@@ -232,7 +232,7 @@ def score_flow(data: Path) -> None:
     for name, folder in kitti_drives(data).items():
         dataset, frames = semraft.open_dataset("kitti-raw", folder), read_folder(folder / "image_02/data")
         options = StreamOptions(
-            fast=True, intrinsics=kitti_raw.Drive(folder).intrinsics, camera_height=KITTI_HEIGHT_M
+            fast=True, intrinsics=kitti_raw.RawDrive(folder).intrinsics, camera_height=KITTI_HEIGHT_M
         )
         dis, scores = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM), []
         for number, scene in enumerate(solve(frames, range(len(frames)), options, KITTI_RATE)):

@@ -21,7 +21,7 @@ from benchmarks.results.scene_geometry import print_header, print_row
 from benchmarks.tools.footage import draw_footage, drive
 
 import semraft
-from semraft.data.datasets.kitti_raw import IMAGES, Drive
+from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.lidar import transform
 from semraft.objects import InputFrames, Instances, open_objects
 from semraft.objects.instances import box_overlaps
@@ -59,7 +59,7 @@ def detect(frames: list[Path], cache: Path) -> Iterator[Instances | None]:
 
 def true_objects(folder: Path) -> dict[int, list[tuple[np.ndarray, float, float, float]]]:
     """Return by frame the box, speed, distance and speed of approach of the objects that are well visible."""
-    truth, found = Drive(folder), defaultdict(list)
+    truth, found = RawDrive(folder), defaultdict(list)
     for line in next(folder.glob("tracking*.txt")).read_text().splitlines():
         frame, number, _, _, hidden, _, *box = line.split()[:10]
         frame, box, track = int(frame), np.array(box, float), truth.tracks.get(int(number))

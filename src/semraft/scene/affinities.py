@@ -29,7 +29,8 @@ class Affinities(NamedTuple):
 
 def find_affinities(colors: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndarray, "h w"]) -> Affinities:
     """Compute the affinities of neighbors from their colors, and weaken them across object outlines."""
-    affinities, decay = [], np.full((1, 3), 1 / (3 * EDGE_LEVELS), np.float32)
+    affinities = []
+    decay = np.full((1, 3), 1 / (3 * EDGE_LEVELS), np.float32)
     for one, other in _NEIGHBORS:
         difference = cv2.absdiff(colors[one], colors[other]).astype(np.float32)
         affinities.append(np.exp(-2 / REACH_PX - cv2.transform(difference, decay)))
@@ -58,7 +59,8 @@ def fit_local_planes(values: Map, known: Region, px_per_unit: Map, affinities: A
     `px_per_unit` is the flow that one unit of the value causes. A residual of 1 px halves a value's weight.
     """
     weights = known.astype(np.float32)
-    moments, fit = np.empty((*values.shape, 9)), np.empty_like(values)
+    moments = np.empty((*values.shape, 9))
+    fit = np.empty_like(values)
     for _ in range(2):
         scene_numba.weighted_moments(values, weights, moments)
         scene_numba.spread_along_links(moments, *affinities, (0,) * 9)

@@ -10,7 +10,8 @@ from semraft.scene.matching import Box
 
 BLACK_LEVEL = 24
 """The brightest value of a bar. Video black is 16, and compression adds some noise."""
-MIN_BAR_PX, MIN_PICTURE_PX = 4, 64
+MIN_BAR_PX = 4
+MIN_PICTURE_PX = 64
 
 
 def find_picture(image1: Image, image2: Image) -> Box:
@@ -43,4 +44,5 @@ def _between_bars(lines: np.ndarray) -> slice:
     # A bar ends at an edge along much of its length, which a night sky does not.
     first, last = (np.mean(lines[line] > BLACK_LEVEL) > 0.3 for line in (lit[0] + 3, lit[-1] - 3))
     start = int(lit[0]) if first and lit[0] >= MIN_BAR_PX else 0
-    return slice(start, int(lit[-1]) + 1 if last and len(lines) - lit[-1] > MIN_BAR_PX else len(lines))
+    stop = int(lit[-1]) + 1 if last and len(lines) - lit[-1] > MIN_BAR_PX else len(lines)
+    return slice(start, stop)

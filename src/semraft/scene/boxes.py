@@ -16,14 +16,17 @@ PRIOR_WEIGHT = 0.1
 
 def rate_boxes(objects: ObjectIds) -> tuple[Region, Map]:
     """Return the points of the boxes, and how likely each is on its object, from 1 in the middle to -1."""
-    boxed, prior = np.zeros(objects.shape, bool), np.ones(objects.shape, np.float32)
+    boxed = np.zeros(objects.shape, bool)
+    prior = np.ones(objects.shape, np.float32)
     for box, mask in object_masks(objects):
         if (objects[box] > 0).mean() >= MIN_FILLED_FRAC:
             y, x = (np.abs(np.linspace(-1, 1, side + 2)[1:-1]) ** 3 for side in mask.shape)
             # An object that the image's border cuts reaches that border.
             for distance, part, side in zip((y, x), box, objects.shape, strict=True):
-                distance[: len(distance) // 2] *= part.start > 1
-                distance[len(distance) // 2 :] *= part.stop < side - 1
+                if part.start <= 1:
+                    distance[: len(distance) // 2] = 0
+                if part.stop >= side - 1:
+                    distance[len(distance) // 2 :] = 0
             np.copyto(prior[box], (1 - 2 * (x + y[:, None])).clip(-1), "unsafe", mask)
             boxed[box] |= mask
     return boxed, prior

@@ -105,7 +105,8 @@ def _fit_fundamental(
 ) -> tuple[Matrix, float]:
     """Return the fundamental matrix (RANSAC, then reweighted least squares) and its inlier fraction."""
     equations = (second[:, None] * first[None]).reshape(9, -1).T
-    step, matrices = max(1, len(equations) // 300), guesses
+    step = max(1, len(equations) // 300)
+    matrices = guesses
     some = first[:, ::step], second[:, ::step]
     # A guess that fits needs no rivals, and fewer iterations.
     if not len(guesses) or np.median(_sampson_distances(guesses, *some)[0]) > 2 * tolerance:

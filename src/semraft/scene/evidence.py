@@ -15,7 +15,10 @@ from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, leng
 from semraft.scene.proposals import Candidates, Proposals
 
 CELL_PX = 4
-PER_PROPOSAL, _SHARED = 9, 13
+PER_PROPOSAL = 9
+"""The number of channels that describe one proposal."""
+_SHARED = 13
+"""The number of channels that describe the pair."""
 COUNT = len(Candidates._fields)
 CHANNELS = COUNT * PER_PROPOSAL + COUNT * (COUNT - 1) // 2 + _SHARED
 
@@ -29,21 +32,26 @@ def to_cells(values: np.ndarray) -> np.ndarray:
 
 def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"], list[Map]]:
     """Return `CHANNELS` maps of about unit range, and the matching cost of each proposal on the half grid."""
-    pair, geometry = proposals.pair, proposals.geometry
+    pair = proposals.pair
+    geometry = proposals.geometry
     gray = to_cells(pair.sources[..., 3])
     corners = np.s_[: 2 * gray.shape[0] : 2, : 2 * gray.shape[1] : 2]
-    pixels, camera = np.ascontiguousarray(pair.pixels[:, *corners]), geometry.camera.at(*corners)
+    pixels = np.ascontiguousarray(pair.pixels[:, *corners])
+    camera = geometry.camera.at(*corners)
     road = np.zeros_like(gray) if geometry.road is None else geometry.road[corners].clip(0)
 
     # Several proposals may be the same array, whose evidence is computed once.
     distinct = {id(dense): dense for dense in proposals.candidates}
     best_arrivals = np.ones_like(gray)
-    found, flows, costs = {}, {}, {}
+    found = {}
+    flows = {}
+    costs = {}
     for key, dense in distinct.items():
         targets = np.ascontiguousarray(dense[:, *corners])
         flow = targets - pixels
         costs[key], cost, brightness, inside = _compare_images(pair, dense)
-        counts, smooth = np.zeros_like(gray), local_mean(cost, 3)
+        counts = np.zeros_like(gray)
+        smooth = local_mean(cost, 3)
         scene_numba.count_arrivals(targets, smooth, CELL_PX, counts, best_arrivals)
         at = targets / CELL_PX - np.float32(0.5)
         parallax, px_per_unit = camera.parallax(targets)
@@ -59,7 +67,8 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
             _log(length(flow)) / 2 - 1,
             np.copysign(np.log(np.abs(above) + np.sqrt(above * above + 1)), above) / 2,  # A faster arcsinh.
         ]
-        flows[key], found[key] = flow, (own, at, smooth, inside)
+        flows[key] = flow
+        found[key] = (own, at, smooth, inside)
     for own, at, smooth, inside in found.values():
         # A point is occluded if another point matches its target better, under any proposal.
         own.append(5 * np.maximum(smooth - sample(best_arrivals, at), 0) * inside)
@@ -67,7 +76,8 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
     apart = {
         frozenset(two): _log(length(flows[two[0]] - flows[two[1]])) / 1.5 for two in combinations(flows, 2)
     }
-    channels, same = [channel for key in keys for channel in found[key][0]], np.zeros_like(gray)
+    channels = [channel for key in keys for channel in found[key][0]]
+    same = np.zeros_like(gray)
     channels += [apart.get(frozenset(two), same) for two in combinations(keys, 2)]
     masks = proposals.objects > 0, proposals.matched, proposals.has_object_motion, proposals.hulls
     ones = np.ones_like(gray)

@@ -35,11 +35,13 @@ def find_matches(
     pair: ImagePair, given: Positions, dis: Positions, objects: ObjectIds, fixed: Region, min_texture: float
 ) -> Matches:
     """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
-    targets, cost = given, pair.local_cost(given)
+    targets = given
+    cost = pair.local_cost(given)
     if dis is not given:
         other_cost = pair.local_cost(dis)
         is_better = pair.contains(given) & (other_cost < cost)
-        targets, cost = np.where(is_better, dis, given), np.where(is_better, other_cost, cost)
+        targets = np.where(is_better, dis, given)
+        cost = np.where(is_better, other_cost, cost)
     outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0
     usable = ~outlines & ~dilate(fixed, 5)
     trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)

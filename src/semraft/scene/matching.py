@@ -131,7 +131,8 @@ def contrast_features(gray: np.ndarray, blur_px: float, window_px: int) -> Featu
 
 def normalize_contrast(gray: Map, window_px: int) -> Map:
     """Remove the mean and the contrast of the square window around each pixel."""
-    margin, relative = window_px // 2, np.empty_like(gray)
+    margin = window_px // 2
+    relative = np.empty_like(gray)
     padded = cv2.copyMakeBorder(gray, margin, margin, margin, margin, cv2.BORDER_REFLECT_101)
     matching_numba.normalize_contrast(padded, window_px, np.float32(_NOISE), relative)
     return relative

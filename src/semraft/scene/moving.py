@@ -8,13 +8,16 @@ from semraft.scene.matching import Box, Map, Positions, Region, dilate, length
 from semraft.scene.objects import object_masks
 from semraft.scene.proposals import Proposals
 
-MOVING_PX, MOVING_FRAC = 1.0, 0.03
-"""Minimum distance of moving flow from any static flow: a constant, plus a fraction of the flow's length."""
+MOVING_PX = 1.0
+"""Minimum distance of moving flow from any static flow."""
+MOVING_FRAC = 0.03
+"""The fraction of the flow's length that is added to that distance."""
 FOOT_FRAC = 0.2
 """Maximum relative difference between the parallax of a static object and of the road below it."""
 MIN_PROBABILITY = {"standing": 0.35, "driving": 0.8}
 """A driving camera needs more support, because its wrong flow and a wrong road also look like motion."""
-_MIN_REGION, _MAX_GAP = 3, 7
+_MIN_REGION = 3
+_MAX_GAP = 7
 
 
 def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> Region:
@@ -24,7 +27,9 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     lines and looks like a static object at another distance. It is found if it would lie below the road, or
     if it is labeled and its contact with the road is visible.
     """
-    camera, road, objects = proposals.geometry.camera, proposals.geometry.road, proposals.objects
+    camera = proposals.geometry.camera
+    road = proposals.geometry.road
+    objects = proposals.objects
     parallax, px_per_unit = camera.parallax(targets)
     lowest = 0 if road is None else (1 - FOOT_FRAC) * road.clip(0)
     tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - proposals.pair.pixels)
@@ -37,13 +42,15 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
         moves = deviates[box][mask].mean() > 0.5
         if not moves and road is not None:
             moves = _is_off_the_road(box, mask, parallax, px_per_unit, road, objects)
-        moving[box] |= mask & moves
+        if moves:
+            moving[box] |= mask
     return np.asarray(moving)
 
 
 def static_parallax(proposals: Proposals, targets: Positions, moving: Region) -> Map:
     """Return the parallax of the flow. A moving object gets the parallax of the road at its lowest row."""
-    parallax, road = proposals.geometry.camera.parallax(targets)[0], proposals.geometry.road
+    parallax = proposals.geometry.camera.parallax(targets)[0]
+    road = proposals.geometry.road
     if road is not None and moving.any():
         count, regions = cv2.connectedComponents((moving & (proposals.objects == 0)).astype(np.uint8))
         regions = np.where(moving & (proposals.objects > 0), count + proposals.objects, regions)

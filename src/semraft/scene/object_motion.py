@@ -16,12 +16,14 @@ Affine = Float[np.ndarray, "2 3"]
 Points = Float32[np.ndarray, "2 N"]
 
 ZOOMS = (0.8, 0.9, 1.0, 1.1, 1.25)
-SEARCH_SIZES, MAX_SEARCH_PX = 2.0, 250
+SEARCH_SIZES = 2.0
 """The horizontal search range, as a multiple of the object's size. The vertical range is a quarter of it.
 
 At 10 images per second, a car moves less than its length. A wider search lets small objects, which are
 ambiguous, jump to a false match.
 """
+MAX_SEARCH_PX = 250
+"""The limit of that range."""
 MIN_CORRELATION = 0.5
 _PATCH_PX = 48
 """For the search, the images are downscaled until the object's box has about this side length."""
@@ -43,7 +45,8 @@ def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
     left, top = max(0, columns.start - reach), max(0, rows.start - reach // 4)
     area = pair.grays[1][top : rows.stop + reach // 4, left : columns.stop + reach]
     area = cv2.resize(area.astype(np.float32), _scaled_size(area, scale), interpolation=cv2.INTER_AREA)
-    best, motion = MIN_CORRELATION, None
+    best = MIN_CORRELATION
+    motion = None
     for zoom in ZOOMS:
         width, height = size = _scaled_size(mask, scale * zoom)
         patch, coverage = (
@@ -61,7 +64,8 @@ def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
         if peak > best:
             shift_x = left + (x - width // 2) / scale - zoom * columns.start
             shift_y = top + y / scale - zoom * rows.start
-            best, motion = peak, np.array([[zoom, 0, shift_x], [0, zoom, shift_y]])
+            best = peak
+            motion = np.array([[zoom, 0, shift_x], [0, zoom, shift_y]])
     return motion
 
 
@@ -97,7 +101,8 @@ class Motion(NamedTuple):
 
 def to_motion(affine: Affine, points: Points) -> Motion:
     """Express an affine motion relative to the pixels of its object."""
-    center, radius_px = points.mean(axis=1), float(points.std(axis=1).max()) + 1
+    center = points.mean(axis=1)
+    radius_px = float(points.std(axis=1).max()) + 1
     return Motion(np.c_[affine @ [*center, 1], affine[:, :2] * radius_px], center, radius_px)
 
 
@@ -106,7 +111,8 @@ def align(motion: Motion, points: Points, scales: Sequence[tuple[Features, Featu
 
     `points` are the object's pixels in image 1, and `scales` both images' features from blurred to sharp.
     """
-    terms, coefficients = motion.terms(points).T.astype(float, "C"), motion.coefficients.astype(float, "C")
+    terms = motion.terms(points).T.astype(float, "C")
+    coefficients = motion.coefficients.astype(float, "C")
     base = np.zeros(points.shape) if motion.base is None else motion.base.targets(*points).astype(float, "C")
     for features1, features2 in scales:
         wanted = sample(features1, points[:, None])[0, :, 0].copy()

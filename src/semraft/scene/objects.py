@@ -13,10 +13,14 @@ from semraft.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 
 _SCALES = (3.0, 21), (1.0, 9)
 """The blur and window size of the features at each level of the alignment, from coarse to fine."""
-TRACK_BONUS, LEAVING_BONUS = 0.04, 0.3
-"""Subtracted from the cost of a track's motion: a constant, and a factor for the share of the object that it
-moves out of the image. For such points, any wrong motion within the image finds a better match."""
-_FIT_PX, _MIN_MATCHES, _MAX_POINTS = 2.0, 10, 2000
+TRACK_BONUS = 0.04
+"""Subtracted from the cost of a track's motion."""
+LEAVING_BONUS = 0.3
+"""Also subtracted, times the share of the object that the track's motion moves out of the image. For such
+points, any wrong motion within the image finds a better match."""
+_FIT_PX = 2.0
+_MIN_MATCHES = 10
+_MAX_POINTS = 2000
 
 
 def move_objects(
@@ -40,19 +44,22 @@ def move_objects(
     """
     first, second = ([contrast_features(gray, *scale) for scale in _SCALES] for gray in pair.grays)
     scales = list(zip(first, second, strict=True))
-    affine, near, has_motion = static.copy(), static.copy(), np.zeros(static.shape[1:], bool)
+    affine = static.copy()
+    near = static.copy()
+    has_motion = np.zeros(static.shape[1:], bool)
     for box, whole in object_masks(matches.objects):
         mask = whole & core[box] if (whole & core[box]).sum() >= _MIN_MATCHES else whole
-        pixels, targets, trusted = pair.pixels[:, *box], matches.targets[:, *box], matches.trusted[box] & mask
+        pixels = pair.pixels[:, *box]
+        targets = matches.targets[:, *box]
+        trusted = matches.trusted[box] & mask
         number = matches.objects[box][mask][0]
         body = bodies[number - 1] if number <= len(bodies) else None
         stands = body is not None and body.stands
-        starts = [
-            fit_affine(pixels[:, part], targets[:, part], _FIT_PX)
-            for part in (trusted, mask)
-            if part.sum() >= _MIN_MATCHES and not stands
-        ]
-        starts.append(None if stands else search_affine(pair, *_to_full_grid(box, mask)))
+        starts = []
+        if not stands:
+            parts = (part for part in (trusted, mask) if part.sum() >= _MIN_MATCHES)
+            starts = [fit_affine(pixels[:, part], targets[:, part], _FIT_PX) for part in parts]
+            starts.append(search_affine(pair, *_to_full_grid(box, mask)))
         points = pixels[:, mask]
         some = np.ascontiguousarray(points[:, :: -(-points.shape[1] // _MAX_POINTS)])
         motions = [align(to_motion(start, some), some, scales) for start in starts if start is not None]
@@ -70,7 +77,8 @@ def move_objects(
         np.copyto(affine[:, *box], proposed, where=whole)
         if near_objects and mask.sum() >= NEAR_POINTS:
             curved = motion.as_quadratic()
-            curved = curved if motion.base and not stands else align(curved, some, scales)
+            if motion.base is None or stands:
+                curved = align(curved, some, scales)
             proposed = fit_rigid_body(pair, camera, box, mask & matches.usable[box], curved, stands)
         np.copyto(near[:, *box], proposed, where=whole)
         has_motion[box] |= whole

@@ -97,7 +97,9 @@ def _unveil_road(flow: Flow, proposals: Proposals, veiled: Region) -> None:
 
 def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds | None) -> Scene:
     """Find what moves under the final flow and the depth of the rest, and return both at the flow's size."""
-    pair, geometry, size = proposals.pair, proposals.geometry, flow.shape[:2]
+    pair = proposals.pair
+    geometry = proposals.geometry
+    size = flow.shape[:2]
     targets = pair.targets_of(resize_flow(flow, pair.size))
     moving = np.zeros(pair.texture.shape, bool)
     if geometry.motion is not None:
@@ -125,7 +127,8 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
 
 def _from_half_grid(values: np.ndarray, pair: ImagePair, size: tuple[int, ...]) -> np.ndarray:
     """Interpolate values on the half grid bilinearly at the pixels of an image of any size."""
-    to_grid, flags = scaling(size, pair.size)[:2] / 2, cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+    to_grid = scaling(size, pair.size)[:2] / 2
+    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
     return np.asarray(cv2.warpAffine(values, to_grid, (size[1], size[0]), None, flags, cv2.BORDER_REPLICATE))
 
 

@@ -14,17 +14,24 @@ NEAREST = 1.6
 """The upper end of the sweep, as a multiple of the 99th percentile of the known parallax."""
 MAX_LEVELS = 128
 """Maximum number of parallax levels. Within this limit, levels are 1 px of flow apart."""
-FEW_LEVELS, WIDE_PX = 48, 3.0
-"""The limit if the road is known, unless levels would be farther apart than this. Only the search for the
-road needs the finer levels."""
-STEP_COST, JUMP_COST = 0.5, 3.0
-"""Smoothness penalties for a change of one level and for a larger jump, in units of the matching cost."""
-PULL_COST, BELOW_ROAD_COST = 0.03, 0.2
-"""The penalties for deviating from the trusted flow and for lying below the road."""
+FEW_LEVELS = 48
+"""The limit if the road is known. Only the search for the road needs the finer levels."""
+WIDE_PX = 3.0
+"""`FEW_LEVELS` is exceeded if the levels would be farther apart than this."""
+STEP_COST = 0.5
+"""The smoothness penalty for a change of one level, in units of the matching cost."""
+JUMP_COST = 3.0
+"""The penalty for a larger change."""
+PULL_COST = 0.03
+"""The penalty for deviating from the trusted flow."""
+BELOW_ROAD_COST = 0.2
+"""The penalty for lying below the road."""
 SURFACE_PX = 3.0
 """Two matches whose flow differs by more than this belong to different surfaces."""
-MAX_MATCH_COST, OUTSIDE_COST = 0.55, 0.52
-"""The highest cost of a reliable match, and the cost of a level that leaves the image."""
+MAX_MATCH_COST = 0.55
+"""The highest cost of a reliable match."""
+OUTSIDE_COST = 0.52
+"""The cost of a level that leaves the image."""
 MIN_PATCH = 80
 """Minimum size of a consistent region on the half grid. Smaller regions are removed as false matches."""
 
@@ -62,11 +69,13 @@ def sweep(
     codes = _to_codes(pair.sources), _to_codes(pair.features[1])
     outside = int(OUTSIDE_COST * _UNIT)
     sweep_numba.sweep_costs(*codes, camera.at_infinity, camera.epipole, levels, outside, _UNIT, costs)
-    pull, below = known * np.float32(PULL_COST * _UNIT), np.float32(BELOW_ROAD_COST * _UNIT)
+    pull = known * np.float32(PULL_COST * _UNIT)
+    below = np.float32(BELOW_ROAD_COST * _UNIT)
     expected, floor = ((one - levels[0]) / spacing for one in (parallax, lowest))
     surfaces_per_level = px_per_unit * (spacing / SURFACE_PX)
     sweep_numba.average_and_add_priors(costs, surfaces_per_level, expected, pull, floor, below)
-    best, unoccluded = np.empty_like(parallax), np.empty_like(parallax)
+    best = np.empty_like(parallax)
+    unoccluded = np.empty_like(parallax)
     jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
     sweep_numba.semi_global_levels(costs, *jumps, np.int16(STEP_COST * _UNIT), best)
 

@@ -97,7 +97,8 @@ def _propose_background(
     pair: ImagePair, geometry: TwoView, matches: Matches, dis: Positions, hints: Hints, options: SceneOptions
 ) -> tuple[TwoView, Positions, Positions, Region]:
     """Return the geometry with its final road, the candidates `static` and `road`, and the matched points."""
-    static, matched = dis, np.zeros_like(matches.voters)
+    static = dis
+    matched = np.zeros_like(matches.voters)
     if options.static_scene and geometry.status == "standing":
         still = geometry.camera.targets(np.zeros_like(pair.texture))
         static = add_local_offset(still, pair.pixels, matches.targets, matches.voters, matches.affinities)
@@ -113,14 +114,19 @@ def _add_labeled_objects(
     found: Proposals, matches: Matches, boxed: Region, prior: Map, hints: Hints, options: SceneOptions
 ) -> Proposals:
     """Give each label its motions, and leave the background in a box to the static scene."""
-    pair, static, ids, behind = found.pair, found.candidates.static, found.objects, found.behind
+    pair = found.pair
+    static = found.candidates.static
+    ids = found.objects
+    behind = found.behind
     affine, near, has_motion = move_objects(
         pair, matches, found.geometry.camera, static, options.near_objects, hints.bodies, prior > 0
     )
     if boxed.any():
         behind = find_background(pair, found.affinities, boxed, prior, static, near)
-        affine, near = np.where(behind, static, affine), np.where(behind, static, near)
-        ids, has_motion = ids * ~behind, has_motion & ~behind
+        affine = np.where(behind, static, affine)
+        near = np.where(behind, static, near)
+        ids = ids * ~behind
+        has_motion = has_motion & ~behind
         cut_outlines(found.affinities, ids * boxed)
     candidates = found.candidates._replace(affine=affine, near=near)
     return found._replace(candidates=candidates, objects=ids, has_object_motion=has_motion, behind=behind)
@@ -128,8 +134,11 @@ def _add_labeled_objects(
 
 def _add_unlabeled_objects(found: Proposals, fixed: Region) -> Proposals:
     """Search for motions where neither the static scene nor a labeled object matches."""
-    pair, before, labeled = found.pair, found.candidates, found.has_object_motion
-    explained, free = before.static, ~labeled & ~fixed
+    pair = found.pair
+    before = found.candidates
+    labeled = found.has_object_motion
+    explained = before.static
+    free = ~labeled & ~fixed
     if labeled.any():
         is_better = local_mean(pair.cost(before.near) - pair.cost(before.static), 9) < 0
         explained = np.where(is_better, before.near, before.static)

@@ -16,7 +16,9 @@ from semraft.scene.object_motion import Motion
 
 NEAR_POINTS = 500
 """The size on the half grid from which an object is also fitted as a rigid body."""
-_BORDER_PX, _MIN_MATCHES, _MAX_MATCHES = 16, 50, 1500
+_BORDER_PX = 16
+_MIN_MATCHES = 50
+_MAX_MATCHES = 1500
 
 
 def fit_rigid_body(
@@ -27,15 +29,18 @@ def fit_rigid_body(
     A body that `stands` has the epipole of the static scene.
     """
     pixels = pair.pixels[:, *box]
-    model, matches = motion.targets(pixels), _match_along(pair, box, motion)
+    model = motion.targets(pixels)
+    matches = _match_along(pair, box, motion)
     use = mask & pair.contains(matches) & (pair.local_cost(matches, box=box) < NEUTRAL_COST)
     use &= length(matches - model) < 4 + 0.15 * length(model - pixels)
     if motion.base and not stands:  # A track knows more about the points that leave than an extrapolation.
         leaves = mask & ~pair.contains(model)
-        matches, use = np.where(leaves, model, matches), use | leaves
+        matches = np.where(leaves, model, matches)
+        use |= leaves
     if use.sum() < _MIN_MATCHES:
         return model
-    camera, some = camera.at(*box), np.s_[..., :: -(-use.sum() // _MAX_MATCHES)]
+    camera = camera.at(*box)
+    some = np.s_[..., :: -(-use.sum() // _MAX_MATCHES)]
     if not stands:
         starts = to_pixels(camera.at_infinity)[:, use][some]
         camera = camera._replace(epipole=_fit_epipole(starts, matches[:, use][some]))
@@ -66,11 +71,13 @@ def _fit_epipole(
     starts: Float[np.ndarray, "2 N"], targets: Float[np.ndarray, "2 N"]
 ) -> Float32[np.ndarray, " 3"]:
     """Find the point in which the lines through all pairs of points meet, by reweighted least squares."""
-    unit_px, (x, y) = 300.0, targets.mean(axis=1)
+    unit_px = 300.0
+    x, y = targets.mean(axis=1)
     to_image = np.array([[unit_px, 0, x], [0, unit_px, y], [0, 0, 1]])
     points = (np.vstack([xy, np.ones(xy.shape[1])]) for xy in (starts, targets))
     first, second = (np.linalg.solve(to_image, one).T for one in points)
-    lines, weights = np.cross(first, second), np.ones(len(first))
+    lines = np.cross(first, second)
+    weights = np.ones(len(first))
     for _ in range(8):
         epipole = np.linalg.eigh((lines.T * weights) @ lines)[1][:, 0]
         norms = length(np.cross(first, epipole).T[:2]) + 1e-3

@@ -22,7 +22,9 @@ MAX_ROLL = 0.2
 """The largest slope of the horizon in the image."""
 MAX_MARKS_FRAC = 0.05
 """If more of the lanes has strong texture, the matches find the road, and the marks are mostly traffic."""
-_MIN_POINTS, _MAX_POINTS, _HYPOTHESES = 50, 1500, 200
+_MIN_POINTS = 50
+_MAX_POINTS = 1500
+_HYPOTHESES = 200
 
 
 def static_matches(pixels: Positions, camera: Camera, matches: Positions) -> tuple[Map, Map, Region]:
@@ -96,7 +98,8 @@ def verify_road(pair: ImagePair, camera: Camera, road: Map, marks: Region) -> Ma
 
 def _below_frac(pair: ImagePair, camera: Camera, matches: Positions, voters: Region, road: Map) -> float:
     grid = np.s_[::3, ::3]
-    pixels, targets = pair.pixels[:, *grid], matches[:, *grid]
+    pixels = pair.pixels[:, *grid]
+    targets = matches[:, *grid]
     parallax, px_per_unit, on_line = static_matches(pixels, camera.at(*grid), targets)
     use = voters[grid] & on_line & (road[grid] > 0)
     return float((use & (parallax < 0.9 * road[grid] - 1 / px_per_unit)).sum() / max(use.sum(), 1))

@@ -47,11 +47,12 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     evidence, costs = collect_evidence(proposals)
     with torch.inference_mode(), torch.autocast("cpu", enabled=False):
         logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous()
-        prior = logits.new_tensor(ROAD_PRIOR)[:, None, None] * (proposals.geometry.road is not None)
         if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
             is_ground = torch.from_numpy(to_cells(required(proposals.geometry.road)) > 0)
             logits[Candidates._fields.index("road")] += KNOWN_ROAD_PRIOR * is_ground
-        cells = _to_lanes(list((logits[:COUNT] + prior).softmax(dim=0).numpy()))
+        if proposals.geometry.road is not None:
+            logits[:COUNT] += logits.new_tensor(ROAD_PRIOR)[:, None, None]
+        cells = _to_lanes(list(logits[:COUNT].softmax(dim=0).numpy()))
         ratings = [
             _to_half_grid(logits[one].sigmoid().numpy(), pair.texture.shape) for one in (CONFIDENCE, MOVING)
         ]
@@ -67,7 +68,8 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     columns = ((x * to_pair[0, 0] + to_pair[0, 2]) / 2).clip(0, weights.shape[1] - 1)
     rows = ((y * to_pair[1, 1] + to_pair[1, 2]) / 2).clip(0, weights.shape[0] - 1)
     xs, ys = (_to_lanes([targets[axis] for targets in proposals.candidates]) for axis in (0, 1))
-    flow, given_share = np.empty_like(given), np.empty(given.shape[:2], np.float32)
+    flow = np.empty_like(given)
+    given_share = np.empty(given.shape[:2], np.float32)
     ids = np.zeros((0, 0), np.int32) if objects is None else np.ascontiguousarray(objects)
     scene_numba.blend_proposals(
         given,

@@ -14,8 +14,10 @@ from semraft.scene.evidence import CHANNELS, COUNT
 
 WEIGHTS = Path(__file__).with_name("selector.safetensors")
 """The included weights, which `python -m benchmarks.tools.train_selector` writes."""
-CONFIDENCE, MOVING = COUNT, COUNT + 1
-"""The output channels that follow the logits of the proposals."""
+CONFIDENCE = COUNT
+"""The output channel that follows the logits of the proposals."""
+MOVING = COUNT + 1
+"""The last output channel."""
 
 
 def _convolution(inputs: int, outputs: int, size: int = 3, stride: int = 1) -> nn.Module:

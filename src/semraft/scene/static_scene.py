@@ -23,10 +23,13 @@ LEAVING_FRAC = 0.7
 No match can confirm such flow, and a plane that is extrapolated to the border can tilt away to any depth.
 """
 MIN_KNOWN_POINTS = 50
-FLAT_SLOPE, MEASURED_SLOPE, MARK_SLOPE = 0.4, 0.7, 3.0
-"""Gradients along the epipolar lines, in gray levels per pixel. Below the first, a region is flat, and
-compression makes it match at zero flow. Above the second, a match is evidence for lower ground. Above
-the third, a point can confirm the road by itself."""
+FLAT_SLOPE = 0.4
+"""The gradient along the epipolar lines, in gray levels per pixel, below which a region is flat. Compression
+makes it match at zero flow."""
+MEASURED_SLOPE = 0.7
+"""The gradient above which a match is evidence for lower ground."""
+MARK_SLOPE = 3.0
+"""The gradient above which a point can confirm the road by itself."""
 
 
 def solve_static_scene(
@@ -39,10 +42,13 @@ def solve_static_scene(
     Returns:
         The target that each point would have if it were static, the mask of the matched points, and the road.
     """
-    camera, road, background = geometry.camera, geometry.road, matches.objects == 0
+    camera = geometry.camera
+    road = geometry.road
+    background = matches.objects == 0
     affinities = matches.affinities
     given, px_per_unit, on_line = static_matches(pair.pixels, camera, matches.targets)
-    slope, lowest = _slope_along_lines(pair, camera), np.full_like(given, -1e3)
+    slope = _slope_along_lines(pair, camera)
+    lowest = np.full_like(given, -1e3)
     if road is not None:
         is_flat = background & (road > 0) & (slope < FLAT_SLOPE)
         lowest = np.where(is_flat, road * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit, lowest)
@@ -53,13 +59,16 @@ def solve_static_scene(
     is_road_known = road is not None and not search_road
     found, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
     confirmed = known & (np.abs(found - given) * px_per_unit < SAME_PX)
-    parallax, known = np.where(confirmed, given, found), confirmed | (reliable & matches.usable)
+    parallax = np.where(confirmed, given, found)
+    known = confirmed | (reliable & matches.usable)
     targets = camera.targets(parallax)
     measured = known & background & (length(targets - pair.pixels) > 1)
-    if search_road and (better := find_road(pair, camera, targets, measured & matches.textured)) is not None:
-        road = better
-    if search_road and road is not None:
-        road = verify_road(pair, camera, road, background & matches.usable & (slope > MARK_SLOPE))
+    if search_road:
+        better = find_road(pair, camera, targets, measured & matches.textured)
+        if better is not None:
+            road = better
+        if road is not None:
+            road = verify_road(pair, camera, road, background & matches.usable & (slope > MARK_SLOPE))
 
     floor = np.full_like(given, -1e3)
     if road is not None:

@@ -12,7 +12,8 @@ from semraft.scene.camera import HYPOTHESES, Camera, fit_motion, nearest_rotatio
 from semraft.scene.matching import ImagePair, Map, Positions, Region, length, transform
 from semraft.scene.road import find_road
 
-MIN_POINTS, MAX_POINTS = 60, 2000
+MIN_POINTS = 60
+MAX_POINTS = 2000
 PLANE_PX = 1.0
 """Maximum reprojection error of an inlier of a homography."""
 STANDING_FRAC = 0.85
@@ -21,8 +22,10 @@ MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
 ROCKING_PX = 4.0
 """The largest flow of the background of a camera that is known to stand."""
-STILL_PX, MIN_FLOWING_FRAC = 0.5, 0.15
-"""The flow below which a match may be fixed to the camera, and the fraction of others that a drive needs."""
+STILL_PX = 0.5
+"""The flow below which a match may be fixed to the camera."""
+MIN_FLOWING_FRAC = 0.15
+"""The fraction of the matches that must have more flow in a drive."""
 
 
 class TwoView(NamedTuple):
@@ -72,12 +75,14 @@ def _fit_standing(
     pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix
 ) -> tuple[TwoView, float]:
     """Fit a camera that only rotates, and return it with the fraction of the matches that fit it."""
-    points, plane_frac = _sample_matches(pair, matches, use), 0.0
+    points = _sample_matches(pair, matches, use)
+    plane_frac = 0.0
     homography: Matrix = np.eye(3)
     if len(points[0]) >= MIN_POINTS:
         found, on_plane = cv2.findHomography(*points, cv2.RANSAC, PLANE_PX, maxIters=HYPOTHESES)
         if found is not None:
-            homography, plane_frac = found, float(on_plane.mean())
+            homography = found
+            plane_frac = float(on_plane.mean())
     rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
     camera = Camera(transform(homography, pair.pixels), np.zeros(3, np.float32))
     reason = f"{plane_frac:.0%} of the matches fit one homography"
@@ -130,7 +135,8 @@ def _with_known_road(pair: ImagePair, drive: TwoView | None, known: RoadMotion) 
     if drive is not None and (is_road := plane[some] > 0).any():
         targets = camera.targets(plane)
         parallax, _ = drive.camera.parallax(targets)
-        targets, pixels = targets[:, *some], pair.pixels[:, *some]
+        targets = targets[:, *some]
+        pixels = pair.pixels[:, *some]
         apart_px = length(drive.camera.at(*some).targets(parallax[some]) - targets)
         apart = apart_px / (1 + 0.05 * length(targets - pixels))
         if np.percentile(apart[is_road], 80) < 1 and np.median(parallax[some][is_road]) > 0:

@@ -34,16 +34,22 @@ MIN_PATCH_CORRELATION = 0.7
 MIN_MATCHES = 6
 """Minimum number of consistent matches for a motion proposal."""
 MAX_PROPOSALS = 12
-AGREE_PX, MAX_STRAIN = 3.0, 0.2
-"""Maximum flow difference between matches of one object: a constant, plus a fraction of their distance."""
+AGREE_PX = 3.0
+"""Maximum flow difference between matches of one object."""
+MAX_STRAIN = 0.2
+"""The fraction of the matches' distance that is added to that difference."""
 NEIGHBOR_PX = 80
 ABOVE_HORIZON_FRAC = 0.15
 """Traffic has patches below this fraction of the image's height above the horizon."""
 HULL_BONUS = 0.15
 """Where motions overlap, one is favored inside the convex hull of its matches."""
 
-_PATCH, _CORNERS, _CANDIDATES = 9, 800, 6000
-"""The patch size on the half grid, and the numbers of patches that are sampled in image 1 and image 2."""
+_PATCH = 9
+"""The side of a patch on the half grid."""
+_CORNERS = 800
+"""The number of patches that are sampled in image 1."""
+_CANDIDATES = 6000
+"""The number of patches that are sampled in image 2."""
 _FULL_POINTS = 115_000
 """A half grid with fewer points gets fewer patches, in proportion to its side."""
 _BAND = 16
@@ -78,7 +84,9 @@ def find_unlabeled_objects(
     if geometry.status == "driving" and geometry.road is None:
         # This may be no street, and repeated patterns match too, so only crossing traffic is proposed.
         is_new &= (np.abs(own[1]) < np.abs(own[0]) / 4) & (length(own) > _PATCH)
-    targets, cost, hulls = explained.copy(), np.full(free.shape, np.inf, np.float32), np.zeros_like(free)
+    targets = explained.copy()
+    cost = np.full(free.shape, np.inf, np.float32)
+    hulls = np.zeros_like(free)
     for affine, points in _propose_motions(starts[:, is_new], ends[:, is_new]):
         around = (points[..., None] + np.mgrid[-4:5:2, -4:5:2].reshape(2, 1, -1)).reshape(2, -1)
         around = around.astype(np.float32)
@@ -95,8 +103,9 @@ def find_unlabeled_objects(
 
 def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) -> tuple[Points, Points]:
     """Match corners of image 1 with image 2 by mutual best correlation, in regions below the row `top`."""
-    region1, region2, share = region1[top:], region2[top:], 1 - top / len(region1)
-    share *= min(pair.texture.size / _FULL_POINTS, 1) ** 0.5
+    share = (1 - top / len(region1)) * min(pair.texture.size / _FULL_POINTS, 1) ** 0.5
+    region1 = region1[top:]
+    region2 = region2[top:]
     image1, image2 = (_halve(features)[top:] for features in pair.features)
     corners = cv2.goodFeaturesToTrack(image1, round(share * _CORNERS), 1e-3, 2, mask=region1.astype(np.uint8))
     # All textured pixels of image 2 are candidates, because a corner detector does not select the same points
@@ -107,12 +116,16 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) 
         return np.zeros((2, 0), np.float32), np.zeros((2, 0), np.float32)
     if len(places) > (count := round(share * _CANDIDATES)):
         places = places[texture[places] >= np.partition(texture[places], -count)[-count]]
-    first, second = corners[:, 0].T.astype(np.int32), np.stack(np.divmod(places, image2.shape[1])[::-1])
-    best, best_scores = np.zeros(first.shape[1], np.intp), np.zeros(first.shape[1], np.float32)
+    first = corners[:, 0].T.astype(np.int32)
+    second = np.stack(np.divmod(places, image2.shape[1])[::-1])
+    best = np.zeros(first.shape[1], np.intp)
+    best_scores = np.zeros(first.shape[1], np.float32)
     reach = MAX_SEARCH_PX // 2, MAX_SEARCH_PX // 6
     second = second[:, np.lexsort((second[0], second[1] // _BAND))].astype(np.int32)
     second = np.pad(second, ((0, 0), (0, -len(places) % matching_numba.BLOCK)), "edge")
-    first, second, rivals = first.copy(), second.copy(), np.zeros(second.shape[1], np.float32)
+    first = first.copy()
+    second = second.copy()
+    rivals = np.zeros(second.shape[1], np.float32)
     patches1 = np.concatenate(_patches(image1, first).transpose(0, 2, 1))[: len(best)].copy()
     patches2 = _patches(image2, second)
     matching_numba.best_correlations(patches1, patches2, first, second, *reach, best, best_scores, rivals)
@@ -138,10 +151,12 @@ def _patches(image: Map, points: np.ndarray) -> Float32[np.ndarray, "blocks pixe
 
 def _propose_motions(starts: Points, ends: Points) -> Iterator[tuple[Affine, Points]]:
     """Yield the affine motions of groups of neighboring matches, the largest first, each with its matches."""
-    starts, ends = np.ascontiguousarray(starts), np.ascontiguousarray(ends)
+    starts = np.ascontiguousarray(starts)
+    ends = np.ascontiguousarray(ends)
     apart_px, flows_apart_px = (length(one[:, None] - one[..., None]) for one in (starts, ends - starts))
     agree = (apart_px < NEIGHBOR_PX) & (flows_apart_px < AGREE_PX + MAX_STRAIN * apart_px)
-    is_near, unused = apart_px < NEIGHBOR_PX / 2, np.ones(starts.shape[1], bool)
+    is_near = apart_px < NEIGHBOR_PX / 2
+    unused = np.ones(starts.shape[1], bool)
     for _ in range(MAX_PROPOSALS):
         support = np.count_nonzero(agree[unused], axis=0) * unused
         if support.max(initial=0) < MIN_MATCHES:

@@ -11,7 +11,7 @@ from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
 from semraft.drive.camera.agreement import adopt_travel
-from semraft.drive.camera.depth import use_known_depth
+from semraft.drive.camera.depth import _carry_forward, use_known_depth
 from semraft.drive.camera.fixed_parts import KEPT_SEARCHES, find_fixed_parts
 from semraft.drive.camera.follower import CameraFollower, warm_up
 from semraft.drive.camera.road import road_homography
@@ -190,6 +190,16 @@ def test_depth_that_was_measured_two_pairs_ago_fills_a_hole():
     old, new = (np.linalg.norm(one.flow - pair.sample.flow, axis=2) for one in (scene, corrected))
     assert new[hole].mean() < 0.2 * old[hole].mean()
     assert new[~hole].mean() < 0.1
+
+
+@pytest.mark.parametrize("shift", [-10, 10])
+def test_carried_depth_keeps_the_nearest_of_the_points_that_land_together(shift):
+    depth = np.full((30, 60), 0.01, np.float32)
+    depth[10:20, 25:35] = 0.2
+    targets = np.indices(depth.shape, np.float32)[::-1].copy()
+    targets[0, 10:20, 25:35] += shift
+    carried = _carry_forward(depth, np.ones_like(depth), targets).inverse_depth
+    np.testing.assert_allclose(carried[12:18, 27 + shift : 33 + shift], 0.2)
 
 
 def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():

@@ -39,7 +39,7 @@ class Track(NamedTuple):
     corners: dict[int, np.ndarray]
 
 
-class Drive:
+class RawDrive:
     """The calibration, poses and tracked boxes of a drive, all for the left color camera.
 
     Attributes:
@@ -138,11 +138,11 @@ def index(root: Path, split: str) -> FlowDataset:
     return pairs.make_dataset("kitti-raw", split, candidates, listing, read, sparse=True)
 
 
-def _read(pair: Pair, choose: Choose, drives: dict[Path, Drive]) -> pairs.Fields:
+def _read(pair: Pair, choose: Choose, drives: dict[Path, RawDrive]) -> pairs.Fields:
     """Compute the flow of a whole pair and return a window of it. `drives` caches the drives."""
     files, folder = pair.files, pair.files["image1"].parents[2]
     if folder not in drives:
-        drives[folder] = Drive(folder)
+        drives[folder] = RawDrive(folder)
     image1, image2 = read_image(files["image1"]), read_image(files["image2"])
     size = image1.shape[0], image1.shape[1]
     part = FramePart(choose(size), size, files["image1"].name)

@@ -16,13 +16,16 @@ from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.kernels.cpu.drive_numba import trace_path
 from semraft.scene.matching import Gray, Map, Region, dilate, sample
 
-MEMORY_FRAMES, RECENT_FRAMES = 75, 5
+MEMORY_FRAMES = 75
 """The means cover about this many frames of driving."""
+RECENT_FRAMES = 5
+"""The mean that follows reflections covers about this many."""
 EDGE_NOISE = 0.7
 """The gradient in gray levels per pixel below which an edge is too faint to count as persistent."""
-MIN_PERSISTENCE, CHANCE = 0.25, 1.4
-"""On the outline of a fixed part, the mean of n frames keeps this fraction of the squared gradient, plus
-`CHANCE` / n."""
+MIN_PERSISTENCE = 0.25
+"""On the outline of a fixed part, the mean image keeps this fraction of the squared gradient."""
+CHANCE = 1.4
+"""This number, divided by the number of frames, is added to that fraction."""
 MIN_FRAMES = 10
 """Text is searched for after this many frames, and so is a hood if no road shows where the hood ends."""
 FIXED_EVERY = 8
@@ -37,18 +40,24 @@ SALIENCE = 2.0
 """The hood's outline must exceed the persistent edges above it by about this factor."""
 MAX_TRANSMISSION = 0.3
 """An outline is a reflection's if this fraction of the road's agreement continues below it."""
-WINDOW_PX, MIN_REFLECTION = 21, 0.1
-"""Reflections count where their mean squared gradient in a window of this side is above this value."""
+WINDOW_PX = 21
+"""The side of the window in which reflections are measured."""
+MIN_REFLECTION = 0.1
+"""Reflections count where their mean squared gradient is above this value."""
 MIN_VEILED_DIP = 0.05
 """Reflections veil the road from this angle below the horizon on, in radians."""
-DARK_LEVEL, DARK_SPREAD = 45, 4.0
-"""The largest mean and standard deviation of the gray level of a bar or a matte part."""
+DARK_LEVEL = 45
+"""The largest mean gray level of a bar or a matte part."""
+DARK_SPREAD = 4.0
+"""The largest standard deviation of its gray level."""
 DARK_GRADIENT = 1.5
 """The least gradient of its outline, which is steeper than the glow of a town in the sky."""
 CLEAR_VIEW = 0.2
 """Within this angle of the heading in radians, distant things hardly move, and nothing is taken as fixed."""
-TEXT_GRADIENT, TEXT_CONTRAST = 8.0, 60
-"""Text has at least this gradient in two directions, and this range of gray levels."""
+TEXT_GRADIENT = 8.0
+"""Text has at least this gradient in two directions."""
+TEXT_CONTRAST = 60
+"""Text has at least this range of gray levels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +95,8 @@ def add_agreement(exposure: Exposure, grays: list[Gray], road: RoadMotion) -> Ma
     homography = road_homography(road)
     # Compare in the image in which the road is nearer, and all of it is seen.
     if road.camera.translation[2] < 0:
-        near, far, homography = far, near, np.linalg.inv(homography)
+        near, far = far, near
+        homography = np.linalg.inv(homography)
     flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
     product = near * cv2.warpPerspective(far, homography, near.shape[::-1], flags=flags)
     return _blend(exposure.agreement, product, exposure.frames - 1)
@@ -120,7 +130,9 @@ def learn_fixed_parts(
     road: RoadMotion | None,
 ) -> tuple[Exposure, FixedParts]:
     """Add a pair in which the camera drives to the means, and search them if that is due."""
-    exposure = expose(before or expose(None, grays[0]), grays[1])
+    if before is None:
+        before = expose(None, grays[0])
+    exposure = expose(before, grays[1])
     if road is not None:
         exposure = replace(exposure, agreement=add_agreement(exposure, grays, road))
     if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
@@ -166,8 +178,9 @@ def find_fixed_parts(exposure: Exposure, camera: CameraMotion, before: FixedPart
         lasting = across & (persistence > 2 * needed) & ~dilate(fixed, 9)
         reflection = cv2.blur(kept * lasting, (WINDOW_PX, WINDOW_PX))
     # A hood's outline vanishes for a while if the paint mirrors something of the road's brightness.
-    found = fixed * np.float32(exposure.frames >= MIN_FRAMES)
-    support = np.maximum(found, before.support - 1 / KEPT_SEARCHES)
+    support = np.maximum(before.support - 1 / KEPT_SEARCHES, 0)
+    if exposure.frames >= MIN_FRAMES:
+        support[fixed] = 1
     return FixedParts(dilate(fixed | (support > 0), 3), reflection, support)
 
 
@@ -233,7 +246,8 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map) -> Region:
         on_edge = dilate(edges > 0.5, 3)[path, columns]
         changes = np.flatnonzero(np.diff(np.r_[False, path < floor - 1, False]))
         for start, stop in zip(changes[::2], changes[1::2], strict=True):
-            line, seen = (path[start:stop], columns[start:stop]), on_edge[start:stop].mean()
+            line = (path[start:stop], columns[start:stop])
+            seen = on_edge[start:stop].mean()
             is_long = stop - start > (0.1 if start == 0 or stop == len(path) else 0.3) * len(path)
             is_opaque = through[line].sum() < 0.3 + MAX_TRANSMISSION * np.square(road_above[line]).sum()
             # A chain of reflections has gaps and corners.

@@ -32,7 +32,8 @@ def confirm_moving(previous: Scene, scene: Scene, objects: ObjectIds | None) -> 
     unlabeled = scene.moving if objects is None else scene.moving & (resize_mask(objects, size) == 0)
     if not unlabeled.any():
         return scene
-    parts, moving = number_parts(unlabeled)[unlabeled], scene.moving.copy()
+    parts = number_parts(unlabeled)[unlabeled]
+    moving = scene.moving.copy()
     confirmed = np.bincount(parts, resize_mask(_carry_forward(previous), size)[unlabeled])
     moving[unlabeled] = (confirmed >= MIN_CONFIRMED_FRAC * np.bincount(parts))[parts]
     return replace(scene, moving=moving)

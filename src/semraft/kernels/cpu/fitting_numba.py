@@ -61,7 +61,8 @@ def align_motion(features, wanted, terms, base, slope_gain, coefficients):
 
     `features` (H, W, 4) hold the brightness, and its slopes times `slope_gain`. `terms` is (N, M).
     """
-    (height, width), count = features.shape[:2], terms.shape[1]
+    height, width = features.shape[:2]
+    count = terms.shape[1]
     equation = np.empty(2 * count + 1)
     for _ in range(8):
         system = np.zeros((2 * count, 2 * count + 1))
@@ -81,7 +82,8 @@ def align_motion(features, wanted, terms, base, slope_gain, coefficients):
                     equation[k], equation[count + k] = found[1] * term, found[2] * term
                 miss = equation[2 * count] = wanted[point] - found[0]
                 _add_equation(system, equation, 1 / (1 + (miss / 0.3) ** 2))
-        damping, largest = 1e-6, 0.0
+        damping = 1e-6
+        largest = 0.0
         for k in range(2 * count):
             damping += 1e-3 * system[k, k] / (2 * count)
         for k in range(2 * count):
@@ -100,17 +102,20 @@ def grow_group(starts, ends, is_near, tolerance_px, least, motion, group):
     In each round, `group` becomes the matches that fit and that are near a member that fits. The fit tends
     toward a translation where the matches span only a few pixels.
     """
-    fits, equation = np.empty_like(group), np.ones(4)
+    fits = np.empty_like(group)
+    equation = np.ones(4)
     for _ in range(4):
         for at in range(len(group)):
             x = motion[0, 0] * starts[0, at] + motion[0, 1] * starts[1, at] + motion[0, 2] - ends[0, at]
             y = motion[1, 0] * starts[0, at] + motion[1, 1] * starts[1, at] + motion[1, 2] - ends[1, at]
             fits[at] = x * x + y * y < tolerance_px**2
-        seeds, size = [at for at in range(len(group)) if group[at] and fits[at]], 0
+        seeds = [at for at in range(len(group)) if group[at] and fits[at]]
+        size = 0
         for at in range(len(group)):
             group[at] = False
-            for seed in seeds[: len(seeds) * fits[at]]:
-                group[at] |= is_near[at, seed]
+            if fits[at]:
+                for seed in seeds:
+                    group[at] |= is_near[at, seed]
             size += group[at]
         if size < least:
             return False
@@ -134,7 +139,10 @@ def fit_epipolar(first, second, focal_px, scale_px, precision, expected, rotatio
     The step (6) is in the rotation and the translation. The loss is Cauchy's with the scale `scale_px`. The
     translation has a Gaussian prior with the mean `expected` and the inverse variances `precision` (3).
     """
-    t, ray, row, system = translation, np.empty(3), np.empty(7), np.eye(6, 7)
+    t = translation
+    ray = np.empty(3)
+    row = np.empty(7)
+    system = np.eye(6, 7)
     for axis in range(3):
         system[3 + axis, 3 + axis] = precision[axis]
         system[3 + axis, 6] = precision[axis] * (expected[axis] - t[axis])

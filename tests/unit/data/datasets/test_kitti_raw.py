@@ -1,5 +1,7 @@
 """KITTI raw and `lidar_flow`, on a rendered drive whose flow is known exactly."""
 
+from itertools import product
+
 import cv2
 import numpy as np
 import pytest
@@ -7,7 +9,7 @@ from scipy.spatial.transform import Rotation
 
 import semraft
 from semraft.cli.main import run
-from semraft.data.datasets.kitti_raw import Drive
+from semraft.data.datasets.kitti_raw import RawDrive, Track
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.sample import DamagedFile, Window
 from tests.helpers import REAL_DATA, needs_real_data
@@ -135,7 +137,7 @@ def test_wrong_arrays_are_named(name, value):
 
 def test_a_drive_gives_its_poses_untwisted_scans_and_flow(tmp_path):
     folder = write_drive(tmp_path)
-    drive = Drive(folder)
+    drive = RawDrive(folder)
     step = np.linalg.solve(drive.poses[2], drive.poses[1])
     np.testing.assert_allclose(step, np.linalg.solve(camera_pose(2), camera_pose(1)), atol=1e-5)
     assert np.abs(apply(camera_pose(1), drive.scan(1))[:, 0] - 20).max() < 0.005  # 0.1 m if left twisted.
@@ -181,12 +183,19 @@ def test_boxes_remove_only_moving_objects(tmp_path, file, speed):
     bottom = apply(IMU_TO_LIDAR @ np.linalg.inv(imu_pose(0)), np.array([12, 3, 0]))
     corner = apply(LIDAR_TO_CAMERA @ matrix((0, 0, 0.5), bottom), np.array([2, 0.8, 1.5]))
     # The boxes of the two files turn about slightly different axes.
-    assert np.linalg.norm(Drive(folder).tracks[0].corners[0] - corner, axis=1).min() < 0.07
+    assert np.linalg.norm(RawDrive(folder).tracks[0].corners[0] - corner, axis=1).min() < 0.07
     x, y, z = K @ apply(np.linalg.inv(camera_pose(1)), np.array([12 + speed, 3, 0.75]))
     around = semraft.open_dataset("kitti-raw", tmp_path)[1].valid[int(y / z) - 8 :, int(x / z) - 8 :][
         :16, :16
     ]
     assert around.any() == (speed == 0)
+
+
+@pytest.mark.parametrize("kind", ["Car", "Pedestrian", "Person_sitting", "Cyclist"])
+def test_only_a_vehicle_that_keeps_its_place_counts_as_static(tmp_path, kind):
+    box = np.array(list(product((11, 12), (2, 3), (0, 1.7))))
+    corners = {time: apply(np.linalg.inv(camera_pose(time)), box) for time in range(4)}
+    assert RawDrive(write_drive(tmp_path)).moves(Track(kind, corners), 1) == (kind != "Car")
 
 
 def test_a_detectors_labels_get_a_background(tmp_path):
