@@ -1,9 +1,9 @@
 """Opening and closing of a training session: its checks, its first files, and the checkpoint on exit."""
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ from tqdm import tqdm
 from semraft import distributed, runtime
 from semraft.config import RunConfig, load_config, to_json
 from semraft.config.recipes import RECIPES
-from semraft.data.loader import usable_workers
+from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import training_overlap
@@ -55,113 +55,177 @@ def open_session(
     draw_seed: int | None,
 ) -> Iterator[Session]:
     """Open a new or resumed run for training. See `loop.train` for the arguments."""
-    is_main = processes.is_main
     with ExitStack() as held:
-        with by_all(processes):  # Run every check that can reject the run, without writing anything.
-            is_locked = is_main and (resume or (run / LOCK).exists())
-            if is_locked:
-                held.enter_context(lock_run(run))
-            config = _checked_config(asked, run, resume, device, is_main)
-            training, weights = run_data.checked_training_data(config)
-            validation, left_out = run_data.checked_validation_data(config)
-            validation = {**validation, **run_data.training_draws(config.data, training)}
-            if resume and is_main and (run / directory.ENVIRONMENT).exists():
-                recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
-                run_data.require_same_data(recorded, training, validation, config.data.damaged)
-            seed = config.seed if draw_seed is None else draw_seed
-            data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
-            workers = usable_workers(training, data, config.optim.batch // processes.count)
-            data = replace(data, workers=workers)
-            # A resumed run loads its checkpoint, and the weights that it started from may be gone. Its
-            # optimizer has the parameters of all terms, including terms that a rollback has dropped.
-            model = replace(config.model, weights="") if resume else config.model
-            state = initial_state(replace(config, model=model, loss=asked.loss), device)
-            if resume:
-                state.restore(run, device, leads=False)
-                state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
-                _require_finished_extension(run, asked, state.step)
-            elif is_main:
-                record = runtime.environment_record(device, config.precision, processes)
-                record["loader_workers"] = workers
-                # Heads are left out, because variants of one seed share all other weights.
-                tensors, is_raft = state.model.state_dict().items(), isinstance(state.model, RAFT)
-                shared = {name: value for name, value in tensors if not (is_raft and is_of_head(name))}
-                record["fingerprints"] = fingerprints(config, shared, training, weights, seed)
-                record |= run_data.data_record(training, validation, left_out)
-                _add_setup(record, config, state, validation)
-            # From here on a signal must stop the session cleanly, because loader workers must be shut down.
-            is_asked = held.enter_context(asked_to_stop(processes))
-            place = processes.rank, processes.count, device
-            source = open_batches(training, weights, data, seed, config.optim, state.step, *place)
-            first = next_batch(held.enter_context(closing(source)))
-            if isinstance(first, Exception):
-                raise first
         with by_all(processes):
-            if first is not None:
-                try_plugin_parts(state, first.batch, config)
+            prepared = _prepare(asked, run, resume, device, processes, open_batches, draw_seed, held)
+        with by_all(processes):
+            if prepared.first is not None:
+                try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
-            tracker, clearml = None, None
-            if is_main:
-                if not is_locked:
-                    held.enter_context(lock_run(run))
-                inform(runtime.describe_device(device, config.precision, processes, workers))
-                if resume:
-                    state.truncate_records(run)
-                    record_plugin_changes(run, state, config)
-                    _record_extension(run, asked, device, processes)
-                else:
-                    _write_run(run, config, record)
-                    keep_start(state, run, config)
-                if config.tracker == "clearml":
-                    clearml = ClearMLSession(run, state.step + 1, config.clearml_project)
-                tracker = directory.Tracker(run, state.step + 1, [clearml] if clearml else [])
-                held.enter_context(tracker)
-            if clearml:  # This runs on exit, before the tracker closes the task.
-                held.push(
-                    lambda _, error, __: clearml.record_outcome(error, state.step == config.optim.steps)
-                )
-            monitor = Monitor(
-                run=run,
-                config=config,
-                model=state.model,
-                optimizer=state.optimizer,
-                scaler=state.scaler,
-                statistics=state.statistics,
-                step=state.step,
-                tracker=tracker,
-            )
-            held.enter_context(closing(monitor))
-            progress = tqdm(total=config.optim.steps, initial=state.step, unit="step", disable=not is_main)
-            session = Session(
-                run=run,
-                config=config,
-                processes=processes,
-                state=state,
-                source=source,
-                upcoming=first,
-                validation=validation,
-                tracker=tracker,
-                monitor=monitor,
-                progress=held.enter_context(progress),
-                is_late=is_late,
-                is_asked=is_asked,
-                saved_step=state.step,
-                clearml=clearml,
-            )
-        del first  # The batch occupies shared memory.
-        state.share(device)
-        state.model.train()
+            session = _begin(prepared, asked, run, device, processes, is_late, held)
+        del prepared  # It holds the first batch, which occupies shared memory.
+        session.state.share(device)
+        session.state.model.train()
         try:
-            state.end_step()
+            session.state.end_step()
             session.validate_start()
             yield session
         except BaseException as error:
             session.save_on_exit(error)
             if isinstance(error, NoShare):
-                monitor.judge(stopped=True)
+                session.monitor.judge(stopped=True)
             if isinstance(error, KeyboardInterrupt):
                 raise TrainingStopped(session.stopped()) from None
             raise
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _Prepared:
+    """A run that has passed all checks but has not written any files yet."""
+
+    config: RunConfig
+    state: TrainingState
+    validation: Validation
+    source: Generator[TrainingBatch, None, None]
+    first: TrainingBatch | None
+    is_asked: Callable[[], bool]
+    is_locked: bool
+    workers: int
+    record: dict[str, Any] | None
+    """The content of environment.json for a new run. None for a resumed run and in all other processes."""
+
+
+def _prepare(
+    asked: RunConfig,
+    run: Path,
+    resume: bool,
+    device: torch.device,
+    processes: distributed.Processes,
+    open_batches: OpenBatches,
+    draw_seed: int | None,
+    held: ExitStack,
+) -> _Prepared:
+    """Read the data, the weights and the first batch, and run every check that can reject the run.
+
+    Everything that must be closed at the end of the session is added to `held`.
+    """
+    is_locked = processes.is_main and (resume or (run / LOCK).exists())
+    if is_locked:
+        held.enter_context(lock_run(run))
+    config = _checked_config(asked, run, resume, device, processes.is_main)
+    training, weights = run_data.checked_training_data(config)
+    validation, left_out = run_data.checked_validation_data(config)
+    validation = {**validation, **run_data.training_draws(config.data, training)}
+    if resume and processes.is_main and (run / directory.ENVIRONMENT).exists():
+        recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
+        run_data.require_same_data(recorded, training, validation, config.data.damaged)
+    seed = config.seed if draw_seed is None else draw_seed
+    data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
+    workers = usable_workers(training, data, config.optim.batch // processes.count)
+    data = replace(data, workers=workers)
+    # A resumed run loads its checkpoint, and the weights that it started from may be gone. Its optimizer has
+    # the parameters of all terms, including terms that a rollback has dropped.
+    model = replace(config.model, weights="") if resume else config.model
+    state = initial_state(replace(config, model=model, loss=asked.loss), device)
+    record = None
+    if resume:
+        state.restore(run, device, leads=False)
+        state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
+        _require_finished_extension(run, asked, state.step)
+    elif processes.is_main:
+        record = runtime.environment_record(device, config.precision, processes)
+        record["loader_workers"] = workers
+        record["fingerprints"] = fingerprints(config, _weights_without_heads(state), training, weights, seed)
+        record |= run_data.data_record(training, validation, left_out)
+        _add_setup(record, config, state, validation)
+    # From here on a signal must stop the session cleanly, because loader workers must be shut down.
+    is_asked = held.enter_context(asked_to_stop(processes))
+    source = open_batches(
+        training, weights, data, seed, config.optim, state.step, processes.rank, processes.count, device
+    )
+    held.enter_context(closing(source))
+    first = next_batch(source)
+    if isinstance(first, Exception):
+        raise first
+    return _Prepared(
+        config=config,
+        state=state,
+        validation=validation,
+        source=source,
+        first=first,
+        is_asked=is_asked,
+        is_locked=is_locked,
+        workers=workers,
+        record=record,
+    )
+
+
+def _begin(
+    prepared: _Prepared,
+    asked: RunConfig,
+    run: Path,
+    device: torch.device,
+    processes: distributed.Processes,
+    is_late: Callable[[], bool],
+    held: ExitStack,
+) -> Session:
+    """Write the records of a new or an extended run, and open its trackers and its monitor."""
+    config = prepared.config
+    state = prepared.state
+    tracker = None
+    clearml = None
+    if processes.is_main:
+        if not prepared.is_locked:
+            held.enter_context(lock_run(run))
+        inform(runtime.describe_device(device, config.precision, processes, prepared.workers))
+        if prepared.record is None:
+            state.truncate_records(run)
+            record_plugin_changes(run, state, config)
+            _record_extension(run, asked, device, processes)
+        else:
+            _write_run(run, config, prepared.record)
+            keep_start(state, run, config)
+        if config.tracker == "clearml":
+            clearml = ClearMLSession(run, state.step + 1, config.clearml_project)
+        tracker = held.enter_context(directory.Tracker(run, state.step + 1, [clearml] if clearml else []))
+    if clearml:  # This runs on exit, before the tracker closes the task.
+        held.push(lambda _, error, __: clearml.record_outcome(error, state.step == config.optim.steps))
+    monitor = Monitor(
+        run=run,
+        config=config,
+        model=state.model,
+        optimizer=state.optimizer,
+        scaler=state.scaler,
+        statistics=state.statistics,
+        step=state.step,
+        tracker=tracker,
+    )
+    held.enter_context(closing(monitor))
+    progress = tqdm(total=config.optim.steps, initial=state.step, unit="step", disable=not processes.is_main)
+    return Session(
+        run=run,
+        config=config,
+        processes=processes,
+        state=state,
+        source=prepared.source,
+        upcoming=prepared.first,
+        validation=prepared.validation,
+        tracker=tracker,
+        monitor=monitor,
+        progress=held.enter_context(progress),
+        is_late=is_late,
+        is_asked=prepared.is_asked,
+        saved_step=state.step,
+        clearml=clearml,
+    )
+
+
+def _weights_without_heads(state: TrainingState) -> dict[str, torch.Tensor]:
+    """Return the weights that all variants of one seed share."""
+    is_raft = isinstance(state.model, RAFT)
+    return {
+        name: value for name, value in state.model.state_dict().items() if not (is_raft and is_of_head(name))
+    }
 
 
 def _checked_config(
