@@ -8,9 +8,10 @@ import numpy as np
 import pytest
 
 from semraft.drive.camera.travel import Travel
+from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.labels import mark_moving, useful_labels
 from semraft.drive.objects.motions import describe_objects
-from semraft.drive.objects.tracks import CameraFacts, follow_objects
+from semraft.drive.objects.tracks import LOST_S, follow_objects
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.objects import Instances
 from tests.unit.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
@@ -32,7 +33,7 @@ def frame(depth_m, right_m=-0.9, drop_m=0.0, jitter_px=0, is_blank=False):
     return image.astype(np.uint8), Instances(ids, ("car",), track_ids=np.array([7]))
 
 
-def view_of(camera_m_s, duration_s=0.1):
+def facts_of(camera_m_s, duration_s=0.1):
     distance_m = None if camera_m_s is None else camera_m_s * duration_s
     travel = Travel(camera=CAMERA, distance_m=distance_m, distance_std_m=0.02, duration_s=duration_s)
     return CameraFacts(travel, LENS, np.array([0, 1.0, 0]), CAMERA_HEIGHT_M, True)
@@ -41,8 +42,8 @@ def view_of(camera_m_s, duration_s=0.1):
 def follow(frames, camera_m_s, durations_s=None):
     readings, tracks = [], {}
     for at, ((image1, objects), (image2, _)) in enumerate(pairwise(frames)):
-        view = view_of(camera_m_s, 0.1 if durations_s is None else durations_s[at])
-        (reading,), tracks = follow_objects(tracks, objects, (image1, image2), view)
+        facts = facts_of(camera_m_s, 0.1 if durations_s is None else durations_s[at])
+        (reading,), tracks = follow_objects(tracks, objects, (image1, image2), facts)
         readings.append(reading)
     return readings, tracks
 
@@ -76,8 +77,8 @@ def test_an_outline_that_was_only_carried_does_not_measure_the_distance():
     # A car enters the view, and its cut mask moves away from the border until the detector runs again.
     frames, tracks = [frame(12, jitter_px=14 * (at < 3)) for at in range(8)], {}
     for at, ((image1, objects), (image2, _)) in enumerate(pairwise(frames)):
-        view = view_of(8)._replace(is_carried=at < 3)
-        (reading,), tracks = follow_objects(tracks, objects, (image1, image2), view)
+        facts = facts_of(8)._replace(is_carried=at < 3)
+        (reading,), tracks = follow_objects(tracks, objects, (image1, image2), facts)
     assert reading.distance_m == pytest.approx(12, rel=0.08)
     assert follow(frames, 8)[0][-1].distance_m > 14
 
@@ -101,7 +102,7 @@ def test_a_repeated_pair_repeats_the_reading_and_leaves_the_state():
     frames = [frame(depth) for depth in (14, 13.5, 13, 12.5)]
     readings, tracks = follow(frames, 10)
     image, objects = frames[-1]
-    (again,), later = follow_objects(tracks, objects, (image, image), view_of(0)._replace(is_repeated=True))
+    (again,), later = follow_objects(tracks, objects, (image, image), facts_of(0)._replace(is_repeated=True))
     assert later is tracks
     assert (again.moves, again.speed_m_s) == (True, readings[-1].speed_m_s)
     assert again.time_to_collision_s == pytest.approx(2.5, rel=0.1)
@@ -124,18 +125,18 @@ def test_a_small_parked_car_is_static_scene_whatever_the_pair_says():
 
 
 def test_an_object_that_was_never_measured_is_undecided_and_not_standing():
-    frames, view = [frame(12, is_blank=True)] * 2, view_of(10)
+    frames, facts = [frame(12, is_blank=True)] * 2, facts_of(10)
     objects, readings = frames[0][1], follow(frames, 10)[0]
-    (one,) = describe_objects(objects, readings, scene_of(objects), view)
+    (one,) = describe_objects(objects, readings, scene_of(objects), facts)
     assert (one.id, one.is_moving, one.is_motion_known, one.speed_m_s) == (7, False, False, None)
     assert (one.time_to_collision_s, one.distance_m) == (None, pytest.approx(12, rel=0.08))
 
 
 def test_without_a_frame_rate_there_are_frames_but_no_seconds():
-    (image1, objects), (image2, _), view = frame(10), frame(9.5), view_of(10)
-    view = view._replace(travel=replace(view.travel, duration_s=None))
-    readings, _ = follow_objects({}, objects, (image1, image2), view)
-    (one,) = describe_objects(objects, readings, scene_of(objects), view)
+    (image1, objects), (image2, _), facts = frame(10), frame(9.5), facts_of(10)
+    facts = facts._replace(travel=replace(facts.travel, duration_s=None))
+    readings, _ = follow_objects({}, objects, (image1, image2), facts)
+    (one,) = describe_objects(objects, readings, scene_of(objects), facts)
     assert (one.time_to_collision_s, one.speed_m_s) == (None, None)
     assert one.time_to_collision_frames == pytest.approx(20, rel=0.08)
 
@@ -144,14 +145,26 @@ def test_a_car_behind_the_hood_gets_no_distance_from_its_height():
     (image, objects), hood = frame(8), np.zeros((HEIGHT, WIDTH), bool)
     hood[100:] = True
     cut = Instances(objects.ids * ~hood, ("car",))
-    assert follow_objects({}, cut, (image, image), view_of(0)._replace(fixed=hood))[0][0].distance_m is None
+    assert follow_objects({}, cut, (image, image), facts_of(0)._replace(fixed=hood))[0][0].distance_m is None
 
 
 def test_a_turn_of_the_camera_does_not_make_a_parked_car_move():
-    rotation, view, tracks = cv2.Rodrigues(np.array([0, 0.02, 0]))[0], view_of(0), {}
-    view = view._replace(travel=replace(view.travel, camera=replace(CAMERA, rotation=rotation)))
+    rotation, facts, tracks = cv2.Rodrigues(np.array([0, 0.02, 0]))[0], facts_of(0), {}
+    facts = facts._replace(travel=replace(facts.travel, camera=replace(CAMERA, rotation=rotation)))
     image, objects = frame(12)
     turned = cv2.warpPerspective(image, LENS @ rotation @ np.linalg.inv(LENS), (WIDTH, HEIGHT))
     for _ in range(4):
-        (reading,), tracks = follow_objects(tracks, objects, (image, turned), view)
+        (reading,), tracks = follow_objects(tracks, objects, (image, turned), facts)
     assert reading.moves is False
+
+
+def test_the_track_of_a_lost_object_ends():
+    image, _ = frame(12)
+    _, tracks = follow([frame(12)] * 2, 0)
+    counts = []
+    for _ in range(6):
+        _, tracks = follow_objects(
+            tracks, Instances.empty(image.shape), (image, image), facts_of(0, LOST_S / 4)
+        )
+        counts.append(len(tracks))
+    assert counts == [1, 1, 1, 1, 0, 0]

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from semraft.drive.objects.tracks import Reading
+from semraft.drive.objects.reading import Reading
 from semraft.geometry.types import Scene
 from semraft.objects import Instances
 from semraft.scene.matches import ObjectIds
@@ -15,19 +15,27 @@ MIN_SHAPED_FRAC = 0.005
 
 def useful_labels(objects: Instances | None, readings: list[Reading]) -> ObjectIds | None:
     """Return the labels without the small objects that stand, which the static scene explains as well."""
-    if objects is None or not readings:
-        return None if objects is None else objects.ids
+    if objects is None:
+        return None
+    if not readings:
+        return objects.ids
     areas = np.prod(objects.boxes[:, 2:] - objects.boxes[:, :2], axis=1)
     is_small = areas < MIN_SHAPED_FRAC * objects.ids.size
     is_kept = np.r_[False, ~(is_small & [one.stands for one in readings])]
-    return (is_kept * np.arange(len(is_kept))).astype(np.int32)[objects.ids] if is_kept.any() else None
+    if not is_kept.any():
+        return None
+    numbers = np.where(is_kept, np.arange(len(is_kept)), 0).astype(np.int32)
+    return numbers[objects.ids]
 
 
 def mark_moving(scene: Scene, objects: Instances, readings: list[Reading]) -> Scene:
     """Make the moving pixels of the labeled objects agree with their tracks, which span many pairs."""
     moving = scene.moving.copy()
     for number, ((left, top, right, bottom), one) in enumerate(zip(objects.boxes, readings, strict=True), 1):
-        window, mask = moving[top:bottom, left:right], objects.ids[top:bottom, left:right] == number
-        if one.stands or (one.moves and not window[mask].any()):
-            window[mask] = bool(one.moves)
+        window = moving[top:bottom, left:right]
+        mask = objects.ids[top:bottom, left:right] == number
+        if one.stands:
+            window[mask] = False
+        elif one.moves and not window[mask].any():
+            window[mask] = True
     return replace(scene, moving=moving)

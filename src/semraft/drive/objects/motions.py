@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 import cv2
 import numpy as np
 
-from semraft.drive.objects.tracks import CameraFacts, Reading
+from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.reading import Reading
 from semraft.geometry.types import Scene
 from semraft.objects import Instances
 
@@ -46,7 +47,7 @@ class ObjectMotion:
 
 
 def describe_objects(
-    objects: Instances, readings: list[Reading], scene: Scene, view: CameraFacts, is_labeled: bool = True
+    objects: Instances, readings: list[Reading], scene: Scene, facts: CameraFacts, is_labeled: bool = True
 ) -> list[ObjectMotion]:
     """Return the motion of each object of the scene's first frame."""
     motions = []
@@ -58,13 +59,16 @@ def describe_objects(
         inside = _interior(mask[::step, ::step])
         if not inside.any():
             continue
-        flow, moves, time_s = scene.flow[grid], reading.moves, reading.time_to_collision_s
+        flow = scene.flow[grid]
+        moves = reading.moves
         if not is_labeled:
             moves = None if moves is False else True
-        elif view.translation_m is None and not view.is_repeated:
+        elif facts.translation_m is None and not facts.is_repeated:
             moves = _moves_in_pair(scene, scene.moving[grid][inside])
         relative_flow = None if scene.is_rejected else _median((flow - scene.static_flow[grid])[inside])
-        has_seconds = view.travel.duration_s is not None
+        time_s = reading.time_to_collision_s
+        frame_s = facts.frame_s or facts.duration_s
+        has_seconds = facts.travel.duration_s is not None
         motions.append(
             ObjectMotion(
                 id=at + 1 if objects.track_ids is None else int(objects.track_ids[at]),
@@ -75,7 +79,7 @@ def describe_objects(
                 flow=_median(flow[inside]),
                 relative_flow=relative_flow,
                 is_moving=None if scene.is_rejected and moves is None else bool(moves),
-                time_to_collision_frames=time_s and time_s / (view.frame_s or view.duration_s),
+                time_to_collision_frames=None if time_s is None else time_s / frame_s,
                 time_to_collision_s=time_s if has_seconds else None,
                 distance_m=reading.distance_m,
                 speed_m_s=reading.speed_m_s if has_seconds and moves is not None else None,

@@ -15,11 +15,20 @@ from semraft.geometry.body import Body, Vector
 from semraft.geometry.sizes import Matrix
 from semraft.sample import Flow, Mask
 
-PATCH_PX, MARGIN_PX, WINDOW_PX = 80, 12, 9
-"""An object is matched at about this size, with this margin around it, in windows of this size."""
-MIN_POINTS, MAX_POINTS = 5, 60
-POINT_NOISE_PX, INDEPENDENT_POINTS = 0.15, 10
-"""The error of a match, and how many matches count as independent, although their windows overlap."""
+PATCH_PX = 80
+"""An object is matched in a patch of about this size."""
+MARGIN_PX = 12
+"""The margin around the object in its patch."""
+WINDOW_PX = 9
+"""The side of the window in which a corner is matched."""
+MIN_POINTS = 5
+"""Fewer matches do not measure a shift."""
+MAX_POINTS = 60
+"""The number of corners that are matched at most."""
+POINT_NOISE_PX = 0.15
+"""The error of a match."""
+INDEPENDENT_POINTS = 10
+"""The number of matches that count as independent, although their windows overlap."""
 RELIEF_M = 0.6
 """How far the depth of a point differs from that of the `Body`."""
 _NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
@@ -58,7 +67,8 @@ def measure_shift(
     corners = cv2.goodFeaturesToTrack(first, MAX_POINTS, 0.03, 4, mask=(rim > rim.max() / 10).view(np.uint8))
     if corners is None or len(corners) < MIN_POINTS:
         return None
-    starts, best = grid[0, 0] + step * corners[:, 0], None
+    starts = grid[0, 0] + step * corners[:, 0]
+    best = None
     for guess in guesses:
         body = body._replace(shift=guess)
         expected = cv2.merge(list(body.targets(x, y[:, None])))
@@ -75,8 +85,10 @@ def measure_shift(
                 best = shift
         if best and best.support > len(corners) / 2:
             break
+    if best is None:
+        return None
     # A motion that few of the corners follow may be that of a reflection or of the background.
-    return best and best._replace(covariance=best.covariance * max(len(corners) / best.support / 2, 1) ** 4)
+    return best._replace(covariance=best.covariance * max(len(corners) / best.support / 2, 1) ** 4)
 
 
 def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
@@ -101,7 +113,8 @@ def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> 
     """
     rays = np.c_[starts, np.ones(len(starts))] @ (body.rotation @ np.linalg.inv(body.intrinsics)).T
     ends = (targets - body.intrinsics[:2, 2]) / body.intrinsics.diagonal()[:2]
-    flows, noise = ends * rays[:, 2:] - rays[:, :2], noise_px / body.intrinsics[0, 0]
+    flows = ends * rays[:, 2:] - rays[:, :2]
+    noise = noise_px / body.intrinsics[0, 0]
     length = np.linalg.norm(flows, axis=1, keepdims=True)
     along = np.where(length > 0, flows, (1, 0)) / np.where(length > 0, length, 1)
     relief = min(RELIEF_M / body.depth_m, 0.15)
@@ -111,7 +124,8 @@ def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> 
     wanted = (axes @ flows[..., None])[..., 0]
     # Each pair of points gives a start, so that a minority on the background cannot pull the fit.
     pairs = (np.arange(len(rows))[:, None] + (0, len(rows) * 3 // 8 + 1)) % len(rows)
-    some, values = rows[pairs].reshape(-1, 4, 3), wanted[pairs].reshape(-1, 4, 1)
+    some = rows[pairs].reshape(-1, 4, 3)
+    values = wanted[pairs].reshape(-1, 4, 1)
     trials = np.linalg.solve(some.swapaxes(1, 2) @ some + np.eye(3), some.swapaxes(1, 2) @ values)[..., 0]
     costs = np.square(rows @ trials.T - wanted[..., None]).sum(axis=1).clip(max=9).sum(axis=0)
     shift, misses = fit_robustly(rows, wanted, trials[costs.argmin()], (3, 3, 3, 3))

@@ -1,0 +1,226 @@
+"""The Kalman filter of one object: its state, its process noise and its measurements.
+
+The filter keeps the velocity relative to the camera, divided by the depth. The images measure this rate
+without any scale, so the time to collision does not depend on the camera's speed. The depth follows from the
+usual height of the class and from the contact with the ground. The errors of both last as long as the track,
+so they are part of the state, and do not average out.
+"""
+
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.drive.camera.travel import MAX_DEPTH_M
+from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.kinds import Kind
+from semraft.drive.objects.shift import Shift
+from semraft.geometry.body import Vector
+
+
+class State:
+    """The parts of the state vector."""
+
+    RATE = slice(0, 3)  # The velocity relative to the camera divided by the depth, in 1/s
+    APPROACH = 2  # The part of the rate along the camera's axis, in 1/s
+    DEPTH = 3  # The depth of the nearest side, in log m
+    HEIGHT = 4  # The object's height, in log m
+    TILT = 5  # The slope of the ground toward the object, in rad
+    SCALE = 6  # The log of the camera's true height divided by the assumed one; its speed is wrong alike
+    SIZE = 7
+
+
+class InitialStd:
+    """The standard deviations of a new track. That of the height is `Kind.spread`."""
+
+    VELOCITY_M_S = np.array([8, 2, 30])  # To the right, down and ahead
+    DEPTH = 0.6  # log m
+    TILT_RAD = 0.02
+    STATED_SCALE = 0.05  # Relative, if the user has stated the camera's height
+    ASSUMED_SCALE = 0.2  # Relative, otherwise
+
+
+class ProcessStd:
+    """How much each part of the state changes in one second. The scale does not change."""
+
+    VELOCITY_M_S = np.array([1.0, 0.3, 1.0])  # To the right, down and ahead
+    DEPTH = 0.02  # log m
+    HEIGHT = 0.02  # log m
+    TILT_RAD = 0.02
+
+
+class MeasurementStd:
+    """The errors of the measurements, which the functions `measure_...` below predict from the state."""
+
+    # The outline: its height is f exp(HEIGHT - DEPTH), and its foot is h exp(SCALE - DEPTH) + TILT below the
+    # horizon, for the focal length f and the camera's height h.
+    OUTLINE_PX = 1.0
+    LABELED_OUTLINE = 0.03  # Relative to the outline's height
+    DISCOVERED_OUTLINE = 0.5  # The same for a region that was found only by its motion
+    FOOT_RAD = 0.02
+    FOOT = 0.2  # Relative to the foot's angle below the horizon
+
+    # The shift of the texture in a pair is RATE times the duration. `Shift` brings the error of the matches.
+    ROTATION_RAD = 4e-4  # The camera's rotation in a pair
+    UNKNOWN_ROTATION_RAD_S = 0.3  # The same if it was not measured
+    SHIFT = 0.03  # Relative: the points may all lie a little nearer or farther than the body has them
+
+    # The RATE of an earlier track of the object, which had no depth
+    EARLIER_RATE = 0.2  # Relative
+
+    # A standing object has the velocity v of the static scene: RATE exp(DEPTH) - exp(SCALE) v is 0.
+    STILL_M_S = 0.15
+    HEADING_RAD = 0.02  # The direction of the camera's travel
+
+
+OUTLINE_S = 0.1
+"""The time after which the error of an outline is a new one. More frames per second do not reduce it."""
+MIN_DEPTH_M = 1.0
+"""The state describes the part of an object that is at least this far ahead."""
+
+
+class Measurement(NamedTuple):
+    """A measurement, linearized at the state's mean."""
+
+    misses: np.ndarray
+    """The measured values minus the predicted ones."""
+    rows: np.ndarray
+    """The derivatives of the predicted values by the state."""
+    noise: np.ndarray
+    """The covariance of the measured values."""
+
+
+@dataclass(frozen=True)
+class Track:
+    """A normal distribution over the state of one object."""
+
+    mean: np.ndarray
+    covariance: np.ndarray
+    unseen_s: float = 0.0
+    passed_m: float = 0.0
+    """The length that has passed `MIN_DEPTH_M`. The state describes the rest of the object."""
+    was_whole: bool = False
+    """Whether the object has shown its whole height. Until then, its depth is a guess."""
+    moves: bool | None = None
+    speed_m_s: float | None = None
+    """The latest reading's values, which a repeated pair reports again."""
+
+    def updated(self, measurement: Measurement) -> "Track":
+        """Add a measurement. One that misses its prediction by far counts less."""
+        misses, rows, noise = measurement
+        expected = rows @ self.covariance @ rows.T
+        surprise = misses @ np.linalg.solve(expected + noise, misses) / (3 + 2 * len(misses))
+        gain = np.linalg.solve(expected + noise * max(surprise, 1), rows @ self.covariance).T
+        covariance = self.covariance - gain @ rows @ self.covariance
+        return replace(self, mean=self.mean + gain @ misses, covariance=(covariance + covariance.T) / 2)
+
+    def advanced(self, duration_s: float) -> "Track":
+        """Predict the state after a time, at a constant velocity."""
+        depth_m = np.exp(self.mean[State.DEPTH])
+        reached_m = depth_m * (1 + self.mean[State.APPROACH] * duration_s)
+        ratio = np.clip(reached_m, MIN_DEPTH_M, MAX_DEPTH_M) / depth_m
+
+        mean = self.mean.copy()
+        mean[State.RATE] /= ratio
+        mean[State.DEPTH] += np.log(ratio)
+
+        step = np.eye(State.SIZE)
+        step[State.RATE, State.RATE] /= ratio
+        step[State.RATE, State.APPROACH] -= mean[State.RATE] * duration_s / ratio
+        step[State.DEPTH, State.APPROACH] = duration_s / ratio
+
+        drift = np.zeros(State.SIZE)
+        drift[State.RATE] = ProcessStd.VELOCITY_M_S / np.exp(mean[State.DEPTH])
+        drift[State.DEPTH] = ProcessStd.DEPTH
+        drift[State.HEIGHT] = ProcessStd.HEIGHT
+        drift[State.TILT] = ProcessStd.TILT_RAD
+        return replace(
+            self,
+            mean=mean,
+            covariance=step @ self.covariance @ step.T + np.diag(drift**2 * duration_s),
+            unseen_s=self.unseen_s + duration_s,
+            passed_m=float(self.passed_m + max(MIN_DEPTH_M - reached_m, 0)),
+        )
+
+
+def start_track(kind: Kind, height_px: int, facts: CameraFacts) -> Track:
+    """Return a track that knows only the class and the height in the image."""
+    depth_m = max(facts.intrinsics[1, 1] * kind.height_m / height_px, MIN_DEPTH_M)
+    mean = np.zeros(State.SIZE)
+    mean[[State.DEPTH, State.HEIGHT]] = np.log([depth_m, kind.height_m])
+
+    std = np.zeros(State.SIZE)
+    std[State.RATE] = InitialStd.VELOCITY_M_S / depth_m
+    std[State.DEPTH] = InitialStd.DEPTH
+    std[State.HEIGHT] = kind.spread
+    std[State.TILT] = InitialStd.TILT_RAD
+    std[State.SCALE] = InitialStd.STATED_SCALE if facts.is_height_stated else InitialStd.ASSUMED_SCALE
+    return Track(mean, np.diag(std**2))
+
+
+def measure_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labeled: bool) -> Measurement:
+    """Measure the depth by the height of the box, and by the row in which it meets the ground."""
+    left, top, right, bottom = box
+    height_px = bottom - top
+    focal_px = facts.intrinsics[1, 1]
+    foot_rad = facts.height_m * np.exp(track.mean[State.SCALE] - track.mean[State.DEPTH])
+
+    rows = np.zeros((2, State.SIZE))
+    rows[0, [State.HEIGHT, State.DEPTH]] = 1, -1
+    rows[1, [State.SCALE, State.DEPTH, State.TILT]] = foot_rad, -foot_rad, 1
+
+    outline_std = MeasurementStd.LABELED_OUTLINE if is_labeled else MeasurementStd.DISCOVERED_OUTLINE
+    height_std = np.hypot(MeasurementStd.OUTLINE_PX / height_px, outline_std)
+    foot_variance = (
+        (height_std * height_px / focal_px) ** 2
+        + MeasurementStd.FOOT_RAD**2
+        + (MeasurementStd.FOOT * foot_rad) ** 2
+    )
+    noise = np.diag([height_std**2, foot_variance]) * (OUTLINE_S / facts.duration_s)
+
+    height_miss = np.log([height_px / focal_px]) - rows[:1] @ track.mean
+    if facts.down is None:
+        return Measurement(height_miss, rows[:1], noise[:1, :1])
+    below_rad = facts.down @ np.linalg.solve(facts.intrinsics, [(left + right) / 2, bottom - 0.5, 1])
+    foot_miss = below_rad - foot_rad - track.mean[State.TILT]
+    return Measurement(np.r_[height_miss, foot_miss], rows, noise)
+
+
+def measure_texture(track: Track, shift: Shift, facts: CameraFacts) -> Measurement:
+    """Measure the rate by the shift of the object's texture in a pair."""
+    turn_rad = MeasurementStd.ROTATION_RAD
+    if facts.travel.camera is None:
+        turn_rad = MeasurementStd.UNKNOWN_ROTATION_RAD_S * facts.duration_s
+    noise = shift.covariance + np.diag([turn_rad**2, turn_rad**2, 0])
+    noise += MeasurementStd.SHIFT**2 * np.outer(shift.mean, shift.mean)
+    rows = facts.duration_s * np.eye(3, State.SIZE)
+    return Measurement(shift.mean - rows @ track.mean, rows, noise)
+
+
+def measure_earlier_rate(earlier: Track) -> Measurement:
+    """Measure the rate of a new track, which is 0, by an earlier track that had no depth."""
+    rate = earlier.mean[State.RATE]
+    noise = earlier.covariance[State.RATE, State.RATE] + MeasurementStd.EARLIER_RATE**2 * np.outer(rate, rate)
+    return Measurement(rate, np.eye(3, State.SIZE), noise)
+
+
+def measure_standing(track: Track, static_m_s: Vector, facts: CameraFacts) -> Measurement:
+    """Measure the object's own velocity as 0, given the result of `static_velocity`."""
+    rows = np.exp(track.mean[State.DEPTH]) * np.eye(3, State.SIZE)
+    own_m_s = rows @ track.mean - static_m_s
+    # The slope is taken midway between standing and the measured velocity.
+    rows[:, State.DEPTH] = static_m_s + own_m_s / 2
+    rows[:, State.SCALE] = -rows[:, State.DEPTH]
+
+    camera_m_s = float(np.linalg.norm(static_m_s))
+    ahead = static_m_s / max(camera_m_s, 1e-6)
+    noise = ((facts.travel.distance_std_m or 0) / facts.duration_s) ** 2 * np.outer(ahead, ahead)
+    noise += (MeasurementStd.STILL_M_S**2 + (MeasurementStd.HEADING_RAD * camera_m_s) ** 2) * np.eye(3)
+    return Measurement(-own_m_s, rows, noise)
+
+
+def static_velocity(track: Track, facts: CameraFacts) -> Vector | None:
+    """Return the velocity of the static scene relative to the camera, in the scale of a track."""
+    if facts.translation_m is None:
+        return None
+    return np.asarray(np.exp(track.mean[State.SCALE]) * facts.translation_m / facts.duration_s)
