@@ -16,7 +16,9 @@ def fit_robustly(
 ) -> tuple[Float[np.ndarray, " M"], Float[np.ndarray, " N"]]:
     """Solve `rows @ x = wanted` as `fit_reweighted` describes, and return x and each group's squared miss."""
     equations = np.empty((*wanted.shape, len(start) + 1))
-    equations[..., :-1], equations[..., -1] = rows, wanted
-    solution, misses = np.array(start, float), np.empty(len(rows))
+    equations[..., :-1] = rows
+    equations[..., -1] = wanted
+    solution = np.array(start, float)
+    misses = np.empty(len(rows))
     fit_reweighted(equations, np.array(scales, float), power, ridge, solution, misses)
     return solution, misses

@@ -31,7 +31,8 @@ from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracker, moving_regions
-from semraft.sample import Estimate, Mask
+from semraft.sample import Estimate, Image, Mask
+from semraft.scene.bars import find_picture
 from semraft.sequence.options import StreamOptions
 
 LARGE_PIXELS = 4_000_000
@@ -101,23 +102,31 @@ class Steps:
         source: ObjectSource | None = None,
         state: StepsState | None = None,
     ) -> None:
-        self.network, self.options, self.settings, self.source = network, options, settings, source
-        self.state = state = state or StepsState()
+        self.network = network
+        self.options = options
+        self.settings = settings
+        self.source = source
+        state = state or StepsState()
+        self.state = state
         """The state after the last pair that was concluded."""
         self.uses_sequence = settings.finish == "rigid" and not options.independent
-        self.drive_state, self._next_name, self._was_cut = state.drive, state.next_name, state.was_cut
+        self._drive_state = state.drive
+        self._next_name = state.next_name
+        self._was_cut = state.was_cut
         self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
         self._tracks = state.labeled_tracks
         self._last: Future[Handover] = Future()
         self._last.set_result(state.handover)
         self._size: tuple[int, ...] = ()
-        self._hints, self._is_warm = Hints(), False
+        self._hints = Hints()
+        self._is_warm = False
 
     def hints_for(self, size: tuple[int, ...]) -> Hints:
         """Return what the user has stated about frames of this height and width."""
         if size[:2] != self._size:
             fixed = None if self.options.mask is None else _fit_mask(self.options.mask, size)
-            self._hints, self._size = to_hints(self.options.intrinsics_for(size), fixed, size), size[:2]
+            self._hints = to_hints(self.options.intrinsics_for(size), fixed, size)
+            self._size = size[:2]
             if size[0] * size[1] > LARGE_PIXELS and self.options.max_side is None:
                 warn(
                     f"frames of {size[1]}x{size[0]} pixels (width x height) take much time and memory: "
@@ -128,50 +137,73 @@ class Steps:
     def warm_up(self, pairs: Iterable[FramePair], size: tuple[int, ...]) -> None:
         """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
         hints = self.hints_for(size)
-        self.drive_state = warm_up(
+        self._drive_state = warm_up(
             pairs, hints.fixed, hints.intrinsics, self.options.height_m, self.options.max_side
         )
         self._is_warm = True
 
-    def prepare(self, pair: FramePair, objects: Instances | None = None, is_alone: bool = False) -> Task:
+    def forget_camera(self) -> None:
+        """Forget what the pairs so far have shown about the camera."""
+        self._drive_state = None
+
+    def prepare(
+        self,
+        pair: FramePair,
+        objects: Instances | None = None,
+        is_alone: bool = False,
+        is_stamped: bool = True,
+    ) -> Task:
         """Learn from a pair's images, and find the objects of its first frame.
 
         Args:
             pair: The next pair. It continues the preceding pair if its `name` is that pair's `name2`.
             objects: The caller's detections in the first frame, which take the place of the source's.
             is_alone: The pair's sequence has no other pair.
+            is_stamped: The pair's duration comes from the times of its frames. Otherwise a repeated frame is
+                taken to be read twice, so that it takes none of the camera's time.
         """
-        follows, self._next_name = pair.name == self._next_name, pair.name2
+        is_consecutive = pair.name == self._next_name
         share(pair.image1, pair.image2)
-        step = self._observe(pair, follows, is_alone)
-        objects = self._label(pair, objects, follows)
+        step = self._observe(pair, is_consecutive, is_alone, is_stamped)
+        objects = self._label(pair, objects, is_consecutive)
         if step.is_cut:
             self._labeled.reset()
         settings = self.settings
-        if follows and self.state.start is not None:
+        if is_consecutive and self.state.start is not None:
             settings = replace(settings, start=self.state.start)
-        follows, self._was_cut = follows and not (step.is_cut or self._was_cut), step.is_cut
-        preceding, self._last = self._last if follows and self.uses_sequence else None, Future()
-        readings, self._tracks = list[Reading](), self._tracks if follows else {}
+
+        follows = is_consecutive and not (step.is_cut or self._was_cut)
         is_drive = self.uses_sequence and not (is_alone or step.is_cut)
+        if not follows:
+            self._tracks = {}
+        readings: list[Reading] = []
         if objects is not None and is_drive:
-            view = self._view(pair, step)._replace(is_carried=self._labeled.carried > 0)
-            readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), view)
+            facts = self._camera_facts(pair, step)._replace(is_carried=self._labeled.carried > 0)
+            readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), facts)
+
+        preceding = self._last if follows and self.uses_sequence else None
+        self._last = Future()
+        self._next_name = pair.name2
+        self._was_cut = step.is_cut
         state = StepsState(
-            self._next_name, step.is_cut, self.drive_state, self._labeled.state(), labeled_tracks=self._tracks
+            pair.name2, step.is_cut, self._drive_state, self._labeled.state(), labeled_tracks=self._tracks
         )
         return Task(pair, step, follows, is_drive, settings, objects, readings, preceding, self._last, state)
 
-    def _observe(self, pair: FramePair, follows: bool, is_alone: bool) -> Step:
-        hints, options = self.hints_for(pair.image1.shape), self.options
-        follows, self._is_warm = follows or self._is_warm, False
+    def _observe(self, pair: FramePair, follows: bool, is_alone: bool, is_stamped: bool) -> Step:
+        hints = self.hints_for(pair.image1.shape)
+        options = self.options
+        if self._is_warm:
+            follows = True
+        self._is_warm = False
         if is_alone or not self.uses_sequence:
             return Step(hints, is_scene_change(pair.image1, pair.image2))
         drive = CameraFollower(
-            hints.fixed, hints.intrinsics, self.drive_state, options.height_m, options.max_side
+            hints.fixed, hints.intrinsics, self._drive_state, options.height_m, options.max_side
         )
         step = drive.observe(pair.image1, pair.image2, follows, pair.duration_s)
-        self.drive_state = drive.state
+        if is_stamped or not step.is_repeated:
+            self._drive_state = drive.state
         return step
 
     def _label(self, pair: FramePair, given: Instances | None, follows: bool) -> Instances | None:
@@ -188,8 +220,10 @@ class Steps:
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
         images = task.pair.image1, task.pair.image2
-        size, working = images[0].shape, working_size(images[0].shape, task.settings)
-        ids, handover = useful_labels(task.objects, task.readings), Handover()
+        size = images[0].shape
+        working = working_size(images[0].shape, task.settings)
+        ids = useful_labels(task.objects, task.readings)
+        handover = Handover()
         hints = replace(task.step.hints, bodies=tuple(one.body for one in task.readings))
         keep: Keep = "all" if keeps_all else "last"
         try:
@@ -200,39 +234,49 @@ class Steps:
             if found.scene is None:
                 return to_full_size(found, size, hints)
             scene = _mark_tracks(found.scene, task, working)
+            first, second = (shrink(image, working) for image in images)
+            fixed = _find_fixed_pixels(first, second, hints.fixed, scene.moving.shape)
             if task.step.is_repeated:
                 handover = before
             elif task.is_drive:
-                scene, depth = use_known_depth(before.depth, scene, *(shrink(one, working) for one in images))
+                scene, depth = use_known_depth(before.depth, scene, first, second, fixed)
                 # The caller may change the arrays of the result.
                 handover = Handover(replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy()), depth)
         finally:
             task.handover.set_result(handover)  # The next task must not wait forever, also after an error.
         if task.is_drive and not task.step.is_repeated:
-            scene = scene if before.scene is None else confirm_moving(before.scene, scene, ids)
-            scene = adopt_travel(scene, task.step.travel.resized(size, scene.moving.shape))
+            if before.scene is not None:
+                scene = confirm_moving(before.scene, scene, ids)
+            scene = adopt_travel(scene, task.step.travel.resized(size, scene.moving.shape), fixed)
         return to_full_size(with_scene(found, scene), size, hints)
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
-        motions, scene, images = list[ObjectMotion](), found.scene, (task.pair.image1, task.pair.image2)
+        motions = list[ObjectMotion]()
+        scene = found.scene
+        images = (task.pair.image1, task.pair.image2)
         tracks = self.state.discovered_tracks if task.follows and self.uses_sequence else {}
         if not task.follows:
             self._discovered.reset()
         if regions is not None and scene is not None and not task.step.is_cut:
-            view = self._view(task.pair, task.step)
-            if view.travel.camera is None:
-                view = view._replace(travel=replace(view.travel, camera=scene.camera))
+            facts = self._camera_facts(task.pair, task.step)
+            if facts.travel.camera is None:
+                facts = facts._replace(travel=replace(facts.travel, camera=scene.camera))
             if task.objects is not None:
-                readings = task.readings or follow_objects({}, task.objects, images, view, scene.flow)[0]
-                motions += describe_objects(task.objects, readings, scene, view)
+                readings = task.readings
+                if not readings:
+                    readings, _ = follow_objects({}, task.objects, images, facts, scene.flow)
+                motions += describe_objects(task.objects, readings, scene, facts)
             if not task.step.is_repeated:
-                flow = None if (earlier := self.state.handover.scene) is None else earlier.flow
+                earlier = self.state.handover.scene
+                flow = None if earlier is None else earlier.flow
                 if flow is not None and flow.shape != scene.flow.shape:  # It has a reduced size.
                     flow = flow * np.float32(scene.flow.shape[1] / flow.shape[1])
                 regions = self._discovered.update(task.pair.image1, regions, flow)
-                readings, tracks = follow_objects(tracks, regions, images, view, scene.flow, is_labeled=False)
-                motions += describe_objects(regions, readings, scene, view, is_labeled=False)
+                readings, tracks = follow_objects(
+                    tracks, regions, images, facts, scene.flow, is_labeled=False
+                )
+                motions += describe_objects(regions, readings, scene, facts, is_labeled=False)
         self.state = replace(
             task.state,
             discovered=self._discovered.state(),
@@ -242,8 +286,10 @@ class Steps:
         )
         return motions
 
-    def _view(self, pair: FramePair, step: Step) -> CameraFacts:
-        road, camera, intrinsics = step.hints.road, step.travel.camera, step.hints.intrinsics
+    def _camera_facts(self, pair: FramePair, step: Step) -> CameraFacts:
+        road = step.hints.road
+        camera = step.travel.camera
+        intrinsics = step.hints.intrinsics
         if intrinsics is None:
             intrinsics = centered_intrinsics(pair.image1.shape) if camera is None else camera.intrinsics
         return CameraFacts(
@@ -261,6 +307,15 @@ class Steps:
 def discover(task: Task, found: Estimate) -> Instances | None:
     """Return the moving regions that no label covers. Like `solve`, this may run in any thread."""
     return None if found.scene is None else moving_regions(found.scene.moving, task.objects)
+
+
+def _find_fixed_pixels(image1: Image, image2: Image, known: Mask | None, size: tuple[int, ...]) -> Mask:
+    """Return the black bars of two images and their known fixed pixels, as one mask of a height and width."""
+    fixed = np.ones(image1.shape[:2], bool)
+    fixed[find_picture(image1, image2)] = False
+    if known is not None:
+        fixed |= resize_mask(known, fixed.shape)
+    return resize_mask(fixed, size)
 
 
 def _mark_tracks(scene: Scene, task: Task, working: tuple[int, ...]) -> Scene:

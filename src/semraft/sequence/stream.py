@@ -121,7 +121,8 @@ class Stream:
         object_options: ObjectOptions = ObjectOptions(),
     ) -> None:
         self._detect = objects if callable(objects) else None
-        if not (objects is None or self._detect or (isinstance(objects, str) and objects == "detect")):
+        uses_model = isinstance(objects, str) and objects == "detect"
+        if objects is not None and self._detect is None and not uses_model:
             raise ValueError(
                 'objects: expected "detect" or a function. Pass detections to push(frame, objects)'
             )
@@ -129,11 +130,7 @@ class Stream:
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
         device = reference_tensor(network).device
-        source = (
-            open_objects("detect", None, object_options, device, not independent)
-            if objects == "detect"
-            else None
-        )
+        source = open_objects("detect", None, object_options, device, not independent) if uses_model else None
         self._steps = Steps(network, options, settings, source)
         self._frames = 0
         self._clock = Clock(frames_per_s)
@@ -174,26 +171,31 @@ class Stream:
             warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
             self.reset()
         self._steps.hints_for(image.shape)
-        before, self._latest = self._latest, _Frame(image, instances, time_s)
-        number, self._frames = self._frames - 1, self._frames + 1
-        return None if before is None else self._predict(self._prepare(number, before, self._latest), number)
+        before = self._latest
+        self._latest = _Frame(image, instances, time_s)
+        number = self._frames - 1
+        self._frames = self._frames + 1
+        if before is None:
+            return None
+        return self._predict(self._prepare(number, before, self._latest), number)
 
     def _prepare(self, number: int, first: _Frame, second: _Frame) -> Task:
         duration_s, is_stamped = self._clock.measure(first.time_s, second.time_s)
-        names, state = (str(number), str(number + 1)), self._steps.drive_state
-        pair = FramePair(names[0], first.image, second.image, names[1], number, first.time_s, duration_s)
-        task = self._steps.prepare(pair, first.objects)
-        if not is_stamped and task.step.is_repeated:
-            # A frame that is read twice takes none of the camera's time.
-            self._steps.drive_state = state
-        elif not is_stamped and self._steps.settings.finish == "rigid":
+        name, name2 = str(number), str(number + 1)
+        pair = FramePair(name, first.image, second.image, name2, number, first.time_s, duration_s)
+        task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
+        if not (is_stamped or task.step.is_repeated) and self._steps.settings.finish == "rigid":
             self._clock.explain(first.time_s, second.time_s, duration_s)
         return task
 
     def _predict(self, task: Task, number: int) -> StreamResult:
-        found, step, travel = self._steps.solve(task), task.step, measured_travel(task.step)
-        motions, scene = self._steps.conclude(task, found, discover(task, found)), found.scene
-        was_rejected, self._was_rejected = self._was_rejected, scene is not None and scene.is_rejected
+        found = self._steps.solve(task)
+        step = task.step
+        travel = measured_travel(task.step)
+        motions = self._steps.conclude(task, found, discover(task, found))
+        scene = found.scene
+        was_rejected = self._was_rejected
+        self._was_rejected = scene is not None and scene.is_rejected
         if scene is not None and scene.is_rejected and not was_rejected:
             warn(f"frames {number} and {number + 1} are not refined by the geometry: {scene.reason}")
         if scene is not None and step.is_repeated and not scene.is_rejected:
@@ -212,7 +214,8 @@ class Stream:
 
     def reset(self) -> None:
         """Forget the past frames, as for another camera. Frame numbers and object ids go on counting."""
-        self._latest, self._steps.drive_state = None, None
+        self._latest = None
+        self._steps.forget_camera()
 
 
 def _to_rgb(frame: AnyImage) -> AnyImage:

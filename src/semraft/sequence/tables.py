@@ -42,7 +42,9 @@ class PairFacts(NamedTuple):
     @property
     def camera(self) -> CameraMotion | None:
         """The camera's motion according to the drive, or else to the pair, if either can tell it."""
-        return self.travel.camera or (self.scene.camera if self.status in ("driving", "standing") else None)
+        if self.travel.camera is not None:
+            return self.travel.camera
+        return self.scene.camera if self.status in ("driving", "standing") else None
 
 
 def measured_travel(step: Step) -> Travel:
@@ -86,7 +88,9 @@ def _object_rows(facts: PairFacts) -> list[Row]:
 
 
 def _pair_rows(facts: PairFacts) -> list[Row]:
-    scene, camera, travel = facts.scene, facts.camera, facts.travel
+    scene = facts.scene
+    camera = facts.camera
+    travel = facts.travel
     focus: Row = (None, None)
     angles: Row = (None, None, None)
     if camera is not None:

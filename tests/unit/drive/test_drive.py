@@ -182,11 +182,15 @@ def with_half_depth(pair, wrong):
 
 def test_depth_that_was_measured_two_pairs_ago_fills_a_hole():
     first, *later = film("turning")[0][1:4]
-    _, known = use_known_depth(None, true_scene(first), first.sample.image1, first.sample.image2)
+    _, known = use_known_depth(
+        None, true_scene(first), first.sample.image1, first.sample.image2, np.zeros_like(first.sample.valid)
+    )
     for pair in later:
         hole = (PIXELS[..., 0] > 250) & (PIXELS[..., 1] > 100) & ~pair.sample.moving1
         scene = with_half_depth(pair, hole)
-        corrected, known = use_known_depth(known, scene, pair.sample.image1, pair.sample.image2)
+        corrected, known = use_known_depth(
+            known, scene, pair.sample.image1, pair.sample.image2, np.zeros_like(first.sample.valid)
+        )
     old, new = (np.linalg.norm(one.flow - pair.sample.flow, axis=2) for one in (scene, corrected))
     assert new[hole].mean() < 0.2 * old[hole].mean()
     assert new[~hole].mean() < 0.1
@@ -213,7 +217,7 @@ def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
         moving=0 * truth.moving > 0,
     )
     travel = Travel(camera=truth.camera, distance_m=distance_m)
-    adopted, road = adopt_travel(scene, travel), pair.sample.labels1 == 0
+    adopted, road = adopt_travel(scene, travel, np.zeros_like(scene.moving)), pair.sample.labels1 == 0
     assert adopted.camera is truth.camera
     assert (
         np.nanmedian(np.abs(metric_depth(adopted, travel.distance_m) * pair.inverse_depth - 1)[road]) < 0.03
@@ -223,8 +227,8 @@ def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
 
 def test_without_a_speed_a_still_scene_is_unknown_and_its_road_is_doubtful():
     scene = replace(true_scene(film("turning")[0][2]), status="standing", inverse_depth=None)
-    assert adopt_travel(scene, Travel(distance_m=0.0)).status == "standing"
-    doubted = adopt_travel(scene, Travel())
+    assert adopt_travel(scene, Travel(distance_m=0.0), np.zeros_like(scene.moving)).status == "standing"
+    doubted = adopt_travel(scene, Travel(), np.zeros_like(scene.moving))
     assert doubted.status == "unknown"
     assert doubted.confidence[-20:][~scene.moving[-20:]].max() < 0.3 < doubted.confidence[:20].max()
 

@@ -7,15 +7,18 @@ import numpy as np
 from semraft.drive.camera.travel import Travel
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.scene.camera import to_camera
-from semraft.scene.matching import Map
+from semraft.scene.matching import Map, Region
 
 DOUBTFUL = 0.3
 """The largest confidence of a road whose speed is not known."""
 SAMPLES_PER_SIDE = 40
 
 
-def adopt_travel(scene: Scene, travel: Travel) -> Scene:
-    """Give a scene the drive's camera in place of the pair's own fit, and the drive's doubt."""
+def adopt_travel(scene: Scene, travel: Travel, fixed: Region) -> Scene:
+    """Give a scene the drive's camera in place of the pair's own fit, and the drive's doubt.
+
+    `fixed` marks the scene's pixels that are fixed to the camera, which are never in doubt.
+    """
     if scene.camera is None:
         return scene
     if scene.status == "standing" and travel.distance_m != 0:
@@ -26,13 +29,20 @@ def adopt_travel(scene: Scene, travel: Travel) -> Scene:
         inverse_depth = _convert_depth(scene, scene.inverse_depth, travel.camera)
         scene = replace(scene, camera=travel.camera, inverse_depth=inverse_depth)
     if travel.distance_m is None:
-        focus = scene.camera and scene.camera.focus_of_expansion
-        height = len(scene.moving)
-        is_ground = np.arange(height)[:, None] > (focus[1] if focus and 0 < focus[1] < height else height / 2)
-        is_doubtful = is_ground & ~scene.moving & (scene.confidence < 1)  # Fixed pixels have exactly 1.
+        is_doubtful = _below_horizon(scene) & ~scene.moving & ~fixed
         confidence = np.where(is_doubtful, scene.confidence * np.float32(DOUBTFUL), scene.confidence)
         scene = replace(scene, confidence=confidence)
     return scene
+
+
+def _below_horizon(scene: Scene) -> Region:
+    """Return a column that marks the rows below the focus of expansion, or else the lower half."""
+    height = len(scene.moving)
+    horizon = height / 2
+    focus = None if scene.camera is None else scene.camera.focus_of_expansion
+    if focus is not None and 0 < focus[1] < height:
+        horizon = focus[1]
+    return np.arange(height)[:, None] > horizon
 
 
 def _convert_depth(scene: Scene, inverse_depth: Map, camera: CameraMotion) -> Map:

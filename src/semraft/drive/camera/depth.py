@@ -18,18 +18,25 @@ from semraft.scene.matching import Map, Positions, Region, length, local_mean, s
 
 MIN_GRID_PIXELS, GRID_PIXELS = 20_000, 52_000
 """Within these limits, the depth is carried on a grid of every third pixel."""
-STATIC_PX, STATIC_FRAC = 1.5, 0.05
-"""Flow is static within this distance of the static flow: a constant, plus a fraction of its length."""
-MIN_TRUST, GOOD_TRUST = 0.05, 0.4
-"""The trust below which a depth is forgotten, and from which it helps to convert between two pairs."""
+STATIC_PX = 1.5
+"""Flow is static within this distance of the static flow."""
+STATIC_FRAC = 0.05
+"""This fraction of the static flow's length is added to that distance."""
+MIN_TRUST = 0.05
+"""The trust below which a depth is forgotten."""
+GOOD_TRUST = 0.4
+"""The trust from which a depth helps to convert between two pairs."""
 MIN_AGREEING_FRAC = 0.6
 """The fraction of the points that both pairs have matched whose depths must agree."""
 MISMATCH = 18.0
 """The mean difference of gray levels that halves the trust in a pair's own match. Carried depth, which is
 less exact, may differ by twice as much."""
-FADING, UNSEEN, NOT_STATIC = 0.9, 0.1, 0.3
-"""The factors on the trust for each pair that a depth is carried, for a flow that leaves the image, and for
-one that is off its epipolar line."""
+FADING = 0.9
+"""The factor on the trust for each pair that a depth is carried."""
+UNSEEN = 0.1
+"""The factor on the trust in a flow that leaves the image."""
+NOT_STATIC = 0.3
+"""The factor on the trust in a flow that is off its epipolar line."""
 LEAVING = 3.0
 """The factor in favor of a carried depth that leaves the image, where any match of the pair is false."""
 
@@ -43,21 +50,23 @@ class KnownDepth:
 
 
 def use_known_depth(
-    known: KnownDepth | None, scene: Scene, image1: Image, image2: Image
+    known: KnownDepth | None, scene: Scene, image1: Image, image2: Image, fixed: Region
 ) -> tuple[Scene, KnownDepth | None]:
     """Correct a scene with the depth of its image 1, and return it with the depth of its image 2.
 
-    The scene may be smaller than the images.
+    The scene may be smaller than the images. `fixed` marks its pixels that are fixed to the camera.
     """
     if scene.inverse_depth is None:
         return scene, known if scene.status != "not rigid" else None
     full = image1.shape[:2]
     size = reduced_size(full, np.clip(full[0] * full[1] / 9, MIN_GRID_PIXELS, GRID_PIXELS))
-    now, static_px = scene.resized(size), STATIC_PX * size[1] / full[1]
-    camera, depth = required(now.camera), required(now.inverse_depth)
+    now = scene.resized(size)
+    static_px = STATIC_PX * size[1] / full[1]
+    camera = required(now.camera)
+    depth = required(now.inverse_depth)
     pixels = np.ascontiguousarray(np.indices(size, np.float32)[::-1])
     static, targets = (pixels + flow.transpose(2, 0, 1) for flow in (now.static_flow, now.flow))
-    is_fixed = (now.flow[..., 0] == 0) & (now.flow[..., 1] == 0) & (depth == 0)
+    is_fixed = interpolate((~fixed).astype(np.float32), size) == 0
     usable = ~now.moving & ~is_fixed
     grays = [shrink(to_gray(image), size).astype(np.float32) for image in (image1, image2)]
     trust = now.confidence * usable * _rate_match(grays, targets, is_fixed, MISMATCH, UNSEEN)
@@ -66,7 +75,8 @@ def use_known_depth(
 
     if known is not None and known.trust.shape == size:
         epipole = (camera.intrinsics @ camera.translation).astype(np.float32)
-        along, ratio = epipole[:2, None, None] - static * epipole[2], _depth_ratio(camera, pixels, depth)
+        along = epipole[:2, None, None] - static * epipole[2]
+        ratio = _depth_ratio(camera, pixels, depth)
         both = np.minimum(known.trust, trust) > GOOD_TRUST
         tolerance = tolerance_px * ratio / (length(along) + 1e-3)
         expected = _align(known.inverse_depth, depth, tolerance, pixels, both)
@@ -75,9 +85,10 @@ def use_known_depth(
             proposed = static + change * along / np.maximum(ratio + change * epipole[2], np.float32(0.2))
             rating = _rate_match(grays, proposed, is_fixed, 2 * MISMATCH, LEAVING)
             better = usable & (known.trust > MIN_TRUST) & (FADING * known.trust * rating > trust)
-            scene = _paste(scene, better, proposed - pixels, expected)
+            scene = _paste(scene, fixed, better, proposed - pixels, expected)
             trust = np.where(better, FADING * known.trust * np.minimum(rating, 1), trust)
-            depth, static = np.where(better, expected, depth), np.where(better, proposed, static)
+            depth = np.where(better, expected, depth)
+            static = np.where(better, proposed, static)
             is_static |= better
     trust = np.where(is_static, trust, NOT_STATIC * trust)
     return scene, _carry_forward(depth / _depth_ratio(camera, pixels, depth), trust, static)
@@ -93,16 +104,16 @@ def _rate_match(
     return np.where(is_visible, 1 / (1 + misses * misses), np.float32(unseen))
 
 
-def _paste(scene: Scene, region: Region, flow: Positions, inverse_depth: Map) -> Scene:
+def _paste(scene: Scene, fixed: Region, region: Region, flow: Positions, inverse_depth: Map) -> Scene:
     """Replace the static pixels of a scene with values from a region of the coarse grid."""
     # The flow of the other points may differ widely, so the interpolation leaves them out.
-    weight, full = region.astype(np.float32), scene.moving.shape
+    weight = region.astype(np.float32)
+    full = scene.moving.shape
     values = cv2.merge([*(flow * weight), inverse_depth * weight, weight])
     around = cv2.blur(values, (3, 3))
     around = np.asarray(around / cv2.merge([np.maximum(around[..., 3], 1e-3)] * 4), np.float32)
     values = cv2.copyTo(values, region.view(np.uint8), around)
-    use = ((interpolate(weight, full) > 0.5) & ~scene.moving).view(np.uint8)
-    use &= cv2.inRange(scene.flow, (0, 0), (0, 0)) == 0
+    use = ((interpolate(weight, full) > 0.5) & ~scene.moving & ~fixed).view(np.uint8)
     large = resize_flow(np.ascontiguousarray(values[..., :2]), full)
     flow, static_flow = (cv2.copyTo(large, use, old.copy()) for old in (scene.flow, scene.static_flow))
     depth = cv2.copyTo(interpolate(values[..., 2].copy(), full), use, required(scene.inverse_depth).copy())
@@ -121,13 +132,15 @@ def _carry_forward(depth: Map, trust: Map, targets: Positions) -> KnownDepth:
     inside = (x >= 0) & (x < depth.shape[1]) & (y >= 0) & (y < depth.shape[0]) & (trust > MIN_TRUST)
     # Each key holds a point's nearness above its index, so the largest key names the point in front.
     keys = np.rint(1e5 * (depth[inside].clip(-1, 9).astype(float) + 2)) * depth.size + np.flatnonzero(inside)
-    nearest, square = np.zeros(depth.shape), np.ones((3, 3), np.uint8)
+    nearest = np.zeros(depth.shape)
+    square = np.ones((3, 3), np.uint8)
     np.maximum.at(nearest.reshape(-1), y[inside] * depth.shape[1] + x[inside], keys)
     # A near surface grows, and what lies behind it must not show through the gaps between its points.
     landed = cv2.morphologyEx(nearest, cv2.MORPH_CLOSE, square)
     landed = np.where(landed > 0, landed, cv2.dilate(landed, square))
     sources = landed.astype(np.int64) % depth.size
-    depth, trust = depth.ravel()[sources], trust.ravel()[sources] * (landed > 0)
+    depth = depth.ravel()[sources]
+    trust = trust.ravel()[sources] * (landed > 0)
     return KnownDepth(cv2.medianBlur(depth, 5), cv2.medianBlur(trust, 5))
 
 
@@ -141,8 +154,10 @@ def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Re
     if len(some) < 100:
         return None
     limits = tolerance.ravel()[some].astype(float)
-    rows, wanted = terms.reshape(4, -1)[:, some] / limits, depth.ravel()[some] / limits
-    start, scales = np.eye(4)[0], (8, 4, 2, 1, 0.5, 0.5)
+    rows = terms.reshape(4, -1)[:, some] / limits
+    wanted = depth.ravel()[some] / limits
+    start = np.eye(4)[0]
+    scales = (8, 4, 2, 1, 0.5, 0.5)
     factors, misses = fit_robustly(rows.T[:, None], wanted[:, None], start, scales, power=1, ridge=1e-3)
     if (misses < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
         return None

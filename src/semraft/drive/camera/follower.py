@@ -21,8 +21,10 @@ from semraft.geometry.types import Hints, Region
 from semraft.sample import Image
 from semraft.scene.matching import Gray
 
-ENOUGH_PAIRS, WARM_UP_PAIRS = 30, 90
-"""The number of pairs that `warm_up` reads if they show the speed, and the most that it reads."""
+ENOUGH_PAIRS = 30
+"""The number of pairs that `warm_up` reads if they show the speed."""
+WARM_UP_PAIRS = 90
+"""The most pairs that it reads."""
 WORKING_PIXELS = 130_000
 """Larger frames are reduced to this size, which all thresholds in pixels assume."""
 MIN_SIDE_PX = 48
@@ -52,7 +54,9 @@ class CameraFollower:
         max_side: int | None = None,
     ) -> None:
         self._given = Hints(fixed=fixed, intrinsics=intrinsics)
-        self.state, self.height_m, self._max_side = state, height_m, max_side
+        self.state = state
+        self.height_m = height_m
+        self._max_side = max_side
 
     def observe(
         self, image1: Image, image2: Image, follows: bool = True, duration_s: float | None = None
@@ -60,14 +64,17 @@ class CameraFollower:
         """Learn from the next pair, and report on it. Without `follows`, it comes after a gap."""
         if min(image1.shape[:2]) < MIN_SIDE_PX:
             return Step(self._given, is_repeated=np.array_equal(image1, image2))
-        full, grays = image1.shape[:2], _reduce(image1, image2, max_side=self._max_side)
+        full = image1.shape[:2]
+        grays = _reduce(image1, image2, max_side=self._max_side)
         state = self.state
         if state is None or state.parts.fixed.shape != grays[0].shape:
             state = _blank(grays[0].shape)
-        state = state if follows else _after_gap(state, grays[0], is_cut=False)
+        if not follows:
+            state = _after_gap(state, grays[0], is_cut=False)
         gray_pair = _track(state, grays, self._given, full)
         if _is_cut(gray_pair, image1, image2):
-            self.state, step = _after_gap(state, grays[1], is_cut=True), Step(Hints(), is_cut=True)
+            self.state = _after_gap(state, grays[1], is_cut=True)
+            step = Step(Hints(), is_cut=True)
         else:
             self.state, step = update_state(state, gray_pair, duration_s, self.height_m)
         return self._at_full_size(step, self.state.parts.fixed, full)
@@ -75,9 +82,10 @@ class CameraFollower:
     def _at_full_size(self, step: Step, fixed: Region, full: tuple[int, ...]) -> Step:
         hints = replace(step.hints, fixed=fixed if fixed.any() else None).resized(fixed.shape, full)
         if self._given.fixed is not None:
-            hints = replace(hints, fixed=self._given.fixed | (False if hints.fixed is None else hints.fixed))
-        hints, travel = replace(hints, intrinsics=self._given.intrinsics), step.travel
-        return step._replace(hints=hints, travel=travel.resized(fixed.shape, full))
+            found = False if hints.fixed is None else hints.fixed
+            hints = replace(hints, fixed=self._given.fixed | found)
+        hints = replace(hints, intrinsics=self._given.intrinsics)
+        return step._replace(hints=hints, travel=step.travel.resized(fixed.shape, full))
 
 
 def warm_up(
@@ -89,14 +97,17 @@ def warm_up(
 ) -> DriveState | None:
     """Look ahead at the first pairs of a clip, up to a cut, and return the state to start the clip with.
 
-    One pass learns the mounting. A second one follows the speed back from the last pair to the first.
+    One pass learns the heading and the fixed parts. A second pass follows the speed back to the first pair.
     """
-    given, state, seen = Hints(fixed=fixed, intrinsics=intrinsics), None, []
+    given = Hints(fixed=fixed, intrinsics=intrinsics)
+    state = None
+    seen = []
     for pair in islice(pairs, WARM_UP_PAIRS):
         if min(pair.image1.shape[:2]) < MIN_SIDE_PX:
             break
         grays = _reduce(pair.image1, pair.image2, max_side=max_side)
-        state = state or _blank(grays[0].shape)
+        if state is None:
+            state = _blank(grays[0].shape)
         if grays[0].shape != state.parts.fixed.shape:
             break
         gray_pair = _track(state, grays, given, pair.image1.shape[:2])
@@ -130,14 +141,17 @@ def _track(state: DriveState, grays: list[Gray], given: Hints, full: tuple[int, 
 
 
 def _is_cut(gray_pair: GrayPair, image1: Image, image2: Image) -> bool:
-    return len(gray_pair.tracks.starts) <= CUT_FRAC * gray_pair.tracks.tried and is_scene_change(
-        image1, image2
-    )
+    tracks = gray_pair.tracks
+    if len(tracks.starts) > CUT_FRAC * tracks.tried:
+        return False
+    return is_scene_change(image1, image2)
 
 
 def _reduce(*images: Image, max_side: int | None) -> list[Gray]:
     short, long = sorted(images[0].shape[:2])
-    pixels = (0.75 * max_side) ** 2 * short / long if max_side and max_side < long else WORKING_PIXELS
+    pixels: float = WORKING_PIXELS
+    if max_side is not None and max_side < long:
+        pixels = (0.75 * max_side) ** 2 * short / long
     size = reduced_size(images[0].shape, np.clip(pixels, WORKING_PIXELS / 2, WORKING_PIXELS), MIN_SIDE_PX)
     return [shrink(to_gray(image), size) for image in images]
 
@@ -147,7 +161,7 @@ def _blank(size: tuple[int, ...]) -> DriveState:
 
 
 def _after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
-    """Forget the speed. Keep the mounting only if nothing suggests another camera."""
+    """Forget the speed. Keep the heading and the fixed parts only if nothing suggests another camera."""
     is_same = not is_cut
     if state.exposure is not None and state.parts.fixed.any():
         old, new = (

@@ -11,18 +11,28 @@ from semraft.drive.camera.odometry import Odometry, mounted_heading, search_odom
 from semraft.geometry.sizes import Matrix
 from semraft.scene.matching import Gray
 
-KEPT_BEARINGS, FIRST_BEARINGS, BEARING_EVERY_S = 96, 24, 0.5
-"""The number of measurements that are kept. After the first ones, they are taken at this interval."""
+KEPT_BEARINGS = 96
+"""The number of bearings that are kept. A bearing is the heading as one pair measures it."""
+FIRST_BEARINGS = 24
+"""Until there are this many bearings, each pair measures one."""
+BEARING_EVERY_S = 0.5
+"""The interval of the later bearings."""
 BEARING_STD = 0.02
 """The error of a good measurement, in radians. Others are outliers, such as the direction of a truck."""
-STREAK_PAIRS, STREAK_GAIN = 16, 12
+STREAK_PAIRS = 16
+"""The number of pairs whose differences are averaged to show the lane."""
+STREAK_GAIN = 12
+"""The factor that spreads those differences over the gray levels."""
 LONG_PX = 4.0
 """A measurement has a weight of 1 if its tracks are this long, and no track disagrees."""
-MIN_AGREEING_FRAC, LANE_WEIGHT = 0.5, 0.3
-"""If fewer tracks show one motion, the lane's direction is added with this weight. It differs from the
-heading in a bend and when changing lanes."""
-MIN_GRADIENT, MAX_EDGES = 1.5, 600
-"""The gradient of a line's edge in gray levels per pixel, and the number of edges that vote."""
+MIN_AGREEING_FRAC = 0.5
+"""If fewer tracks show one motion, the lane's direction is added as a bearing."""
+LANE_WEIGHT = 0.3
+"""The weight of that bearing. The lane differs from the heading in a bend and when changing lanes."""
+MIN_GRADIENT = 1.5
+"""The gradient of a line's edge, in gray levels per pixel."""
+MAX_EDGES = 600
+"""The number of edges that vote for the lane's direction."""
 MIN_VOTES = 8.0
 """The geometric mean of the votes from the left and from the right that a vanishing point needs."""
 LINE_ANGLE = 0.05
@@ -63,15 +73,17 @@ def observe_heading(
     heading = replace(before, streaks=streaks, age_s=before.age_s + step_s)
     if len(before.bearings) >= FIRST_BEARINGS and heading.age_s < BEARING_EVERY_S:
         return heading
-    odometry, agreeing = search_odometry(pair, distance_m), 0.0
+    odometry = search_odometry(pair, distance_m)
+    agreeing = 0.0
     if odometry is not None and odometry.is_driving:
         agreeing = len(odometry.starts) / len(pair.tracks.starts)
         length_px = np.median(np.linalg.norm(odometry.ends - odometry.starts, axis=1))
         weight = agreeing**2 * min(length_px / LONG_PX, 1) ** 0.5
         heading = add_bearing(heading, weight * mounted_heading(odometry, distance_m))
     if agreeing < MIN_AGREEING_FRAC and not is_standing:
-        picture = cv2.addWeighted(streaks, 1, pair.grays[0], 0.5 * (agreeing == 0), 0)
-        if (lane := find_lane_direction(picture, pair.intrinsics)) is not None:
+        image_weight = 0.5 if agreeing == 0 else 0.0
+        lines = cv2.addWeighted(streaks, 1, pair.grays[0], image_weight, 0)
+        if (lane := find_lane_direction(lines, pair.intrinsics)) is not None:
             heading = add_bearing(heading, LANE_WEIGHT * lane)
     return replace(heading, age_s=0.0)
 

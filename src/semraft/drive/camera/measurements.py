@@ -9,20 +9,15 @@ from semraft.drive.camera.corners import GrayPair, Values
 from semraft.drive.camera.fixed_parts import Exposure
 from semraft.drive.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry, fit_rotation
 from semraft.drive.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
+from semraft.drive.camera.speed import CREEP_M, DRAG_M_S, MAX_EVIDENCE, ROAD_CHANCE, TRAFFIC, TRAFFIC_M_S
 from semraft.drive.camera.standing import count_still_landmarks
 from semraft.geometry.types import CameraMotion
+from semraft.scene.matching import Map
 
-MAX_EVIDENCE, CHANCE = 5.0, 1.0
-"""The largest logarithm of a likelihood ratio from the road of one pair, whose patches share their errors,
-and the part of it that chance explains."""
-TRAFFIC, TRAFFIC_M_S = 6.0, 4.0
-"""What traffic explains in addition at low speeds, where the road shows clearly, and the scale of those."""
-MIN_LANDMARKS, KEPT_LANDMARKS = 6, 4
-"""The regions with still landmarks that show that a camera stands, and that show it if it was slow before."""
-CREEP_M = 0.012
-"""The distance that moves landmarks by as much as the noise of their tracks."""
-DRAG_M_S = 8.0
-"""Running drops and dragged asphalt imitate a road up to this speed."""
+MIN_LANDMARKS = 6
+"""The number of regions with still landmarks that shows that a camera stands."""
+KEPT_LANDMARKS = 4
+"""The number that shows it if the camera was slow before."""
 MEAN_FRAMES = 20
 """The mean image of this many frames shows the reflections and little of the street."""
 
@@ -51,42 +46,73 @@ def measure_pair(
     `was_slow` says that the camera is known to have stood or crept in the pair before.
     """
     odometry = fit_odometry(pair, prior)
-    odometry = odometry if odometry is not None and odometry.is_driving else None
-    rotation, still, moving = np.eye(3), 0, 0
+    if odometry is not None and not odometry.is_driving:
+        odometry = None
+
+    rotation = np.eye(3)
+    still, moving = 0, 0
     if odometry is None or prior.may_reverse:
         rotation, misses_px = fit_rotation(pair.tracks, pair.intrinsics)
         still, moving = count_still_landmarks(pair, rotation, misses_px, prior.heading)
         if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None
+    is_enough = still >= MIN_LANDMARKS or (was_slow and still >= max(KEPT_LANDMARKS, 2 * moving))
+
     camera = CameraMotion(pair.intrinsics, rotation, -prior.heading) if odometry is None else odometry.camera
     road = None
     if abs(camera.translation[2]) > MIN_FORWARD_COSINE and prior.heading_std < UNKNOWN_STD:
-        # What is fixed to the camera stays in the mean image.
-        mean: np.ndarray | int = 0
-        if exposure is not None:
-            mean = exposure.gray * np.float32(min(exposure.frames // 4 * 4 / MEAN_FRAMES, 1))
-        images = [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in pair.grays]
-        road = match_road(images, pair.ignored, camera, tilt, height_m)
-    is_enough = still >= MIN_LANDMARKS or (was_slow and still >= max(KEPT_LANDMARKS, 2 * moving))
-    standing = CameraMotion(pair.intrinsics, rotation, np.zeros(3))
-    return Measurements(camera, standing, odometry, road, still + moving, still * is_enough)
+        road = match_road(_subtract_mean(pair, exposure), pair.ignored, camera, tilt, height_m)
+    return Measurements(
+        camera=camera,
+        still=CameraMotion(pair.intrinsics, rotation, np.zeros(3)),
+        odometry=odometry,
+        road=road,
+        landmarks=still + moving,
+        still_landmarks=still if is_enough else 0,
+    )
+
+
+def _subtract_mean(pair: GrayPair, exposure: Exposure | None) -> list[Map]:
+    """Smooth the images, and remove the mean image, in which all that is fixed to the camera stays."""
+    mean: np.ndarray | int = 0
+    if exposure is not None:
+        mean = exposure.gray * np.float32(min(exposure.frames // 4 * 4 / MEAN_FRAMES, 1))
+    return [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in pair.grays]
 
 
 def weigh_distances(measured: Measurements, height_m: float, step_s: float, was_below_drag: bool) -> Values:
-    """Return the log-likelihood of each of `LEVELS`."""
-    distances_m, evidence = height_m * LEVELS, np.zeros(len(LEVELS))
-    least = 0.0 if measured.odometry is None else min(measured.odometry.least_speed(), LEVELS[-1])
+    """Return the log-likelihood of each of `LEVELS`, which has one term for each measurement."""
+    distances_m = height_m * LEVELS
+    lowest = 0.0 if measured.odometry is None else min(measured.odometry.lowest_level(), LEVELS[-1])
+    evidence = np.zeros(len(LEVELS))
     if measured.road is not None:
-        road, speeds = measured.road.log_likelihood(), distances_m / step_s
-        chance = np.median(road[least / 2 <= LEVELS]) + CHANCE + TRAFFIC * np.exp(-speeds / TRAFFIC_M_S)
-        road = np.maximum(road - chance, 0) * np.clip(2 * LEVELS / (least + 1e-9) - 1, 0, 1)
-        if measured.odometry is None and not (was_below_drag and measured.landmarks >= KEPT_LANDMARKS):
-            road *= np.clip(2 * speeds / DRAG_M_S - 2, 0, 1)
-        evidence += road * MAX_EVIDENCE / max(road.max(), MAX_EVIDENCE)
+        has_landmarks = was_below_drag and measured.landmarks >= KEPT_LANDMARKS
+        may_be_drag = measured.odometry is None and not has_landmarks
+        evidence += _weigh_road(measured.road, distances_m / step_s, lowest, may_be_drag)
     if measured.odometry is not None:
-        evidence -= MAX_EVIDENCE * np.clip(1 - 2 * LEVELS / least, 0, 1)
+        evidence += _weigh_corners(lowest)
     elif measured.still_landmarks:
-        evidence -= np.minimum(
-            (distances_m / CREEP_M) ** 2, min(measured.still_landmarks - 1, 2 * MAX_EVIDENCE)
-        )
+        evidence += _weigh_landmarks(measured.still_landmarks, distances_m)
     return evidence
+
+
+def _weigh_road(matches: RoadMatches, speeds_m_s: Values, lowest: float, may_be_drag: bool) -> Values:
+    """Favor the distances at which the road's patches match better than chance and traffic explain."""
+    matched = matches.log_likelihood()
+    usual = np.median(matched[lowest / 2 <= LEVELS])
+    chance = usual + ROAD_CHANCE + TRAFFIC * np.exp(-speeds_m_s / TRAFFIC_M_S)
+    is_fast_enough = np.clip(2 * LEVELS / (lowest + 1e-9) - 1, 0, 1)
+    evidence = np.maximum(matched - chance, 0) * is_fast_enough
+    if may_be_drag:
+        evidence *= np.clip(2 * speeds_m_s / DRAG_M_S - 2, 0, 1)
+    return np.asarray(evidence * MAX_EVIDENCE / max(evidence.max(), MAX_EVIDENCE))
+
+
+def _weigh_corners(lowest: float) -> Values:
+    """Penalize the distances that are too short for the parallax of the corners."""
+    return np.asarray(-MAX_EVIDENCE * np.clip(1 - 2 * LEVELS / lowest, 0, 1))
+
+
+def _weigh_landmarks(count: int, distances_m: Values) -> Values:
+    """Penalize the distances that would have moved the still landmarks."""
+    return np.asarray(-np.minimum((distances_m / CREEP_M) ** 2, min(count - 1, 2 * MAX_EVIDENCE)))

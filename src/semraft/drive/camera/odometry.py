@@ -23,8 +23,10 @@ UNKNOWN_STD = 0.2
 """A heading with this standard deviation in radians is not known."""
 SWAY = 0.004
 """The standard deviation of a pair's direction around the mounting's heading, in radians."""
-LEVER_M, LEVER_STD_M = 1.2, 0.6
+LEVER_M = 1.2
 """How far a front camera is ahead of the rear axle, so that it moves sideways in a turn."""
+LEVER_STD_M = 0.6
+"""The standard deviation of that distance."""
 MIN_REVERSE_VOTES = 0.7
 """The majority of the tracks, from 0 to 1, that can reverse the direction of a slow camera."""
 
@@ -49,7 +51,7 @@ class Odometry:
         """The direction in which the camera moves, in its own axes."""
         return np.asarray(-self.camera.rotation.T @ self.camera.translation)
 
-    def least_speed(self) -> float:
+    def lowest_level(self) -> float:
         """Estimate a lower bound of the distance driven, in camera heights.
 
         Hardly anything static is nearer to the line of travel than the road.
@@ -71,15 +73,22 @@ class Prior(NamedTuple):
 
 def search_odometry(pair: GrayPair, distance_m: float) -> Odometry | None:
     """Fit the motion of a pair alone, with any heading."""
-    moves, focal_px = pair.tracks.moves, float(pair.intrinsics[0, 0])
+    moves = pair.tracks.moves
+    focal_px = float(pair.intrinsics[0, 0])
     if moves.sum() < MIN_TRACKS:
         return None
     first, second = (rays[moves] for rays in pair.tracks.rays(pair.intrinsics))
     best = _search_heading(first, second, focal_px)
     # A front camera in a sharp turn resembles a side camera.
     headings = [best] if best[2] > 0.98 else [np.array([0, 0, 1.0]), best]
-    fits = filter(None, (fit_odometry(pair, Prior(one, UNKNOWN_STD, distance_m, True)) for one in headings))
-    return max(fits, key=lambda fit: len(fit.starts) * (1 + (abs(fit.heading[2]) > 0.95) / 2), default=None)
+    fits = [fit_odometry(pair, Prior(one, UNKNOWN_STD, distance_m, may_reverse=True)) for one in headings]
+    return max(filter(None, fits), key=_rate_fit, default=None)
+
+
+def _rate_fit(fit: Odometry) -> float:
+    """Count the tracks that a motion explains, in favor of a camera that looks along the road."""
+    bonus = 1.5 if abs(fit.heading[2]) > 0.95 else 1.0
+    return bonus * len(fit.starts)
 
 
 def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
@@ -88,14 +97,18 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     One pair confuses a turn with a change of the heading, and follows large vehicles. The prior prevents
     both.
     """
-    tracks, intrinsics, size = pair.tracks, pair.intrinsics, pair.ignored.shape
-    moves, focal_px = tracks.moves, float(intrinsics[0, 0])
+    tracks = pair.tracks
+    intrinsics = pair.intrinsics
+    size = pair.ignored.shape
+    moves = tracks.moves
+    focal_px = float(intrinsics[0, 0])
     if moves.sum() < MIN_TRACKS:
         return None
     first, second = (rays[moves] for rays in tracks.rays(intrinsics))
     rotation, translation, misses_px = _refine(first, second, focal_px, prior)
     # Parallax moves each point of the normalized image in the direction `along`.
-    turned, along = first @ rotation.T, translation[:2] - second[:, :2] * translation[2]
+    turned = first @ rotation.T
+    along = translation[:2] - second[:, :2] * translation[2]
     rest = second[:, :2] * turned[:, 2:] - turned[:, :2]
     inverse_depth = (rest * along).sum(axis=1) / ((along**2).sum(axis=1) + 1e-6)
     parallax_px = focal_px * inverse_depth * np.linalg.norm(along, axis=1)
@@ -104,7 +117,8 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     # Overtaking traffic looks like driving backward, but it is seldom above the horizon.
     votes = (np.sign(parallax_px) * np.where(first[:, 1] < translation[1] * translation[2], 3, 1))[on_line]
     needed = MIN_REVERSE_VOTES if prior.heading_std < UNKNOWN_STD else 0
-    sign = -1 if prior.may_reverse and -votes.sum() > needed * np.abs(votes).sum() else 1
+    is_reversed = prior.may_reverse and -votes.sum() > needed * np.abs(votes).sum()
+    sign = -1 if is_reversed else 1
     shows = on_line & (sign * parallax_px > CLEAR_PX)
     if shows.sum() < MIN_TRACKS:
         return None
@@ -126,7 +140,7 @@ def mounted_heading(odometry: Odometry, distance_m: float) -> Values:
 def _swing(rotation: Matrix, heading: Values, distance_m: float) -> Matrix:
     """Return the rotation from the mounting's heading to the direction of travel in the second camera."""
     angles = cv2.Rodrigues(rotation)[0].ravel()
-    lever = LEVER_M * (heading[2] > 0) / distance_m
+    lever = LEVER_M / distance_m if heading[2] > 0 else 0.0  # A rear camera is near the rear axle.
     return np.asarray(cv2.Rodrigues(angles * (0.5, 0.5 - lever, 0.5))[0])
 
 
@@ -147,7 +161,8 @@ def _drives(
 
     `shows` selects the moving tracks that have clear parallax under that translation, and `rays` are theirs.
     """
-    regions, count = tracks.regions(size), REGION_ROWS * REGION_COLUMNS
+    regions = tracks.regions(size)
+    count = REGION_ROWS * REGION_COLUMNS
     still = regions[~tracks.moves]
     votes = np.bincount(regions[tracks.moves][shows], minlength=count) - np.bincount(still, minlength=count)
     if (votes > 0).sum() >= MIN_DRIVING_FRAC * (votes != 0).sum():
@@ -170,7 +185,8 @@ def distance_ratio(before: Odometry, now: Odometry) -> tuple[float, float] | Non
     is_shared = apart_px.min(axis=1) < 3
     if is_shared.sum() < MIN_TRACKS // 2:
         return None
-    camera, partners = before.camera, apart_px.argmin(axis=1)[is_shared]
+    camera = before.camera
+    partners = apart_px.argmin(axis=1)[is_shared]
     rays = np.c_[before.starts[partners], np.ones(len(partners))] @ np.linalg.inv(camera.intrinsics).T
     depths = rays @ camera.rotation[2] / before.inverse_depth[partners] + camera.translation[2]
     ratios = np.log(now.inverse_depth[is_shared] * np.maximum(depths, 0.1))
@@ -184,8 +200,10 @@ def distance_ratio(before: Odometry, now: Odometry) -> tuple[float, float] | Non
 
 def _search_heading(first: np.ndarray, second: np.ndarray, focal_px: float) -> Values:
     """Try level headings all around, each with the rotation that suits it best."""
-    yaws, certain = np.radians(np.arange(-90, 90, 10)), np.full(3, 1e15)
-    headings, misses = np.c_[np.sin(yaws), 0 * yaws, np.cos(yaws)], np.empty((len(yaws), len(first)))
+    yaws = np.radians(np.arange(-90, 90, 10))
+    certain = np.full(3, 1e15)
+    headings = np.c_[np.sin(yaws), 0 * yaws, np.cos(yaws)]
+    misses = np.empty((len(yaws), len(first)))
     for heading, own in zip(headings, misses, strict=True):
         rotation = np.eye(3)
         for scale_px in (8.0, 3.0, 1.0, 1.0):
@@ -202,10 +220,14 @@ def _refine(
     Returns:
         The rotation, the translation, and those distances.
     """
-    rotation, translation, misses = np.eye(3), -prior.heading, np.empty(len(first))
-    slips, step = (np.array([1, 0.3, 1]) * LEVER_STD_M / prior.distance_m) ** 2, np.zeros(6)
+    rotation = np.eye(3)
+    translation = -prior.heading
+    misses = np.empty(len(first))
+    slips = (np.array([1, 0.3, 1]) * LEVER_STD_M / prior.distance_m) ** 2
+    step = np.zeros(6)
     for scale_px in (16.0, 8.0, 4.0, 2.0, 1.0, 0.5, LINE_PX, LINE_PX, LINE_PX, LINE_PX):
-        rotation, translation = cv2.Rodrigues(step[:3])[0] @ rotation, translation + step[3:]
+        rotation = cv2.Rodrigues(step[:3])[0] @ rotation
+        translation = translation + step[3:]
         translation /= (translation @ translation) ** 0.5
         expected = -_swing(rotation, prior.heading, prior.distance_m) @ prior.heading
         precision = 1 / (SWAY**2 + prior.heading_std**2 + slips * rotation[0, 2] ** 2)

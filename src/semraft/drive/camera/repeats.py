@@ -12,10 +12,14 @@ ASSUMED_STEP_S = 1 / 15
 """The time of a pair whose time is unknown. It only scales the accelerations that are allowed."""
 SAME_LEVELS = 2
 """Two images are copies if no gray level differs by more."""
-MIN_CHANGE, REPEAT_FRAC, NOISE_PX = 8.0, 0.25, 0.3
-"""After a pair with at least this change, one with a fraction of it is a lossy copy if three quarters of its
-tracks are shorter than the noise."""
+MIN_CHANGE = 8.0
+"""A lossy copy is recognized only after a pair with at least this change, in gray levels."""
+REPEAT_FRAC = 0.25
+"""A lossy copy has at most this fraction of that change."""
+NOISE_PX = 0.3
+"""Three quarters of the tracks of a lossy copy are shorter than this."""
 MEMORY_S = 4.0
+"""The time over which the fraction of the padding frames is averaged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,8 +31,9 @@ class Repeats:
     frozen_s: float = 0.0
     """The time of the repeats since then."""
     used_s: float = 0.0
+    """The recent time of the pairs with motion."""
     padded_s: float = 0.0
-    """The recent time of the pairs with motion, and of the repeats that no later pair has made up for."""
+    """The recent time of the repeats that no later pair has made up for."""
 
     @property
     def stretch(self) -> float:
@@ -62,8 +67,7 @@ def is_repeat(
     if not is_standing and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
         return True
     strictness = 4 if is_standing else 1  # Traffic that leaves the image also ends the change.
-    is_frozen = (
-        repeats.change > strictness * MIN_CHANGE and strictness * change < REPEAT_FRAC * repeats.change
-    )
+    was_changing = repeats.change > strictness * MIN_CHANGE
+    is_frozen = strictness * change < REPEAT_FRAC * repeats.change
     moves = np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX
-    return is_frozen and 4 * moves.sum() <= len(moves)
+    return was_changing and is_frozen and 4 * moves.sum() <= len(moves)

@@ -23,20 +23,27 @@ from semraft.scene.matching import Map, Region, dilate, sample
 LEVEL_STEP = 0.02
 LEVELS = (0.03 * np.expm1(LEVEL_STEP * np.arange(256))).astype(np.float32)
 """The distances that are tried, in camera heights per pair."""
-CELL_PX, MAX_PATCHES = 8, 96
+CELL_PX = 8
+"""The distance between two patches."""
+MAX_PATCHES = 96
 PATCH = 1.5 * np.stack(np.meshgrid(np.arange(-4, 5), np.arange(-2, 3))).astype(np.float32)
 """The places of a patch's samples along the flow and across it, in pixels."""
 MIN_DIP = 0.05
 """The angle below the horizon from which the road is used, in radians."""
 MIN_SLOPE = 0.5
 """The gradient along the flow, in gray levels per pixel, below which compression drags the asphalt along."""
-NOISE, MISFIT, SHARPNESS = 1.0, 0.06, 3
-"""A true match differs by this noise in gray levels and this fraction of the patch's variance. The
-likelihood falls with this power of the difference."""
+NOISE = 1.0
+"""A true match differs by this noise in gray levels."""
+MISFIT = 0.06
+"""It also differs by this fraction of the patch's variance."""
+SHARPNESS = 3
+"""The likelihood of a match falls with this power of the difference."""
 LANE_M = 2.2
 """The distance to the side at which the odds that a patch is road are halved."""
-USUAL_TILT, TILT_MEMORY_S = np.array([0.01, 0.025]), 5.0
-"""The standard deviation of a `Tilt`, and the time in which it changes."""
+USUAL_TILT = np.array([0.01, 0.025])
+"""The standard deviation of the angles of a `Tilt`."""
+TILT_MEMORY_S = 5.0
+"""The time in which the tilt changes."""
 MIN_FORWARD_COSINE = 0.8
 """A side camera sees little road and much traffic and paint, so it measures no distance."""
 
@@ -115,12 +122,15 @@ def match_road(
 ) -> RoadMatches:
     """Match the patches of the road of two smoothed gray images at all `LEVELS`."""
     near, far = images
-    axes, rotation, translation = ground_axes(camera, tilt), camera.rotation, camera.translation
+    axes = ground_axes(camera, tilt)
+    rotation, translation = camera.rotation, camera.translation
     # Start from the image in which the road is nearer, so that no patch leaves the other.
     if translation[2] < 0:
         near, far = far, near
-        axes, rotation, translation = rotation @ axes, rotation.T, -rotation.T @ translation
-    to_ground, epipole = axes.T @ np.linalg.inv(camera.intrinsics), camera.intrinsics @ translation
+        axes = rotation @ axes
+        rotation, translation = rotation.T, -rotation.T @ translation
+    to_ground = axes.T @ np.linalg.inv(camera.intrinsics)
+    epipole = camera.intrinsics @ translation
     focus = camera.intrinsics @ axes[:, 0]
     centers, priors = _choose_patches(near, far, ignored, to_ground, focus[:2] / focus[2], LANE_M / height_m)
     if not len(centers):
@@ -139,16 +149,26 @@ def match_road(
 
     *ground, dip = to_ground @ np.c_[centers, np.ones(len(centers))].T
     places = np.transpose(ground / dip)
-    tolerance = (NOISE**2 + MISFIT * patches.var(axis=2).mean(axis=1))[:, None]
-    likelihoods = np.exp(-SHARPNESS * np.log1p(costs.clip(0) / tolerance))
-    in_place = (1 + (patches - unmoved).var(axis=2).mean(axis=1)[:, None] / tolerance) ** -SHARPNESS
-    # A patch that is not road may match anywhere on its path, whose steps are these.
-    steps = np.diff(1 / (1 + np.outer(dip, LEVELS)), prepend=1).astype(np.float32)
-    anywhere = (likelihoods * steps).sum(axis=1, keepdims=True) / steps.sum(axis=1, keepdims=True)
-    unmatched = (1 + 0.5 * patches.var(axis=2).mean(axis=1)[:, None] / tolerance) ** -SHARPNESS
-    odds = priors[:, None] * likelihoods / (anywhere + in_place + unmatched)
+    odds = _odds_of_road(costs, patches, unmoved, dip, priors)
     smooth_rows(odds, _patch_errors(places) / LEVEL_STEP)
     return RoadMatches(odds, places)
+
+
+def _odds_of_road(
+    costs: Float[np.ndarray, "P L"], patches: np.ndarray, unmoved: np.ndarray, dip: Values, priors: Values
+) -> Float[np.ndarray, "P L"]:
+    """Compare each patch's match at each level with three other explanations, as in docs/drives.md."""
+    variances = patches.var(axis=2).mean(axis=1)[:, None]
+    tolerance = NOISE**2 + MISFIT * variances
+    likelihoods = np.exp(-SHARPNESS * np.log1p(costs.clip(0) / tolerance))
+    # Traffic may match anywhere on the patch's path, whose steps are these.
+    steps = np.diff(1 / (1 + np.outer(dip, LEVELS)), prepend=1).astype(np.float32)
+    anywhere = (likelihoods * steps).sum(axis=1, keepdims=True) / steps.sum(axis=1, keepdims=True)
+    # A reflection or a drop stays in its place.
+    in_place = (1 + (patches - unmoved).var(axis=2).mean(axis=1)[:, None] / tolerance) ** -SHARPNESS
+    # A patch that becomes hidden has no match.
+    unmatched = (1 + 0.5 * variances / tolerance) ** -SHARPNESS
+    return np.asarray(priors[:, None] * likelihoods / (anywhere + in_place + unmatched))
 
 
 def _choose_patches(

@@ -1,7 +1,7 @@
-"""The camera's speed, as a probability for each speed that changes only as a vehicle's speed can.
+"""The camera's speed, as a histogram filter: each of `SPEEDS` has a probability.
 
-A video may lack frames although its stamps are regular, so the belief also covers the true duration of the
-last pair.
+A video may lack frames although its stamps are regular, so the state also covers the true duration of the
+last pair. docs/drives.md derives the likelihood of the measurements.
 """
 
 from dataclasses import dataclass, field
@@ -12,22 +12,34 @@ from jaxtyping import Float
 
 from semraft.drive.camera.corners import Values
 
-SPEEDS = np.expm1(np.linspace(0, np.log(101), 280))
-"""In meters per second. The range allows for a wrong lens, height or frame rate."""
+# The state.
+SPEEDS = np.expm1(np.linspace(0, np.log(101), 280))  # m/s. The range allows for a wrong lens, height or rate.
+SPANS = np.array([1.0, 2.0, 3.0])  # The duration of the pair, in intervals of its stamps.
+
+# The initial probabilities.
+STANDING_PRIOR = 0.3
+MOVING_PRIOR = 0.7  # It is spread evenly over the other speeds.
+SPAN_ODDS = np.array([1, 0.01, 0.003])  # Frames are seldom dropped.
+
+# The process noise, which `predict` applies.
+DRIFT = 1.25  # m/s in a second: the standard deviation of the change of the speed.
+START_RATE = 0.2  # 1/s: the probability that a standing vehicle starts.
+SURPRISE = 1e-15  # 1/pair: the probability that all earlier evidence was misread.
+
+# The measurement of the change of the speed, which `predict` takes: `odometry.distance_ratio`.
+WRONG_RATIO = 0.003  # The likelihood of a ratio that fits no duration, relative to a ratio that fits.
+
+# The measurements of the distance, which `update` takes from `measurements.weigh_distances`.
+MAX_EVIDENCE = 5.0  # nats/pair: the limit for the road and for the corners, whose errors are shared.
+ROAD_CHANCE = 1.0  # nats: the part of the road's evidence that chance explains.
+TRAFFIC = 6.0  # nats: the part that traffic explains in addition, at a speed of 0.
+TRAFFIC_M_S = 4.0  # m/s: the speed over which that part falls to 1/e.
+DRAG_M_S = 8.0  # m/s: running drops and dragged asphalt imitate a road up to this speed.
+CREEP_M = 0.012  # m: the distance that moves landmarks by as much as the noise of their tracks.
+BIAS = 0.02  # The relative error that remains after many pairs, because the road is not a plane.
+
 _WIDTHS = np.gradient(SPEEDS)
-_ANY_SPEED = np.r_[0.3, 0.7 * np.ones(len(SPEEDS) - 1) / (len(SPEEDS) - 1)]
-DRIFT = 1.25
-"""The standard deviation of the change of the speed within a second, in meters per second."""
-START_RATE = 0.2
-"""The probability per second that a standing vehicle starts."""
-SURPRISE = 1e-15
-"""The probability per pair that all earlier evidence was misread."""
-WRONG_RATIO = 0.003
-"""The likelihood of a ratio of distances that fits no duration, relative to one that fits."""
-DROPPED_ODDS = (1, 0.01, 0.003)
-"""The prior odds that a pair spans one, two and three intervals of its stamps."""
-BIAS = 0.02
-"""The relative error that remains after many pairs, because the road is no plane."""
+_ANY_SPEED = np.r_[STANDING_PRIOR, MOVING_PRIOR * np.ones(len(SPEEDS) - 1) / (len(SPEEDS) - 1)]
 
 
 class Estimate(NamedTuple):
@@ -35,7 +47,7 @@ class Estimate(NamedTuple):
 
     speed_m_s: float
     std_m_s: float
-    share: float
+    probability: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,30 +84,41 @@ def predict(before: Belief, step_s: float, frozen_s: float, ratio: tuple[float, 
         frozen_s: The time of the repeated frames before it. A camera that has stalled makes up for it.
         ratio: The result of `distance_ratio` for the last pair and this one.
     """
-    durations = step_s * np.arange(1.0, len(DROPPED_ODDS) + 1)
-    odds = np.array(DROPPED_ODDS)
+    durations_s = step_s * SPANS
+    odds = SPAN_ODDS
     if frozen_s:
-        durations, odds = np.r_[durations, step_s + frozen_s], np.r_[0.1 * odds, 1]
+        durations_s = np.r_[durations_s, step_s + frozen_s]
+        odds = np.r_[0.1 * odds, 1]
     variance = np.full(len(SPEEDS), DRIFT**2 * (step_s + frozen_s))
-    carried = np.tile(_move(before.probabilities.sum(axis=0), SPEEDS, variance, step_s), (len(odds), 1))
+    drifted = _spread(before.probabilities.sum(axis=0), SPEEDS, variance, step_s)
+    carried = np.tile(drifted, (len(odds), 1))
     if ratio is not None:
-        changes = ratio[0] - np.log(durations[:, None] / before.durations_s)
-        best = changes.ravel()[np.abs(changes).argmin()]
-        noise = (ratio[1] * SPEEDS) ** 2
-        gain = variance / (variance + noise)
-        # Hard braking is rare but steady, so the test of the ratio is wider than the drift.
-        fits = np.exp(-0.5 * (best * SPEEDS) ** 2 / (4 * (variance + noise)))
-        matching = (np.abs(changes - best) < 0.05) @ before.probabilities * fits
-        means = SPEEDS * np.exp(gain * best)
-        carried = WRONG_RATIO * carried + _move(matching, means, variance * (1 - gain), step_s)
+        carried = WRONG_RATIO * carried + _follow_ratio(before, ratio, durations_s, variance, step_s)
     carried = carried * odds[:, None]
-    return Belief(carried / carried.sum() + SURPRISE * odds[:, None] * _ANY_SPEED, durations)
+    return Belief(carried / carried.sum() + SURPRISE * odds[:, None] * _ANY_SPEED, durations_s)
 
 
-def _move(probabilities: np.ndarray, means: Values, variances: Values, step_s: float) -> np.ndarray:
+def _follow_ratio(
+    before: Belief, ratio: tuple[float, float], durations_s: Values, variance: Values, step_s: float
+) -> np.ndarray:
+    """Carry the belief with a Kalman update of each speed, for the durations that explain the ratio."""
+    log_ratio, ratio_std = ratio
+    changes = log_ratio - np.log(durations_s[:, None] / before.durations_s)
+    best = changes.ravel()[np.abs(changes).argmin()]
+    noise = (ratio_std * SPEEDS) ** 2
+    gain = variance / (variance + noise)
+    # Hard braking is rare but steady, so the test of the ratio is wider than the drift.
+    fits = np.exp(-0.5 * (best * SPEEDS) ** 2 / (4 * (variance + noise)))
+    matching = (np.abs(changes - best) < 0.05) @ before.probabilities * fits
+    return _spread(matching, SPEEDS * np.exp(gain * best), variance * (1 - gain), step_s)
+
+
+def _spread(probabilities: np.ndarray, means: Values, variances: Values, step_s: float) -> np.ndarray:
     """Spread the probability of each speed around a mean. A vehicle that slows down to 0 stays there."""
-    speeds, widths, means, variances = (one.astype(np.float32) for one in (SPEEDS, _WIDTHS, means, variances))
-    exponents = np.square(speeds - means[:, None]) / (-2 * (variances + widths**2 / 4))[:, None]
+    speeds = SPEEDS.astype(np.float32)
+    widths = _WIDTHS.astype(np.float32)
+    squares = np.square(speeds - means.astype(np.float32)[:, None])
+    exponents = squares / (-2 * (variances.astype(np.float32) + widths**2 / 4))[:, None]
     transitions = np.exp(np.maximum(exponents, -60)) * widths
     transitions /= transitions.sum(axis=1, keepdims=True)
     starts = min(START_RATE * step_s, 0.5)

@@ -27,7 +27,9 @@ def count_still_landmarks(
 
     `rotation` and `misses_px` are the result of `fit_rotation`.
     """
-    gray, tracks, intrinsics = pair.grays[0], pair.tracks, pair.intrinsics
+    gray = pair.grays[0]
+    tracks = pair.tracks
+    intrinsics = pair.intrinsics
     back = intrinsics @ rotation.T @ np.linalg.inv(intrinsics)
     turned = cv2.warpPerspective(pair.grays[1], back, gray.shape[::-1], borderMode=cv2.BORDER_REPLICATE)
     small, later = (cv2.medianBlur(cv2.pyrDown(one)[::2, ::2].copy(), 5) for one in (gray, turned))
@@ -45,7 +47,9 @@ def count_still_landmarks(
         for one in (slope, cv2.absdiff(small, later).astype(np.float32))
     )
     # A track may stick to a drop in front of a thing that moves.
-    counts, is_still = slopes > MIN_GRADIENT, (misses_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)
-    regions, upper = tracks.regions(gray.shape), REGION_COLUMNS * REGION_ROWS // 2
+    counts = slopes > MIN_GRADIENT
+    is_still = (misses_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)
+    regions = tracks.regions(gray.shape)
+    upper = REGION_COLUMNS * REGION_ROWS // 2
     votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], upper)[:upper]
     return int((votes > 0).sum()), int((votes < 0).sum())
