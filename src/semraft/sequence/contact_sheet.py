@@ -14,7 +14,10 @@ from semraft.sample import Flow, Image, Mask
 
 SHEET_WIDTH_PX = 960
 """The largest width of one of the four images of a contact sheet."""
-_RED, _BLUE, _ORANGE, _CYAN = (225, 0, 0), (0, 90, 255), (255, 140, 0), (0, 255, 255)
+_RED = (225, 0, 0)
+_BLUE = (0, 90, 255)
+_ORANGE = (255, 140, 0)
+_CYAN = (0, 255, 255)
 
 
 def untrusted(flow: Flow, backward: Flow) -> Mask:
@@ -42,9 +45,11 @@ def contact_sheet(
     full_color_px = max(float(np.percentile(np.hypot(flow[..., 0], flow[..., 1]), 95)), 1.0)
     leaves = ~in_frame(*match_positions(flow))
     inconsistent = doubtful & ~leaves
-    first, first_caption = pair.image1, "frame 1"
+    first = pair.image1
+    first_caption = "frame 1"
     if moving is not None:
-        first, first_caption = _tint(first, moving, _ORANGE), f"{first_caption}; orange: moving objects"
+        first = _tint(first, moving, _ORANGE)
+        first_caption += "; orange: moving objects"
     if objects is not None:
         outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8))
         first = np.where(outlines[..., None] > 0, np.array(_CYAN, np.uint8), first)

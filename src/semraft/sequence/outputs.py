@@ -85,12 +85,16 @@ class PairOutput:
 
 def _write_colmap(output: PairOutput, place: Callable[[str], Path]) -> None:
     """Write the masks of both frames, because COLMAP leaves out an image that has none."""
-    pair, first = output.pair, output.found.moving1
-    first = np.zeros(output.flow.shape[:2], bool) if first is None else first
-    second, points = np.zeros_like(first), np.argwhere(first) + output.flow[first][:, ::-1]
+    pair = output.pair
+    first = output.found.moving1
+    if first is None:
+        first = np.zeros(output.flow.shape[:2], bool)
+    points = np.argwhere(first) + output.flow[first][:, ::-1]
+    second = np.zeros_like(first)
     second[*np.clip(points.round().astype(int), 0, np.subtract(first.shape, 1)).T] = True
     suffix = pair.source.suffix if isinstance(pair.source, Path) else ".jpg"
-    margin = np.ones((2 * math.ceil(MARGIN_FRAC * first.shape[1]) + 1,) * 2, np.uint8)
+    side = 2 * math.ceil(MARGIN_FRAC * first.shape[1]) + 1
+    margin = np.ones((side, side), np.uint8)
     for name, moving in ((pair.name, first), (pair.name2, second)):
         hidden = moving if output.fixed is None else moving | output.fixed
         write_mask(place(f"{name}{suffix}.png"), cv2.dilate(hidden.astype(np.uint8), margin) == 0)
@@ -163,7 +167,8 @@ def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:
         both = seen & last_seen
         if not both.any():
             continue
-        here, last = float(difference[both].mean()), float(last_difference[both].mean())
+        here = float(difference[both].mean())
+        last = float(last_difference[both].mean())
         if last > UNDONE_RESIDUAL * here and (best is None or here < best.best_residual):
             best = Undone(number, here, last)
     return best

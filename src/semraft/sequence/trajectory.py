@@ -41,46 +41,80 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tu
         The new end, the lines to append, and the keys of `GUESSES` that apply. The first pair of an input
         without times also gets "untimed".
     """
-    pair, travel, lines, guesses = facts.pair, facts.step.travel, list[str](), list[str]()
-    stamps: tuple[float, float] = facts.frame, facts.frame + every
-    if facts.time_s is not None and pair.duration_s:
-        stamps = facts.time_s, facts.time_s + pair.duration_s
-
-    def guess(kind: str) -> None:
-        guesses.append(kind)
-        lines.append(f"# {kind}: {GUESSES[kind]}")
-
+    pair = facts.pair
+    stamps = _stamps(facts, every)
+    lines: list[str] = []
+    guesses: list[str] = []
     if end.name is None:
-        lines += [
-            f"# {'time_s' if pair.duration_s else 'frame'} x y z qx qy qz qw",
-            "# The camera's pose in meters, in the first camera's axes: right, down and ahead.",
-            *([f"# assumed: {assumed}"] if assumed else []),
-        ]
-        guesses += [] if pair.duration_s else ["untimed"]
+        lines += _header(bool(pair.duration_s), assumed)
+        if not pair.duration_s:
+            guesses.append("untimed")
     elif end.name != pair.name:
-        guess("broken")
-        is_in_order = stamps[0] + end.shift > end.stamp
-        shift = end.shift if is_in_order else end.stamp + stamps[1] - 2 * stamps[0]
-        end = Waypoint(pose=end.pose, shift=shift)
-    stamps = stamps[0] + end.shift, stamps[1] + end.shift
+        lines.append(_format_guess("broken"))
+        guesses.append("broken")
+        end = _after_gap(end, stamps)
+    start, stop = (stamp + end.shift for stamp in stamps)
     if end.name is None:
-        lines.append(_format_pose(stamps[0], end.pose))
-    motion, velocity, duration = np.eye(4), end.velocity, travel.duration_s or 1.0
+        lines.append(_format_pose(start, end.pose))
+    motion, velocity, guess = _move(facts, end.velocity)
+    if guess:
+        lines.append(_format_guess(guess))
+        guesses.append(guess)
+    pose = end.pose @ np.linalg.inv(motion)
+    lines.append(_format_pose(stop, pose))
+    return Waypoint(pair.name2, pose, velocity, stop, end.shift), "\n".join([*lines, ""]), guesses
+
+
+def _stamps(facts: PairFacts, every: int) -> tuple[float, float]:
+    """Return the times of a pair's frames, or their numbers if the times are not known."""
+    if facts.time_s is not None and facts.pair.duration_s:
+        return facts.time_s, facts.time_s + facts.pair.duration_s
+    return facts.frame, facts.frame + every
+
+
+def _after_gap(end: Waypoint, stamps: tuple[float, float]) -> Waypoint:
+    """Start again from the last pose. Stamps that would go back are moved to one step after the last."""
+    start, stop = stamps
+    if start + end.shift > end.stamp:
+        return Waypoint(pose=end.pose, shift=end.shift)
+    return Waypoint(pose=end.pose, shift=end.stamp + stop - 2 * start)
+
+
+def _move(facts: PairFacts, velocity: np.ndarray) -> tuple[np.ndarray, np.ndarray, str]:
+    """Return a pair's motion (4, 4), the velocity after it, and the key of `GUESSES` that applies, if any."""
+    motion = np.eye(4)
     if facts.step.is_cut:
-        guess("broken")
+        return motion, np.zeros(3), "broken"
+    if facts.step.is_repeated:
+        return motion, velocity, ""
+    camera = facts.camera
+    distance_m = facts.step.travel.distance_m
+    duration = facts.step.travel.duration_s or 1.0
+    guess = ""
+    if camera is not None:
+        motion[:3, :3] = camera.rotation
+    if distance_m == 0:
         velocity = np.zeros(3)
-    elif not facts.step.is_repeated:
-        if (camera := facts.camera) is not None:
-            motion[:3, :3] = camera.rotation
-        if travel.distance_m == 0:
-            velocity = np.zeros(3)
-        elif travel.distance_m is None or camera is None:
-            guess("bridged")
-        else:
-            velocity = camera.translation * travel.distance_m / duration
-        motion[:3, 3] = velocity * duration
-    end = Waypoint(pair.name2, end.pose @ np.linalg.inv(motion), velocity, stamps[1], end.shift)
-    return end, "\n".join([*lines, _format_pose(stamps[1], end.pose), ""]), guesses
+    elif distance_m is None or camera is None:
+        guess = "bridged"
+    else:
+        velocity = camera.translation * distance_m / duration
+    motion[:3, 3] = velocity * duration
+    return motion, velocity, guess
+
+
+def _header(is_timed: bool, assumed: str) -> list[str]:
+    lines = [
+        f"# {'time_s' if is_timed else 'frame'} x y z qx qy qz qw",
+        "# The camera's pose in meters, in the first camera's axes: right, down and ahead.",
+    ]
+    if assumed:
+        lines.append(f"# assumed: {assumed}")
+    return lines
+
+
+def _format_guess(kind: str) -> str:
+    return f"# {kind}: {GUESSES[kind]}"
 
 
 def _format_pose(stamp: float, pose: np.ndarray) -> str:
