@@ -2,6 +2,7 @@
 
 import csv
 import json
+from unittest.mock import Mock
 
 import cv2
 import numpy as np
@@ -15,8 +16,9 @@ from semraft.cli.main import run
 from semraft.config import changed, load_config
 from semraft.config.formats import FORMATS
 from semraft.config.recipes import RECIPES, Recipe, retaining_start
-from semraft.data.files.pictures import write_ids, write_mask
+from semraft.data.files.pictures import read_ids, write_ids, write_mask
 from semraft.data.frames import FramePairs
+from semraft.data.labels.class_table import COMMON
 from semraft.sequence.clips import Clip
 from semraft.sequence.job_options import JobOptions
 from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
@@ -163,3 +165,29 @@ def test_the_training_starts_from_the_given_weights(tmp_path, monkeypatch):
     monkeypatch.setattr(module, "_judge", module.Adaptation)
     semraft.adapt(write_folder(tmp_path / "drive", drive_frames()), tmp_path / "run", "mine.pt", seed=3)
     assert [(one["model"]["weights"], one["seed"]) for one in started] == [("mine.pt", 3)]
+
+
+def test_a_standing_camera_gets_at_most_a_fifth_of_the_pairs(tmp_path, monkeypatch):
+    def read_target(root, frame):
+        return targets._Target([frame.name] * 6, "drive", is_moving=int(frame.stem) < 20)
+
+    (tmp_path / "000/0/frames").mkdir(parents=True)
+    for number in range(60):
+        (tmp_path / f"000/0/frames/{number:06d}.png").touch()
+    monkeypatch.setattr(targets, "predict_files", lambda *_, **__: Mock(written=60))
+    monkeypatch.setattr(targets, "_read_target", read_target)
+    targets.write_targets(semraft.raft_tiny(), tmp_path, fast=True)
+    kept = [
+        int(row["image1"][:6]) for row in csv.DictReader((tmp_path / "pairs.csv").read_text().splitlines())
+    ]
+    assert kept[:20] == list(range(20))
+    assert len(kept) == 25
+    assert kept[-1] > 45
+
+
+def test_people_stay_people_and_unknown_objects_become_cars(tmp_path):
+    ids = np.repeat(np.int32([[0, 1, 2]]), 2, axis=0)
+    found = semraft.Instances(ids, classes=("person", "kangaroo"))
+    frames._write_labels(tmp_path, 1, found, (3, 2))
+    expected = [255, COMMON["person"], COMMON["car"]]
+    assert read_ids(tmp_path / "classes/000001.png")[0].tolist() == expected
