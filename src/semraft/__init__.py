@@ -7,7 +7,7 @@ from semraft.compat.modules import install_finder
 
 install_finder()
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",

@@ -19,7 +19,7 @@ from semraft.losses.auxiliary_term import check_options
 from semraft.losses.terms import TERMS
 from tests.releases import write_interface
 from tests.releases.freeze import interface_file
-from tests.releases.history import FOURTH, RELEASES
+from tests.releases.history import RELEASES
 
 FROZEN = {commit: json.loads(interface_file(commit).read_text()) for commit in RELEASES}
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
@@ -173,8 +173,10 @@ def test_names_of_predicted_files(tmp_path, monkeypatch):
 
 def test_new_columns_are_at_the_end_of_the_tables(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    now, frozen = write_interface.table_columns(), FROZEN[FOURTH]["table_columns"]
-    assert {file: now[file][: len(columns)] for file, columns in frozen.items()} == frozen
+    now = write_interface.table_columns()
+    for commit in RELEASES[3:]:
+        frozen = FROZEN[commit]["table_columns"]
+        assert {file: now[file][: len(columns)] for file, columns in frozen.items()} == frozen
 
 
 @pytest.mark.slow

@@ -2,7 +2,9 @@
 
 import csv
 import json
+import pickle
 import shutil
+from dataclasses import fields
 from pathlib import Path
 
 import numpy as np
@@ -14,8 +16,10 @@ from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.studies.study import load_stored_study
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import FOURTH, RELEASES, has_commit, run_at_commit
+from tests.releases.history import FIFTH, RELEASES, has_commit, run_at_commit
 from tests.releases.write_files import (
+    ADAPT,
+    DRIVE_JOB,
     JOB,
     JOB_FRAMES,
     PLAIN_FLOW,
@@ -24,6 +28,8 @@ from tests.releases.write_files import (
     made_up_labels,
     prepare_built_in_studies,
     run,
+    small_adaptation,
+    stream_result,
 )
 
 
@@ -169,7 +175,7 @@ def rows_of(table):
     return list(csv.DictReader(Path(table).read_text().splitlines()))
 
 
-@pytest.mark.parametrize("written", [FOURTH], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[3:], indirect=True)
 def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
     """A job is recognized by the path of its input, so the frames are not taken from the copy."""
     assert len(rows_of("job-stopped/drive_pairs.csv")) == 2
@@ -183,7 +189,7 @@ def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
     assert not old_progress.exists()
 
 
-@pytest.mark.parametrize("written", [FOURTH], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[3:], indirect=True)
 def test_the_tables_of_a_finished_job_keep_their_rows_and_columns(written):
     kept = {"pairs": ("name", "frame", "time_s"), "objects": ("name", "id", "left", "top", "right", "bottom")}
     before = {table: rows_of(f"job-finished/drive_{table}.csv") for table in kept}
@@ -195,3 +201,39 @@ def test_the_tables_of_a_finished_job_keep_their_rows_and_columns(written):
         assert [[row[key] for key in columns] for row in new] == [
             [row[key] for key in columns] for row in old
         ]
+
+
+@pytest.mark.parametrize("written", [FIFTH], indirect=True)
+def test_a_trajectory_and_depth_files_keep_their_form(written):
+    run(f"predict {written}/drive --out new {DRIVE_JOB}")
+    old, new = (np.loadtxt(f"{folder}/drive_trajectory.txt") for folder in ("job-drive", "new"))
+    assert old.shape == new.shape == (JOB_FRAMES, 8)
+    np.testing.assert_array_equal(new[:, 0], old[:, 0])
+    np.testing.assert_array_equal(new[0], old[0])
+    old, new = (np.load(f"{folder}/000001_depth.npy") for folder in ("job-drive", "new"))
+    assert (new.shape, new.dtype) == (old.shape, old.dtype)
+
+
+@pytest.mark.parametrize("written", [FIFTH], indirect=True)
+def test_a_pickled_stream_result_has_every_attribute():
+    old, new = pickle.loads(Path("result.pickle").read_bytes()), stream_result()
+    assert old.objects[0].box == new.objects[0].box
+    assert old.depth_m.shape == old.flow.shape[:2]
+    for stored, fresh in ((old, new), (old.scene, new.scene), (old.objects[0], new.objects[0])):
+        assert type(stored) is type(fresh)
+        names = getattr(fresh, "_fields", None) or [field.name for field in fields(fresh)]
+        assert [name for name in names if not hasattr(stored, name)] == []
+
+
+@pytest.mark.parametrize("written", [FIFTH], indirect=True)
+@pytest.mark.parametrize("stage", ["copied", "stopped"])
+def test_a_folder_of_adapt_resumes_and_keeps_its_files(written, stage, monkeypatch):
+    """A run records the absolute path of its targets, so the folder is not taken from the copy."""
+    monkeypatch.chdir(written)
+    targets = Path(f"adapt-{stage}/targets")
+    before = {file: file.read_bytes() for file in targets.rglob("*.*") if file.is_file()}
+    with small_adaptation():
+        assert "held-out pairs" in run(f"adapt drive --out adapt-{stage} {ADAPT}")
+    assert all(file.read_bytes() == content for file, content in before.items())
+    assert [line["step"] for line in training_lines(f"adapt-{stage}")][-1] == 2
+    assert len(rows_of(targets / "pairs.csv")) == JOB_FRAMES - 1

@@ -7,8 +7,10 @@ import functools
 import gc
 import io
 import os
+import pickle
 import signal
-from contextlib import redirect_stdout
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stdout
 from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
@@ -29,6 +31,8 @@ HAS_LABELS = not IS_FIRST_COMMIT and semraft.__version__ != "0.1.0"
 """Whether the commit has `semraft label`. From the same version on, only documented names are promised."""
 HAS_JOBS = HAS_LABELS and semraft.__version__ != "0.2.0"
 """Whether `semraft predict` writes tables and keeps its progress."""
+HAS_DRIVES = HAS_JOBS and semraft.__version__ != "0.3.0"
+"""Whether the commit has trajectories, depth files and `semraft adapt`."""
 STEPS = 5
 TINY = (
     "--data.crop 64 64 --data.validation-pairs 2 --data.workers 0 --optim.batch 1 --num-updates 1 "
@@ -39,6 +43,8 @@ WORLD = f"{TINY} --data.world.size 64 72 --data.world.scenes 4 --optim.steps {ST
 PLAIN_FLOW = "--weights finished/checkpoints/last.pt --num-updates 1 --start zero --finish none"
 JOB = "--objects cars.txt --fast --workers 1 --frames-per-s 10 --formats npy objects pairs"
 JOB_FRAMES = 5
+DRIVE_JOB = f"{JOB} trajectory depth colmap"
+ADAPT = "--objects cars.txt --steps 2 --device cpu"
 STUDY_FILE = """\
 from dataclasses import replace
 from semraft.config import LossConfig, TermConfig
@@ -158,6 +164,37 @@ def write_jobs() -> None:
         run(f"predict drive --out job-stopped {JOB}", exit_code=1)
 
 
+def stream_result() -> object:
+    """Return the result of a stream for the first pair of `drive/`, with the box of one car."""
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
+    stream.push(semraft.read_image("drive/000000.png"), objects=np.array([[40.0, 20.0, 70.0, 44.0]]))
+    return stream.push(semraft.read_image("drive/000001.png"))
+
+
+@contextmanager
+def small_adaptation() -> Iterator[None]:
+    """Let `semraft adapt` take the few pairs of `drive/`, and train and validate on little."""
+    from semraft.config import changed
+    from semraft.config.recipes import RECIPES, Recipe
+
+    data = {"validation_pairs": 1, "workers": 0, "world": {"size": (64, 72), "photographs": False}}
+    config = changed(RECIPES["files-adapt"].config, data=data, num_updates=1, validation_updates=1)
+    with (
+        patch.dict(RECIPES, {"files-adapt": Recipe("", config)}),
+        patch("semraft.adaptation.adapt.MIN_PAIRS", JOB_FRAMES - 1),
+        patch("semraft.adaptation.targets.MIN_PAIRS", JOB_FRAMES - 1),
+    ):
+        yield
+
+
+def write_adaptations() -> None:
+    """Write two folders of `semraft adapt`, one stopped before its targets and one in the training."""
+    with small_adaptation():
+        with patch("semraft.adaptation.adapt.write_targets", side_effect=KeyboardInterrupt):
+            run(f"adapt drive --out adapt-copied {ADAPT}", exit_code=1)
+        run_and_stop(f"adapt drive --out adapt-stopped {ADAPT}")
+
+
 def use_old_source() -> None:
     """Check that the earlier commit was imported, and avoid compiling the kernels that it can do without."""
     assert Path(semraft.__file__).is_relative_to(os.environ["PYTHONPATH"]), f"imported {semraft.__file__}"
@@ -186,6 +223,10 @@ def main() -> None:
         write_labels_and_flow()
     if HAS_JOBS:
         write_jobs()
+    if HAS_DRIVES:
+        run(f"predict drive --out job-drive {DRIVE_JOB}")
+        Path("result.pickle").write_bytes(pickle.dumps(stream_result()))
+        write_adaptations()
 
 
 if __name__ == "__main__":

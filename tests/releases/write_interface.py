@@ -132,7 +132,8 @@ def example_values(hint: Any, default: Any) -> list[str]:
     if origin is tuple and parts[1] is ...:
         return example_values(parts[0], default[0] if isinstance(default, tuple) and default else None)
     if origin is tuple:
-        return [" ".join(map(str, default)) if isinstance(default, tuple) else "64 96"]
+        values = default if isinstance(default, tuple) else (64, 96, 32, 48)[: len(parts)]
+        return [" ".join(map(str, values))]
     if dataclasses.is_dataclass(hint):
         return ["semantic-v1:0.5"]
     return [str(default) if isinstance(default, int | float | str | Path) else "1"]
@@ -243,6 +244,7 @@ def predicted_files() -> dict[str, Any]:
     every = "flo kitti color sheet backward untrusted moving"
     runs = ["frames", "frames/000000.png frames/000001.png", f"frames --formats {every}"]
     runs += ["frames --formats npy confidence warped objects pairs"] * write_files.HAS_JOBS
+    runs += ["frames --formats trajectory depth colmap"] * write_files.HAS_DRIVES
     for number, options in enumerate(runs):
         write_files.run(f"predict {options} --fast --out flow{number}")
     return {
