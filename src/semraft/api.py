@@ -12,7 +12,15 @@ import torch
 from torch import nn
 
 from semraft import data
-from semraft.config import KernelChoice, RunConfig, ShapesConfig, WorldConfig, load_config, parse_term
+from semraft.config import (
+    KernelChoice,
+    RunConfig,
+    ShapesConfig,
+    WorldConfig,
+    changed,
+    load_config,
+    parse_term,
+)
 from semraft.config.data import IdTable
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES
@@ -138,6 +146,8 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
 def _recorded_config(run: Path, wanted: RunConfig) -> RunConfig:
     """Return the configuration of a resumed run, after checking that it matches the requested one."""
     recorded = load_config(run / CONFIG)
+    if wanted.optim.micro_batch:  # It may change to suit another machine.
+        recorded = changed(recorded, optim={"micro_batch": wanted.optim.micro_batch})
     asked, found = settings_of(wanted), settings_of(recorded)
     for name in [*differing_fields(asked, found), "seed"]:
         if asked[name] not in ("auto", found[name]):  # A run records what "auto" resolved to.

@@ -233,6 +233,10 @@ class FlowBatch:
             self._trusted[max_flow_px] = trusted_pixels(self.flow, self.valid, max_flow_px)
         return self._trusted[max_flow_px]
 
+    def part(self, pairs: slice) -> "FlowBatch":
+        """Return some of the batch's pairs, without copying."""
+        return _map_fields(self, torch.Tensor, lambda tensor: tensor[pairs], ids=self.ids[pairs])
+
     def to(self, device: torch.device | str, non_blocking: bool = False) -> "FlowBatch":
         """Return the batch with all of its tensors on `device`."""
         return _map_fields(self, torch.Tensor, lambda tensor: tensor.to(device, non_blocking=non_blocking))
@@ -288,6 +292,28 @@ class Prediction:
     def flow(self) -> Float[torch.Tensor, "B 2 H W"]:
         """The flow of the last iteration, in pixels."""
         return self.flows[-1]
+
+
+def join_predictions(parts: Sequence[Prediction]) -> Prediction:
+    """Concatenate the predictions for consecutive parts of a batch."""
+    first = parts[0]
+    if len(parts) == 1:
+        return first
+    joined = Prediction(flows=_join_flows([part.flows for part in parts]))
+    for field in dataclasses.fields(first):
+        if isinstance(getattr(first, field.name), torch.Tensor):
+            setattr(joined, field.name, torch.cat([getattr(part, field.name) for part in parts]))
+    if first.still is not None:
+        joined.still = join_predictions([required(part.still) for part in parts])
+    if first.viewed is not None:
+        joined.viewed = Viewed(
+            first.viewed.view, _join_flows([required(part.viewed).flows for part in parts])
+        )
+    return joined
+
+
+def _join_flows(parts: Sequence[list[torch.Tensor]]) -> list[torch.Tensor]:
+    return [torch.cat(of_iteration) for of_iteration in zip(*parts, strict=True)]
 
 
 class Viewed(NamedTuple):

@@ -14,6 +14,8 @@ from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config
 from semraft.storage.quoting import shell_command
 
+MACHINE_OPTIONS = ("--device", "--kernels", "--optim.micro-batch")
+
 
 def train(arguments: Sequence[str]) -> None:
     """Train a recipe, repeat a run (--from RUN), or resume a run (--resume RUN)."""
@@ -42,8 +44,8 @@ def train(arguments: Sequence[str]) -> None:
     if first == "--resume":
         run, further = _run_folder(Path(rest[0])), rest[1:]
         config, resume = load_config(run / "config.json"), (run / "checkpoints" / "last.pt").exists()
-        # A resumed run may change these two options to suit another machine.
-        if of_machine := _take(further, "--device") + _take(further, "--kernels"):
+        # A resumed run may change these options to suit another machine.
+        if of_machine := [word for name in MACHINE_OPTIONS for word in _take(further, name)]:
             config = run_config(config, of_machine, "train --resume")
         steps = _take_number(further, "--extend", "a number of steps", lambda n: n >= 1 and n.is_integer())
         if steps is not None:
@@ -137,7 +139,7 @@ def _profile(config: RunConfig, as_json: bool) -> None:
 
 TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--model.weights NAME] [--seed N] [OPTION ...]
        semraft train --from RUN [OPTION ...]     repeat a run from its folder or its config.json
-       semraft train --resume RUN [--device D] [--kernels K]     resume a run where it stopped
+       semraft train --resume RUN [--device D] [--kernels K] [--optim.micro-batch N]   resume a run
        semraft train --resume RUN --extend STEPS [--peak RATE]   train for more steps than planned
        semraft train RECIPE --profile [--json] [OPTION ...]      time the parts of a step, without training
        semraft train RECIPE --validate-only [OPTION ...]         score the initial weights, without training

@@ -23,7 +23,7 @@ USUAL = {
         *("when-worse", "kernels", "deterministic", "tracker", "clearml-project"),
     ),
     "optimization": (
-        *("optim.steps", "optim.batch", "optim.learning-rate", "optim.weight-decay", "optim.warm-up-frac"),
+        *("optim.steps", "optim.batch", "optim.micro-batch", "optim.learning-rate", "optim.weight-decay"),
         *("optim.clip-norm", "optim.ema", "num-updates", "validation-updates"),
     ),
     "losses": (
@@ -31,7 +31,7 @@ USUAL = {
     ),
     "network": (
         *("model.weights", "model.arch", "model.heads", "model.conditioning", "model.batch-norm"),
-        "model.recompute",
+        *("model.freeze", "model.recompute"),
     ),
 }
 """The options that `--help` lists, by group. `--help-all` also lists the remaining options."""

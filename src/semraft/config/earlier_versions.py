@@ -33,6 +33,11 @@ OWN_OPTIONS: dict[str, str | int | float] = {
 """The term-specific options that earlier versions stored as fields of every term, with their defaults."""
 ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False}
 """Fields that earlier versions did not write, with the values that describe their runs."""
+ADDED_TO_PARTS: dict[str, dict[str, Any]] = {
+    "model": {"freeze": []},
+    "optim": {"micro_batch": 0},
+}
+"""The same for the fields of the configuration's parts."""
 
 
 def read_upgraded(path: Path) -> dict[str, Any]:
@@ -44,7 +49,10 @@ def read_upgraded(path: Path) -> dict[str, Any]:
     if path.name == "config.json":  # Every reader of a run directory starts with this file.
         check_json_format(path.with_name("environment.json"), "run")
     try:
-        return ADDED | upgrade_config(read_json(path, dict))
+        config = ADDED | upgrade_config(read_json(path, dict))
+        return config | {
+            part: added | config[part] for part, added in ADDED_TO_PARTS.items() if part in config
+        }
     except (AttributeError, KeyError, TypeError) as error:
         raise DamagedFile(path, f"is not a run configuration: {error}") from error
 

@@ -35,6 +35,9 @@ Head = Literal["occlusion", "decoder", "decoder-down"]
 stages."""
 HEADS: tuple[Head, ...] = typing.get_args(Head)
 
+Encoder = Literal["features", "context"]
+"""RAFT's feature encoder and its context encoder."""
+
 EXTRA_STEPS = 100
 """As in RAFT, the learning rate schedule outlasts training by this many steps, so no rate is 0."""
 
@@ -54,7 +57,10 @@ class ModelConfig:
     """Weights to start from: a name that `semraft weights` lists, such as raft-things, or a file of semraft,
     RAFT or torchvision. Default: random weights."""
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
-    """Whether batch norm statistics are updated. `auto` freezes them if `weights` are given."""
+    """Whether batch norm statistics are updated. `auto` freezes them if `weights` are given, or if the
+    context encoder, which holds RAFT's batch norm, is frozen."""
+    freeze: tuple[Encoder, ...] = ()
+    """The encoders whose weights are not trained. They need no backward pass, which saves time and memory."""
     correlation: CorrelationKind = "auto"
     """Store the all-pairs correlation volume, or compute correlations on demand, which needs less memory for
     large frames."""
@@ -77,6 +83,9 @@ class ModelConfig:
         require(not both, "model.heads", " ".join(self.heads), "distinct heads, with at most one decoder")
         decodes = self.conditioning != "decoder" or bool({"decoder", "decoder-down"} & set(self.heads))
         require(decodes, "model.conditioning", self.conditioning, f"a decoder among {option('model.heads')}")
+        is_contradictory = "context" in self.freeze and self.batch_norm == "train"
+        expected = f"auto or freeze with {option('model.freeze', 'context')}"
+        require(not is_contradictory, "model.batch-norm", self.batch_norm, expected)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -128,6 +137,10 @@ class OptimConfig:
     """Number of optimizer steps."""
     batch: int = 6
     """Batch size, summed over all processes."""
+    micro_batch: int = 0
+    """Pass only this many pairs through the network at a time, and accumulate their gradients. This saves
+    memory and gives the result of the whole batch, unless batch norm is trained. 0 does not split the batch.
+    """
     learning_rate: float = 1e-4
     """Peak learning rate of the one-cycle schedule."""
     weight_decay: float = 1e-5
@@ -148,6 +161,7 @@ class OptimConfig:
 
     def __post_init__(self) -> None:
         require_range(self, "optim.", 1, math.inf, "steps", "batch")
+        require_range(self, "optim.", 0, math.inf, "micro_batch")
         require_range(self, "optim.", 0, math.inf, "learning_rate", "weight_decay", "epsilon", "clip_norm")
         require_range(self, "optim.", 0, 1, "warm_up_frac")
         require(self.learning_rate > 0, "optim.learning-rate", self.learning_rate, "above 0")

@@ -102,6 +102,9 @@ class Term:
     """The values of the option `mask` that the term rejects."""
     acts_on: Literal["flow", "features", "heads", "further pass"] = "flow"
     """The network output that the term reads. Only terms on the flow are also evaluated on ground truth."""
+    has_fixed_mask: bool = False
+    """Whether the pixels that the term counts never depend on the network's output, except through the
+    options `mask` and `labels`. Micro-batches then need no additional forward pass to count them."""
 
     @property
     def options(self) -> tuple[str, ...]:
@@ -129,6 +132,18 @@ class Term:
         of_mask = {"forward-backward": ["backward_flow"], "predicted": ["occlusion"]}
         heads = [*self.heads, *of_mask.get(self.mask_of(config), [])]
         return tuple(dict.fromkeys([*heads, *(DECODED if config.labels == "decoder" else ())]))
+
+    def counts_from_batch(self, config: TermConfig) -> bool:
+        """Return whether the term's pixels can be counted without running the network."""
+        reads_network = (
+            self.mask_of(config) in ("forward-backward", "predicted") or config.labels == "decoder"
+        )
+        return self.has_fixed_mask and not reads_network and PASSES.isdisjoint(self.heads)
+
+    def trains_only_features(self, config: TermConfig) -> bool:
+        """Return whether the term's gradient reaches only the feature encoder and the decoder behind it."""
+        is_of_decoder = self.heads == DECODED and self.acts_on == "heads"
+        return self.acts_on == "features" or is_of_decoder or config.options.get("gradient") == "segmentation"
 
     def taught_heads(self, config: TermConfig) -> tuple[str, ...]:
         """Return the prediction fields whose heads receive gradients from the term with these options."""

@@ -70,4 +70,5 @@ BOUNDARY_WEIGHT = Term(
     source="the original study",
     needs=("labels1",),
     place=SEGMENTS,
+    has_fixed_mask=True,
 )

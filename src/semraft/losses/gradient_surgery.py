@@ -20,11 +20,10 @@ from semraft.config import LossConfig
 from semraft.distributed import mean_over_processes, process_count
 from semraft.losses.objective import Objective
 from semraft.losses.reduction import refinement_sum
+from semraft.losses.shares import Gradients as Gradients
 from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 
-Gradients = Sequence[Tensor | None]
-"""The gradient of a loss for each parameter, or None for a parameter that the loss does not depend on."""
 TINY = torch.finfo(torch.float32).tiny
 """The lower bound on denominators, which avoids a division by a norm of 0."""
 SEPARABLE = 1e-4

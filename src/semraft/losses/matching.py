@@ -81,4 +81,5 @@ MATCHING = Term(
     about="cross-entropy of the correlation volume against the true match; speeds up feature learning",
     source="GMFlow, Xu et al., CVPR 2022, as an auxiliary loss",
     acts_on="features",
+    has_fixed_mask=True,
 )

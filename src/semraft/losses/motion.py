@@ -79,6 +79,7 @@ MOTION_MODEL = Term(
     source="Sevilla-Lara et al., CVPR 2016; Longuet-Higgins and Prazdny, 1980",
     needs=("labels1",),
     place=SEGMENTS,
+    has_fixed_mask=True,
 )
 
 

@@ -60,4 +60,5 @@ OCCLUSION = Term(
     mask="exact",
     refused_masks=("none", "predicted"),
     acts_on="heads",
+    has_fixed_mask=True,
 )

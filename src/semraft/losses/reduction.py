@@ -12,6 +12,7 @@ from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
 from semraft.distributed import mean_over_processes, process_count
+from semraft.losses import pixel_counts
 
 Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
 """The flow of each iteration in pixels, as a sequence or a stack. A single flow counts as one iteration."""
@@ -84,7 +85,14 @@ def masked_mean(values: Float[Tensor, "*shape"], mask: Bool[Tensor, "*shape"]) -
 def over_counts(
     sums: Float[Tensor, "*shape"], counts: Int64[Tensor, "*shape"] | Int64[Tensor, "1"]
 ) -> Float[Tensor, "*shape"]:
-    """Divide sums by their pixel counts, averaged over all processes."""
+    """Divide sums by their pixel counts, averaged over all processes.
+
+    A micro-batch divides by its fraction of the whole batch's counts. Weighted by that fraction, the results
+    of all micro-batches add up to the batch's mean, as plain means over pairs do.
+    """
+    if micro_batch := pixel_counts.CURRENT.get():
+        counts = micro_batch.exchange(counts)
+        sums = sums / micro_batch.batch_frac
     return sums / mean_over_processes(counts.to(sums.dtype)).clamp(min=1 / process_count())
 
 

@@ -104,6 +104,7 @@ SEGMENTATION = Term(
     needs=("labels1", "labels2"),
     heads=DECODED,
     acts_on="heads",
+    has_fixed_mask=True,
 )
 TEMPORAL_CONSISTENCY = Term(
     values=_temporal_consistency,

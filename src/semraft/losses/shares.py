@@ -1,6 +1,6 @@
 """Measurement of the weight that gives a term a chosen gradient-norm ratio (`share`) to the flow loss."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import torch
 from jaxtyping import Float
@@ -11,6 +11,10 @@ from semraft.distributed import mean_over_processes
 from semraft.losses.objective import MEASURED_STEPS, Objective, TermWeights, is_measured
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.terms import TERMS
+
+Gradients = Sequence[Tensor | None]
+"""The gradient of a loss for each parameter, or None for a parameter that the loss does not depend on."""
+FLOW = "flow_loss"
 
 
 class NoGradient(ValueError):
@@ -25,14 +29,38 @@ def measure_shares(
     step: int,
     loss_scale: float,
 ) -> dict[str, float]:
-    """Measure the gradient norms of the terms that are scheduled for `step`. The autograd graph is retained.
+    """Measure the terms that are scheduled for `step` on an undivided batch. See `update_shares`."""
+    return update_shares(weights, share_gradients(losses, parameters, config, step, loss_scale), config, step)
+
+
+def share_gradients(
+    losses: Objective, parameters: Sequence[nn.Parameter], config: LossConfig, step: int, loss_scale: float
+) -> dict[str, Gradients]:
+    """Compute the unweighted gradients of the flow loss and of the terms that are measured at `step`.
+
+    The keys are the names of the losses in the metrics. The autograd graph is retained.
+
+    Args:
+        loss_scale: The factor of the gradient scaler, which keeps half-precision gradients from underflowing.
+            It cancels out in the ratio.
+    """
+    due = [TERMS[chosen.name].scalar for chosen in config.terms if is_measured(chosen, step)]
+    return {
+        scalar: gradients_of(loss_scale * refinement_sum(losses.values[scalar], config.gamma), parameters)
+        for scalar in ([FLOW, *due] if due else [])
+    }
+
+
+def update_shares(
+    weights: TermWeights, gradients: Mapping[str, Gradients], config: LossConfig, step: int
+) -> dict[str, float]:
+    """Add the gradient norms of a batch to the measurements of the terms that are scheduled for `step`.
 
     The weight is share * sum |flow gradient| / sum |term gradient| over MEASURED_STEPS batches. The gradients
     are averaged over all processes, and the norms cover the parameters that both losses depend on.
 
     Args:
-        loss_scale: The factor of the gradient scaler, which keeps half-precision gradients from underflowing.
-            It cancels out in the ratio.
+        gradients: The results of `share_gradients`, summed over the micro-batches.
 
     Returns:
         The weight of each term whose measurement ends with this step.
@@ -44,12 +72,9 @@ def measure_shares(
     for chosen in config.terms:
         if not is_measured(chosen, step):
             continue
-        name, known = chosen.name, weights.shares.get(chosen.name, torch.zeros(4, dtype=torch.float64))
-        flow_loss, term_loss = (
-            loss_scale * refinement_sum(losses.values[scalar], config.gamma)
-            for scalar in ("flow_loss", TERMS[name].scalar)
-        )
-        norms = _gradient_norms(flow_loss, term_loss, parameters).cpu().double()
+        name = chosen.name
+        known = weights.shares.get(name, torch.zeros(4, dtype=torch.float64))
+        norms = _gradient_norms(gradients[FLOW], gradients[TERMS[name].scalar]).cpu().double()
         if norms.isfinite().all():
             known = known + torch.cat([norms, torch.tensor([1.0, 0.0], dtype=torch.float64)])
         if not is_measured(chosen, step + 1):
@@ -85,20 +110,18 @@ def _completed(chosen: TermConfig, step: int, known: Float[Tensor, "4"]) -> Floa
     return torch.tensor([0, 0, 0, chosen.share * flow_norm / term_norm], dtype=torch.float64)
 
 
-def _gradient_norms(
-    flow_loss: Float[Tensor, ""], term_loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter]
-) -> Float[Tensor, "2"]:
-    """Compute the gradient norms of two losses over the parameters that both depend on."""
-    pairs = zip(*(gradients_of(loss, parameters) for loss in (flow_loss, term_loss)), strict=True)
+def _gradient_norms(of_flow: Gradients, of_term: Gradients) -> Float[Tensor, "2"]:
+    """Compute the norms of two gradients over the parameters that both losses depend on."""
+    pairs = zip(of_flow, of_term, strict=True)
     shared = [(flow, term) for flow, term in pairs if flow is not None and term is not None]
     # Average the gradients over processes first: the mean of the local norms is not the norm for the batch.
     squares = [
         torch.stack([mean_over_processes(gradient).square().sum() for gradient in pair]) for pair in shared
     ]
-    return torch.stack(squares).sum(0).sqrt() if squares else flow_loss.new_zeros(2)
+    return torch.stack(squares).sum(0).sqrt() if squares else torch.zeros(2)
 
 
-def gradients_of(loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter]) -> Sequence[Tensor | None]:
+def gradients_of(loss: Float[Tensor, ""], parameters: Sequence[nn.Parameter]) -> Gradients:
     """Compute a loss's gradient for each parameter, or None for an unused one. The graph is retained."""
     if not loss.requires_grad:
         return [None] * len(parameters)

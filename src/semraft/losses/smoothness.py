@@ -134,6 +134,7 @@ SMOOTHNESS = Term(
     source="UFlow, Jonschkowski et al., ECCV 2020",
     needs=("labels1",),
     place=SEGMENTS,
+    has_fixed_mask=True,
 )
 SEMANTIC_V1 = Term(
     values=_semantic_v1,
@@ -143,6 +144,7 @@ SEMANTIC_V1 = Term(
     needs=("labels1",),
     place=("mask",),
     mask="same-label",
+    has_fixed_mask=True,
 )
 GRADIENT_MATCHING = Term(
     values=_gradient_matching,
@@ -151,6 +153,7 @@ GRADIENT_MATCHING = Term(
     source="Li and Snavely, CVPR 2018, for depth",
     needs=("labels1",),
     place=SEGMENTS,
+    has_fixed_mask=True,
 )
 
 

@@ -60,7 +60,8 @@ def build_pretrained(arch: str) -> tuple[CustomNetwork, bool]:
 def reject_raft_options(config: ModelConfig) -> None:
     """Raise a ValueError if the configuration of a custom network sets an option that only RAFT has."""
     default = ModelConfig()
-    for name in ("heads", "conditioning"):  # `correlation` and `recompute` change no result, and are ignored.
+    # `correlation` and `recompute` change no result, and are ignored.
+    for name in ("heads", "conditioning", "freeze"):
         if getattr(config, name) != getattr(default, name):
             raise ValueError(
                 f"{option(f'model.{name}')} applies only to RAFT, but the architecture is {config.arch!r}: "

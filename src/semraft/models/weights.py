@@ -107,8 +107,9 @@ CANDIDATES: tuple[tuple[Layout, str], ...] = (
 
 
 def settle_batch_norm(config: ModelConfig) -> ModelConfig:
-    """Resolve `batch_norm="auto"`: statistics are frozen for given weights, and trained otherwise."""
-    resolved: Literal["train", "freeze"] = "freeze" if config.weights else "train"
+    """Resolve `batch_norm="auto"`: statistics are frozen with given weights or a frozen context."""
+    is_frozen = config.weights or "context" in config.freeze
+    resolved: Literal["train", "freeze"] = "freeze" if is_frozen else "train"
     return replace(config, batch_norm=resolved) if config.batch_norm == "auto" else config
 
 
@@ -150,6 +151,8 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
         # Heads are made last, so that one seed gives networks with and without heads the same other weights.
         model.add_heads(config.heads, seed).condition_on(config.conditioning)
         model.correlation, model.recompute = config.correlation, config.recompute
+        model.feature_encoder.requires_grad_("features" not in config.freeze)
+        model.context_encoder.requires_grad_("context" not in config.freeze)
     else:
         reject_raft_options(config)
     return model.freeze_batch_norm() if settle_batch_norm(config).batch_norm == "freeze" else model

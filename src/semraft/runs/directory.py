@@ -10,7 +10,7 @@ from pathlib import Path
 from time import sleep
 from typing import Any, Protocol, runtime_checkable
 
-from semraft.config import load_config, to_json
+from semraft.config import changed, load_config, to_json
 from semraft.notices import option
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
@@ -70,10 +70,16 @@ def require_new_run(run: Path, config: str) -> None:
 
 
 def _holds_config(path: Path, config: str) -> bool:
-    """Check whether a config.json equals `config`, apart from fields that its version did not have."""
+    """Check whether a config.json equals `config`, apart from fields that its version did not have.
+
+    The micro-batch may differ too, so that a run that was out of memory can start again with a smaller one.
+    """
     try:
-        return path.read_text() == config or to_json(load_config(path)) == config
-    except (DamagedFile, ValueError):
+        if path.read_text() == config:
+            return True
+        micro_batch = json.loads(config)["optim"]["micro_batch"]
+        return to_json(changed(load_config(path), optim={"micro_batch": micro_batch})) == config
+    except (DamagedFile, ValueError, KeyError):
         return False
 
 

@@ -34,13 +34,14 @@ from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
+from semraft.training.gradient_sums import NoShare
+from semraft.training.micro_batches import warn_of_batch_norm
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.plugin_checks import record_plugin_changes, try_plugin_parts
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
 from semraft.training.state import TrainingState, initial_state, resolve_config
-from semraft.training.step import NoShare
 
 
 @contextmanager
@@ -178,6 +179,7 @@ def _begin(
         if not prepared.is_locked:
             held.enter_context(lock_run(run))
         inform(runtime.describe_device(device, config.precision, processes, prepared.workers))
+        warn_of_batch_norm(state.model, config.optim)
         if prepared.record is None:
             state.truncate_records(run)
             record_plugin_changes(run, state, config)
@@ -250,7 +252,7 @@ def _add_setup(
     if idle := never_acting(config.loss, config.optim.steps):
         measured = f"its share is measured first, and the run has {config.optim.steps} steps"
         warn(f"{' and '.join(idle)} never acts: {measured}")
-    record["warnings"] += _weights_warnings(config, validation)
+    record["warnings"] += _weights_warnings(config, validation) + _freeze_warnings(config)
     if isinstance(state.model, CustomNetwork):
         record["warnings"].append(
             f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max "
@@ -277,6 +279,22 @@ def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
             f"starts from random weights; to fine-tune, give {option('model.weights')} with a file or a name"
         ]
     return []
+
+
+def _freeze_warnings(config: RunConfig) -> list[str]:
+    """Warn of frozen encoders that have random weights, and of terms that could only train frozen weights."""
+    frozen = config.model.freeze
+    warnings = []
+    if frozen and not config.model.weights:
+        warnings.append(f"{option('model.freeze')} keeps random weights: give {option('model.weights')}")
+    if "features" in frozen:
+        warnings += [
+            f"loss term {chosen.name!r} has no effect, because the features are frozen: to save its time, "
+            f"set {option('loss.terms')} without it"
+            for chosen in config.loss.terms
+            if TERMS[chosen.name].acts_on == "features"
+        ]
+    return warnings
 
 
 def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:

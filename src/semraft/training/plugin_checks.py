@@ -1,6 +1,8 @@
 """Checks of plugins in training: a trial pass before the first step, and changes since the run started."""
 
 import json
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import torch
@@ -11,14 +13,25 @@ from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
 from semraft.notices import option, warn
+from semraft.plugins.loading import KINDS
 from semraft.plugins.records import describe_changes
 from semraft.runs import directory
 from semraft.runs.schema import Environment
-from semraft.sample import FlowBatch, Prediction
+from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.storage.records import read_json
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
+from semraft.training.micro_batches import (
+    add_losses,
+    count_pixels,
+    explaining_full_memory,
+    part_of_losses,
+    split_batch,
+)
 from semraft.training.state import TrainingState
 from semraft.training.step import predict, seeded_step
+
+ROUNDING = 1e-4
+"""The relative difference between two sums in float32 that still counts as rounding."""
 
 
 def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) -> None:
@@ -34,10 +47,12 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
         return
     model = state.model.train()
     buffers = [buffer.clone() for buffer in model.buffers()]
-    with seeded_step(config.seed, state.step, batch.image1.device):
-        prediction = predict(state, batch, config)
+    parts = split_batch(batch, config.optim)
+    device = batch.image1.device
+    with explaining_full_memory(config, device), seeded_step(config.seed, state.step, device):
+        prediction = predict(state, parts[0], config)
         _require_outputs(prediction, model.arch, config)
-        total = objective(prediction, batch, config.loss).total
+        total = objective(prediction, parts[0], config.loss).total
     is_custom = isinstance(model, CustomNetwork)
     where = model.location if isinstance(model, CustomNetwork) else CodeLocation(state.plugins[0]["name"])
     if not prediction.flow.requires_grad:
@@ -56,9 +71,38 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
         if config.loss.has_surgery or any(chosen.share is not None for chosen in config.loss.terms):
             raise PluginError(f"{problem}, or use plain weights for the terms")
         warn(f"{problem}. The run records no statistics of these gradients")
+    if len(parts) > 1:
+        with seeded_step(config.seed, state.step, device):
+            _compare_micro_batches(state, batch, config)
     model.zero_grad(set_to_none=True)
     for buffer, kept in zip(model.buffers(), buffers, strict=False):
         buffer.detach().copy_(kept)
+
+
+@torch.no_grad()
+def _compare_micro_batches(state: TrainingState, batch: FlowBatch, config: RunConfig) -> None:
+    """Warn of each term of a plugin whose values for the micro-batches do not add up to the batch's."""
+    plugin_parts = {part for plugin in state.plugins for part in plugin["parts"]}
+    terms = tuple(chosen for chosen in config.loss.terms if f"{KINDS['TERMS']} {chosen.name}" in plugin_parts)
+    if not terms:
+        return
+    loss = replace(config.loss, terms=terms)
+    parts = split_batch(batch, config.optim)
+    predictions = [predict(state, part, config) for part in parts]
+    evaluations = [partial(objective, *of_part, loss) for of_part in zip(predictions, parts, strict=True)]
+    totals = count_pixels(evaluations)
+    fractions = [len(part.ids) / len(batch.ids) for part in parts]
+    added = add_losses(
+        [part_of_losses(*of_part, totals) for of_part in zip(evaluations, fractions, strict=True)]
+    )
+    whole = objective(join_predictions(predictions), batch, loss)
+    for chosen in terms:
+        scalar = TERMS[chosen.name].scalar
+        if not torch.allclose(added.values[scalar], whole.values[scalar], rtol=ROUNDING, equal_nan=True):
+            warn(
+                f"with {option('optim.micro_batch', config.optim.micro_batch)}, loss term {chosen.name!r} "
+                "differs from its value for the whole batch: compute its mean with `refinement_means`"
+            )
 
 
 def _require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> None:

@@ -1,44 +1,46 @@
 """One training step: the forward pass, the losses, the backward pass and the weight update."""
 
 import random
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
+from dataclasses import replace
+from functools import partial
 
 import numpy as np
 import torch
-from jaxtyping import Bool, Float
-from torch import Tensor, nn
+from jaxtyping import Bool
+from torch import Tensor
 from torch.profiler import record_function
 
-from semraft import runtime
-from semraft.config import LossConfig, RunConfig
-from semraft.distributed import StopReason, TrainingFailed, largest_over_processes, process_count
+from semraft.config import RunConfig
+from semraft.distributed import StopReason, largest_over_processes, process_count
 from semraft.kernels.conv2d import autocast, exact_float32, one_size
-from semraft.losses.gradient_surgery import (
-    Gradients,
-    StepGradients,
-    batch_gradients,
-    combine,
-    flow_gradient,
-    term_gradients,
-)
-from semraft.losses.objective import Objective, is_measured, objective
-from semraft.losses.reduction import refinement_sum
-from semraft.losses.shares import NoGradient, measure_shares
-from semraft.models.network import FlowNetwork
-from semraft.sample import FlowBatch, Prediction
+from semraft.losses.gradient_surgery import StepGradients
+from semraft.losses.objective import Objective, objective
+from semraft.losses.pixel_counts import Counts
+from semraft.models.memory import FrozenRunningStats
+from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.training.auxiliary_passes import add_passes
+from semraft.training.gradient_sums import GradientSums
+from semraft.training.gradient_sums import NoShare as NoShare
+from semraft.training.gradient_sums import clip as clip
+from semraft.training.gradient_sums import zero_gradient_for_idle_heads as zero_gradient_for_idle_heads
+from semraft.training.micro_batches import (
+    LossFunction,
+    add_losses,
+    blank_prediction,
+    count_pixels,
+    counts_need_network,
+    exchanging_gradients,
+    explaining_full_memory,
+    part_of_losses,
+    split_batch,
+)
 from semraft.training.optim import average_decay, move_average
 from semraft.training.state import TrainingState
 from semraft.training.step_result import StepResult
 
-LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
 _STEPS = 5  # Separates this random stream from the streams of the loader and the auxiliary passes.
-
-
-class NoShare(TrainingFailed):
-    """Raised when the gradient-norm ratio (`share`) of a loss term cannot be measured."""
 
 
 @one_size()
@@ -61,18 +63,20 @@ def training_step(
         loss_function: A replacement for `objective`.
     """
     weights = state.term_weights.at(state.step + 1, config)
+    device = batch.image1.device
+    sums = GradientSums(state, config, weights, separate_terms and state.can_separate_terms)
     # Only a plugin may draw from the global generators. Seeding them makes its dropout resume exactly.
-    with seeded_step(config.seed, state.step, batch.image1.device) if state.plugins else nullcontext():
-        prediction = predict(state, batch, config)
-        losses = (loss_function or objective)(prediction, batch, config.loss, weights)
-    with exact_float32(batch.image1.device):
-        measured = measure_due_shares(losses, state, config)
-        gradients = backward(losses, weights, state, config, separate_terms and state.can_separate_terms)
+    seeded = seeded_step(config.seed, state.step, device) if state.plugins else nullcontext()
+    with explaining_full_memory(config, device), seeded:
+        prediction, losses = _run_micro_batches(sums, batch, loss_function or objective)
+    with exact_float32(device):
+        measured = sums.finish_shares()
+        gradients = sums.finish()
     ending = agreed_ending(own_ending(), is_finite(losses, gradients, state))
     result = StepResult(
         step=state.step + 1,
-        prediction=prediction.detached(),
-        losses=losses.detached(),
+        prediction=prediction,
+        losses=losses,
         weights=weights,
         log_variances=state.term_weights.known_log_variances(),
         measured=measured,
@@ -82,6 +86,45 @@ def training_step(
     if ending is not StopReason.NOT_FINITE:
         move_weights(state, result, config)
     return result
+
+
+def _run_micro_batches(
+    sums: GradientSums, batch: FlowBatch, loss_function: LossFunction
+) -> tuple[Prediction, Objective]:
+    """Add the gradients of each micro-batch to `sums`, and return the batch's detached outputs and losses."""
+    state = sums.state
+    config = sums.config
+    parts = split_batch(batch, config.optim)
+    totals = _total_counts(sums, parts, loss_function) if len(parts) > 1 else None
+
+    # This is a function, so that the graph of one micro-batch is freed before the next one is built.
+    def forward_and_backward(part: FlowBatch) -> tuple[Prediction, Objective]:
+        with exchanging_gradients(state.network, is_last=part is parts[-1]):
+            prediction = predict(state, part, config)
+            losses_of = partial(loss_function, prediction, part, config.loss, sums.weights)
+            losses = part_of_losses(losses_of, len(part.ids) / len(batch.ids), totals)
+            with exact_float32(part.image1.device):
+                sums.add_shares(losses)
+                sums.add(losses)
+        return prediction.detached(), losses.detached()
+
+    state.optimizer.zero_grad(set_to_none=True)
+    predictions, losses = zip(*map(forward_and_backward, parts), strict=True)
+    return join_predictions(predictions), add_losses(losses)
+
+
+def _total_counts(sums: GradientSums, parts: Sequence[FlowBatch], loss_function: LossFunction) -> Counts:
+    """Count the pixels of every loss in all micro-batches, with a forward pass only if a mask needs one."""
+    config = sums.config
+    needs_network = counts_need_network(config.loss)
+    unwrapped = replace(sums.state, network=sums.state.model)  # This pass exchanges no gradients.
+
+    def evaluate(part: FlowBatch) -> Objective:
+        prediction = predict(unwrapped, part, config) if needs_network else blank_prediction(part)
+        return loss_function(prediction, part, config.loss, sums.weights)
+
+    with FrozenRunningStats(unwrapped.model):
+        return count_pixels(partial(evaluate, part) for part in parts)
 
 
 @contextmanager
@@ -119,97 +162,6 @@ def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Predic
     return prediction
 
 
-def measure_due_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
-    """Measure the gradient-norm ratios of the terms that are scheduled for this step (see `measure_shares`).
-
-    Raises:
-        NoShare: A term has no gradient to measure.
-    """
-    if not any(is_measured(chosen, state.step + 1) for chosen in config.loss.terms):
-        return {}  # Avoid `get_scale`, which synchronizes with the device.
-    trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
-    try:
-        return measure_shares(
-            state.term_weights, losses, trained, config.loss, state.step + 1, state.scaler.get_scale()
-        )
-    except NoGradient as error:
-        raise NoShare(str(error)) from error
-
-
-def backward(
-    losses: Objective,
-    weights: dict[str, float],
-    state: TrainingState,
-    config: RunConfig,
-    separate_terms: bool,
-) -> StepGradients:
-    """Compute and clip the gradients of all trainable parameters, and return the per-loss components."""
-    trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
-    scale, device = state.scaler.scale, losses.total.device
-    is_plain, started = not config.loss.has_surgery, _now(device) if separate_terms else 0.0
-    flow: Gradients = ()
-    terms: dict[str, Gradients] = {}
-    kept_frac: dict[str, Float[Tensor, ""]] = {}
-    loss_scale, separation_s = None, 0.0
-    if separate_terms or not is_plain:
-        with record_function("terms apart"):
-            terms = term_gradients(losses, weights, trained, config.loss, scale)
-    if separate_terms:
-        loss_scale, separation_s = scale(torch.ones((), device=device)), _now(device) - started
-    state.optimizer.zero_grad(set_to_none=True)
-    if is_plain:
-        with record_function("network backward"):
-            torch.autograd.backward(scale(losses.total + zero_gradient_for_idle_heads(state.model)))
-        if separate_terms:
-            flow = flow_gradient([parameter.grad for parameter in trained], terms)
-    else:
-        with record_function("network backward"):
-            flow_loss = refinement_sum(losses.values["flow_loss"], config.loss.gamma)
-            flow = batch_gradients(scale(flow_loss), trained)
-        total, kept_frac = combine(flow, terms, config.loss)
-        for parameter, gradient in zip(trained, total, strict=True):
-            parameter.grad = None if gradient is None else _with_strides_of(parameter, gradient)
-        for parameter in state.model.optional_parameters():
-            parameter.grad = torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
-    with record_function("optimiser"):
-        state.scaler.unscale_(state.optimizer)
-        norm = clip(state.model, config.optim.clip_norm)
-    return StepGradients(
-        flow=flow,
-        terms=terms,
-        kept_frac=kept_frac,
-        loss_scale=loss_scale,
-        separation_s=separation_s if is_plain else 0.0,
-        norm=norm,
-    )
-
-
-def _with_strides_of(parameter: Tensor, gradient: Tensor) -> Tensor:
-    """Give a gradient the strides of its parameter, which CUDA's fused AdamW requires.
-
-    `backward()` does this itself, but `torch.autograd.grad` returns the layout of the convolution.
-    """
-    return (
-        gradient if gradient.stride() == parameter.stride() else torch.empty_like(parameter).copy_(gradient)
-    )
-
-
-def zero_gradient_for_idle_heads(model: FlowNetwork) -> Float[Tensor, ""]:
-    """Return a zero-valued loss that depends on every trainable head, so that each head gets a gradient.
-
-    A head whose terms have weight 0 would otherwise have no gradient, and distributed training would wait for
-    it. A single process needs this too: AdamW skips a parameter without a gradient but decays one with a zero
-    gradient, so the result would depend on the number of processes.
-    """
-    heads = [0 * parameter.sum() for parameter in model.optional_parameters()]
-    return torch.stack(heads).sum() if heads else torch.zeros(())
-
-
-def clip(model: nn.Module, clip_norm: float) -> Float[Tensor, ""]:
-    """Clip the gradient to `clip_norm` (0 disables clipping), and return its norm before clipping."""
-    return torch.nn.utils.clip_grad_norm_(model.parameters(), clip_norm if clip_norm > 0 else float("inf"))
-
-
 def move_weights(state: TrainingState, result: StepResult, config: RunConfig) -> None:
     """Update the weights with the current gradients."""
     state.term_weights.learn(result.losses, result.weights, config.loss)
@@ -239,7 +191,23 @@ def agreed_ending(own: StopReason, finite: Bool[Tensor, ""]) -> StopReason:
     return StopReason(int(largest_over_processes(gravest)))
 
 
-def _now(device: torch.device) -> float:
-    """Wait for the device, and return the time in seconds."""
-    runtime.synchronize(device)
-    return time.perf_counter()
+# Functions of release 0.1.0, which take the losses of an undivided batch.
+def measure_due_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
+    """Measure the gradient-norm ratios of the terms that are scheduled for this step."""
+    sums = GradientSums(state, config, weights={}, separate_terms=False)
+    sums.add_shares(losses)
+    return sums.finish_shares()
+
+
+def backward(
+    losses: Objective,
+    weights: dict[str, float],
+    state: TrainingState,
+    config: RunConfig,
+    separate_terms: bool,
+) -> StepGradients:
+    """Compute and clip the gradients of all trainable parameters, and return the per-loss components."""
+    sums = GradientSums(state, config, weights, separate_terms)
+    state.optimizer.zero_grad(set_to_none=True)
+    sums.add(losses)
+    return sums.finish()

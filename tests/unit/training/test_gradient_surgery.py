@@ -11,7 +11,7 @@ import torch
 from semraft.config import LossConfig, RunConfig, parse_term
 from semraft.distributed import TrainingStopped
 from semraft.losses.objective import Objective, objective
-from semraft.training import loop, step
+from semraft.training import gradient_sums, loop, step
 from tests.unit.training.test_loop import CONFIG, last
 
 pytestmark = pytest.mark.extended
@@ -35,7 +35,7 @@ def first_gradients(
 ) -> dict[str, torch.Tensor | None]:
     """Return the gradients of the first step, before clipping."""
     seen: dict[str, torch.Tensor | None] = {}
-    clip = step.clip
+    clip = gradient_sums.clip
 
     def watched(model: Any, clip_norm: float) -> torch.Tensor:
         if not seen:
@@ -44,7 +44,7 @@ def first_gradients(
         return clip(model, clip_norm)
 
     with monkeypatch.context() as patch:
-        patch.setattr(step, "clip", watched)
+        patch.setattr(gradient_sums, "clip", watched)
         loop.train(replace(config, optim=replace(config.optim, steps=1)), run)
     return seen
 

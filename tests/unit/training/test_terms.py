@@ -11,7 +11,7 @@ import torch
 from semraft.config import LossConfig, OptimConfig, RunConfig, parse_term
 from semraft.distributed import TrainingStopped
 from semraft.losses.objective import MEASURED_STEPS, Objective, objective
-from semraft.training import loop, step
+from semraft.training import gradient_sums, loop, step
 from tests.unit.training.test_loop import CONFIG, last
 
 pytestmark = pytest.mark.extended
@@ -118,14 +118,14 @@ def test_a_head_stands_still_until_its_term_weighs(tmp_path: Path, monkeypatch: 
     seen: list[list[torch.Tensor | None]] = []
     config = config_of("occlusion:share=0.3", steps=1)
     config = replace(config, model=replace(config.model, heads=("occlusion", "decoder")))
-    clip = step.clip
+    clip = gradient_sums.clip
 
     def watched(model: Any, clip_norm: float) -> torch.Tensor:
         heads = model.occlusion_head, model.decoder
         seen.extend([parameter.grad for parameter in head.parameters()] for head in heads)
         return clip(model, clip_norm)
 
-    monkeypatch.setattr(step, "clip", watched)
+    monkeypatch.setattr(gradient_sums, "clip", watched)
     loop.train(config, tmp_path / "run")
     assert all(gradient is not None and not gradient.any() for gradient in seen[0])
     assert all(gradient is None for gradient in seen[1])

@@ -133,7 +133,7 @@ def asked_in_validation(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     [
         (in_step(3, ask, "predict"), 3, "step 3: .*`semraft train --resume"),
         (asked_in_validation, 2, "step 2.*validation.*--resume"),
-        (in_step(4, raising(RuntimeError(GLOO)), "backward"), 3, "has lost another"),
+        (in_step(4, raising(RuntimeError(GLOO)), "add_losses"), 3, "has lost another"),
         pytest.param(
             lost_worker,
             3,

@@ -24,6 +24,8 @@ from semraft.training.step_result import StepResult
 
 TIMES_THE_RATE = 30
 V1_WEIGHTS = {"v1-weight": 20.0, "v1-constant": 5.0}
+OF_WHOLE_BATCH = {"broadcast-flow-mask", "v1-broadcast-mask", "v1-mean-all"}
+"""The alterations whose losses cannot be computed from micro-batches."""
 
 
 def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
@@ -42,6 +44,11 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
     if fault.kind == "half-overflow" and config.model.arch not in ("auto", *ARCHITECTURES):
         raise ValueError(
             f"{option('altered', 'half-overflow')} needs a RAFT, but the network is {config.model.arch}"
+        )
+    if config.optim.micro_batch and (of_batch := sorted(altered & OF_WHOLE_BATCH)):
+        raise ValueError(
+            f"{option('altered', of_batch[0])} is defined on the whole batch: remove "
+            f"{option('optim.micro_batch')}"
         )
     if fault.step > config.optim.steps:
         warn(

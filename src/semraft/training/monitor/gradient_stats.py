@@ -58,6 +58,13 @@ def separates_terms(config: RunConfig, step: int) -> bool:
     return step % (config.health_every or STEPS_PER_TERM * max(1, len(config.loss.terms))) == 0
 
 
+def terms_of_frozen_features(config: RunConfig) -> set[str]:
+    """Return the terms that reach the shared parameters only through the features, if those are frozen."""
+    if "features" not in config.model.freeze:
+        return set()
+    return {chosen.name for chosen in config.loss.terms if TERMS[chosen.name].trains_only_features(chosen)}
+
+
 class ActivationRanges:
     """Tracks the largest correlation and hidden state values of a model during training.
 
@@ -72,11 +79,13 @@ class ActivationRanges:
         self._hooks: list[RemovableHandle] = []
         if not isinstance(model, RAFT):
             return
-        update, context = model.update_block, model.context_encoder
+        update = model.update_block
+        self._channels = update.channels
         seen: dict[str, tuple[nn.Module, Callable[..., Tensor]]] = {
-            "correlation_abs_max": (update.motion_encoder, lambda inputs, _: inputs[0]),
-            "hidden_abs_max": (update, lambda _, outputs: outputs[0]),
-            "inactive_context_pct": (context, lambda _, encoded: inactive_pct(encoded, update.channels)),
+            "correlation_abs_max": (update.motion_encoder, lambda inputs, _: _abs_max(inputs[0])),
+            "hidden_abs_max": (update, lambda _, outputs: _abs_max(outputs[0])),
+            # A channel is inactive only if it is in all micro-batches, so the largest values are kept.
+            "context": (model.context_encoder, lambda _, encoded: encoded.detach().amax((0, 2, 3), True)),
         }
         self._hooks = [
             module.register_forward_hook(partial(self._see, name, value))
@@ -86,6 +95,8 @@ class ActivationRanges:
     def take(self) -> dict[str, Tensor]:
         """Return the values collected since the last call, on the model's device, and reset them."""
         found, self._largest = self._largest, {}
+        if "context" in found:
+            found["inactive_context_pct"] = inactive_pct(found.pop("context"), self._channels)
         return found
 
     def close(self) -> None:
@@ -101,10 +112,13 @@ class ActivationRanges:
         if name != "correlation_abs_max" and not self.sees_hidden:
             return
         started = time.perf_counter()
-        # This is an order of magnitude faster than a norm.
-        top = value(inputs, outputs).detach().abs().amax().float()
+        top = value(inputs, outputs).float()
         self._largest[name] = torch.maximum(self._largest[name], top) if name in self._largest else top
         self.spent_s += time.perf_counter() - started
+
+
+def _abs_max(values: Tensor) -> Float[Tensor, ""]:
+    return values.detach().abs().amax()  # This is an order of magnitude faster than a norm.
 
 
 @torch.no_grad()

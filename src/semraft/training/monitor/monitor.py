@@ -139,6 +139,8 @@ class Monitor:
         if result.gradients.loss_scale is not None:
             names = [name for name, value in self.model.named_parameters() if value.requires_grad]
             numbers |= gradient_stats.gradient_statistics(result.gradients, names)
+            for name in gradient_stats.terms_of_frozen_features(self.config):
+                numbers.pop(f"gradient_norm_{name}", None)  # It is 0 by design, which is not a dead term.
         numbers |= gradient_stats.update_sizes(self._before, self.model)
         if self.tracker is None:
             return

@@ -149,11 +149,11 @@ def test_ranges_are_of_the_training_alone(run: Path, state: TrainingState) -> No
         state.model(image, image, 1)
         state.model.eval()
         state.model(255 * image, image, 1)
-        seen.append({name: float(value) for name, value in monitor.ranges._largest.items()})
+        seen.append({name: value.tolist() for name, value in monitor.ranges._largest.items()})
         observe(monitor, step, 1.0, gradients=separated(state))
     assert [found.keys() for found in seen] == [
-        {"correlation_abs_max", "hidden_abs_max", "inactive_context_pct"},
-        {"correlation_abs_max", "hidden_abs_max", "inactive_context_pct"},
+        {"correlation_abs_max", "hidden_abs_max", "context"},
+        {"correlation_abs_max", "hidden_abs_max", "context"},
         {"correlation_abs_max"},
     ]
     assert len({found["correlation_abs_max"] for found in seen}) == 1

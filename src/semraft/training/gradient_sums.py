@@ -1,0 +1,172 @@
+"""The backward passes of a training step, and the sums of their gradients over the micro-batches."""
+
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+import torch
+from jaxtyping import Float
+from torch import Tensor, nn
+from torch.profiler import record_function
+
+from semraft import runtime
+from semraft.config import RunConfig
+from semraft.distributed import TrainingFailed
+from semraft.losses.gradient_surgery import (
+    StepGradients,
+    batch_gradients,
+    combine,
+    flow_gradient,
+    term_gradients,
+)
+from semraft.losses.objective import Objective, is_measured
+from semraft.losses.reduction import refinement_sum
+from semraft.losses.shares import Gradients, NoGradient, share_gradients, update_shares
+from semraft.models.network import FlowNetwork
+from semraft.training.state import TrainingState
+
+
+class NoShare(TrainingFailed):
+    """Raised when the gradient-norm ratio (`share`) of a loss term cannot be measured."""
+
+
+@dataclass(slots=True)
+class GradientSums:
+    """The gradients of one step. Each micro-batch adds to them, and they are finished after the last one.
+
+    Surgery, clipping and the measurement of shares are not linear, so they act only on the complete sums. The
+    gradient of a plain sum of losses accumulates in the parameters' `grad`, which must be empty at first.
+    """
+
+    state: TrainingState
+    config: RunConfig
+    weights: Mapping[str, float]
+    separate_terms: bool
+    """Whether each term's gradient is computed for the monitor, with one backward pass per term."""
+    flow: Gradients = ()
+    terms: dict[str, Gradients] = field(default_factory=dict)
+    of_shares: dict[str, Gradients] = field(default_factory=dict)
+    separation_s: float = 0.0
+
+    @property
+    def trained(self) -> list[nn.Parameter]:
+        """The parameters that the gradients belong to."""
+        return [parameter for parameter in self.state.model.parameters() if parameter.requires_grad]
+
+    def add_shares(self, losses: Objective) -> None:
+        """Add the gradients of the terms whose `share` is measured in this step. The graph is retained."""
+        step = self.state.step + 1
+        if not any(is_measured(chosen, step) for chosen in self.config.loss.terms):
+            return  # Avoid `get_scale`, which synchronizes with the device.
+        found = share_gradients(losses, self.trained, self.config.loss, step, self.state.scaler.get_scale())
+        _add_by_name(self.of_shares, found)
+
+    def add(self, losses: Objective) -> None:
+        """Run the backward passes of a micro-batch."""
+        config = self.config.loss
+        scale = self.state.scaler.scale
+        device = losses.total.device
+        started = _now(device) if self.separate_terms else 0.0
+        if self.separate_terms or config.has_surgery:
+            with record_function("terms apart"):
+                _add_by_name(self.terms, term_gradients(losses, self.weights, self.trained, config, scale))
+        if self.separate_terms and not config.has_surgery:
+            self.separation_s += _now(device) - started
+        with record_function("network backward"):
+            if config.has_surgery:
+                flow_loss = refinement_sum(losses.values["flow_loss"], config.gamma)
+                self.flow = _added(self.flow, batch_gradients(scale(flow_loss), self.trained))
+            else:
+                torch.autograd.backward(scale(losses.total + zero_gradient_for_idle_heads(self.state.model)))
+
+    def finish_shares(self) -> dict[str, float]:
+        """Update the measurements of shares, and return the weights of those that end with this step.
+
+        Raises:
+            NoShare: A term has no gradient to measure.
+        """
+        try:
+            return update_shares(
+                self.state.term_weights, self.of_shares, self.config.loss, self.state.step + 1
+            )
+        except NoGradient as error:
+            raise NoShare(str(error)) from error
+
+    def finish(self) -> StepGradients:
+        """Set and clip the gradients of all trainable parameters, and return the per-loss components."""
+        state = self.state
+        trained = self.trained
+        flow = self.flow
+        kept_frac: dict[str, Float[Tensor, ""]] = {}
+        if self.config.loss.has_surgery:
+            total, kept_frac = combine(flow, self.terms, self.config.loss)
+            for parameter, gradient in zip(trained, total, strict=True):
+                parameter.grad = None if gradient is None else _with_strides_of(parameter, gradient)
+            for parameter in state.model.optional_parameters():
+                parameter.grad = torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
+        elif self.separate_terms:
+            flow = flow_gradient([parameter.grad for parameter in trained], self.terms)
+        loss_scale = None
+        if self.separate_terms:
+            loss_scale = state.scaler.scale(torch.ones((), device=trained[0].device))
+        with record_function("optimiser"):
+            state.scaler.unscale_(state.optimizer)
+            norm = clip(state.model, self.config.optim.clip_norm)
+        return StepGradients(
+            flow=flow,
+            terms=self.terms,
+            kept_frac=kept_frac,
+            loss_scale=loss_scale,
+            separation_s=self.separation_s,
+            norm=norm,
+        )
+
+
+def _add_by_name(sums: dict[str, Gradients], found: Mapping[str, Gradients]) -> None:
+    for name, gradients in found.items():
+        sums[name] = _added(sums.get(name, ()), gradients)
+
+
+def _added(earlier: Gradients, found: Gradients) -> Gradients:
+    """Add two gradients of a loss. `earlier` is empty for the first micro-batch."""
+    if not earlier:
+        return found
+    sums = []
+    for old, new in zip(earlier, found, strict=True):
+        if old is None or new is None:
+            sums.append(new if old is None else old)
+        else:
+            sums.append(old + new)
+    return sums
+
+
+def _with_strides_of(parameter: Tensor, gradient: Tensor) -> Tensor:
+    """Give a gradient the strides of its parameter, which CUDA's fused AdamW requires.
+
+    `backward()` does this itself, but `torch.autograd.grad` returns the layout of the convolution.
+    """
+    return (
+        gradient if gradient.stride() == parameter.stride() else torch.empty_like(parameter).copy_(gradient)
+    )
+
+
+def zero_gradient_for_idle_heads(model: FlowNetwork) -> Float[Tensor, ""]:
+    """Return a zero-valued loss that depends on every trainable head, so that each head gets a gradient.
+
+    A head whose terms have weight 0 would otherwise have no gradient, and distributed training would wait for
+    it. A single process needs this too: AdamW skips a parameter without a gradient but decays one with a zero
+    gradient, so the result would depend on the number of processes.
+    """
+    heads = [0 * parameter.sum() for parameter in model.optional_parameters()]
+    return torch.stack(heads).sum() if heads else torch.zeros(())
+
+
+def clip(model: nn.Module, clip_norm: float) -> Float[Tensor, ""]:
+    """Clip the gradient to `clip_norm` (0 disables clipping), and return its norm before clipping."""
+    return torch.nn.utils.clip_grad_norm_(model.parameters(), clip_norm if clip_norm > 0 else float("inf"))
+
+
+def _now(device: torch.device) -> float:
+    """Wait for the device, and return the time in seconds."""
+    runtime.synchronize(device)
+    return time.perf_counter()

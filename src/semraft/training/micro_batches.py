@@ -1,0 +1,134 @@
+"""Micro-batches: the parts of a batch that pass through the network one after the other to save memory."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+
+import torch
+from torch import nn
+from torch.nn.modules.batchnorm import _BatchNorm
+from torch.nn.parallel import DistributedDataParallel
+
+from semraft.config import LossConfig, OptimConfig, RunConfig
+from semraft.distributed import process_count
+from semraft.losses.objective import Objective
+from semraft.losses.pixel_counts import Counts, MicroBatchCounts, add_counts, using_counts
+from semraft.losses.terms import TERMS
+from semraft.models.encoder import STRIDE
+from semraft.models.network import FlowNetwork
+from semraft.notices import option, warn
+from semraft.ops.classes import CLASSES
+from semraft.sample import FlowBatch, Prediction
+
+LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
+
+
+def pairs_at_once(optim: OptimConfig) -> int:
+    """Return the number of pairs that this process passes through the network together."""
+    own = optim.batch // process_count()
+    return min(optim.micro_batch or own, own)
+
+
+def split_batch(batch: FlowBatch, optim: OptimConfig) -> list[FlowBatch]:
+    """Split a batch into its micro-batches, without copying. The last one may be smaller."""
+    size = optim.micro_batch
+    if not 0 < size < len(batch.ids):
+        return [batch]
+    return [batch.part(slice(start, start + size)) for start in range(0, len(batch.ids), size)]
+
+
+def counts_need_network(config: LossConfig) -> bool:
+    """Return whether the network's output decides which pixels a term counts."""
+    return not all(TERMS[chosen.name].counts_from_batch(chosen) for chosen in config.terms)
+
+
+def blank_prediction(batch: FlowBatch) -> Prediction:
+    """Return one iteration of zeros, which is enough to count the pixels that the batch alone selects."""
+    pairs, _, height, width = batch.flow.shape
+    zero = batch.flow.new_zeros(())
+    features = zero.expand(pairs, 1, height // STRIDE, width // STRIDE)
+    logits = zero.expand(pairs, len(CLASSES), height, width)
+    return Prediction(
+        flows=[torch.zeros_like(batch.flow)],
+        features1=features,
+        features2=features,
+        occlusion=zero.expand(pairs, height, width),
+        segmentation1=logits,
+        segmentation2=logits,
+    )
+
+
+@torch.no_grad()
+def count_pixels(evaluations: Iterable[Callable[[], Objective]]) -> Counts:
+    """Return the total count of each masked mean. Each evaluation computes the losses of one micro-batch."""
+    counted = []
+    for evaluate in evaluations:
+        counts = MicroBatchCounts()
+        with using_counts(counts):
+            evaluate()
+        counted.append(counts.own)
+    return add_counts(counted)
+
+
+def part_of_losses(losses_of: Callable[[], Objective], batch_frac: float, totals: Counts | None) -> Objective:
+    """Compute a micro-batch's contribution to the losses of its batch. The contributions add up to them.
+
+    Args:
+        losses_of: A function that computes the losses of the micro-batch.
+        batch_frac: The fraction of the batch's pairs that the micro-batch holds.
+        totals: The result of `count_pixels`, or None if the batch is not split.
+    """
+    if totals is None:
+        return losses_of()
+    with using_counts(MicroBatchCounts(batch_frac, totals)):
+        losses = losses_of()
+    values = {name: batch_frac * value for name, value in losses.values.items()}
+    return Objective(total=batch_frac * losses.total, values=values)
+
+
+def add_losses(parts: Sequence[Objective]) -> Objective:
+    """Add the contributions of all micro-batches."""
+    if len(parts) == 1:
+        return parts[0]
+    values = {name: torch.stack([part.values[name] for part in parts]).sum(0) for name in parts[0].values}
+    return Objective(total=torch.stack([part.total for part in parts]).sum(), values=values)
+
+
+def exchanging_gradients(network: nn.Module, is_last: bool) -> AbstractContextManager[object]:
+    """Return a context in which only the last micro-batch averages the gradients over all processes."""
+    if isinstance(network, DistributedDataParallel) and not is_last:
+        return network.no_sync()
+    return nullcontext()
+
+
+def warn_of_batch_norm(model: FlowNetwork, optim: OptimConfig) -> None:
+    """Warn if micro-batches change the result, because batch norm computes its statistics from them."""
+    is_split = pairs_at_once(optim) < optim.batch // process_count()
+    has_batch_norm = any(isinstance(module, _BatchNorm) for module in model.modules())
+    if is_split and has_batch_norm and not model.batch_norm_is_frozen:
+        warn(
+            f"with {option('optim.micro_batch', optim.micro_batch)}, batch norm takes its statistics from "
+            f"each micro-batch, so the result differs from the whole batch's; it is the same with "
+            f"{option('model.batch_norm', 'freeze')}"
+        )
+
+
+@contextmanager
+def explaining_full_memory(config: RunConfig, device: torch.device) -> Iterator[None]:
+    """Replace the error of a failed allocation with one line that names the option that saves memory."""
+    try:
+        yield
+    except (RuntimeError, MemoryError) as error:
+        # The CPU's allocator raises a plain RuntimeError.
+        if not isinstance(error, torch.OutOfMemoryError | MemoryError) and "CPUAllocator" not in str(error):
+            raise
+        pairs = pairs_at_once(config.optim)
+        height, width = config.data.crop
+        remedy = f"pass {option('optim.micro_batch', pairs // 2)}, which keeps the batch size"
+        if pairs <= 1:
+            remedy = (
+                f"{option('optim.micro_batch')} cannot go below one pair, so pass "
+                f"{option('model.recompute', 'everything')} or a smaller {option('data.crop')}"
+            )
+        raise torch.OutOfMemoryError(
+            f"{device} is out of memory in a step on {pairs} x {height} x {width} pixels at once: {remedy}"
+        ) from error
