@@ -2,6 +2,7 @@
 
 import math
 import os
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
@@ -21,7 +22,10 @@ def usable_cores() -> int:
 
 
 def usable_memory() -> float:
-    """Return the least of the machine's, the control groups' and the SLURM job's memory, in bytes."""
+    """Return the least of the machine's, the control groups' and the SLURM job's memory, in bytes.
+
+    The tasks of a SLURM job on one node share that memory equally.
+    """
     limits = [math.inf]
     with suppress(AttributeError, ValueError):  # Windows does not report its memory in this way.
         limits.append(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"))
@@ -31,7 +35,22 @@ def usable_memory() -> float:
         int(text) if (text := os.environ.get(f"SLURM_{name}", "")).isdecimal() else 0
         for name in ("MEM_PER_NODE", "MEM_PER_CPU", "CPUS_ON_NODE")
     )
-    return min(*limits, (per_node or per_cpu * cpus) * 2**20 or math.inf)  # For SLURM, 0 means all memory.
+    if megabytes := per_node or per_cpu * cpus:  # For SLURM, 0 means all memory.
+        limits.append(megabytes * 2**20)
+    return min(limits) / _tasks_on_node()
+
+
+def _tasks_on_node() -> int:
+    """Count the tasks of this SLURM step or job on this node. SLURM lists three nodes as in `4(x2),3`."""
+    names = "SLURM_STEP_TASKS_PER_NODE", "SLURM_TASKS_PER_NODE", "SLURM_NTASKS_PER_NODE"
+    listed = next(filter(None, map(os.environ.get, names)), "")
+    counts = []
+    for tasks, nodes in re.findall(r"([1-9]\d*)(?:\(x(\d+)\))?", listed):
+        counts += [int(tasks)] * int(nodes or 1)
+    node = os.environ.get("SLURM_NODEID", "")
+    if node.isdecimal() and int(node) < len(counts):
+        return counts[int(node)]
+    return max(counts, default=1)
 
 
 def _groups(controller: str) -> Iterator[Path]:

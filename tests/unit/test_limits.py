@@ -72,3 +72,20 @@ def test_too_many_workers_are_started_with_a_notice(monkeypatch):
     monkeypatch.setenv("SLURM_MEM_PER_NODE", "4096")
     with pytest.warns(SemraftWarning, match="4295 MB: lower workers"):
         assert choose_workers(semraft.raft_tiny(), 1920 * 1080, 16) == 16
+
+
+@pytest.mark.parametrize(
+    ("variables", "gigabytes"),
+    [
+        ({"NTASKS_PER_NODE": "4"}, 4),
+        ({"TASKS_PER_NODE": "4(x2),2", "NODEID": "1"}, 4),
+        ({"TASKS_PER_NODE": "4(x2),2", "NODEID": "2"}, 8),
+        ({"TASKS_PER_NODE": "4", "STEP_TASKS_PER_NODE": "1", "NODEID": "0"}, 16),
+        ({"TASKS_PER_NODE": "4", "MEM_PER_NODE": "", "MEM_PER_CPU": "1024", "CPUS_ON_NODE": "8"}, 2),
+        ({"TASKS_PER_NODE": "4", "MEM_PER_NODE": "0"}, 64),
+    ],
+)
+def test_the_tasks_on_a_node_share_its_memory(variables, gigabytes, monkeypatch):
+    for name, value in ({"MEM_PER_NODE": "16384"} | variables).items():
+        monkeypatch.setenv(f"SLURM_{name}", value)
+    assert limits.usable_memory() == gigabytes * GB
