@@ -24,7 +24,7 @@ from semraft.objects.detections import (
     require_ordered,
 )
 from semraft.objects.instances import Instances, Size
-from semraft.objects.json_files import read_json_file
+from semraft.objects.json_files import is_nested_table, read_json_file, read_nested_table
 from semraft.objects.matching import FrameKey, LabelNames
 from semraft.objects.text_files import DetectionFile, find_yolo_layout, read_text_file, read_user_text
 from semraft.sample import DamagedFile, spread
@@ -102,6 +102,8 @@ class DetectionFiles:
         """Read a file, and name the classes that it only numbers."""
         if file.suffix.lower() == ".json":
             return read_json_file(file)
+        if is_nested_table(file):
+            return read_nested_table(file)
         content, names = read_text_file(file, self.options.objects_format, self.yolo), dict[str, str]()
         if content.format in MOT_TRUTHS:  # CVAT lists its classes, and MOTChallenge's are fixed.
             listed = self.classes.values() or MOT_TRUTHS[content.format]

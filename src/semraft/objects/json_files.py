@@ -1,6 +1,8 @@
-"""Detections in JSON files: COCO, labelme, and the rows that supervision and Ultralytics write."""
+"""Detections with nested values: COCO, labelme, and the rows that supervision and Ultralytics write."""
 
+import ast
 import base64
+import csv
 import re
 from functools import cache, partial
 from pathlib import Path
@@ -70,6 +72,7 @@ class _Document(msgspec.Struct, rename={"height": "imageHeight", "width": "image
 
 _DECODER = msgspec.json.Decoder(_Document | list[_Annotation], strict=False)
 _ROWS_DECODER = msgspec.json.Decoder(list[dict[str, Any]])
+_NESTED_TITLES = re.compile(rb"name,class,confidence,box\b")
 
 
 def read_json_file(path: Path) -> DetectionFile:
@@ -91,6 +94,25 @@ def read_json_file(path: Path) -> DetectionFile:
     if document.shapes is None:
         raise DamagedFile(path, "has neither COCO's `annotations` nor labelme's `shapes`")
     return DetectionFile("labelme", {None: _labelme(path, document)})
+
+
+def is_nested_table(path: Path) -> bool:
+    """Return whether a file is a table of Ultralytics, whose column `box` holds a dictionary."""
+    with path.open("rb") as file:
+        return _NESTED_TITLES.search(file.readline(1000)) is not None
+
+
+def read_nested_table(path: Path) -> DetectionFile:
+    """Read the CSV file of Ultralytics. It has the rows of its JSON file, with Python literals as cells."""
+    table = csv.DictReader(read_user_text(path).splitlines())
+    rows = []
+    try:
+        for cells in table:
+            nested = {key: ast.literal_eval(cells[key]) for key in ("box", "segments") if cells.get(key)}
+            rows.append({key: cell for key, cell in cells.items() if key} | nested)
+    except (csv.Error, SyntaxError, ValueError, TypeError, MemoryError, RecursionError) as error:
+        raise DamagedFile(path, f"line {table.line_num}: expected a box such as {{'x1': 10, ...}}") from error
+    return _rows(path, rows)
 
 
 def _rows(path: Path, rows: list[dict[str, Any]]) -> DetectionFile:

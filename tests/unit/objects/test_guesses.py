@@ -208,3 +208,27 @@ def test_the_polygons_in_the_json_of_ultralytics(tmp_path):
     keys = [axis + number for number in "1234" for axis in "xy"]
     oriented = {"name": "car", "box": dict(zip(keys, np.roll(POLYGONS[1], 4).tolist(), strict=True))}
     assert_two_cars(read(tmp_path, {"0.json": json.dumps([segment, oriented])}))
+
+
+@pytest.mark.parametrize("index", ["", ","], ids=["polars", "pandas"])
+def test_the_csv_of_ultralytics_is_read_as_its_json(tmp_path, index):
+    segments = {"x": [10.0, 50.0, 30.0], "y": [10.0, 10.0, 40.0]}
+    boxes = [
+        {"x1": 10.0, "y1": 10.0, "x2": 50.0, "y2": 40.0},
+        {"x1": 80.5, "y1": 20, "x2": 120, "y2": 60},
+    ]
+    rows = [
+        {"name": "car", "class": 2, "confidence": 0.9, "box": boxes[0], "track_id": 4, "segments": segments},
+        {"name": "person", "class": 0, "confidence": 0.8, "box": boxes[1], "track_id": 7},
+    ]
+    text = (
+        f"{index}name,class,confidence,box,track_id,segments\n"
+        f'{index and "0,"}car,2,0.9,"{boxes[0]}",4,"{segments}"\n'
+        f'{index and "1,"}person,0,0.8,"{boxes[1]}",7,\n'
+    )
+    found = read(tmp_path / "csv", {"0.csv": text})
+    expected = read(tmp_path / "json", {"0.json": json.dumps(rows)})
+    np.testing.assert_array_equal(found.ids, expected.ids)
+    assert (found.classes, found.track_ids.tolist()) == (("car", "person"), [4, 7])
+    with pytest.raises(ValueError, match="line 3"):
+        read(tmp_path / "cut", {"0.csv": text[:-12]})
