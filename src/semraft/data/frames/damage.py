@@ -29,14 +29,17 @@ def captured_errors() -> Iterator[list[tuple[int, str, str]]]:
 
 
 def has_lost_packets(
-    container: InputContainer, stream: av.VideoStream, packets: int, last_s: float, error_sources: set[str]
+    container: InputContainer, stream: av.VideoStream, packets: int, end_s: float, error_sources: set[str]
 ) -> bool:
-    """Return whether the container indicates that some of its packets could not be read."""
+    """Return whether the container indicates that some of its packets could not be read.
+
+    `packets` were read, and the last of their frames is shown until `end_s`.
+    """
     kind = container.format.name
     if "matroska" in kind:  # The header has no count, and the demuxer reports errors only in the log.
         return kind in error_sources
     if kind == "avi":  # The count includes the empty packets that stand for dropped frames.
-        return packets < stream.frames and last_s < (stream.frames - 1.5) * float(stream.time_base or 0)
+        return packets < stream.frames and end_s < (stream.frames - 0.5) * float(stream.time_base or 0)
     return "mp4" in kind and packets < len(stream.index_entries)
 
 

@@ -151,7 +151,8 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
                 index.corrupt.add(position)
             starts.append(packet.pos or 0)
             ending = [packet] if packet.is_keyframe else [*ending[:1], packet]
-            stamp = packet.dts if packet.pts is None else packet.pts
+            # AVI stores only the time of decoding, from which FFmpeg guesses a wrong time of display.
+            stamp = packet.dts if packet.pts is None or container.format.name == "avi" else packet.pts
             stamps.append(np.nan if stamp is None else stamp * float(stream.time_base or 0))
             has_restarted = packet.dts is not None and packet.dts < last_dts
             runs.append(runs[-1] + has_restarted if runs else 0)
@@ -161,6 +162,7 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
                 shown.append(position)
             position, last_size = position + 1, packet.size
         _add_times(index, stream, np.array(stamps), np.array(runs, int), np.array(shown, int))
+        read_until_s = max(stamps, default=-np.inf) + 1 / index.frames_per_s
         if frames_per_s:
             index.frames_per_s, index.times_s = frames_per_s, None
             index.timing = Timing(frames_per_s, option("frames_per_s"))
@@ -168,8 +170,7 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
         index.duration_s = float(end_s) + 1 / index.frames_per_s
         if (_is_raw(container) or container.format.name == "mpegts") and is_cut_off(stream, ending):
             index.corrupt.add(position - 1)
-        last_s = max(stamps, default=-np.inf)
-        if has_lost_packets(container, stream, position, last_s, {source for _, source, _ in errors}):
+        if has_lost_packets(container, stream, position, read_until_s, {source for _, source, _ in errors}):
             # A demuxer skips the bytes that it can't parse. An MP4 file has no structure between its packets.
             index.holes = set() if "mp4" in container.format.name else after_unused_bytes - {position}
             index.truncated |= not index.holes
@@ -260,10 +261,20 @@ def _add_times(
     tick_s = float(stream.time_base or 0)
     times_s, index.frames_per_s = continuous_times(stamps_s[shown], runs[shown], index.frames_per_s, tick_s)
     index.timing = Timing(index.frames_per_s, "the video's time stamps")
-    index.gaps = find_gaps(times_s, index.frames_per_s)
     index.is_timed_by_number = stream.codec_context.has_b_frames and stream.container.format.name == "avi"
     if index.is_timed_by_number:
-        index.times_s = np.sort(times_s)
+        times_s = _display_times(times_s, stream.codec_context.reorder_depth, index.frames_per_s)
+        index.times_s = times_s
     else:
         index.times_s = np.zeros(len(stamps_s))
         index.times_s[shown] = times_s
+    index.gaps = find_gaps(times_s, index.frames_per_s)
+
+
+def _display_times(
+    decoding_s: Float64[np.ndarray, " frames"], delay: int, frames_per_s: float
+) -> Float64[np.ndarray, " frames"]:
+    """Return the frames' times from 0, if each is shown when the packet `delay` places later is decoded."""
+    last_s = decoding_s.max() + np.arange(1, delay + 1) / frames_per_s
+    times_s = np.append(np.sort(decoding_s), last_s)[delay:]
+    return np.asarray(times_s - times_s[0])
