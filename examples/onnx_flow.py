@@ -45,7 +45,10 @@ def main(network, source, out=""):
         if before is not None:
             picture = picture_of(flow_of(session, before, after))
             if out and writer is None:
-                size, rate = picture.shape[1::-1], camera.get(cv2.CAP_PROP_FPS) or 25
+                size = picture.shape[1::-1]
+                rate = camera.get(cv2.CAP_PROP_FPS)
+                if not rate > 0:  # OpenCV reports an unknown rate as 0 or -1.
+                    rate = 25
                 writer = cv2.VideoWriter(out, cv2.VideoWriter_fourcc(*"mp4v"), rate, size)
             if writer is not None:
                 writer.write(picture)
