@@ -92,10 +92,10 @@ def _write_colmap(output: PairOutput, place: Callable[[str], Path]) -> None:
     points = np.argwhere(first) + output.flow[first][:, ::-1]
     second = np.zeros_like(first)
     second[*np.clip(points.round().astype(int), 0, np.subtract(first.shape, 1)).T] = True
-    suffix = pair.source.suffix if isinstance(pair.source, Path) else ".jpg"
     side = 2 * math.ceil(MARGIN_FRAC * first.shape[1]) + 1
     margin = np.ones((side, side), np.uint8)
-    for name, moving in ((pair.name, first), (pair.name2, second)):
+    for name, source, moving in ((pair.name, pair.source, first), (pair.name2, pair.file2, second)):
+        suffix = source.suffix if isinstance(source, Path) else ".jpg"
         hidden = moving if output.fixed is None else moving | output.fixed
         write_mask(place(f"{name}{suffix}.png"), cv2.dilate(hidden.astype(np.uint8), margin) == 0)
 

@@ -26,7 +26,7 @@ class Waypoint:
     """The last known translation per second, or per pair if the input has no times."""
     stamp: float = 0.0
     shift: float = 0.0
-    """What is added to the stamps to keep them in order, because each sequence of a folder starts at 0 s."""
+    """What is added to the stamps to keep them in order, because the sequences of a folder may overlap."""
 
 
 def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tuple[Waypoint, str, list[str]]:
@@ -52,7 +52,7 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tu
     elif end.name != pair.name:
         lines.append(_format_guess("broken"))
         guesses.append("broken")
-        end = _after_gap(end, stamps)
+        end = _after_gap(end, stamps, is_absolute=pair.origin_s != 0)
     start, stop = (stamp + end.shift for stamp in stamps)
     if end.name is None:
         lines.append(_format_pose(start, end.pose))
@@ -66,15 +66,18 @@ def extend_path(end: Waypoint, facts: PairFacts, every: int, assumed: str) -> tu
 
 
 def _stamps(facts: PairFacts, every: int) -> tuple[float, float]:
-    """Return the times of a pair's frames, or their numbers if the times are not known."""
-    if facts.time_s is not None and facts.pair.duration_s:
-        return facts.time_s, facts.time_s + facts.pair.duration_s
+    """Return the times of a pair's frames on the input's own clock, or else the numbers of the frames."""
+    pair = facts.pair
+    if facts.time_s is not None and pair.duration_s:
+        return pair.origin_s + facts.time_s, pair.origin_s + (facts.time_s + pair.duration_s)
     return facts.frame, facts.frame + every
 
 
-def _after_gap(end: Waypoint, stamps: tuple[float, float]) -> Waypoint:
+def _after_gap(end: Waypoint, stamps: tuple[float, float], is_absolute: bool) -> Waypoint:
     """Start again from the last pose. Stamps that would go back are moved to one step after the last."""
     start, stop = stamps
+    if is_absolute and start > end.stamp:
+        return Waypoint(pose=end.pose)
     if start + end.shift > end.stamp:
         return Waypoint(pose=end.pose, shift=end.shift)
     return Waypoint(pose=end.pose, shift=end.stamp + stop - 2 * start)

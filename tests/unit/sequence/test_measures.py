@@ -280,7 +280,7 @@ def test_the_masks_for_colmap_are_black_on_what_moves_in_both_frames(tmp_path):
     moving, fixed = np.zeros((2, 40, 60), bool)
     moving[10:20, 10:20], fixed[-5:] = True, True
     found = Estimate(flows=[FLOW + np.float32([30, 0])], moving1=moving)
-    pair = FramePair("a", IMAGE, IMAGE, "b", tmp_path / "a.jpeg")
+    pair = FramePair("a", IMAGE, IMAGE, "b", tmp_path / "a.jpeg", file2=tmp_path / "b.jpeg")
     write_files(PairOutput(pair, found, fixed=fixed), ["colmap"], lambda name: tmp_path / name)
     masks = [cv2.imread(str(tmp_path / f"{name}.jpeg.png"), cv2.IMREAD_UNCHANGED) for name in "ab"]
     assert [[mask[15, 15], mask[15, 45], mask[-1, 30]] for mask in masks] == [[0, 255, 0], [255, 0, 0]]

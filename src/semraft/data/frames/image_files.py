@@ -15,6 +15,7 @@ from semraft.data.frames.folders import find_frames
 from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
 from semraft.data.frames.times import time_files
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
+from semraft.notices import option
 from semraft.sample import DamagedFile, Image
 
 
@@ -48,8 +49,8 @@ def name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
 
 
-def folder_pairs(folder: Path, frames_per_s: float | None) -> FramePairs:
-    """Pair the consecutive frames of each sequence in a folder, and report gaps and unpaired frames."""
+def folder_pairs(folder: Path, frames_per_s: float | None, every: int = 1) -> FramePairs:
+    """Pair every `every`-th frame of each sequence in a folder, and report gaps and unpaired frames."""
     found = FramePairs(frames=0, count=0)
     names = name_frames(folder, found.notices)
     images = list(names)
@@ -60,11 +61,18 @@ def folder_pairs(folder: Path, frames_per_s: float | None) -> FramePairs:
     if not sequences and len(images) == 2 and unnumbered and not stereo:
         sequences = [[(images[0], images[1])]]
         numbered = [[(NumberedFrame(0, images[0]), NumberedFrame(1, images[1]))]]
-    found.times_s, found.timing = time_files(numbered, frames_per_s)
-    pairs = [pair for sequence in sequences for pair in sequence]
-    found.frames, found.count, found.sequences = len(images), len(pairs), len(sequences)
-    found.names, found.files, found.lengths = names, pairs, list(map(len, sequences))
-    paired = {path for pair in pairs for path in pair}
+    found.times_s, found.origins_s, found.timing = time_files(numbered, frames_per_s)
+    paired = {path for sequence in sequences for pair in sequence for path in pair}
+    selected = list(filter(None, (_select_pairs(sequence, every) for sequence in sequences)))
+    if sequences and not selected:
+        raise ValueError(f"{folder} has too few consecutive frames for {option('cut')} to select two")
+    pairs = [pair for sequence in selected for pair in sequence]
+    found.frames = len(images) - len(paired.difference(*pairs))
+    found.count = len(pairs)
+    found.sequences = len(selected)
+    found.names = names
+    found.files = pairs
+    found.lengths = list(map(len, selected))
     reasons = "no frame of its sequence directly follows or precedes it", "its name has no frame number"
     found.left_out += [
         f"{path.relative_to(folder)}: not in any pair, because {reasons[path in unnumbered]}"
@@ -79,6 +87,16 @@ def folder_pairs(folder: Path, frames_per_s: float | None) -> FramePairs:
     found.notices += _describe_uneven_numbers(numbered, folder)
     found.pairs = read_pairs([(names[one], one, names[other], other) for one, other in pairs], found)
     return found
+
+
+def _select_pairs(pairs: Sequence[tuple[Path, Path]], every: int) -> list[tuple[Path, Path]]:
+    """Pair every `every`-th frame of a sequence, counted from its start and from the end of each gap."""
+    runs: list[list[Path]] = []
+    for one, other in pairs:
+        if not runs or runs[-1][-1] != one:
+            runs.append([one])
+        runs[-1].append(other)
+    return [pair for frames in runs for pair in pairwise(frames[::every])]
 
 
 def _describe_uneven_numbers(
@@ -153,6 +171,7 @@ def read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], found: FramePairs) 
         image1, image2 = images
         if image1.shape == image2.shape:
             times = start_and_duration(found.times_s.get(path1), found.times_s.get(path2))
-            yield FramePair(name1, image1, image2, name2, path1, *times)
+            origin_s = found.origins_s.get(path1, 0.0)
+            yield FramePair(name1, image1, image2, name2, path1, *times, origin_s, path2)
         else:
             found.left_out.append(describe_sizes(path1, Frame(path1.name, image1), Frame(path2.name, image2)))

@@ -25,10 +25,11 @@ def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
     """Return the frame pairs of two images, a folder, or a video.
 
     In a folder, the numbers in the file names define the sequences and the order of their frames. Each
-    subfolder holds one or more sequences. In a video, the pairs are the consecutive frames in `cut`.
+    subfolder holds one or more sequences. In a video, the pairs are the consecutive frames in `cut`. A folder
+    takes only its `every`.
 
     Raises:
-        ValueError: If the inputs are of another kind or hold no frames, or if `cut` is given for images.
+        ValueError: If the inputs are of another kind or hold no frames, or if `cut` does not suit them.
     """
     found = open_pairs(inputs, cut)
 
@@ -69,7 +70,7 @@ def open_pairs(
         found.pairs = read_pairs([_with_names(found, *inputs)], found)
         return found
     if len(inputs) == 1 and inputs[0].is_dir():
-        return folder_pairs(inputs[0], frames_per_s)
+        return folder_pairs(inputs[0], frames_per_s, cut.every)
     raise _unknown_inputs("two images", inputs)
 
 
@@ -77,7 +78,7 @@ def single_frames(inputs: Sequence[Path], cut: Cut = WHOLE) -> Frames:
     """Return every frame of some images, a folder, or a video, with the names that `frame_pairs` gives them.
 
     Raises:
-        ValueError: If the inputs are of another kind or hold no frames, or if `cut` is given for images.
+        ValueError: If the inputs are of another kind or hold no frames, or if `cut` does not suit them.
     """
     found = Frames(count=0)
     if _is_video(inputs, cut):
@@ -95,6 +96,9 @@ def single_frames(inputs: Sequence[Path], cut: Cut = WHOLE) -> Frames:
         return found
     if len(inputs) == 1 and inputs[0].is_dir():
         named = list(name_frames(inputs[0], found.notices).items())
+        if cut.every > 1:
+            selected = set[Path]().union(*folder_pairs(inputs[0], None, cut.every).files)
+            named = [(path, name) for path, name in named if path in selected]
     elif inputs and all(path.is_file() and not is_video(path) for path in inputs):
         named = list(zip(inputs, name_files(inputs), strict=True))
     else:
@@ -116,7 +120,8 @@ def pairs_at(found: FramePairs, cut: Cut, at: int, count: int = 1) -> Iterator[F
     """Read `count` pairs from pair number `at` on, without changing `found`, which was opened with `cut`."""
     if found.video is None:
         named = [_with_names(found, *files) for files in found.files[at:][:count]]
-        return read_pairs(named, FramePairs(frames=0, count=0, times_s=found.times_s))
+        part = FramePairs(frames=0, count=0, times_s=found.times_s, origins_s=found.origins_s)
+        return read_pairs(named, part)
     first, count = cut.first + at * cut.every, min(count, found.frames - 1 - at)
     return _video_pairs(found.video, Cut(first, first + count * cut.every, cut.every), seek=True).pairs
 
@@ -143,8 +148,14 @@ def _is_video(inputs: Sequence[Path], cut: Cut, chapters: bool = False) -> bool:
                 "frames to semraft.Stream in Python"
             )
     is_one_video = (chapters or len(inputs) == 1) and all(map(is_video, inputs))
-    if (cut != WHOLE or chapters) and not is_one_video:
-        raise ValueError(f"{option('chapters' if chapters else 'cut')} can be used only with a video")
+    is_folder = len(inputs) == 1 and inputs[0].is_dir()
+    if chapters and not is_one_video:
+        raise ValueError(f"{option('chapters')} can be used only with a video")
+    if not is_one_video and cut != (Cut(every=cut.every) if is_folder else WHOLE):
+        raise ValueError(
+            f"{option('cut')}: a range of frames can be used only with a video, and every Nth frame only "
+            "with a video or a folder"
+        )
     if cut.first < 0:
         raise ValueError(f"{option('cut')}: the first frame is {cut.first}, but frames are counted from 0")
     return is_one_video

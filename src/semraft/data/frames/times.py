@@ -1,6 +1,7 @@
 """The time of each frame, from the time stamps of a video, the names of files, or a list beside them."""
 
 from collections.abc import Sequence
+from datetime import date
 from itertools import pairwise
 from pathlib import Path
 from statistics import median_low
@@ -9,7 +10,14 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float64, Int
 
-from semraft.data.frames.sequences import MAX_STEP_RATIO, MIN_TIME_STAMP, NumberedFrame, is_slower_rate
+from semraft.data.frames.sequences import (
+    CLOCK,
+    COMPACT_CLOCK,
+    MAX_STEP_RATIO,
+    MIN_TIME_STAMP,
+    NumberedFrame,
+    is_slower_rate,
+)
 from semraft.notices import option
 
 MIN_FRAMES_PER_S, MAX_FRAMES_PER_S = 1.0, 500.0
@@ -36,6 +44,22 @@ class Timing(NamedTuple):
     """The usual rate of all frames, or None if the times are unknown."""
     source: str = ""
     """Where the times come from, such as "the file names"."""
+
+
+class FileTimes(NamedTuple):
+    """The times of the image files of one input."""
+
+    times_s: dict[Path, float]
+    """The time of each file from the start of its sequence."""
+    origins_s: dict[Path, float]
+    """For each file, the start of its sequence on the input's own clock."""
+    timing: Timing
+
+
+class _SequenceTimes(NamedTuple):
+    seconds: list[float]
+    origin_s: float
+    source: str
 
 
 def doubt_about_rate(frames_per_s: float) -> str:
@@ -88,34 +112,45 @@ def find_gaps(times_s: Float64[np.ndarray, " N"], frames_per_s: float) -> list[G
 
 def time_files(
     sequences: Sequence[Sequence[tuple[NumberedFrame, NumberedFrame]]], frames_per_s: float | None
-) -> tuple[dict[Path, float], Timing]:
-    """Return the time of each paired file from the start of its sequence, if it is known.
+) -> FileTimes:
+    """Return the times of the paired files, where they are known.
 
     A stated rate replaces all other times. The frames that are missing in a gap count at that rate.
     """
     times: dict[Path, float] = {}
-    steps, source = list[float](), ""
+    origins: dict[Path, float] = {}
+    steps: list[float] = []
+    source = ""
     for pairs in filter(None, sequences):
         frames = list(dict.fromkeys(frame for pair in pairs for frame in pair))
         step = median_low(other.number - one.number for one, other in pairs)
         if frames_per_s:
-            seconds, paired, source = [0.0], set(pairs), option("frames_per_s")
-            for one, other in pairwise(frames):
-                count = 1 if (one, other) in paired else round((other.number - one.number) / step)
-                seconds.append(seconds[-1] + count / frames_per_s)
-        elif listed := _listed_times(frames):
-            seconds, source = listed
-        elif unit_s := _unit_s(frames[0], step):
-            seconds, source = [(one.number - frames[0].number) * unit_s for one in frames], "the file names"
+            clock = _stated_times(frames, set(pairs), step, frames_per_s)
         else:
+            clock = _listed_times(frames) or _named_times(frames, step)
+        if clock is None:
             continue
-        times.update(zip((frame.path for frame in frames), seconds, strict=True))
+        paths = [frame.path for frame in frames]
+        times.update(zip(paths, clock.seconds, strict=True))
+        origins.update(dict.fromkeys(paths, clock.origin_s))
         steps += [times[other.path] - times[one.path] for one, other in pairs]
-    return times, Timing(frames_per_s or (1 / usual_step(np.array(steps)) if steps else None), source)
+        source = clock.source
+    rate = frames_per_s or (1 / usual_step(np.array(steps)) if steps else None)
+    return FileTimes(times, origins, Timing(rate, source))
 
 
-def _listed_times(frames: Sequence[NumberedFrame]) -> tuple[list[float], str] | None:
-    """Read the frames' times from one of `TIME_LISTS`, in seconds or as dates, and name that file."""
+def _stated_times(
+    frames: Sequence[NumberedFrame], pairs: set[tuple[NumberedFrame, NumberedFrame]], step: int, rate: float
+) -> _SequenceTimes:
+    seconds = [0.0]
+    for one, other in pairwise(frames):
+        count = 1 if (one, other) in pairs else round((other.number - one.number) / step)
+        seconds.append(seconds[-1] + count / rate)
+    return _SequenceTimes(seconds, 0.0, option("frames_per_s"))
+
+
+def _listed_times(frames: Sequence[NumberedFrame]) -> _SequenceTimes | None:
+    """Read the frames' times from one of `TIME_LISTS`, in seconds or as dates."""
     folder = frames[0].path.absolute().parent
     for path in (place / name for place in (folder, folder.parent) for name in TIME_LISTS):
         try:
@@ -123,15 +158,37 @@ def _listed_times(frames: Sequence[NumberedFrame]) -> tuple[list[float], str] | 
             lines = [lines[frame.number].strip() for frame in frames]
             if ":" in lines[0]:
                 dates = np.array(lines, "datetime64[ns]")
+                origin_s = int(dates[0].astype(np.int64)) / 10**9
                 seconds = (dates - dates[0]) / np.timedelta64(1, "s")
             else:
-                seconds = np.array(lines, float) - float(lines[0])
+                origin_s = float(lines[0])
+                seconds = np.array(lines, float) - origin_s
         except (OSError, ValueError, IndexError):
             continue
         # Longer steps are in another unit, such as milliseconds.
         if (np.diff(seconds) > 0).all() and usual_step(np.diff(seconds)) <= 2 * MAX_PAIR_S:
-            return seconds.tolist(), str(path)
+            return _SequenceTimes(seconds.tolist(), origin_s, str(path))
     return None
+
+
+def _named_times(frames: Sequence[NumberedFrame], step: int) -> _SequenceTimes | None:
+    """Return the times in the names of the files, or None if the names only count the frames."""
+    first = frames[0]
+    if (unit_s := _unit_s(first, step)) is None:
+        return None
+    seconds = [(frame.number - first.number) * unit_s for frame in frames]
+    return _SequenceTimes(seconds, _origin_s(first, unit_s), "the file names")
+
+
+def _origin_s(first: NumberedFrame, unit_s: float) -> float:
+    """Return the time in a file's name. A date becomes Unix time, and a time of day without a year 0."""
+    units_per_s = round(1 / unit_s)
+    clock = COMPACT_CLOCK.search(first.path.stem) or CLOCK.search(first.path.stem)
+    if clock is None or not first.is_time:
+        return first.number / units_per_s
+    # The number of a name with a date counts from the year 1.
+    since_1970 = first.number - date(1970, 1, 1).toordinal() * 86400 * units_per_s
+    return max(since_1970, 0) / units_per_s
 
 
 def _unit_s(first: NumberedFrame, step: int) -> float | None:

@@ -31,6 +31,10 @@ class FramePair:
     """The time of frame 1 from the start of its video or of its sequence of files, if it is known."""
     duration_s: float | None = None
     """The positive time from frame 1 to frame 2, if it is known."""
+    origin_s: float = 0.0
+    """The time on the input's own clock, such as Unix time, from which `time_s` counts."""
+    file2: Path | None = None
+    """The file of frame 2, or None for a video."""
 
 
 @dataclass(slots=True)
@@ -80,6 +84,8 @@ class FramePairs:
     times_s: dict[Path, float] = field(default_factory=dict)
     """The time of each image file for which it is known."""
     timing: Timing = field(default_factory=Timing)
+    origins_s: dict[Path, float] = field(default_factory=dict)
+    """For each file in `times_s`, the time on the input's own clock from which that counts."""
 
 
 def start_and_duration(time1_s: float | None, time2_s: float | None) -> tuple[float | None, float | None]:

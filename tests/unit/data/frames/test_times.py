@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.data.frames import Cut, frame_pairs
+from semraft.data.frames import Cut, frame_pairs, single_frames
 from semraft.data.frames.reading import open_pairs, pairs_at
 from semraft.sequence.clips import Clip
 from semraft.sequence.job_options import JobOptions
@@ -153,3 +153,58 @@ def test_the_list_of_times_beside_kitti_frames_is_read(tmp_path, name, style):
     (tmp_path / name).write_text("".join(map(style.format, (1, 1.1, 1.2, 1.304, 1.407, 1.5))))
     assert_times(frame_pairs([folder]).pairs, [0, 0.104, 0.207])
     assert_times(open_pairs([folder], frames_per_s=5.0).pairs, [0, 0.2, 0.4])
+
+
+@pytest.mark.parametrize(
+    "encoder",
+    [
+        {"options": REORDERED},
+        {"options": {"bf": "1"}},
+        {"options": {"bf": "0"}},
+        {"codec": "mpeg4", "options": {"bf": "2"}},
+        {"codec": "mpeg4"},
+    ],
+)
+def test_a_gap_in_an_avi_file_belongs_to_the_pair_that_spans_it(tmp_path, encoder):
+    times_ms = [100 * n + 300 * (n > 5) for n in range(12)]
+    found = frame_pairs([write_clip(tmp_path / "a.avi", FRAMES, times_ms=times_ms, **encoder)])
+    assert_times(found.pairs, np.divide(times_ms, 1000))
+    assert "after frame 5" in found.gaps
+
+
+@pytest.mark.parametrize(
+    ("style", "origin_s"),
+    [
+        ("ros with an underscore", START_NS / 10**9),
+        ("unix milliseconds", 1_700_000_000.812),
+        ("seconds", 12.8),
+        ("microseconds since the boot", 123.456789),
+        ("clock without zeros", 1_714_564_810.8),
+        ("clock", 0),
+    ],
+)
+def test_the_names_of_files_give_the_start_on_their_own_clock(tmp_path, style, origin_s):
+    folder = write_files(tmp_path, [NAMES[style](50 * n * 10**6) for n in range(12)])
+    found = frame_pairs([folder])
+    for pair in (next(found.pairs), *pairs_at(found, Cut(), 3)):
+        assert pair.origin_s == pytest.approx(origin_s, abs=1e-6)
+    assert next(open_pairs([folder], frames_per_s=5.0).pairs).origin_s == 0
+
+
+def test_the_dates_beside_kitti_frames_become_unix_time(tmp_path):
+    folder = write_files(tmp_path / "data", ["000001", "000002"])
+    (tmp_path / "timestamps.txt").write_text("".join(f"2011-09-26 13:08:25.{n}25\n" for n in range(3)))
+    assert next(frame_pairs([folder]).pairs).origin_s == pytest.approx(1_317_042_505.125, abs=1e-6)
+
+
+def test_every_third_frame_of_a_folder_is_counted_from_each_gap(tmp_path):
+    numbers = [0, 1, 2, 3, 4, 5, 6, 7, 20, 21, 22, 23]
+    folder = write_files(tmp_path / "frames", [f"f{n:02}" for n in numbers])
+    clip = open_clip(folder, cut=Cut(every=3), frames_per_s=30.0)
+    assert_times(clip.found.pairs, np.divide(numbers, 30), [0, 3, 8], every=3)
+    assert (clip.found.count, clip.found.frames, clip.found.left_out, clip.frames_per_s) == (3, 5, [], 10)
+    names = [name for name, _ in single_frames([folder], Cut(every=3)).frames]
+    assert names == ["f00", "f03", "f06", "f20", "f23"]
+    for cut, reason in ((Cut(every=8), "too few"), (Cut(0, 5), "only with a video")):
+        with pytest.raises(ValueError, match=reason):
+            frame_pairs([folder], cut)
