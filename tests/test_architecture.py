@@ -23,7 +23,7 @@ LAYERS = [
     ["shipped", "geometry"],
     ["kernels", "sample", "distributed"],
     ["config"],
-    ["ops", "runs"],
+    ["ops", "runs", "engine"],
     ["data", "models", "losses", "metrics"],
     ["runtime", "plugins"],
     ["objects", "scene"],

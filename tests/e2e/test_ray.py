@@ -1,4 +1,4 @@
-"""Studies on a Ray cluster that runs on loopback, without usage reporting and without cloud detection."""
+"""Studies and videos on a Ray cluster on loopback, without usage reporting and cloud detection."""
 
 import json
 import signal
@@ -7,12 +7,14 @@ import time
 
 import pytest
 
+import semraft
 from semraft.config import RunConfig
+from semraft.engine.ray_cluster import available_cores
 from semraft.studies import Study, runner
-from semraft.studies.ray_cluster import available_cores
 from tests.e2e.test_studies import lines, mine, study_command
 from tests.helpers import PATIENCE_S
 from tests.slurm.scripts import PAUSE, saved_step
+from tests.unit.sequence.test_parallel import make_mortal, results_in, videos  # noqa: F401
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # Ray leaves files open.
 
@@ -123,3 +125,13 @@ def test_a_job_with_a_gpu_has_cores_for_four_loader_workers():
 def test_a_job_fits_on_some_node(gpus, nodes, cores, capsys):
     assert available_cores(5, gpus, nodes) == cores
     assert bool(capsys.readouterr().err) == (cores < 5)
+
+
+@pytest.mark.slow
+def test_videos_on_ray_give_the_files_of_one_process_although_a_worker_is_killed(cluster, videos, tmp_path):  # noqa: F811
+    for name, options in (("here", {}), ("there", {"ray": cluster.address})):
+        network = make_mortal(str(tmp_path / "killed"))
+        result = semraft.predict_files(network, videos, tmp_path / name, **options)
+        assert (result.written, result.frames.damaged) == (12, 1)
+    assert (tmp_path / "killed").exists()
+    assert results_in(tmp_path / "there") == results_in(tmp_path / "here")

@@ -4,14 +4,14 @@ Ctrl-C during an import ends the process at once with one line. An exception at 
 a traceback from another package or be swallowed by it, as happens in torch.
 """
 
-import gc
 import os
 import signal
-import sys
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from types import FrameType
+
+from semraft.engine.imports import fast_imports
+
+__all__ = ["fast_imports", "stop"]
 
 
 def stop(number: int, frame: FrameType | None) -> None:
@@ -22,25 +22,6 @@ def stop(number: int, frame: FrameType | None) -> None:
             os._exit(1)
         frame = frame.f_back
     raise KeyboardInterrupt
-
-
-@contextmanager
-def fast_imports() -> Iterator[None]:
-    """Exclude the modules that are imported in this context from garbage collection.
-
-    The collector would scan torch's objects several times during the import and again at exit, which takes
-    about a second. This does nothing if torch is already imported, because the calling program's garbage
-    would then never be freed.
-    """
-    if "torch" in sys.modules or not gc.isenabled():
-        yield
-        return
-    gc.disable()
-    try:
-        yield
-    finally:
-        gc.freeze()
-        gc.enable()
 
 
 if (

@@ -1,5 +1,10 @@
 """The command `semraft predict`."""
 
+import mimetypes
+import sys
+from collections.abc import Iterable, Sequence
+from contextlib import closing
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -7,6 +12,7 @@ from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import (
+    MAX_LINES,
     Every,
     Fast,
     FrameRange,
@@ -31,11 +37,20 @@ from semraft.cli.options import (
 )
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.engine.worker import start_early
+from semraft.limits import usable_cores, usable_memory
 from semraft.notices import inform
 from semraft.runs.find import is_run
 
 if TYPE_CHECKING:
     from semraft.sequence.job import JobResult
+
+MAX_GUESSED_FILES = 2000
+"""The number of files of a folder from which the number of jobs is guessed."""
+EARLY_BYTES = 3e9
+"""The memory that must be there for each process that starts before the size of the frames is known."""
+MIN_VIDEO_BYTES = 100_000
+"""Less video than this is probably too short for a process of its own."""
 
 Formats = Annotated[
     tuple[Format, ...] | None,
@@ -84,6 +99,8 @@ def predict(
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
     kernels: Kernels = "auto",
+    jobs: Annotated[int | None, arg(metavar="N")] = None,
+    ray: Annotated[str, arg(metavar="ADDRESS")] = "",
 ) -> int:
     """Predict the flow of two images, a folder of frames, or videos.
 
@@ -114,38 +131,85 @@ def predict(
         chapters: Treat the videos as the consecutive files of one recording, and predict them as one drive.
         workers: The number of pairs to predict at once. The results are the same. Default: one per core.
         restart: Predict all pairs again instead of resuming.
+        jobs: The number of videos to predict at once, each in its own process. Default: one per core, or a
+            few per GPU, as far as the memory allows.
+        ray: The address of a Ray cluster that sees the same files, or `auto` for this machine's cluster. Each
+            video is a task.
     """
-    with fast_imports():
-        from semraft.inference.loading import choose_network, describe_network
-        from semraft.models.kernel_choice import use_kernels
-        from semraft.sequence.job_options import JobOptions
-        from semraft.sequence.predict_files import run_jobs
+    with start_early(0 if ray else _guess_jobs(inputs, jobs), "semraft.sequence.parallel"):
+        with fast_imports():
+            from semraft.inference.loading import choose_network, describe_network
+            from semraft.models.kernel_choice import use_kernels
+            from semraft.sequence.job_options import JobOptions
+            from semraft.sequence.predict_files import run_jobs
 
-    if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
-        if weights:
-            raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
-        weights, inputs = str(inputs[0]), inputs[1:]
-    of_objects = object_options(objects, reading, label_table, model, mask_model)
-    options = JobOptions.from_arguments(locals(), cut=video_cut(frames, every), object_options=of_objects)
-    # The overlay may lie in the output folder, which the job creates.
-    if overlay is not None and (
-        overlay.parent.exists() or out is None or overlay.parent.resolve() != out.resolve()
-    ):
-        require_writable(overlay)
-    if out is not None:
-        require_output_folder(out)
-    network = choose_network(weights, arch, device)
-    inform(f"network: {describe_network(network)}")
-    with use_kernels(kernels):
-        successes = [_report(result, out) for result in run_jobs(network, inputs, options)]
-    if len(successes) > 1:
-        print(f"videos: {sum(successes)} of {len(successes)} were predicted without an error")
-    return 0 if all(successes) else 1
+        if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
+            if weights:
+                raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
+            weights, inputs = str(inputs[0]), inputs[1:]
+        of_objects = object_options(objects, reading, label_table, model, mask_model)
+        options = JobOptions.from_arguments(
+            locals(),
+            cut=video_cut(frames, every),
+            object_options=of_objects,
+            jobs="auto" if jobs is None and not ray else jobs,
+        )
+        # The overlay may lie in the output folder, which the job creates.
+        if overlay is not None and (
+            overlay.parent.exists() or out is None or overlay.parent.resolve() != out.resolve()
+        ):
+            require_writable(overlay)
+        if out is not None:
+            require_output_folder(out)
+        network = choose_network(weights, arch, device)
+        inform(f"network: {describe_network(network)}")
+        with use_kernels(kernels), closing(run_jobs(network, inputs, options)) as results:
+            return _report_all(results, out)
 
 
-def _report(result: "JobResult", out: Path | None) -> bool:
-    """Print what was written for one input, and return whether the input was predicted without an error."""
-    found, overlay, counts = result.found, result.overlay, result.counts
+def _guess_jobs(inputs: Sequence[Path], jobs: int | None) -> int:
+    """Return how many processes will probably be needed, without the seconds that importing torch takes."""
+    if "torch" in sys.modules or jobs == 1:
+        return 0
+    files = inputs[0].rglob("*") if len(inputs) == 1 and inputs[0].is_dir() else inputs
+    sizes = [
+        file.stat().st_size
+        for file in islice(files, MAX_GUESSED_FILES)
+        if (mimetypes.guess_type(file.name)[0] or "").startswith("video/") and file.is_file()
+    ]
+    if jobs is None:
+        jobs = int(min(usable_cores(), usable_memory() / EARLY_BYTES, sum(sizes) / MIN_VIDEO_BYTES))
+    count = min(jobs, len(sizes))
+    return count if count > 1 else 0
+
+
+def _report_all(results: Iterable["JobResult"], out: Path | None) -> int:
+    """Print each input's result as it ends, and then the sum of several. Return the exit code."""
+    from tqdm import tqdm
+
+    videos = 0
+    failed = []
+    written = 0
+    for result in results:
+        with tqdm.external_write_mode():
+            _report(result, out)
+        videos += 1
+        written += result.written
+        if result.found.damaged or not result.written:
+            failed.append(result.name)
+    if videos > 1:
+        more = ", ..." if len(failed) > MAX_LINES else ""
+        errors = f"; errors in {', '.join(sorted(failed)[:MAX_LINES])}{more}" if failed else ""
+        succeeded = videos - len(failed)
+        print(f"videos: {succeeded} of {videos} were predicted without an error ({written} pairs{errors})")
+    return 1 if failed else 0
+
+
+def _report(result: "JobResult", out: Path | None) -> None:
+    """Print what was written for one input."""
+    found = result.found
+    overlay = result.overlay
+    counts = result.counts
     if result.objects:
         print(f"objects: {result.objects}")
     if overlay is not None:
@@ -165,9 +229,12 @@ def _report(result: "JobResult", out: Path | None) -> bool:
         )
     left_out = f", {len(found.left_out)} left out" if found.left_out else ""
     scenes = f" in {found.sequences} sequences" if found.sequences > 1 else ""
-    place = (out or (overlay and overlay.path)) if result.written else "none"
+    place: Path | str = "none"
+    if result.written and out is not None:
+        place = out
+    elif result.written and overlay is not None:
+        place = overlay.path
     print(
         f"flow: {place} ({result.written} of {found.count} pairs, {found.frames} frames{scenes}{left_out})",
         flush=True,
     )
-    return bool(result.written) and not found.damaged

@@ -39,8 +39,24 @@ class JobKey(NamedTuple):
     """The range of frames, and the files to write."""
 
 
+class NetworkIdentity(NamedTuple):
+    """What makes two networks the same."""
+
+    weights: str
+    """A digest of the weights, and of the plugin that defines the network."""
+    attributes: list[str]
+    """The plain attributes of each module."""
+    sources: str
+    """A digest of the source files of the modules."""
+
+
 def describe_job(
-    network: FlowNetwork, clip: Clip, options: JobOptions, settings: Settings, source: ObjectSource | None
+    network: FlowNetwork,
+    identity: NetworkIdentity,
+    clip: Clip,
+    options: JobOptions,
+    settings: Settings,
+    source: ObjectSource | None,
 ) -> tuple[JobKey, Description]:
     """Return the key of a job, and all that the key stands for. Large values are given by their digests."""
     if sum(path.stat().st_size for path in clip.files if path.exists()) > 10**9:
@@ -52,7 +68,7 @@ def describe_job(
         "method_revision": METHOD_REVISION,
         "input_content": digest(digest_files(clip.files), list(map(Path, clip.found.names.values()))),
         "input_times": digest(list(clip.found.times_s.values())),
-        "weights": digest_network(network),
+        "weights": digest(*identity),
         "device": reference_tensor(network).device.type,
         **stated,
         **asdict(settings),
@@ -104,8 +120,8 @@ def digest_files(paths: Iterable[Path]) -> str:
     return total.hexdigest()[:16]
 
 
-def digest_network(network: FlowNetwork) -> str:
-    """Return a hash of a network's weights, of its modules' plain attributes and of their source files."""
+def identify_network(network: FlowNetwork) -> NetworkIdentity:
+    """Describe a network. Only the process that has defined its classes can find their source files."""
     attributes = []
     sources = set()
     for module in network.modules():
@@ -113,7 +129,7 @@ def digest_network(network: FlowNetwork) -> str:
         attributes.append(repr(plain | {"training": False, "source": ""}))
         with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
             sources.add(Path(inspect.getfile(type(module))))
-    return digest(fingerprint_of(network), attributes, digest_files(sorted(sources)))
+    return NetworkIdentity(fingerprint_of(network), attributes, digest_files(sorted(sources)))
 
 
 def from_array(value: object) -> object:

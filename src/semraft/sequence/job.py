@@ -1,6 +1,5 @@
 """The job that predicts all pairs of one input on all cores, writes their files, and resumes after a kill."""
 
-import logging
 import math
 import shutil
 from collections import Counter
@@ -11,21 +10,20 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
 
-from tqdm import tqdm
-
 from semraft.config.formats import FORMATS, formats_that_need
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
 from semraft.drive.camera.follower import WARM_UP_PAIRS
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.notices import inform, logger, option, warn
+from semraft.notices import inform, option, warn
 from semraft.objects import Instances, ObjectSource, open_objects
 from semraft.sample import Estimate
 from semraft.sequence.captions import Captions, caption_pair
 from semraft.sequence.clips import Clip
-from semraft.sequence.identity import describe_job, digest_files, report_change
+from semraft.sequence.identity import NetworkIdentity, describe_job, digest_files, report_change
 from semraft.sequence.job_options import JobOptions
+from semraft.sequence.meter import Meter
 from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
 from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState, part_path
 from semraft.sequence.resume import JobFolder, Progress, Workspace, write_description
@@ -53,6 +51,9 @@ class JobResult(NamedTuple):
     objects: str = ""
     overlay: Overlay | None = None
     tables: tuple[Path, ...] = ()
+    workspace: Path | None = None
+    number: int = 0
+    """The position of the input among those of the call."""
 
 
 class _Solved(NamedTuple):
@@ -72,14 +73,25 @@ class Job:
 
     Args:
         options: The options, with the formats and the overlay of this input.
-        settings: The result of `options.resolve`.
+        settings: The result of `options.resolve_outputs`.
+        identity: The result of `identify_network`.
     """
 
-    def __init__(self, network: FlowNetwork, clip: Clip, options: JobOptions, settings: Settings) -> None:
+    def __init__(
+        self,
+        network: FlowNetwork,
+        clip: Clip,
+        options: JobOptions,
+        settings: Settings,
+        identity: NetworkIdentity,
+        meter: Meter,
+    ) -> None:
         self.network = network
         self.clip = clip
         self.options = options
         self.settings = settings
+        self.identity = identity
+        self.meter = meter
         self._is_drive = settings.finish == "rigid" and not options.independent and clip.found.count > 1
         self.progress = Progress()
         self.source: ObjectSource | None = None
@@ -106,8 +118,10 @@ class Job:
         is_metric = options.overlay or {"pairs", "objects", *formats_that_need("drive")} & {*options.formats}
         if is_metric and self._is_drive and options.assumed:
             inform(f"assumed for angles, speeds and distances: {options.assumed}")
-        home = options.out or (options.overlay or Path()).parent
-        key, self._description = describe_job(self.network, clip, options, self.settings, self.source)
+        home = options.home
+        key, self._description = describe_job(
+            self.network, self.identity, clip, options, self.settings, self.source
+        )
         self._folder = None if options.out is None else JobFolder(options.out, key)
         with Workspace(home, key) as self.workspace:
             self.progress = self._resume(self.workspace)
@@ -130,7 +144,16 @@ class Job:
         found.notices = [*found.notices, *(self._folder.finish() if self._folder else [])]
         objects = self.source.description if self.source else ""
         tables = tuple(home / file for file in self._tables)
-        return JobResult(clip.name, found, progress.done, Counter(progress.counts), objects, overlay, tables)
+        return JobResult(
+            clip.name,
+            found,
+            progress.done,
+            Counter(progress.counts),
+            objects,
+            overlay,
+            tables,
+            self.workspace.path,
+        )
 
     def _resume(self, workspace: Workspace) -> Progress:
         """Return the saved progress if everything that it refers to is still there."""
@@ -170,7 +193,10 @@ class Job:
         steps = Steps(self.network, options, self.settings, self.source, self.progress.steps)
         # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
         is_serial = found.count == 1 or options.start == "previous"
-        workers = 0 if is_serial else choose_workers(self.network, math.prod(self._size), options.workers)
+        jobs = options.jobs if isinstance(options.jobs, int) else 1
+        workers = (
+            0 if is_serial else choose_workers(self.network, math.prod(self._size), options.workers, jobs)
+        )
         inform(describe_settings(self.settings, self._is_drive, workers))
         if options.overlay is not None:
             state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.estimate_scale())
@@ -203,14 +229,11 @@ class Job:
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
         tasks = enumerate(self._prepare(islice(pairs, done, None), steps), done)
-        is_silent = not logger.isEnabledFor(logging.INFO)
-        with (
-            closing(map_in_order(solve, tasks, workers, self.network)) as results,
-            tqdm(total=found.count, initial=done, unit="pair", disable=is_silent) as bar,
-        ):
+        self.meter.record(self.clip.name, done, found.count)
+        with closing(map_in_order(solve, tasks, workers, self.network)) as results:
             for solved in results:
                 self._publish(solved, steps, workspace)
-                bar.update()
+                self.meter.record(self.clip.name, self.progress.done, found.count)
         self._finish(workspace)
 
     def _prepare(self, pairs: Iterator[FramePair], steps: Steps) -> Iterator[Task]:

@@ -2,10 +2,15 @@
 
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
+from semraft.config.formats import Format, formats_that_need
 from semraft.data.frames import WHOLE, Cut
+from semraft.inference.settings import Settings, require_one_of
+from semraft.models.network import FlowNetwork
 from semraft.notices import option
 from semraft.sequence.options import StreamOptions, require_positive
+from semraft.sequence.overlay import choose_codec
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -21,14 +26,49 @@ class JobOptions(StreamOptions):
     chapters: bool = False
     workers: int | None = None
     restart: bool = False
+    jobs: int | Literal["auto"] | None = None
+    ray: str = ""
+    device: str | None = None
+    """The device that the user of the command has named. By default all jobs use the network's device."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
         require_positive("overlay_scale", self.overlay_scale)
         require_positive("workers", self.workers)
+        if self.jobs not in (None, "auto") and not (isinstance(self.jobs, int) and self.jobs >= 1):
+            raise ValueError(f"{option('jobs')} is {self.jobs}: expected 1 or more")
+        if self.ray and self.jobs is not None:
+            raise ValueError(f"{option('ray')} schedules the videos itself: remove {option('jobs')}")
         if self.out is None and self.overlay is None:
             raise ValueError(
                 f"pass {option('out')} DIR to write files, or {option('overlay')} FILE.mp4 to write a video"
             )
         if self.overlay_scale and self.overlay is None:
             raise ValueError(f"{option('overlay_scale')} has no effect without {option('overlay')}")
+
+    @property
+    def home(self) -> Path:
+        """The folder in which the jobs keep their progress."""
+        return self.out or (self.overlay or Path()).parent
+
+    def resolve_outputs(self, network: FlowNetwork) -> Settings:
+        """Return the settings of each pair, or raise a ValueError if they cannot give the outputs."""
+        for name in self.formats:
+            require_one_of(option("formats"), name, Format)
+        if self.overlay is not None:
+            choose_codec(self.overlay)
+        heads = {head.removesuffix("-down") for head in network.heads}
+        for head in ("decoder", "occlusion"):
+            for name in formats_that_need(head) & set(self.formats):
+                if self.fast or head not in heads:
+                    raise ValueError(
+                        f"{option('formats')} {name} needs a network that was trained with "
+                        f"{option('model.heads', head)}, and does not work with {option('fast')}"
+                        + (": use `semraft label` instead" if head == "decoder" else "")
+                    )
+        if self.independent and (metric := formats_that_need("drive") & set(self.formats)):
+            raise ValueError(
+                f"{option('formats')} {min(metric)} needs the whole drive: omit {option('independent')}"
+            )
+        geometric = sorted(formats_that_need("geometry", "drive") & set(self.formats))
+        return self.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "")

@@ -1,9 +1,9 @@
 """The implementation of `semraft predict`, which writes the flow of images, folders and videos."""
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
+from contextlib import closing
 from dataclasses import replace
-from itertools import chain
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -11,19 +11,24 @@ import numpy as np
 from torch import nn
 
 from semraft.config.data import IdTable
-from semraft.config.formats import DEFAULT_FORMATS, Format, formats_that_need
+from semraft.config.formats import Format
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePairs
-from semraft.inference.settings import Finish, NamedStart, Settings, require_one_of
+from semraft.engine.worker import keep_early
+from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
-from semraft.sequence.clips import Clip, find_recordings
-from semraft.sequence.job import Job, JobResult
+from semraft.sequence.identity import identify_network
+from semraft.sequence.job import JobResult
 from semraft.sequence.job_options import JobOptions
+from semraft.sequence.meter import PairBar
 from semraft.sequence.options import Intrinsics, PathName
-from semraft.sequence.overlay import Overlay, choose_codec
-from semraft.sequence.resume import Workspace
+from semraft.sequence.overlay import Overlay
+from semraft.sequence.parallel import pack_method, predict_at_once, spread_gpus
+from semraft.sequence.recordings import Method, Recording, list_recordings, predict_recording
+from semraft.sequence.resume import remove_ended_journals, remove_workspace
+from semraft.sequence.workers import choose_jobs
 
 
 class PredictedFiles(NamedTuple):
@@ -68,6 +73,8 @@ def predict_files(
     chapters: bool = False,
     workers: int | None = None,
     restart: bool = False,
+    jobs: int | Literal["auto"] | None = None,
+    ray: str = "",
 ) -> PredictedFiles:
     """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
 
@@ -103,10 +110,14 @@ def predict_files(
         chapters: Treat the videos as the consecutive files of one recording, and predict them as one drive.
         workers: The number of pairs that are predicted at once. Default: one per core.
         restart: Predict all pairs again instead of resuming.
+        jobs: The number of videos that are predicted at once, each in a process on the model's device, or
+            "auto" for as many as the cores and the memory allow. By default no process is started.
+        ray: The address of a Ray cluster that sees the same files, or "auto" for this machine's cluster.
+            Each video is a task.
 
     Raises:
         ValueError: The input or an option is invalid, or a file that semraft did not write would be
-            overwritten. Among several videos, one that cannot be read is only reported in `frames.left_out`.
+            overwritten. Among several videos, one that fails is only reported in `frames.left_out`.
 
     Examples:
         >>> import cv2
@@ -121,7 +132,7 @@ def predict_files(
         object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
     options = JobOptions.from_arguments(locals())
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
-    first, *others = run_jobs(as_network(model), paths, options)
+    first, *others = sorted(run_jobs(as_network(model), paths, options), key=lambda result: result.number)
     found = first.found
     last = (first, *others)[-1]
     for other in others:
@@ -133,9 +144,14 @@ def predict_files(
     return PredictedFiles(sum(one.written for one in (first, *others)), found, last.objects, last.overlay)
 
 
-def run_jobs(network: FlowNetwork, inputs: Sequence[Path], options: JobOptions) -> Iterator[JobResult]:
-    """Check the options, and then predict each input. A video among several may fail without an exception."""
-    settings = _resolve(network, options)
+def run_jobs(
+    network: FlowNetwork, inputs: Sequence[Path], options: JobOptions
+) -> Generator[JobResult, None, None]:
+    """Check the options, and yield the result of each input as it ends.
+
+    A video among several may fail without an exception.
+    """
+    settings = options.resolve_outputs(network)
     for path in inputs:
         if not path.exists():
             raise ValueError(f"{path} does not exist")
@@ -143,55 +159,55 @@ def run_jobs(network: FlowNetwork, inputs: Sequence[Path], options: JobOptions) 
             raise ValueError(
                 f"{option('overlay')} {options.overlay} is the video itself: give it another name"
             )
-    workspaces: list[Workspace | None] = []
-
-    def run(paths: Sequence[Path], name: str, options: JobOptions) -> JobResult:
-        clip = Clip(paths, options, name)
-        if clip.found.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
-            raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
-        formats = options.formats or (*DEFAULT_FORMATS, *(["sheet"] if clip.found.count == 1 else []))
-        job = Job(network, clip, replace(options, formats=formats if options.out else ()), settings)
-        result = job.run()
-        workspaces.append(job.workspace)
-        return result
-
-    if not (videos := find_recordings(inputs, options.chapters)):
-        yield run(inputs, "", options)
-    for number, (paths, name) in enumerate(videos.items(), 1):
-        inform(f"video {number} of {len(videos)}: {' + '.join(map(str, paths))}")
-        overlay = options.overlay
-        if overlay is not None and len(videos) > 1:
-            overlay = overlay.with_stem(f"{overlay.stem}_{name.replace('/', '_')}")
-        try:
-            if overlay is not None and overlay.exists() and any(map(overlay.samefile, chain(*videos))):
-                raise ValueError(f"its overlay would overwrite the video {overlay}")
-            yield run(paths, name, replace(options, overlay=overlay))
-        except ValueError as error:
-            reason = str(error) if any(str(path) in str(error) for path in paths) else f"{paths[0]}: {error}"
-            yield JobResult(name, FramePairs(frames=0, count=0, left_out=[reason], damaged=1))
+    method = Method(network, identify_network(network), options, settings)
+    recordings = list_recordings(inputs, options)
+    remove_ended_journals(options.home)
+    numbers = {recording.name: number for number, recording in enumerate(recordings)}
+    workspaces = []
+    with (
+        PairBar({one.name: one.pairs for one in recordings}) as bar,
+        closing(_predict_all(method, recordings, bar)) as results,
+    ):
+        for result in results:
+            if len(recordings) > 1:
+                bar.end(result.name, result.written)
+            else:
+                bar.close()
+            workspaces.append(result.workspace)
+            yield result._replace(number=numbers.get(result.name, 0))
     if options.out is None:  # Without an output folder, nothing but the overlays remains.
         for workspace in filter(None, workspaces):
-            workspace.remove()
+            remove_workspace(workspace)
 
 
-def _resolve(network: FlowNetwork, options: JobOptions) -> Settings:
-    """Return the settings of each pair, or raise a ValueError if the outputs cannot be written with them."""
-    for name in options.formats:
-        require_one_of(option("formats"), name, Format)
-    if options.overlay is not None:
-        choose_codec(options.overlay)
-    heads = {head.removesuffix("-down") for head in network.heads}
-    for head in ("decoder", "occlusion"):
-        for name in formats_that_need(head) & set(options.formats):
-            if options.fast or head not in heads:
-                raise ValueError(
-                    f"{option('formats')} {name} needs a network that was trained with "
-                    f"{option('model.heads', head)}, and does not work with {option('fast')}"
-                    + (": use `semraft label` instead" if head == "decoder" else "")
-                )
-    if options.independent and (metric := formats_that_need("drive") & set(options.formats)):
-        raise ValueError(
-            f"{option('formats')} {min(metric)} needs the whole drive: omit {option('independent')}"
+def _predict_all(
+    method: Method, recordings: Sequence[Recording], bar: PairBar
+) -> Generator[JobResult, None, None]:
+    """Predict the recordings in other processes if that is asked for and helps, and else one by one."""
+    options = method.options
+    jobs = 1
+    if options.jobs == "auto":
+        gpus = len(spread_gpus(method.network, options))
+        jobs = choose_jobs(
+            [one.pairs for one in recordings],
+            max(one.pixels for one in recordings),
+            gpus,
+            options.objects == "detect",
         )
-    geometric = sorted(formats_that_need("geometry", "drive") & set(options.formats))
-    return options.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "")
+    elif options.jobs is not None:
+        jobs = min(options.jobs, len(recordings))
+    packed = None
+    if jobs > 1 or options.ray:
+        try:
+            packed = pack_method(method)
+        except ValueError as error:
+            if options.jobs != "auto":
+                raise
+            inform(f"predicting one video after the other, because {error}")
+    keep_early(0 if packed is None else jobs)
+    if packed is not None:
+        yield from predict_at_once(method, packed, recordings, jobs, bar)
+        return
+    alone = method._replace(options=replace(options, jobs=None))
+    for recording in recordings:
+        yield predict_recording(alone, recording, bar)

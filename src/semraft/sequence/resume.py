@@ -27,6 +27,8 @@ JOBS = ".semraft-jobs"
 """The folder that has a subfolder for each job, in the output folder or next to the overlay."""
 EARLIER = ".semraft-earlier"
 """The subfolder to which the results of an earlier job on the same frames are moved."""
+JOURNALS = "journals"
+"""The start of the name of a folder in `JOBS` through which the processes of one call report to it."""
 LOCK = "lock"
 PROGRESS = "progress.msgpack"
 SETTINGS = "settings.json"
@@ -131,10 +133,24 @@ class Workspace(ExitStack):
     def remove(self) -> None:
         """Remove the folder, and those that were created for it and are empty."""
         self.close()
-        shutil.rmtree(self.path, ignore_errors=True)
-        for folder in (self.path.parent, *self._created):
+        remove_workspace(self.path)
+        for folder in self._created:
             with suppress(OSError):
                 folder.rmdir()
+
+
+def remove_workspace(path: Path) -> None:
+    """Remove the folder of a job, and `JOBS` if it is the last."""
+    shutil.rmtree(path, ignore_errors=True)
+    with suppress(OSError):
+        path.parent.rmdir()
+
+
+def remove_ended_journals(home: Path) -> None:
+    """Remove the journals that killed calls have left."""
+    for lock in (home / JOBS).glob(f"{JOURNALS}-*/{LOCK}"):
+        if is_held(lock) is False:
+            remove_workspace(lock.parent)
 
 
 class JobFolder(OutputFolder):
@@ -173,10 +189,11 @@ class JobFolder(OutputFolder):
         }
         for job, file in {job: file for file, job in stale.items()}.items():
             self._require_ended(job, file)
-        for file in stale:
-            (self.path / EARLIER / file).parent.mkdir(parents=True, exist_ok=True)
-            shutil.move(self.path / file, self.path / EARLIER / file)
-            self._set_aside.add(file)
+        with open_shared(self.path / RECORD):  # Another job's `finish` must not remove the new folders.
+            for file in stale:
+                (self.path / EARLIER / file).parent.mkdir(parents=True, exist_ok=True)
+                shutil.move(self.path / file, self.path / EARLIER / file)
+                self._set_aside.add(file)
         if self._set_aside:
             inform(f"replacing the results in {self.path} that came from other settings or other frames")
 
@@ -225,9 +242,11 @@ class JobFolder(OutputFolder):
 
     def finish(self) -> list[str]:
         """Return a notice about the earlier files that were not replaced, if there are any."""
-        for folder, _, _ in os.walk(self.path / EARLIER, topdown=False):
-            with suppress(OSError):
-                os.rmdir(folder)
+        if (self.path / EARLIER).exists():
+            with open_shared(self.path / RECORD):
+                for folder, _, _ in os.walk(self.path / EARLIER, topdown=False):
+                    with suppress(OSError):
+                        os.rmdir(folder)
         if not self._set_aside:
             return []
         return [

@@ -1,7 +1,10 @@
-"""Threads that work on several pairs at once. NumPy, OpenCV, torch and the kernels release the GIL."""
+"""How many videos and pairs are predicted at once, and the threads for the pairs.
+
+NumPy, OpenCV, torch and the kernels release the GIL.
+"""
 
 from collections import deque
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import TypeVar
@@ -25,20 +28,56 @@ BASE_BYTES = 500_000_000
 """The memory of the libraries and the network."""
 MAX_WORKERS = 16
 """More workers would wait for the thread that decodes the frames."""
+DETECTOR_BYTES = 1_500_000_000
+"""The memory of the models that find objects."""
+CORES_PER_JOB = 4
+"""One job cannot use more cores well, because about a quarter of its work is done pair by pair."""
+MAX_JOBS_PER_GPU = 4
+"""Each job holds a context and its correlation volumes in the GPU's memory."""
+MIN_PAIRS_PER_JOB = 30
+"""Fewer pairs take less time than the start of a process."""
 WAITING_TASKS = 2
 """The number of tasks that are ready for the next free worker."""
 
 
-def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None) -> int:
-    """Return one worker per core, and another that feeds a GPU, as far as half of the memory allows."""
+def choose_jobs(pairs: Sequence[int], pixels: int, gpus: int, detects: bool) -> int:
+    """Return the number of videos to predict at once: one per core, or a few per GPU, as the memory allows.
+
+    Args:
+        pairs: The number of pairs of each video.
+        pixels: The size of the largest frames.
+        detects: Whether each job loads the models that find objects.
+    """
+    by_cores = own_cores()
+    if gpus:
+        by_cores = gpus * min(max(own_cores() // (CORES_PER_JOB * gpus), 1), MAX_JOBS_PER_GPU)
     memory = usable_memory()
+    worker_bytes = BYTES_PER_PIXEL * max(pixels, 1)
+    job_bytes = BASE_BYTES + worker_bytes + (DETECTOR_BYTES if detects else 0)
+    by_memory = min(memory / 2 / worker_bytes, (memory - BASE_BYTES) / job_bytes)
+    by_work = sum(pairs) / MIN_PAIRS_PER_JOB
+    return int(max(min(len(pairs), by_cores, by_memory, by_work), 1))
+
+
+def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None, jobs: int = 1) -> int:
+    """Return one worker per core, and another that feeds a GPU, as far as half of the memory allows.
+
+    Args:
+        jobs: The number of jobs that share the memory. A job among several gets two workers
+            per core, which take over a neighbor's cores when it has no more videos.
+    """
+    memory = usable_memory() / jobs
     each = BYTES_PER_PIXEL * pixels
     cores = own_cores()
-    if reference_tensor(network).device.type != "cpu":
+    if jobs > 1:
+        cores *= 2
+    elif reference_tensor(network).device.type != "cpu":
         cores += 1
     workers = asked or int(max(min(cores, MAX_WORKERS, min(memory / 2, memory - BASE_BYTES) / each), 1))
     if (needed := BASE_BYTES + workers * each / 4) > memory:  # Without the margin.
-        remedy = f"lower {option('workers')}" if workers > 1 else f"allow more, or pass {option('max_side')}"
+        remedy = f"allow more, or pass {option('max_side')}"
+        if jobs > 1 or workers > 1:
+            remedy = f"lower {option('jobs' if jobs > 1 else 'workers')}"
         warn(f"the job may need {needed / 1e6:.0f} MB of memory, but has {memory / 1e6:.0f} MB: {remedy}")
     return workers
 

@@ -11,13 +11,13 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future
-from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
 from semraft.analysis.study_file import RUNS
+from semraft.engine.tasks import Engine, Slot, Submit  # noqa: F401 (earlier releases had them here)
+from semraft.engine.worker import GRACE_S
 from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
 from semraft.runs.schema import MetricsLine
 from semraft.storage.locks import lock_file
@@ -27,9 +27,6 @@ from semraft.studies.study import JOBS
 
 STOPPED = -signal.SIGTERM
 """The exit code of a job that did not start because the study was stopped."""
-GRACE_S = 40.0
-"""Time that a run gets to finish its step and save a checkpoint. It exceeds the 30 s after which torchrun
-kills its workers, because they would otherwise outlive torchrun."""
 LAUNCHED = (
     *("RANK", "WORLD_SIZE", "LOCAL_RANK"),
     *("SLURM_NTASKS", "SLURM_STEP_NUM_TASKS", "SLURM_PROCID", "SLURM_LOCALID"),
@@ -82,11 +79,15 @@ class Job:
         """The checkpoint that the run resumes from."""
         return self.run / CHECKPOINTS / "last.pt"
 
-
-Submit = Callable[[Job], Future[int]]
-"""A function that queues a job and returns a future of its exit code."""
-Engine = Callable[[], AbstractContextManager[Submit]]
-"""A factory of context managers that run jobs. Leaving the context stops the jobs that are still running."""
+    def execute(self, slot: Slot) -> int:
+        """Do what `run_job` does, as a task of an engine."""
+        return run_job(
+            self,
+            environment=slot.environment,
+            directory=slot.directory,
+            launcher=slot.launcher,
+            stopped=slot.is_stopped,
+        )
 
 
 def is_done(job: Job) -> bool:

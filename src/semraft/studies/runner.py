@@ -3,18 +3,13 @@
 The state of a study is derived only from its run directories, so it can be resumed after any interruption.
 """
 
-import os
 import shutil
-import subprocess
 import sys
-import threading
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from contextlib import contextmanager
+from collections.abc import Collection, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from queue import SimpleQueue
 from typing import Any
 
 from tqdm import tqdm
@@ -23,7 +18,9 @@ from semraft.analysis.initial import NAME
 from semraft.analysis.study_file import INITIAL, RUNS, STUDY, read_study, selected_variants, start_of
 from semraft.analysis.summary import SUMMARY
 from semraft.config import LossConfig, RunConfig, to_json
-from semraft.config.data import CORES
+from semraft.engine.local import local_engine, share_cores, visible_gpus
+from semraft.engine.ray_cluster import ray_engine
+from semraft.engine.tasks import Engine
 from semraft.limits import usable_cores
 from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
@@ -32,12 +29,14 @@ from semraft.report.report import write_report
 from semraft.runs.directory import write_text
 from semraft.runs.scores import error_text, read_scores
 from semraft.storage.records import DamagedFile
-from semraft.studies.job import Engine, Job, Submit, complaint, is_done, is_running, last_step, run_job
+from semraft.studies.job import Job, complaint, is_done, is_running, last_step
 from semraft.studies.preflight import check_comparable, started_jobs
-from semraft.studies.ray_cluster import WORKERS_ON_RAY, ray_engine
 from semraft.studies.study import JOBS, START, Study, settings_of, settle, started_variants
 
 WATCH_S = 1.0
+WORKERS_ON_RAY = 4
+"""Data loader workers to reserve cores for when `data.workers` is `auto` and a job may use a GPU. A worker
+loads about 10 VIPER samples per second, and a GPU consumes about 25."""
 
 
 def jobs_of(study: Study, folder: Path) -> list[Job]:
@@ -181,53 +180,6 @@ def _watch(jobs: Sequence[Job], futures: dict[Future[int], Job], base: str) -> N
                 bar.refresh()
 
 
-@contextmanager
-def local_engine(
-    jobs: int, gpus: Sequence[str], threads: Mapping[str, str], launcher: Sequence[str] = ()
-) -> Iterator[Submit]:
-    """Run jobs as processes on this machine.
-
-    Args:
-        jobs: Number of concurrent jobs.
-        gpus: The GPUs to distribute over the jobs, as values of CUDA_VISIBLE_DEVICES.
-        threads: Environment variables that limit the threads and cores of each job.
-        launcher: A command to put in front of each training command.
-    """
-    stop = threading.Event()
-    free: SimpleQueue[dict[str, str]] = SimpleQueue()
-    for number in range(jobs):
-        free.put({"CUDA_VISIBLE_DEVICES": gpus[number % len(gpus)]} if gpus else {})
-
-    start = partial(run_job, directory=Path.cwd(), launcher=launcher, stopped=stop.is_set)
-
-    def run(job: Job) -> int:
-        gpu = free.get()
-        try:
-            return start(job, environment={**threads, **gpu})
-        finally:
-            free.put(gpu)
-
-    with ThreadPoolExecutor(jobs) as pool:
-        try:
-            yield lambda job: pool.submit(run, job)
-        finally:
-            stop.set()  # Queued jobs return immediately, and running jobs save first.
-
-
-def visible_gpus() -> list[str]:
-    """Return the usable GPUs of this machine, as values of CUDA_VISIBLE_DEVICES.
-
-    This queries nvidia-smi, because importing torch would take seconds and occupy GPU memory.
-    """
-    chosen = os.environ.get("CUDA_VISIBLE_DEVICES")
-    if chosen is not None:
-        return [name.strip() for name in chosen.split(",") if name.strip() not in ("", "-1")]
-    if shutil.which("nvidia-smi") is None:
-        return []
-    listed = subprocess.run(["nvidia-smi", "-L"], capture_output=True, text=True).stdout.splitlines()
-    return [str(number) for number in range(sum(line.startswith("GPU ") for line in listed))]
-
-
 def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str]) -> Engine:
     """Choose where the jobs of a study run: on this machine, or on the Ray cluster at the address `ray`.
 
@@ -252,11 +204,7 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
     cores = usable_cores()
     carried = 1 if launcher else len(gpus) or max(1, cores // processes)
     jobs = jobs or min(len(study.variants) * len(study.seeds), carried)
-    own = str(max(1, cores // jobs))
-    # Respect a lower OMP_NUM_THREADS: on a busy machine, threads that wait for a core slow a run severely.
-    asked = os.environ.get("OMP_NUM_THREADS", "")
-    fewest = asked if asked.isdecimal() and 0 < int(asked) < int(own) else own
-    threads = {} if launcher else {"OMP_NUM_THREADS": fewest, CORES: own}
+    threads = {} if launcher else share_cores(cores, jobs)
     return partial(local_engine, jobs, gpus, threads, launcher)
 
 

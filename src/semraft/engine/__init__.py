@@ -1,0 +1,1 @@
+"""Run independent tasks at once, on this machine or on a Ray cluster: a study's runs, or several videos."""

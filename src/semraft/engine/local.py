@@ -1,0 +1,96 @@
+"""Run tasks on this machine, each with its share of the cores and the GPUs."""
+
+import os
+import shutil
+import subprocess
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from queue import SimpleQueue
+from typing import Any
+
+from semraft.config.data import CORES
+from semraft.engine.tasks import Slot, Submit, Task
+from semraft.engine.worker import Worker, WorkerLost
+
+RETRIES = 2
+"""Number of workers that a task may lose before it counts as failed."""
+
+
+@contextmanager
+def local_engine(
+    jobs: int,
+    gpus: Sequence[str],
+    threads: Mapping[str, str],
+    launcher: Sequence[str] = (),
+    shared: object = None,
+) -> Iterator[Submit]:
+    """Run tasks as processes on this machine. On exit, stop the running tasks and wait until they have saved.
+
+    Args:
+        jobs: Number of concurrent tasks.
+        gpus: The GPUs to distribute over the tasks, as values of CUDA_VISIBLE_DEVICES.
+        threads: Environment variables that limit the threads and cores of each task.
+        launcher: A command to put in front of each task's command.
+        shared: The value of `Slot.shared`.
+    """
+    stop = threading.Event()
+    workers = [Worker() for _ in range(jobs)]
+    free: SimpleQueue[Slot] = SimpleQueue()
+    for number, worker in enumerate(workers):
+        gpu = {"CUDA_VISIBLE_DEVICES": gpus[number % len(gpus)]} if gpus else {}
+        free.put(
+            Slot(
+                environment={**threads, **gpu},
+                directory=Path.cwd(),
+                launcher=launcher,
+                is_stopped=stop.is_set,
+                shared=shared,
+                worker=worker,
+            )
+        )
+
+    def run(task: Task) -> Any:
+        slot = free.get()
+        try:
+            for _ in range(RETRIES):
+                with suppress(WorkerLost):
+                    return task.execute(slot)
+            return task.execute(slot)
+        finally:
+            free.put(slot)
+
+    with ThreadPoolExecutor(jobs) as pool:
+        try:
+            yield lambda task: pool.submit(run, task)
+        finally:
+            stop.set()  # Queued tasks return immediately, and running tasks save first.
+            for worker in workers:
+                worker.interrupt()
+            for worker in workers:
+                worker.join()
+
+
+def share_cores(cores: int, jobs: int) -> dict[str, str]:
+    """Return the environment variables that give each of several tasks an equal share of the cores."""
+    own = max(1, cores // jobs)
+    # Respect a lower OMP_NUM_THREADS: on a busy machine, threads that wait for a core slow a task severely.
+    asked = os.environ.get("OMP_NUM_THREADS", "")
+    threads = min(int(asked) or own, own) if asked.isdecimal() else own
+    return {"OMP_NUM_THREADS": str(threads), CORES: str(own)}
+
+
+def visible_gpus() -> list[str]:
+    """Return the usable GPUs of this machine, as values of CUDA_VISIBLE_DEVICES.
+
+    This queries nvidia-smi, because importing torch would take seconds and occupy GPU memory.
+    """
+    chosen = os.environ.get("CUDA_VISIBLE_DEVICES")
+    if chosen is not None:
+        return [name.strip() for name in chosen.split(",") if name.strip() not in ("", "-1")]
+    if shutil.which("nvidia-smi") is None:
+        return []
+    listed = subprocess.run(["nvidia-smi", "-L"], capture_output=True, text=True).stdout.splitlines()
+    return [str(number) for number in range(sum(line.startswith("GPU ") for line in listed))]

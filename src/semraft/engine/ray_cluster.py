@@ -1,0 +1,119 @@
+"""Run tasks on a Ray cluster (the `ray` extra)."""
+
+import signal
+import socket
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from semraft.config.data import CORES
+from semraft.engine.tasks import Slot, Submit, Task
+from semraft.engine.worker import GRACE_S
+from semraft.extras import install_command
+from semraft.notices import option, warn
+
+KNOCK_S = 5.0
+"""Time limit for the first connection. Ray itself retries an unreachable cluster for minutes."""
+RETRIES = 10
+"""Number of nodes that a task may lose before it counts as failed."""
+
+
+@contextmanager
+def ray_engine(
+    address: str, cores: int, gpu: bool, shared: object = None, tasks: int = 0
+) -> Iterator[Submit]:
+    """Run tasks on a Ray cluster. On exit, stop the running tasks and wait until they have saved.
+
+    Every node must have semraft installed and see the tasks' files under the same paths. When a node is
+    lost, Ray moves its tasks to other nodes, where they resume from their files.
+
+    Args:
+        address: The address of the cluster, or `auto` for the cluster that this machine belongs to.
+        cores: Number of cores to reserve per task. It is reduced if no node has that many.
+        gpu: Whether to reserve one GPU per task, if the cluster has any.
+        shared: The value of `Slot.shared`.
+        tasks: The number of tasks, if they work as well with fewer cores. They then share the cluster.
+
+    Raises:
+        ValueError: If Ray is not installed or no cluster responds at the address.
+    """
+    ray = _connect(address)
+    started: list[Any] = []
+    try:
+        resources = ray.cluster_resources()
+        gpus = 1 if gpu and resources.get("GPU") else 0
+        nodes = [node["Resources"] for node in ray.nodes() if node["Alive"]]
+        if tasks:
+            at_once = min(tasks, resources["GPU"]) if gpus else tasks
+            share = int(resources.get("CPU", 0) // at_once)
+            cores = max(min(cores, share, _most_cores(gpus, nodes)), 1)
+        cores = available_cores(cores, gpus, nodes)
+        # By default, Ray would start a new process for each task that uses a GPU.
+        remote = ray.remote(num_cpus=cores, num_gpus=gpus, max_retries=RETRIES, max_calls=0)(
+            _run_interruptible
+        )
+        environment = {"OMP_NUM_THREADS": str(cores), CORES: str(cores)}
+        stored = None if shared is None else ray.put(shared)
+
+        def submit(task: Task) -> Future[Any]:
+            started.append(remote.remote(task, environment, Path.cwd(), stored))
+            future: Future[Any] = started[-1].future()
+            return future
+
+        yield submit
+    finally:
+        # Cancelling raises KeyboardInterrupt in a task, which lets it save. Waiting tasks come first,
+        # so that they do not start on the cores that become free.
+        for reference in reversed(started):
+            ray.cancel(reference)
+        if started:
+            ray.wait(started, num_returns=len(started), timeout=GRACE_S + KNOCK_S)
+        ray.shutdown()
+
+
+def _run_interruptible(task: Task, environment: Mapping[str, str], directory: Path, shared: object) -> Any:
+    """Run a task in a Ray worker, such that `ray.cancel` interrupts it.
+
+    Ray cancels by simulating Ctrl-C, which a worker ignores if a script started its node in the background.
+    """
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    return task.execute(Slot(environment=environment, directory=directory, shared=shared))
+
+
+def available_cores(wanted: int, gpus: int, nodes: Sequence[Mapping[str, float]]) -> int:
+    """Limit the cores of a task to what the largest node has, per GPU if the task uses one.
+
+    Ray would wait forever for a task that fits on no node. A cluster without any cores may still be scaling
+    up, so it sets no limit.
+    """
+    most = _most_cores(gpus, nodes)
+    if not 0 < most < wanted:
+        return wanted
+    unit = "GPU" if gpus else "node"
+    warn(f"Ray has at most {most} cores per {unit}: each task gets {most}, not {wanted}")
+    return most
+
+
+def _most_cores(gpus: int, nodes: Sequence[Mapping[str, float]]) -> int:
+    usable = [node for node in nodes if node.get("GPU", 0) >= gpus]
+    return max((int(node.get("CPU", 0) / (node["GPU"] if gpus else 1)) for node in usable), default=0)
+
+
+def _connect(address: str) -> Any:
+    """Connect to a cluster and return the `ray` module."""
+    host, _, port = address.removeprefix("ray://").rpartition(":")
+    handler = signal.getsignal(signal.SIGTERM)
+    try:
+        if port.isdigit():
+            socket.create_connection((host, int(port)), KNOCK_S).close()
+        import ray
+
+        ray.init(address=address, log_to_driver=False)
+    except ImportError as error:
+        raise ValueError(f"{option('ray')} needs Ray: {install_command('ray')}") from error
+    except (OSError, RuntimeError, ValueError) as error:
+        raise ValueError(f"no Ray cluster at {address}: {error}") from error
+    signal.signal(signal.SIGTERM, handler)  # Ray has replaced it with a handler that exits without a message.
+    return ray

@@ -1,0 +1,122 @@
+"""The inputs of one call that are each a job of their own, and how one of them is predicted."""
+
+import errno
+import os
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+from typing import NamedTuple
+
+import av
+
+from semraft.config.formats import DEFAULT_FORMATS, formats_that_need
+from semraft.data.frames import FramePairs
+from semraft.data.frames.video import index_video, open_video
+from semraft.engine.worker import WorkerLost
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork
+from semraft.notices import inform, option
+from semraft.sequence.clips import Clip, find_recordings
+from semraft.sequence.identity import NetworkIdentity
+from semraft.sequence.job import Job, JobResult
+from semraft.sequence.job_options import JobOptions
+from semraft.sequence.meter import Meter
+
+DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
+"""The errors that would fail every other video too."""
+
+
+class Method(NamedTuple):
+    """How every input of a call is predicted."""
+
+    network: FlowNetwork
+    identity: NetworkIdentity
+    options: JobOptions
+    settings: Settings
+
+
+class Recording(NamedTuple):
+    """One of several videos with its chapters, or else the only input of a call, which has no name."""
+
+    paths: tuple[Path, ...]
+    name: str = ""
+    overlay: Path | None = None
+    heading: str = ""
+    """The line that announces it."""
+    pairs: int = 0
+    """The number of pairs according to the headers of the videos, or 0 if it is not known."""
+    pixels: int = 0
+    """The number of pixels of a frame, or 0 if it is not known."""
+    refusal: str = ""
+    """Why it must not be predicted."""
+
+
+def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recording]:
+    """Return the videos if the inputs are several or a folder of them, and else the one input."""
+    videos = find_recordings(inputs, options.chapters)
+    recordings = []
+    for number, (paths, name) in enumerate(videos.items(), 1):
+        overlay = options.overlay
+        refusal = ""
+        if overlay is not None and len(videos) > 1:
+            overlay = overlay.with_stem(f"{overlay.stem}_{name.replace('/', '_')}")
+        if overlay is not None and overlay.exists() and any(map(overlay.samefile, chain(*videos))):
+            refusal = f"its overlay would overwrite the video {overlay}"
+        heading = f"video {number} of {len(videos)}: {' + '.join(map(str, paths))}"
+        recordings.append(Recording(paths, name, overlay, heading, *_read_extent(paths, options), refusal))
+    return recordings or [Recording(tuple(inputs), overlay=options.overlay)]
+
+
+def _read_extent(paths: Sequence[Path], options: JobOptions) -> tuple[int, int]:
+    """Return a recording's pairs and pixels by its headers, because indexing hours of video takes minutes."""
+    frames = 0
+    try:
+        for path in paths:
+            with open_video(path, options.track) as (container, stream):
+                pixels = stream.codec_context.height * stream.codec_context.width
+                duration_s = (container.duration or 0) / av.time_base
+                stated = stream.frames or round(duration_s * (stream.guessed_rate or 0))
+            frames += stated or index_video(path, options.track).frames
+    except (ValueError, OSError, av.FFmpegError):  # The job reports it.
+        return 0, 0
+    first, last, every = options.cut
+    selected = range(first, frames if last is None else min(last + 1, frames), max(every, 1))
+    return max(len(selected) - 1, 0), pixels
+
+
+def predict_recording(method: Method, recording: Recording, meter: Meter) -> JobResult:
+    """Predict one input. The result of one that has a name reports its failure, unless the disk is full."""
+    if not recording.name:
+        return _predict(method, recording, meter)
+    inform(recording.heading)
+    try:
+        return _predict(method, recording, meter)
+    except Exception as error:
+        if isinstance(error, OSError) and error.errno in DISK_FULL:
+            raise
+        if not isinstance(error, ValueError) and os.environ.get("SEMRAFT_TRACEBACK"):
+            raise
+        return failed_result(recording, error)
+
+
+def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
+    if recording.refusal:
+        raise ValueError(recording.refusal)
+    options = replace(method.options, overlay=recording.overlay)
+    clip = Clip(recording.paths, options, recording.name)
+    if clip.found.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
+        raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
+    formats = options.formats or (*DEFAULT_FORMATS, *(["sheet"] if clip.found.count == 1 else []))
+    options = replace(options, formats=formats if options.out else ())
+    return Job(method.network, clip, options, method.settings, method.identity, meter).run()
+
+
+def failed_result(recording: Recording, error: BaseException) -> JobResult:
+    """Return the result of an input that was not predicted, with the reason in one line."""
+    reason = " ".join(str(error).split("\n"))
+    if not isinstance(error, ValueError | OSError | WorkerLost):
+        reason = f"{type(error).__name__}: {reason}"
+    if not any(str(path) in reason for path in recording.paths):
+        reason = f"{recording.paths[0]}: {reason}"
+    return JobResult(recording.name, FramePairs(frames=0, count=0, left_out=[reason], damaged=1))
