@@ -19,6 +19,15 @@ from semraft.plugins.recipe_terms import skip_raft_terms
 from semraft.runs.find import is_run, resolve_checkpoint
 from semraft.shipped import shipped_names
 
+NAME_LISTS = (
+    "--data.validation",
+    "--data.pictures-only",
+    "--data.no-truth-in",
+    "--model.heads",
+    "--model.freeze",
+)
+"""The options of a run that take several names."""
+
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
 DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.")]
 LabelTable = Annotated[
@@ -111,9 +120,26 @@ def print_table(rows: dict[str, Any], as_json: bool) -> None:
         print(f"{name:{width}}  {about}")
 
 
+def _split_at_commas(options: Sequence[str]) -> list[str]:
+    """Let the options in NAME_LISTS take `a,b` like `a b`, because --data.train separates names by commas."""
+    words: list[str] = []
+    flag = ""
+    for word in options:
+        value = word
+        if word.startswith("--"):
+            flag, _, value = word.partition("=")
+        if flag.replace("_", "-") not in NAME_LISTS or "," not in value:
+            words.append(word)
+            continue
+        if word.startswith("--"):
+            words.append(flag)
+        words += value.replace(",", " ").split()
+    return words
+
+
 def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunConfig:
     """Parse command-line options and return `default` with their values applied."""
-    options, retired = split_retired_options(options)
+    options, retired = split_retired_options(_split_at_commas(options))
     named = ""
     for word in options:  # Parse the terms first, because tyro would hide the reason for an invalid one.
         if word.startswith("--"):

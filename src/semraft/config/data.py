@@ -3,9 +3,10 @@
 import math
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field, fields
+from contextlib import suppress
+from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
-from typing import Literal, get_args
+from typing import Any, Literal, get_args
 
 from semraft import notices
 
@@ -25,6 +26,9 @@ ID_TABLES: tuple[IdTable, ...] = get_args(IdTable)
 """Names of the public tables of label ids. `semraft.data.labels.taxonomy` holds their classes."""
 FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "relative", "grid-sample"]
 """Names of the encodings of flow files. `semraft.data.files.flow_units` converts them to pixels."""
+
+SAME_FOLDER = {"sintel": "sintel-final", "sintel-final": "sintel", "flying-things-clean": "flying-things"}
+"""For a rendering of a dataset, another dataset whose folder holds it too."""
 
 CORES = "SEMRAFT_CORES"
 """The environment variable with the number of cores that a study assigns to a run."""
@@ -200,6 +204,9 @@ class DataConfig:
     the available cores. The number is recorded in environment.json and does not affect the samples."""
     augment: AugmentConfig = field(default_factory=AugmentConfig)
     """Augmentation of the training pairs."""
+    augment_by_dataset: tuple[str, ...] = ()
+    """Options of the augmentation that differ for one dataset of a mixture, for example
+    `kitti:max-log2-scale=0.5,vertical-flip-probability=0`."""
     world: WorldConfig = field(default_factory=WorldConfig)
     """Settings of the dataset `world`."""
     shapes: ShapesConfig = field(default_factory=ShapesConfig)
@@ -214,6 +221,15 @@ class DataConfig:
         """Return the value of `split` for a dataset, or None if it validates on its validation split."""
         names = [*self.training_sets, name] if is_by_name(self.split) else self.training_sets
         return by_name(self.split, names, "data.split").get(name)
+
+    def augment_of(self, name: str) -> AugmentConfig:
+        """Return the augmentation of a training dataset."""
+        augment = self.augment
+        for entry in self.augment_by_dataset:
+            dataset, changes = parse_augment_entry(entry)
+            if dataset == name:
+                augment = replace(augment, **changes)
+        return augment
 
     def table_of(self, name: str) -> IdTable | None:
         """Return the label table selected for a dataset, or None if it uses its standard table."""
@@ -231,6 +247,27 @@ class DataConfig:
         require_range(self, "data.", 1, math.inf, *pairs)
         for table in by_name(self.label_table, None, "data.label-table").values():
             require(table in ID_TABLES, "data.label-table", table, " or ".join(ID_TABLES))
+        for entry in self.augment_by_dataset:
+            self.augment_of(parse_augment_entry(entry)[0])  # This checks the ranges of the values.
+
+
+def parse_augment_entry(text: str) -> tuple[str, dict[str, Any]]:
+    """Parse `DATASET:OPTION=NUMBER,...` into the dataset's name and the fields of `AugmentConfig` to change.
+
+    Raises:
+        ValueError: An option is unknown, or its value is not a number.
+    """
+    known = [field.name for field in fields(AugmentConfig) if field.type is float]
+    expected = f"DATASET:OPTION=NUMBER,... with the options {', '.join(known).replace('_', '-')}"
+    dataset, _, options = text.partition(":")
+    changes = {}
+    for part in options.split(","):
+        name, _, value = part.partition("=")
+        name = name.strip().replace("-", "_")
+        with suppress(ValueError):
+            changes[name] = float(value)
+        require(name in known and name in changes, "data.augment-by-dataset", text, expected)
+    return dataset.strip(), changes
 
 
 def parse_mixture(text: str) -> tuple[tuple[str, float], ...]:
@@ -309,11 +346,17 @@ def parse_roots(text: str, names: Sequence[str]) -> dict[str, Path | None]:
     """Return the folder of each dataset in `names`, or None where `text` gives none.
 
     `text` has the form that `by_name` describes. If it is a single folder, each dataset uses the subfolder
-    with its name if that exists, and otherwise the folder itself.
+    with its name if that exists, and otherwise the folder itself. A dataset without its own entry or
+    subfolder uses the folder of the dataset that SAME_FOLDER names.
     """
+    own = own_roots(text, [*names, *(SAME_FOLDER[name] for name in names if name in SAME_FOLDER)])
+    common = Path(text).expanduser() if text and not is_by_name(text) else None
+    return {name: own.get(name) or own.get(SAME_FOLDER.get(name, name)) or common for name in names}
+
+
+def own_roots(text: str, names: Sequence[str]) -> dict[str, Path]:
+    """Return the folders of the datasets that have an entry in `text`, or a subfolder in its folder."""
     folders = {name: Path(value).expanduser() for name, value in by_name(text, names, "data.root").items()}
-    if not is_by_name(text):
-        folders = {
-            name: folder / name if (folder / name).is_dir() else folder for name, folder in folders.items()
-        }
-    return {name: folders.get(name) for name in names}
+    if is_by_name(text):
+        return folders
+    return {name: folder / name for name, folder in folders.items() if (folder / name).is_dir()}

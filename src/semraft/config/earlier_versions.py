@@ -34,6 +34,7 @@ OWN_OPTIONS: dict[str, str | int | float] = {
 ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False}
 """Fields that earlier versions did not write, with the values that describe their runs."""
 ADDED_TO_PARTS: dict[str, dict[str, Any]] = {
+    "data": {"augment_by_dataset": []},
     "model": {"freeze": []},
     "optim": {"micro_batch": 0},
 }

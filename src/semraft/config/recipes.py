@@ -19,6 +19,7 @@ from semraft.config import (
     pretraining,
     with_terms,
 )
+from semraft.config.raft_stages import CHAIRS, KITTI, SINTEL, THINGS
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,18 +69,6 @@ WORLD = RunConfig(
     saved_pairs=32,  # The pairs are small, and the report shows the largest gains and losses.
 )
 """The tiny network on the procedural driving world, which trains in minutes on a laptop."""
-
-CHAIRS = RunConfig(
-    data=DataConfig(
-        train="flying-chairs",
-        validation=("sintel", "sintel-final"),
-        crop=(368, 496),
-        augment=AugmentConfig(min_log2_scale=-0.1, max_log2_scale=1.0),
-    ),
-    optim=OptimConfig(batch=10, learning_rate=4e-4, weight_decay=1e-4),
-    validation_updates=32,
-)
-"""The first stage of RAFT's pre-training, validated on Sintel."""
 
 
 def _and_v1(name: str, about: str, config: RunConfig, suffix: str = "semantic-v1") -> dict[str, Recipe]:
@@ -414,16 +403,16 @@ RECIPES = assign_recipe_names(
         "chairs": Recipe("RAFT's first stage: FlyingChairs from scratch", CHAIRS),
         "things": Recipe(
             "RAFT's second stage: FlyingThings3D; needs the first stage's checkpoint as --model.weights",
-            changed(
-                CHAIRS,
-                data={
-                    "train": "flying-things",
-                    "crop": (400, 720),
-                    "augment": {"min_log2_scale": -0.4, "max_log2_scale": 0.8},
-                },
-                optim={"batch": 6, "learning_rate": 1.25e-4},
-            ),
+            THINGS,
             fine_tunes=True,
+        ),
+        "sintel": Recipe(
+            "RAFT's third stage: Sintel, KITTI, HD1K and FlyingThings3D; needs --model.weights of things",
+            SINTEL,
+            fine_tunes=True,
+        ),
+        "kitti": Recipe(
+            "RAFT's last stage: KITTI 2015; needs --model.weights of sintel", KITTI, fine_tunes=True
         ),
         **_marked(_idea_recipes() | _movers_recipes() | _few_truths_recipes(), experiment=True),
         **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),

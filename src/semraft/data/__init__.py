@@ -48,6 +48,7 @@ _ON_DISK: dict[str, Callable[..., FlowDataset]] = {
     "kitti-raw": kitti_raw.index,
     "flying-chairs": flying_chairs.index,
     "flying-things": flying_things.index,
+    "flying-things-clean": flying_things.index_clean,
     "flying-things-subset": flying_things_subset.index,
     "sintel": sintel.index,
     "sintel-final": sintel.index_final,

@@ -109,6 +109,7 @@ def _augmented(
 ) -> FlowSample:
     """Read only the window of a pair that becomes the crop, and augment it."""
     drawn: list[Window] = []
+    changes = config.augment_of(dataset.name)
 
     def choose(frame: tuple[int, int]) -> Window:
         if config.small_frames == "refuse" and (frame[0] < config.crop[0] or frame[1] < config.crop[1]):
@@ -118,11 +119,11 @@ def _augmented(
                 f"{config.crop[0]}: use a smaller {option('data.crop')}, or "
                 f"{option('data.small_frames', 'enlarge')}",
             )
-        drawn.append(draw_window(frame, config.crop, config.augment, generator))
+        drawn.append(draw_window(frame, config.crop, changes, generator))
         return drawn[-1]
 
     part, frame = dataset.read_part(pair, choose)
-    sample = augment(part, frame, drawn[-1], config.augment, config.crop, generator, resized)
+    sample = augment(part, frame, drawn[-1], changes, config.crop, generator, resized)
     return sample if dataset.hide is None else dataset.hide(sample)
 
 

@@ -121,8 +121,11 @@ def score(
             evaluations[name] = score_other_method(scored, predict, finish, source)
             continue
         network, used = networks[name], settings[name]
+        evaluation = score_with_finish(scored, predictor_with(network, used, source), used.finish, source)
+        weights = method if isinstance(method, str) else network.source
+        scenes = [row["scene"] for row in evaluation.per_sample]
         evaluations[name] = replace(
-            score_with_finish(scored, predictor_with(network, used, source), used.finish, source),
+            evaluation,
             precision=used.precision,
             num_updates=used.num_updates,
             start=str(used.start),
@@ -131,7 +134,7 @@ def score(
             unlike_validation=unlike_validation(
                 network, used.num_updates, used.precision, str(used.start), used.finish
             ),
-            training_overlap=training_overlap(method, dataset, root) if isinstance(method, str) else "",
+            training_overlap=training_overlap(weights, dataset, root, scenes),
         )
     if of_files is not None:  # The folder may have the same name as a baseline.
         name = f"{flow}/" if str(flow) in evaluations else str(flow)

@@ -1,56 +1,152 @@
-"""Detection of scores that are measured on data that the weights were trained on."""
+"""Detection of scores that are measured on scenes that the weights were trained on."""
 
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from semraft.config import DataConfig, load_config
-from semraft.config.data import by_name, is_by_name, parse_mixture, parse_roots
-from semraft.runs.directory import CONFIG
+from semraft.config.data import SAME_FOLDER, parse_roots
+from semraft.data import MADE, open_dataset
+from semraft.data.files.locate import fold_name
+from semraft.data.held_out import part_of_split
+from semraft.data.loader import limit_pairs
+from semraft.data.merged_splits import merge_splits
+from semraft.notices import option
+from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.runs.schema import Environment, TrainedScenes
 from semraft.sample import FlowDataset
 from semraft.shipped.public import identify
-from semraft.storage.records import DamagedFile
+from semraft.storage.records import DamagedFile, read_json
 
 SINGLE_SPLIT = ("kitti", "kitti-2012", "kitti-raw", "sintel", "sintel-final", "hd1k", "spring")
 """Datasets that publish ground truth for the training split only, so that `val` reads the same pairs."""
 MAX_ANCESTORS = 20
 """Longest chain of fine-tuning runs that is followed. The limit ends a chain that refers to itself."""
+UNREADABLE = (DamagedFile, OSError, ValueError)
 
 
-def training_overlap(weights: str, dataset: FlowDataset, root: Path | None = None) -> str:
-    """Describe how `weights` were trained on `dataset`, or return "" if no overlap is known.
+class _Ancestor(NamedTuple):
+    """Weights in a chain of fine-tuning runs. `run` and `data` are None unless they are part of a run."""
+
+    weights: str
+    run: Path | None
+    data: DataConfig | None
+
+
+def training_overlap(
+    weights: str, dataset: FlowDataset, root: Path | None = None, scenes: Sequence[str] | None = None
+) -> str:
+    """Describe how many scored pairs show scenes that `weights` were trained on, or return "" if none does.
 
     Public weights are recognized by name or digest. For a checkpoint inside a run directory, the run's
-    training data and the weights that it started from are checked too.
+    training scenes and the weights that it started from are checked too.
 
     Args:
         weights: The name or the file of the weights, or a run directory.
-        root: The dataset's folder. If None, only the training data of public weights is checked.
+        root: The dataset's folder, if it is known.
+        scenes: The scene of each scored pair. Default: the scenes of all pairs of the dataset.
     """
-    if dataset.split != "train" and dataset.name not in SINGLE_SPLIT:
-        return ""
-    for depth in range(MAX_ANCESTORS):
-        subject = f"fine-tuned from {weights}, which was trained" if depth else "trained"
-        warning = f"{subject} on {dataset.name}, so scores on it are training errors, not test errors"
-        if public := identify(weights):
-            return warning if dataset.name in public.trained_on else ""
-        path = Path(weights).absolute()
-        if not weights or not path.exists():
+    scenes = [pair.scene for pair in dataset.pairs] if scenes is None else scenes
+    scored = set(map(fold_name, scenes))
+    seen: set[str] = set()
+    subject = ""
+    doubt = ""
+    for ancestor in _ancestors(weights):
+        is_inherited = ancestor.weights != weights
+        trained = f"fine-tuned from {ancestor.weights}, which was trained" if is_inherited else "trained"
+        if public := identify(ancestor.weights):
+            if _has_all_of(public.trained_on, dataset):
+                return f"{trained} on {dataset.name}, so scores on it are training errors, not test errors"
             break
         try:
-            config = load_config((path if path.is_dir() else path.parent.parent) / CONFIG)
-        except (DamagedFile, OSError, ValueError):  # The file is not part of a readable run.
-            break
-        if root is not None and _trains_on_all_of(config.data, dataset.name, root):
-            return warning
+            records = _trained_scenes(ancestor, dataset.name, root)
+        except UNREADABLE as error:
+            return f"{trained} on {dataset.name}, and perhaps on the scored pairs, which is unknown: {error}"
+        for record in records:
+            if not (shared := scored.intersection(map(fold_name, record["scenes"]))):
+                continue
+            seen |= shared
+            subject = subject or trained
+            if root is not None and record["root"] not in ("", str(root.expanduser().resolve())):
+                doubt = f" (going by their names, since the run read them from {record['root']})"
+    if not seen:
+        return ""
+    count = sum(fold_name(scene) in seen for scene in scenes)
+    advice = ""
+    if count < len(scenes):
+        advice = f"; {option('held_out')} with the run's {option('data.split')} scores only held-out pairs"
+    return (
+        f"{subject} on the scenes of {count} of the {len(scenes)} scored pairs{doubt}, so their scores are "
+        f"training errors, not test errors{advice}"
+    )
+
+
+def scene_records(data: DataConfig, training: Sequence[FlowDataset]) -> list[TrainedScenes]:
+    """List the scenes of a run's training sets, except for synthetic ones, which the configuration gives."""
+    roots = parse_roots(data.root, data.training_sets)
+    return [
+        _record(dataset, roots[name])
+        for name, dataset in zip(data.training_sets, training, strict=True)
+        if name not in MADE and name not in data.pictures_only
+    ]
+
+
+def _record(dataset: FlowDataset, root: Path | None) -> TrainedScenes:
+    scenes = sorted({pair.scene for pair in dataset.pairs})
+    return {"root": "" if root is None else str(root.resolve()), "scenes": scenes}
+
+
+def _ancestors(weights: str) -> Iterator[_Ancestor]:
+    """Yield some weights, the weights that their run started from, and so on."""
+    for _ in range(MAX_ANCESTORS):
+        path = Path(weights).absolute()
+        run = path if path.is_dir() else path.parent.parent
+        config = None
+        if weights and path.exists():
+            with suppress(*UNREADABLE):  # The file is not part of a readable run.
+                config = load_config(run / CONFIG)
+        if config is None:
+            yield _Ancestor(weights, None, None)
+            return
+        yield _Ancestor(weights, run, config.data)
         weights = config.model.weights
-    return ""
 
 
-def _trains_on_all_of(data: DataConfig, name: str, root: Path) -> bool:
-    """Check whether a run trained on the dataset in `root` without holding out any of its pairs."""
-    names = [trained for trained, _ in parse_mixture(data.train)]
-    if name not in names or name in data.pictures_only:
-        return False
-    with_rule = [*names, *data.validation] if is_by_name(data.split) else names
-    trained_root = parse_roots(data.root, names)[name]
-    holds_out = by_name(data.split, with_rule, "data.split").get(name)
-    return not holds_out and trained_root is not None and trained_root.resolve() == root.resolve()
+def _has_all_of(trained_on: Sequence[str], dataset: FlowDataset) -> bool:
+    """Check whether the training splits of some datasets hold all pairs of `dataset`."""
+    is_training_data = dataset.split == "train" or dataset.name in SINGLE_SPLIT
+    return is_training_data and not {dataset.name, SAME_FOLDER.get(dataset.name)}.isdisjoint(trained_on)
+
+
+def _trained_scenes(ancestor: _Ancestor, name: str, root: Path | None) -> list[TrainedScenes]:
+    """Return the training scenes of a run that the dataset `name` may share.
+
+    If the run has no record of them, its training sets are listed again, provided that they are in `root`.
+    """
+    run, data = ancestor.run, ancestor.data
+    if run is None or data is None:
+        return []
+    if name not in MADE and (run / ENVIRONMENT).exists():
+        recorded = read_json(run / ENVIRONMENT, Environment).get("data", {})
+        if "trained_scenes" in recorded:
+            return recorded["trained_scenes"]
+    # The names of synthetic scenes do not include their seed, and `evaluate` renders the default one.
+    is_same_synthetic = name in MADE and getattr(data, name).seed == getattr(DataConfig(), name).seed
+    records = []
+    for trained, folder in parse_roots(data.root, data.training_sets).items():
+        is_in_root = root is not None and folder is not None and folder.resolve() == root.resolve()
+        is_related = name in (trained, SAME_FOLDER.get(trained)) or trained == SAME_FOLDER.get(name)
+        if is_related and trained not in data.pictures_only and (is_in_root or is_same_synthetic):
+            records.append(_record(_training_pairs(data, trained, folder), folder if is_in_root else None))
+    return records
+
+
+def _training_pairs(data: DataConfig, name: str, root: Path | None) -> FlowDataset:
+    """List the pairs of a dataset that a configuration trains on."""
+    dataset = open_dataset(name, root, "train", data.world, data.shapes)
+    if data.train_split == "all":
+        dataset = merge_splits(dataset, open_dataset(name, root, "val", data.world, data.shapes))
+    if rule := data.split_of(name):
+        dataset = part_of_split(dataset, rule, data.draw_seed, "train")
+    return dataset if data.train_pairs is None else limit_pairs(dataset, data.train_pairs, data.draw_seed)

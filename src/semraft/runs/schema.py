@@ -90,12 +90,20 @@ class TrainingData(TypedDict, total=False):
     problems: int
 
 
+class TrainedScenes(TypedDict):
+    """The scenes of a training dataset in environment.json, and the absolute path of its folder."""
+
+    root: str
+    scenes: list[str]
+
+
 class RunData(TypedDict, total=False):
     """The training and validation data of a run in environment.json."""
 
     train: list[TrainingData]
     validation: dict[str, ValidationDraw]
     left_out: list[str]
+    trained_scenes: list[TrainedScenes]
 
 
 class ClassEntry(TypedDict):

@@ -17,7 +17,7 @@ from semraft.config.recipes import RECIPES
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.distributed import TrainingStopped, by_all
-from semraft.evaluation.training_overlap import training_overlap
+from semraft.evaluation.training_overlap import scene_records, training_overlap
 from semraft.evaluation.validate import Validation
 from semraft.extras import install_command
 from semraft.losses.shares import never_acting
@@ -29,7 +29,7 @@ from semraft.notices import inform, option, warn
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runs.schema import Environment
+from semraft.runs.schema import TRAIN_SUFFIX, Environment, RunData
 from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
 from semraft.training import run_data
@@ -116,9 +116,12 @@ def _prepare(
     config = _checked_config(asked, run, resume, device, processes.is_main)
     training, weights = run_data.checked_training_data(config)
     validation, left_out = run_data.checked_validation_data(config)
-    validation = {**validation, **run_data.training_draws(config.data, training)}
-    if resume and processes.is_main and (run / directory.ENVIRONMENT).exists():
+    recorded: RunData = {}
+    if resume and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
+    validation = run_data.without_left_out(validation, recorded)
+    validation = {**validation, **run_data.training_draws(config.data, training)}
+    if recorded and processes.is_main:
         run_data.require_same_data(recorded, training, validation, config.data.damaged)
     seed = config.seed if draw_seed is None else draw_seed
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
@@ -138,6 +141,7 @@ def _prepare(
         record["loader_workers"] = workers
         record["fingerprints"] = fingerprints(config, _weights_without_heads(state), training, weights, seed)
         record |= run_data.data_record(training, validation, left_out)
+        record["data"]["trained_scenes"] = scene_records(config.data, training)
         _add_setup(record, config, state, validation)
     # From here on a signal must stop the session cleanly, because loader workers must be shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
@@ -267,7 +271,13 @@ def _add_setup(
 def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
     """Warn if a fine-tuning recipe has random weights, or if the weights were trained on validation data."""
     if weights := config.model.weights:
-        overlaps = {split: training_overlap(weights, dataset) for split, (dataset, _) in validation.items()}
+        overlaps = {
+            split: training_overlap(
+                weights, dataset, scenes=[dataset.pairs[index].scene for index in indices]
+            )
+            for split, (dataset, indices) in validation.items()
+            if not split.endswith(TRAIN_SUFFIX)
+        }
         return [f"{split}: {weights} was {overlap}" for split, overlap in overlaps.items() if overlap]
     if config.recipe in RECIPES and RECIPES[config.recipe].fine_tunes:
         return [

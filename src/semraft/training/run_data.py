@@ -7,9 +7,16 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Literal
 
-from semraft.config import HEADS, DataConfig, RunConfig
-from semraft.config.data import is_by_name, parse_mixture, parse_roots
-from semraft.data import MADE, needs_root, open_dataset
+from semraft.config import HEADS, DataConfig, RunConfig, WorldConfig
+from semraft.config.data import (
+    SAME_FOLDER,
+    is_by_name,
+    own_roots,
+    parse_augment_entry,
+    parse_mixture,
+    parse_roots,
+)
+from semraft.data import DATASETS, MADE, kind_of, needs_root, open_dataset
 from semraft.data.checks.overlap import split_overlaps
 from semraft.data.checks.requirements import (
     doubtful_table,
@@ -28,7 +35,7 @@ from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
 from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
-from semraft.sample import FlowDataset, Pair
+from semraft.sample import DamagedFile, FlowDataset, Pair, required
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
 """Validation sets whose pairs are all scored, instead of a random subset."""
@@ -47,6 +54,12 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
         raise ValueError(
             f"{option('data.pictures_only', unknown[0])}: the training sets are {', '.join(names)}"
         )
+    for name, _ in map(parse_augment_entry, config.augment_by_dataset):
+        if kind_of(name) not in DATASETS:
+            raise ValueError(
+                f"{option('data.augment_by_dataset')}: unknown dataset {name!r}; the training sets are "
+                f"{', '.join(names)}"
+            )
     datasets = []
     for name in names:
         dataset = _opened(config, name, roots[name], "train")
@@ -111,22 +124,40 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
             dataset that was left out.
     """
     trained = config.training_sets
-    roots = parse_roots(config.root, [*trained, *config.validation])
+    names = [*trained, *config.validation]
+    roots = parse_roots(config.root, names)
+    own = own_roots(config.root, names)
     drawn, left_out = {}, []
     for name in config.validation:
         root = roots[name]
-        if not is_by_name(config.root) and name not in trained and root is not None and root.name != name:
-            root = None  # A common root holds only the training data, unless it has a matching subfolder.
-        if root is None and needs_root(name):
+        is_common = bool(config.root) and not is_by_name(config.root)
+        has_root = name in own or (is_common and name in (*trained, required(root).name))
+        # Without a root of its own, a dataset is looked for only where its other rendering is.
+        if not has_root and needs_root(name) and not (name in SAME_FOLDER and _holds(name, root)):
             left_out.append(f"{name}: no root given ({option('data.root', f'...,{name}=FOLDER')})")
             continue
-        dataset = _opened(config, name, root, "val")
+        dataset = _opened(config, name, root if has_root or needs_root(name) else None, "val")
         if name in TAKEN_WHOLE:
             drawn[name] = dataset, tuple(range(len(dataset)))
         else:
             draw = validation_draw(dataset, config.validation_pairs, config.draw_seed)
             drawn[f"{name}-val"] = dataset, draw
     return drawn, left_out
+
+
+def _holds(name: str, root: Path | None) -> bool:
+    """Check whether a folder holds validation pairs of a dataset."""
+    try:
+        open_dataset(name, root, "val", WorldConfig())
+    except (ValueError, DamagedFile):
+        return False
+    return True
+
+
+def without_left_out(validation: Validation, recorded: RunData) -> Validation:
+    """Remove the sets that a resumed run started without, because its best score is a mean over all sets."""
+    names = {line.partition(":")[0] for line in recorded.get("left_out", ())}
+    return {split: draw for split, draw in validation.items() if draw[0].name not in names}
 
 
 def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:

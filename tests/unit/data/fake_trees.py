@@ -9,12 +9,19 @@ from pathlib import Path
 import cv2
 import h5py
 import numpy as np
+import pytest
 
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
 from semraft.data.labels.taxonomy import VIPER_PALETTE
 
 HEIGHT, WIDTH = 6, 9
+
+
+def enlarge_frames(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make all functions of this module write frames that are large enough for a network."""
+    monkeypatch.setitem(globals(), "HEIGHT", 64)
+    monkeypatch.setitem(globals(), "WIDTH", 72)
 
 
 def flow_field(shift_px: float = 0.0) -> np.ndarray:
@@ -31,12 +38,12 @@ def valid_mask() -> np.ndarray:
     return valid
 
 
-def color_image(number: int, height: int = HEIGHT, width: int = WIDTH) -> np.ndarray:
+def color_image(number: int, height: int | None = None, width: int | None = None) -> np.ndarray:
     """Return a uniform image with red 200, blue 30, and the frame number encoded in green.
 
     JPEG compression changes it by only a few levels.
     """
-    return np.full((height, width, 3), (200, 2 * number % 200, 30), dtype=np.uint8)
+    return np.full((height or HEIGHT, width or WIDTH, 3), (200, 2 * number % 200, 30), dtype=np.uint8)
 
 
 def two_classes(sky: object, left: object, right: object) -> np.ndarray:

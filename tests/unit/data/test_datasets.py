@@ -37,6 +37,7 @@ def test_names() -> None:
         "kitti-raw",
         "flying-chairs",
         "flying-things",
+        "flying-things-clean",
         "flying-things-subset",
         "sintel",
         "sintel-final",

@@ -2,8 +2,10 @@
 
 import hashlib
 import json
+import shutil
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -16,7 +18,10 @@ from semraft.evaluation.training_overlap import training_overlap
 from semraft.models import correlation
 from semraft.sample import FlowDataset
 from semraft.shipped import public, weights_file
+from semraft.training import loop
 from semraft.training.open_session import _weights_warnings
+from tests.unit.data.fake_trees import enlarge_frames, write_sintel
+from tests.unit.training.test_loop import CONFIG
 
 
 def named(name: str, split: str) -> FlowDataset:
@@ -59,14 +64,68 @@ def test_a_run_inherits_the_training_data_of_its_start(tmp_path: Path) -> None:
     assert warning.startswith("kitti: ")
 
 
-def test_a_run_is_flagged_on_its_own_training_pairs(tmp_path: Path) -> None:
-    config = changed(RunConfig(), data={"train": "kitti", "root": str(tmp_path / "data")})
+@pytest.fixture
+def sintel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    enlarge_frames(monkeypatch)
+    for scene, frames in (("alley_1", 3), ("cave_4", 2), ("temple_2", 4)):
+        write_sintel(tmp_path / "sintel" / "training", scene, frames)
+    (tmp_path / "val.txt").write_text("alley_1\n")
+    return tmp_path / "sintel"
+
+
+@pytest.mark.parametrize("name", ["sintel", "sintel-final"])
+def test_a_run_without_a_record_of_its_scenes_is_listed_again(
+    name: str, sintel: Path, tmp_path: Path
+) -> None:
+    config = changed(RunConfig(), data={"train": "sintel", "root": str(sintel)})
     whole = write_run(tmp_path / "whole", config)
-    held_out = write_run(tmp_path / "held-out", changed(config, data={"split": "0.2"}))
-    kitti = named("kitti", "val")
-    assert training_overlap(whole, kitti, tmp_path / "data")
-    assert not training_overlap(whole, kitti, tmp_path / "other")
-    assert not training_overlap(held_out, kitti, tmp_path / "data")
+    split = write_run(tmp_path / "split", changed(config, data={"split": str(tmp_path / "val.txt")}))
+    dataset = open_dataset(name, sintel, "val", WorldConfig())
+    assert "6 of the 6" in training_overlap(whole, dataset, sintel)
+    assert "4 of the 6" in training_overlap(split, dataset, sintel)
+    assert not training_overlap(split, dataset, sintel, ["sintel/alley_1"])
+    assert not training_overlap(whole, dataset, tmp_path / "other")
+    (tmp_path / "val.txt").unlink()
+    assert "val.txt" in training_overlap(split, dataset, sintel)
+
+
+def test_only_the_training_scenes_of_a_synthetic_run_are_counted(tmp_path: Path) -> None:
+    run = write_run(tmp_path, changed(RunConfig(), data={"world": {"scenes": 3}}))
+    training, validation = (
+        open_dataset("world", None, part, WorldConfig(scenes=5)) for part in ("train", "val")
+    )
+    assert "3 of the 5" in training_overlap(run, training)
+    assert not training_overlap(run, validation)
+    other = write_run(tmp_path / "other", changed(RunConfig(), data={"world": {"seed": 1}}))
+    assert not training_overlap(other, training)
+
+
+@pytest.mark.extended
+def test_evaluate_counts_the_trained_pairs_after_the_data_has_moved(
+    sintel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    data = {
+        "train": "sintel",
+        "root": "sintel",
+        "split": "val.txt",
+        "validation": (),
+        "small_frames": "enlarge",
+    }
+    loop.train(changed(CONFIG, data=data, optim={"steps": 1}), "run")
+    monkeypatch.chdir(sintel)
+    moved = shutil.copytree(sintel, tmp_path / "moved")
+
+    def overlap(weights: Any, name: str, root: Path, **options: Any) -> str:
+        return semraft.evaluate(weights, name, root=root, num_updates=1, **options).training_overlap
+
+    run = tmp_path / "run"
+    assert "4 of the 6 scored pairs," in overlap(run, "sintel-final", sintel)
+    assert "4 of the 6 scored pairs," in overlap(semraft.load(run), "sintel", sintel)
+    assert f"4 of the 6 scored pairs (going by their names, since the run read them from {sintel}" in overlap(
+        run, "sintel", moved
+    )
+    assert not overlap(run, "sintel", sintel, held_out=str(tmp_path / "val.txt"))
 
 
 def test_evaluate_prints_and_records_the_overlap(

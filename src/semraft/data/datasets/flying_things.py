@@ -1,5 +1,6 @@
 """FlyingThings3D: randomly flying objects at 960x540, in ten-frame sequences with flow in both directions."""
 
+from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
@@ -60,3 +61,8 @@ def index(
             name = f"{rendering}/{place}/{camera}/{direction}/{frame:04d}"
             pairs.append(Pair(id=name, scene=f"flying-things/{part}/{place}", files=files))
     return make_dataset("flying-things", split, pairs, listing)
+
+
+def index_clean(root: Path, split: str) -> FlowDataset:
+    """FlyingThings3D: only the clean pass, which RAFT's third stage mixes with Sintel."""
+    return replace(index(root, split, renderings=("clean",)), name="flying-things-clean")
