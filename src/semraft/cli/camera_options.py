@@ -1,0 +1,38 @@
+"""The options that describe the camera of a drive, for all commands that follow one."""
+
+from pathlib import Path
+from typing import Annotated
+
+from tyro.conf import arg
+
+FixedMask = Annotated[
+    Path | None,
+    arg(
+        metavar="FILE",
+        help="An image that is white where the frames are fixed to the camera, such as on the hood. The "
+        "refinement is then used, and gives these pixels zero flow.",
+    ),
+]
+Intrinsics = Annotated[
+    tuple[float, float, float, float] | None,
+    arg(
+        metavar="FX FY CX CY", help="The focal lengths and the principal point, in the pixels of the frames."
+    ),
+]
+FieldOfView = Annotated[
+    float | None,
+    arg(metavar="DEG", help="The horizontal field of view, if the intrinsics are not known. Default: 80."),
+]
+CameraHeight = Annotated[
+    float | None,
+    arg(
+        metavar="M",
+        help="The camera's height above the road. Speeds and distances are proportional to it. Default: 1.3.",
+    ),
+]
+FramesPerS = Annotated[
+    float | None, arg(help="The frame rate of the recording. Default: from the times that the input states.")
+]
+Track = Annotated[
+    int | None, arg(metavar="N", help="The video track to read, counted from 0. Default: the main track.")
+]
