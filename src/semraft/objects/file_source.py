@@ -116,12 +116,16 @@ class FileSource:
         if len(frames.used) > 1:
             self.description += f", for {len(self.labels)} of {len(frames.used)} frames ({how})"
         self.description += f": {_check_objects(found, self.description)}"
+        self.fingerprint = self.digest_labels(options)
+
+    def digest_labels(self, options: object = None) -> str:
+        """Return a hash of the files of each frame, and of the options with which they are read."""
         digest = hashlib.sha256(
             repr((options, list(self.labels.values()), getattr(self.files, "classes", 0))).encode()
         )
         for file in dict.fromkeys(self.files.files[name] for names in self.labels.values() for name in names):
             digest.update(file.read_bytes())
-        self.fingerprint = digest.hexdigest()
+        return digest.hexdigest()
 
     def _match(self, path: Path, frames: InputFrames, options: ObjectOptions) -> Match:
         names = self.files.names

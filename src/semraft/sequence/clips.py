@@ -6,6 +6,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
+from functools import cached_property
 from itertools import accumulate, islice, pairwise
 from pathlib import Path
 
@@ -24,6 +25,7 @@ from semraft.objects import InputFrames
 from semraft.scene.dense import opencv_flow
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.overlay import choose_scale, is_overlay
+from semraft.storage.hashes import digest_files
 
 SCALE_PAIRS = 7
 """The overlay's scale is chosen from this many pairs, which are spread over the input."""
@@ -71,6 +73,13 @@ class Clip:
                     f"{option('track')} selects another, counted from 0"
                 )
         self._report_timing(any(FORMATS[name].is_table for name in options.formats))
+
+    @cached_property
+    def content(self) -> str:
+        """A hash of the contents of the input's files."""
+        if sum(path.stat().st_size for path in self.files if path.exists()) > 10**9:
+            inform(f"reading {self.name} once, to recognize it when the job is resumed")
+        return digest_files(self.files)
 
     def _report_timing(self, writes_seconds: bool) -> None:
         rate, source = self.found.timing

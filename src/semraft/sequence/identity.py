@@ -4,7 +4,6 @@ import hashlib
 import inspect
 import json
 import os
-from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import asdict, fields
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 import numpy as np
+import torch
 
 import semraft
 from semraft.inference.loading import fingerprint_of
@@ -20,12 +20,23 @@ from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, warn
 from semraft.objects import ObjectSource
+from semraft.objects.file_source import FileSource
 from semraft.sequence.clips import Clip
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.options import StreamOptions
+from semraft.storage.hashes import digest_files
 
 Description = dict[str, Any]
 """The content of a job's file of settings."""
+ALWAYS_LISTED = (
+    *("independent", "mask", "intrinsics", "frames_per_s", "field_of_view", "camera_height"),
+    *("objects_format", "objects_start", "objects_step", "object_classes", "min_score", "detect_every"),
+    *("label_table", "model", "mask_model"),
+)
+"""The options that the settings hold even at their defaults. A new option must not be added, because it would
+change the key of every job that does not use it."""
+LIBRARIES = ("semraft", "torch")
+"""The packages whose upgrade leaves a finished job finished."""
 
 
 class JobKey(NamedTuple):
@@ -46,8 +57,12 @@ class NetworkIdentity(NamedTuple):
     """A digest of the weights, and of the plugin that defines the network."""
     attributes: list[str]
     """The plain attributes of each module."""
-    sources: str
-    """A digest of the source files of the modules."""
+    sources: dict[Path, str]
+    """The source files of the modules, each with the name of its package if that is one of `LIBRARIES`."""
+    code: str
+    """A digest of all source files."""
+    own_code: str
+    """A digest of the attributes and the source files of the modules that the user has written."""
 
 
 def describe_job(
@@ -58,27 +73,37 @@ def describe_job(
     settings: Settings,
     source: ObjectSource | None,
 ) -> tuple[JobKey, Description]:
-    """Return the key of a job, and all that the key stands for. Large values are given by their digests."""
-    if sum(path.stat().st_size for path in clip.files if path.exists()) > 10**9:
-        inform(f"reading {clip.name} once, to recognize it when the job is resumed")
-    stated = {field.name: getattr(options, field.name) for field in fields(StreamOptions)}
-    of_objects = asdict(stated.pop("object_options"))
+    """Return the key of a job, and all that the key stands for. Large values are given by their digests.
+
+    The description has the `settings` with which this version predicts, and the `request`, which holds only
+    what the user has given and is therefore the same in every version.
+    """
+    given = _plain_options(options, source is not None)
+    defaults = _plain_options(StreamOptions(), source is not None)
+    stated = {name: value for name, value in given.items() if value != defaults[name]}
+    labels = source.digest_labels() if isinstance(source, FileSource) else None
+    frames = {
+        "input_content": digest(clip.content, list(map(Path, clip.found.names.values()))),
+        "every": options.cut.every,
+        "track": None if clip.found.video is None else clip.found.video.track,
+    }
+    request = {
+        **frames,
+        "weights": digest(identity.weights, identity.own_code),
+        "objects": None if source is None else labels or options.objects,
+        "options": stated,
+    }
     values = {
         "semraft": semraft.__version__,
         "method_revision": METHOD_REVISION,
-        "input_content": digest(digest_files(clip.files), list(map(Path, clip.found.names.values()))),
+        **frames,
         "input_times": digest(list(clip.found.times_s.values())),
-        "weights": digest(*identity),
+        "weights": digest(identity.weights, identity.attributes, identity.code),
         "device": reference_tensor(network).device.type,
-        **stated,
+        "objects": None if source is None else digest(labels or _without_options(source, options)),
+        **{name: value for name, value in given.items() if name in ALWAYS_LISTED or name in stated},
         **asdict(settings),
         "start": "previous" if options.start == "previous" else settings.start,
-        "mask": None if options.mask is None else digest(options.mask),
-        "intrinsics": None if options.intrinsics is None else options.intrinsics.tolist(),
-        "objects": None if source is None else digest(source.fingerprint),
-        **(of_objects if source else {}),
-        "every": options.cut.every,
-        "track": None if clip.found.video is None else clip.found.video.track,
     }
     outputs = {
         "name": clip.name,
@@ -88,20 +113,48 @@ def describe_job(
         "overlay_scale": options.overlay_scale,
     }
     inputs = [path.resolve() for path in clip.inputs]
-    whole = {"input": inputs, "assumed": options.assumed, "settings": values, "outputs": outputs}
+    whole = {
+        "input": inputs,
+        "assumed": options.assumed,
+        "settings": values,
+        "outputs": outputs,
+        "request": request,
+        "torch": torch.__version__,
+    }
     # As JSON, the values equal those that are read back, also for names that are not valid UTF-8.
     plain: Description = json.loads(json.dumps(whole, default=str))
     return JobKey(digest(inputs), *(digest(json.dumps(plain[part])) for part in JobKey._fields[1:])), plain
 
 
+def _plain_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
+    """Return the options of a stream as values that JSON can hold. The objects themselves are left out."""
+    values = {field.name: getattr(options, field.name) for field in fields(StreamOptions)}
+    del values["objects"]
+    of_objects = asdict(values.pop("object_options"))
+    values["mask"] = None if options.mask is None else digest(options.mask)
+    values["intrinsics"] = None if options.intrinsics is None else options.intrinsics.tolist()
+    return values | of_objects if has_objects else values
+
+
+def _without_options(source: ObjectSource, options: JobOptions) -> str:
+    """Return a model's fingerprint without its options, which a later version may add to."""
+    return source.fingerprint.replace(repr(options.object_options), "")
+
+
+def versions_of(description: Description) -> tuple[str, int, str]:
+    """Return the versions of semraft, of its method and of torch that a description names."""
+    settings = description.get("settings", {})
+    return settings.get("semraft"), settings.get("method_revision"), description.get("torch", "")
+
+
 def report_change(name: str, earlier: Description, now: Description) -> None:
     """Say why a job does not continue an earlier job on its input, whose description may be empty."""
     old, new = (one.get("settings", {}) | one.get("outputs", {}) for one in (earlier, now))
-    changed = [key for key in new if key in old and old[key] != new[key]]
+    changed = [key for key in new | old if old.get(key) != new.get(key)]
     if not old or {"semraft", "method_revision"} & set(changed):
         warn(f"{name}: starting again, because another version of semraft made the earlier results")
     elif changed:
-        changes = (f"{key} from {json.dumps(old[key])} to {json.dumps(new[key])}" for key in changed)
+        changes = (f"{key} from {json.dumps(old.get(key))} to {json.dumps(new.get(key))}" for key in changed)
         inform(f"{name}: starting again, because these settings have changed: {', '.join(changes)}")
 
 
@@ -110,26 +163,27 @@ def digest(*values: object) -> str:
     return hashlib.sha256(msgspec.msgpack.encode(values, enc_hook=from_array)).hexdigest()[:16]
 
 
-def digest_files(paths: Iterable[Path]) -> str:
-    """Return a hash of the contents of files. A file that cannot be read counts as empty."""
-    total = hashlib.sha256()
-    for path in paths:
-        with suppress(OSError), path.open("rb") as file:
-            total.update(hashlib.file_digest(file, "sha256").digest())
-        total.update(b"/")
-    return total.hexdigest()[:16]
-
-
 def identify_network(network: FlowNetwork) -> NetworkIdentity:
     """Describe a network. Only the process that has defined its classes can find their source files."""
     attributes = []
-    sources = set()
+    own_attributes = []
+    sources = {}
     for module in network.modules():
+        package = type(module).__module__.partition(".")[0]
         plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
         attributes.append(repr(plain | {"training": False, "source": ""}))
+        if package not in LIBRARIES:
+            own_attributes.append(attributes[-1])
         with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
-            sources.add(Path(inspect.getfile(type(module))))
-    return NetworkIdentity(fingerprint_of(network), attributes, digest_files(sorted(sources)))
+            sources[Path(inspect.getfile(type(module)))] = package if package in LIBRARIES else ""
+    own_sources = sorted(file for file, package in sources.items() if not package)
+    return NetworkIdentity(
+        weights=fingerprint_of(network),
+        attributes=attributes,
+        sources=sources,
+        code=digest_files(sorted(sources)),
+        own_code=digest(own_attributes, digest_files(own_sources)),
+    )
 
 
 def from_array(value: object) -> object:

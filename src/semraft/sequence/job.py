@@ -21,18 +21,20 @@ from semraft.objects import Instances, ObjectSource, open_objects
 from semraft.sample import Estimate
 from semraft.sequence.captions import Captions, caption_pair
 from semraft.sequence.clips import Clip
-from semraft.sequence.identity import NetworkIdentity, describe_job, digest_files, report_change
+from semraft.sequence.finished import find_finished
+from semraft.sequence.identity import JobKey, NetworkIdentity, describe_job, report_change
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.meter import Meter
 from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
 from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState, part_path
-from semraft.sequence.resume import JobFolder, Progress, Workspace, write_description
+from semraft.sequence.resume import JobFolder, Progress, Workspace, workspace_path, write_description
 from semraft.sequence.steps import Steps, Task, discover
 from semraft.sequence.summary import describe_outcomes, describe_settings, list_outcomes
 from semraft.sequence.tables import TABLES, PairFacts, measured_travel
 from semraft.sequence.trajectory import Waypoint, extend_path
 from semraft.sequence.workers import choose_workers, map_in_order
 from semraft.storage.atomic import errors_with_path
+from semraft.storage.hashes import digest_files
 
 FOLDER_FRAMES_PER_S = 10.0
 """The rate of the overlay of a folder whose frame rate is not given."""
@@ -95,7 +97,6 @@ class Job:
         self._is_drive = settings.finish == "rigid" and not options.independent and clip.found.count > 1
         self.progress = Progress()
         self.source: ObjectSource | None = None
-        self.workspace: Workspace | None = None
         self._parts: OverlayParts | None = None
         self._tables = {
             f"{clip.name}{FORMATS[name].ending}": name for name in options.formats if FORMATS[name].is_table
@@ -118,52 +119,84 @@ class Job:
         is_metric = options.overlay or {"pairs", "objects", *formats_that_need("drive")} & {*options.formats}
         if is_metric and self._is_drive and options.assumed:
             inform(f"assumed for angles, speeds and distances: {options.assumed}")
-        home = options.home
         key, self._description = describe_job(
             self.network, self.identity, clip, options, self.settings, self.source
         )
-        self._folder = None if options.out is None else JobFolder(options.out, key)
-        with Workspace(home, key) as self.workspace:
-            self.progress = self._resume(self.workspace)
+        with Workspace(options.home, key) as workspace:
+            self._resume(workspace)
             if self.progress.report is None:
                 try:
-                    self._predict(chain([first], clip.found.pairs), self.workspace)
+                    self._predict(chain([first], clip.found.pairs), workspace)
                 finally:
-                    if not self.progress.done or clip.found.count == 1:
-                        self.workspace.remove()
-                    else:
-                        self.workspace.save(self.progress)
-                        if self.progress.report is not None:
-                            self.workspace.clear()
+                    self._leave(workspace)
+            elif self._key != key:  # Another version has finished it.
+                workspace.remove()
+        return self._result()
+
+    def _leave(self, workspace: Workspace) -> None:
+        """Keep what is needed to resume the job, or to know that it is finished."""
+        if not self.progress.done or self.clip.found.count == 1:
+            workspace.remove()
+            return
+        workspace.save(self.progress)
+        if self.progress.report is not None:
+            workspace.clear()
+
+    def _result(self) -> JobResult:
         progress = self.progress
         overlay = None
         if progress.overlay is not None:
             overlay = self._create_overlay(progress.overlay)
             overlay.frames = progress.done
-        found = replace(clip.found, **(progress.report or {}))
+        found = replace(self.clip.found, **(progress.report or {}))
         found.notices = [*found.notices, *(self._folder.finish() if self._folder else [])]
-        objects = self.source.description if self.source else ""
-        tables = tuple(home / file for file in self._tables)
         return JobResult(
-            clip.name,
-            found,
-            progress.done,
-            Counter(progress.counts),
-            objects,
-            overlay,
-            tables,
-            self.workspace.path,
+            name=self.clip.name,
+            found=found,
+            written=progress.done,
+            counts=Counter(progress.counts),
+            objects=self.source.description if self.source else "",
+            overlay=overlay,
+            tables=tuple(self.options.home / file for file in self._tables),
+            workspace=workspace_path(self.options.home, self._key),
         )
 
-    def _resume(self, workspace: Workspace) -> Progress:
-        """Return the saved progress if everything that it refers to is still there."""
-        progress = workspace.load()
+    def _resume(self, workspace: Workspace) -> None:
+        """Take over the progress of this job or of a finished older one, if all its files are still there."""
+        name = self.clip.name
+        progress = Progress() if self.options.restart else workspace.load()
+        older = None
+        if not (self.options.restart or progress.done):
+            call = self.identity, self.clip, self.options, self.settings, self.source
+            if (older := find_finished(workspace, self._description, *call)) is not None:
+                progress = older.progress
+            elif (earlier := workspace.find_earlier()) is not None:
+                report_change(name, earlier, self._description)
+        self._act_as(workspace.key if older is None else older.key)
+        if not progress.done:
+            return
+        if lost := self._find_lost(progress, workspace):
+            inform(f"{name}: starting again, because {lost} was removed or changed")
+            self._act_as(workspace.key)
+            return
+        self.progress = progress
+        hint = f"{option('restart')} predicts them again"
+        if older is not None:
+            warn(older.describe(name))
+        elif progress.report is not None:
+            inform(f"{name}: all {progress.done} pairs are already done ({hint})")
+        else:
+            inform(f"{name}: resuming after {progress.done} of {self.clip.found.count} pairs ({hint})")
+
+    def _act_as(self, key: JobKey) -> None:
+        """Treat the files that the job with this key has written as this job's."""
+        self._key = key
+        self._folder = None if self.options.out is None else JobFolder(self.options.out, key)
+
+    def _find_lost(self, progress: Progress, workspace: Workspace) -> Path | None:
+        """Return a file that the progress refers to, and that has been removed or changed."""
         overlay = self.options.overlay
-        out = self.options.out or Path()
-        if not (self.options.restart or progress.done) and (earlier := workspace.find_earlier()) is not None:
-            report_change(self.clip.name, earlier, self._description)
-        if self.options.restart or not progress.done:
-            return Progress()
+        out = self.options.home
         lost = [] if self._folder is None else [self._folder.find_lost(progress.done)]
         lost += [
             out / file
@@ -175,16 +208,7 @@ class Job:
         elif overlay is not None and progress.overlay is not None:
             parts = (part_path(workspace.path, number, overlay) for number in range(progress.overlay.parts))
             lost += [path for path in parts if not path.exists()]
-        if path := next(filter(None, lost), None):
-            inform(f"{self.clip.name}: starting again, because {path} was removed or changed")
-            return Progress()
-        hint = f"{option('restart')} predicts them again"
-        if progress.report is not None:
-            inform(f"{self.clip.name}: all {progress.done} pairs are already done ({hint})")
-        else:
-            count = self.clip.found.count
-            inform(f"{self.clip.name}: resuming after {progress.done} of {count} pairs ({hint})")
-        return progress
+        return next(filter(None, lost), None)
 
     def _predict(self, pairs: Iterator[FramePair], workspace: Workspace) -> None:
         options = self.options

@@ -75,7 +75,7 @@ class Workspace(ExitStack):
     def __init__(self, parent: Path, key: JobKey) -> None:
         super().__init__()
         self.key = key
-        self.path = parent / JOBS / "-".join(key)
+        self.path = workspace_path(parent, key)
         self._created = [folder for folder in self.path.parents if not folder.exists()]
         self.path.mkdir(parents=True, exist_ok=True)
         self._file = self.path / PROGRESS
@@ -107,7 +107,7 @@ class Workspace(ExitStack):
 
     def find_earlier(self) -> Description | None:
         """Return the description of the latest other job on this input. Release 0.3.0 stored none."""
-        saved = [other / PROGRESS for other in self._ended() if (other / PROGRESS).exists()]
+        saved = [other / PROGRESS for other in self.list_others() if (other / PROGRESS).exists()]
         with suppress(OSError, ValueError):
             latest = max(saved, key=lambda file: file.stat().st_mtime)
             return dict(json.loads(latest.with_name(SETTINGS).read_bytes()))
@@ -116,13 +116,14 @@ class Workspace(ExitStack):
     def begin(self, description: Description) -> None:
         """Store the job's description, and remove the ended jobs that had this input and other settings."""
         write_description(self.path / SETTINGS, description)
-        for other in self._ended():
+        for other in self.list_others():
             if other.name.split("-")[1] != self.key.settings:
                 shutil.rmtree(other, ignore_errors=True)
 
-    def _ended(self) -> list[Path]:
-        """Return the folders of this input's jobs that are known not to be running."""
-        return [one for one in self.path.parent.glob(f"{self.key.input}-*") if is_held(one / LOCK) is False]
+    def list_others(self) -> list[Path]:
+        """Return the folders of this input's other jobs that are known not to be running."""
+        folders = self.path.parent.glob(f"{self.key.input}-*")
+        return [one for one in folders if one != self.path and is_held(one / LOCK) is False]
 
     def clear(self) -> None:
         """Remove everything but the progress."""
@@ -137,6 +138,11 @@ class Workspace(ExitStack):
         for folder in self._created:
             with suppress(OSError):
                 folder.rmdir()
+
+
+def workspace_path(parent: Path, key: JobKey) -> Path:
+    """Return the folder of a job."""
+    return parent / JOBS / "-".join(key)
 
 
 def remove_workspace(path: Path) -> None:

@@ -3,6 +3,8 @@
 import json
 import logging
 import threading
+from contextlib import nullcontext, suppress
+from dataclasses import make_dataclass
 from fractions import Fraction
 
 import av
@@ -18,7 +20,10 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, write_ids, write_mask
 from semraft.data.frames import Cut, pictures_of
 from semraft.notices import SemraftWarning
-from semraft.sequence import identity, job, outputs, overlay, resume, steps, tables
+from semraft.sequence import identity, job, outputs, overlay, predict_files, resume, steps, tables
+from semraft.sequence.clips import Clip
+from semraft.sequence.job_options import JobOptions
+from semraft.sequence.options import StreamOptions
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.records import read_table
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
@@ -178,18 +183,74 @@ def test_results_of_other_settings_are_set_aside(pan, tmp_path):
     assert (out / resume.EARLIER / "pan_000003.flo").read_bytes() == before["pan_000003.flo"]
 
 
-def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, caplog, monkeypatch):
+def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, caplog):
     caplog.set_level(logging.INFO, "semraft")
     network, out = Shift(), tmp_path / "out"
     for updates in (2, 3):
         semraft.predict_files(network, pan, out, formats=["flo"], num_updates=updates)
         assert json.loads((out / "pan_settings.json").read_text())["settings"]["num_updates"] == updates
     assert "changed: num_updates from 2 to 3\n" in caplog.text
-    monkeypatch.setattr(identity, "METHOD_REVISION", 0)
+
+
+@pytest.mark.parametrize(
+    ("owner", "name", "value"),
+    [(identity, "METHOD_REVISION", 0), (semraft, "__version__", "9.0"), (torch, "__version__", "9.0")],
+)
+def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypatch, owner, name, value):
+    def count_calls(**options):
+        network.calls.clear()
+        result = semraft.predict_files(network, pan, out, overlay=out / "o.mp4", **options)
+        assert (result.written, result.overlay.frames) == (4, 4)
+        return len(network.calls)
+
+    network = Shift()
+    out = tmp_path / "out"
+    count_calls()
+    before = contents(out)
+    monkeypatch.setattr(owner, name, value)
+    identify = identity.identify_network
+    monkeypatch.setattr(predict_files, "identify_network", lambda one: identify(one)._replace(code="new"))
+    with pytest.warns(SemraftWarning, match="keeping the 4 pairs .* restart"):
+        assert count_calls() == 0
+    assert contents(out) == before
+    assert [count_calls(restart=True), count_calls()] == [4, 0]
+
+
+@pytest.mark.parametrize("change", ["option", "weights", "frames", "file", "unfinished"])
+def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path, monkeypatch, change):
+    network = Shift()
+    out = tmp_path / "out"
+    with monkeypatch.context() as patch, suppress(ZeroDivisionError):
+        patch.setattr(identity, "METHOD_REVISION", 0)
+        if change == "unfinished":
+            patch.setattr(job.Job, "_finish", lambda *_: 1 / 0)
+        semraft.predict_files(network, pan, out, formats=["flo"])
+    if change == "weights":
+        network.px.data += 1
+    if change == "frames":
+        write_clip(pan, [frame(number + 1) for number in range(5)])
+    if change == "file":
+        (out / "pan_000001.flo").unlink()
     network.calls.clear()
-    with pytest.warns(SemraftWarning, match="another version"):
-        semraft.predict_files(network, pan, out, formats=["flo"], num_updates=3)
+    with nullcontext() if change == "file" else pytest.warns(SemraftWarning, match="another version"):
+        semraft.predict_files(
+            network, pan, out, formats=["flo"], max_side=200 if change == "option" else None
+        )
     assert len(network.calls) == 4
+
+
+def test_a_new_option_changes_the_key_only_if_it_is_used(pan, tmp_path, monkeypatch):
+    def key_of(options):
+        arguments = Clip([pan], options), options, options.resolve(network), None
+        return identity.describe_job(network, identity.identify_network(network), *arguments)[0]
+
+    network = semraft.raft_tiny()
+    before = key_of(JobOptions(out=tmp_path))
+    later = make_dataclass("Later", [("shutter", float, 0.0)], bases=(StreamOptions,), frozen=True)
+    later_job = make_dataclass("LaterJob", [("shutter", float, 0.0)], bases=(JobOptions, later), frozen=True)
+    monkeypatch.setattr(identity, "StreamOptions", later)
+    assert key_of(later_job(out=tmp_path)) == before
+    assert key_of(later_job(out=tmp_path, shutter=0.5)).settings != before.settings
 
 
 def test_a_job_names_what_it_assumes_of_the_camera(tmp_path, capsys):
