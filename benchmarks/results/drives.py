@@ -53,7 +53,7 @@ def solve(
     network = semraft.load()
     steps, pairs = Steps(network, options, options.resolve(network, "")), to_pairs(frames, rate)
     if steps.uses_sequence:
-        steps.warm_up(pairs, frames[0].shape)
+        steps.warm_up(pairs, frames[0])
     for number, pair in enumerate(pairs[: max(wanted) + 1]):
         task = steps.prepare(pair)
         if number in wanted:

@@ -11,6 +11,7 @@ __version__ = "0.5.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",
+    "Camera": "semraft.geometry.camera",
     "FlowDataset": "semraft.sample",
     "FlowSample": "semraft.sample",
     "Instances": "semraft.objects",
@@ -23,6 +24,7 @@ _HOMES = {
     "Stream": "semraft.sequence.stream",
     "Term": "semraft.losses.auxiliary_term",
     "adapt": "semraft.adaptation.adapt",
+    "calibrate": "semraft.sequence.calibration.calibrate",
     "collate": "semraft.data.torch_data",
     "estimate_scene": "semraft.inference",
     "evaluate": "semraft.api",

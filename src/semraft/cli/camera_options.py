@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Annotated
 
-from tyro.conf import arg
+from tyro.conf import FlagCreatePairsOff, arg
 
 FixedMask = Annotated[
     Path | None,
@@ -13,6 +13,18 @@ FixedMask = Annotated[
         "refinement is then used, and gives these pixels zero flow.",
     ),
 ]
+CameraFile = Annotated[
+    Path | None,
+    arg(
+        metavar="FILE",
+        help="A camera file: the result of `semraft calibrate`, ROS's camera_info YAML or OpenCV's YAML. "
+        "It is scaled to the frames.",
+    ),
+]
+Fisheye = Annotated[
+    FlagCreatePairsOff[bool],
+    arg(help="The lens is an equidistant fisheye, as wide dashcams nearly are. Use it with --field-of-view."),
+]
 Intrinsics = Annotated[
     tuple[float, float, float, float] | None,
     arg(
@@ -21,7 +33,10 @@ Intrinsics = Annotated[
 ]
 FieldOfView = Annotated[
     float | None,
-    arg(metavar="DEG", help="The horizontal field of view, if the intrinsics are not known. Default: 80."),
+    arg(
+        metavar="DEG",
+        help="The horizontal field of view. Default: measured in the turns, or else 80.",
+    ),
 ]
 CameraHeight = Annotated[
     float | None,

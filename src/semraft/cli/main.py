@@ -16,6 +16,7 @@ from tyro.conf import Positional
 
 from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
 from semraft.cli.adapt_command import adapt
+from semraft.cli.calibrate_command import calibrate
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
 from semraft.cli.listings import print_groups
@@ -120,6 +121,7 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
     "study list": study_commands.shipped,
     "evaluate": network_commands.evaluate,
     "predict": predict,
+    "calibrate": calibrate,
     "label": label,
     "weights": network_commands.weights,
     "convert": export_commands.convert,

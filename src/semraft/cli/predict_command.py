@@ -11,6 +11,16 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli import fast_imports
+from semraft.cli.camera_options import (
+    CameraFile,
+    CameraHeight,
+    FieldOfView,
+    Fisheye,
+    FixedMask,
+    FramesPerS,
+    Intrinsics,
+    Track,
+)
 from semraft.cli.frame_options import (
     MAX_LINES,
     Every,
@@ -83,13 +93,15 @@ def predict(
     fast: Fast = False,
     max_side: MaxSide = None,
     independent: FlagCreatePairsOff[bool] = False,
-    mask: Annotated[Path | None, arg(metavar="FILE")] = None,
-    intrinsics: Annotated[tuple[float, float, float, float] | None, arg(metavar="FX FY CX CY")] = None,
-    field_of_view: Annotated[float | None, arg(metavar="DEG")] = None,
-    camera_height: Annotated[float | None, arg(metavar="M")] = None,
+    mask: FixedMask = None,
+    camera: CameraFile = None,
+    intrinsics: Intrinsics = None,
+    field_of_view: FieldOfView = None,
+    fisheye: Fisheye = False,
+    camera_height: CameraHeight = None,
     overlay_scale: Annotated[float | None, arg(metavar="PX")] = None,
-    frames_per_s: float | None = None,
-    track: Annotated[int | None, arg(metavar="N")] = None,
+    frames_per_s: FramesPerS = None,
+    track: Track = None,
     chapters: FlagCreatePairsOff[bool] = False,
     workers: Annotated[int | None, arg(metavar="N")] = None,
     restart: FlagCreatePairsOff[bool] = False,
@@ -119,15 +131,7 @@ def predict(
             stored with the weights.
         independent: Solve each pair alone. By default the fixed parts and the road are learned from the
             sequence, and each pair uses the pair before it.
-        mask: An image that is white where the frames are fixed to the camera, such as on the hood. These
-            pixels get zero flow. Implies --finish rigid.
-        intrinsics: The focal lengths and the principal point, in the pixels of the frames.
-        field_of_view: The horizontal field of view, if the intrinsics are not known. Default: 80.
-        camera_height: The camera's height above the road. Speeds and distances are proportional to it.
-            Default: 1.3.
         overlay_scale: The flow that has the overlay's full color. Default: chosen from some of the pairs.
-        frames_per_s: The frame rate, for the times in the tables and for the overlay. Default: the video's.
-        track: The video track to read, counted from 0. Default: the main track.
         chapters: Treat the videos as the consecutive files of one recording, and predict them as one drive.
         workers: The number of pairs to predict at once. The results are the same. Default: one per core.
         restart: Predict all pairs again instead of resuming.

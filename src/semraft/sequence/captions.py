@@ -26,14 +26,16 @@ Captions = tuple[Caption, ...]
 def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:
     """Return the speed, and then the labels from the nearest object to the farthest."""
     speed_m_s, captions = facts.travel.speed_m_s, []
+    about = "~" if facts.lens is not None and facts.lens.has_assumed_lens else ""
     if is_drive and facts.pair.duration_s:
-        captions.append(Caption(f"{'?' if speed_m_s is None else round(3.6 * speed_m_s)} km/h", 0, 0))
+        speed = "? km/h" if speed_m_s is None else f"{round(3.6 * speed_m_s)} km/h"
+        captions.append(Caption(f"{about}{speed} (lens assumed)" if about and speed_m_s else speed, 0, 0))
     for one in sorted((one for one in facts.objects if one.is_moving), key=lambda one: -one.box[3]):
         time_s = one.time_to_collision_s
         is_urgent = time_s is not None and time_s < SHORT_TIME_S
         # OpenCV's font may have no other letters.
         name = one.class_name[:16].encode("ascii", "replace").decode()
-        distance = "" if one.distance_m is None else f"{one.distance_m:.0f} m"
+        distance = "" if one.distance_m is None else f"{about}{one.distance_m:.0f} m"
         if text := " ".join(filter(None, [name, distance, f"{time_s:.1f} s" if is_urgent else ""])):
             captions.append(Caption(text, *one.box[:2], is_urgent))
     return tuple(captions)

@@ -62,7 +62,7 @@ class Clip:
         self._pairs = {file: at for at, (file, _) in enumerate(found.files)}
         self._names = {found.names[file] for file in self._pairs}
         ends = pairwise(accumulate(found.lengths or [found.count], initial=0))
-        self._sequences = [range(start, stop) for start, stop in ends]
+        self.sequences = [range(start, stop) for start, stop in ends]
         if video is None and options.track is not None:
             raise ValueError(f"{option('track')} applies only to a video")
         if video is not None:
@@ -102,8 +102,8 @@ class Clip:
 
     def sequence_of(self, pair: FramePair) -> range:
         """Return the indices of the pairs that come from the same camera as this pair."""
-        after = bisect_right(self._sequences, self._index_of(pair), key=lambda one: one.start)
-        return self._sequences[max(after - 1, 0)]
+        after = bisect_right(self.sequences, self._index_of(pair), key=lambda one: one.start)
+        return self.sequences[max(after - 1, 0)]
 
     def consecutive(self, first: FramePair, most: int) -> Iterator[FramePair]:
         """Read at most this many pairs from a pair on, up to the next gap."""

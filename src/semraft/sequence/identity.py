@@ -115,7 +115,6 @@ def describe_job(
     inputs = [path.resolve() for path in clip.inputs]
     whole = {
         "input": inputs,
-        "assumed": options.assumed,
         "settings": values,
         "outputs": outputs,
         "request": request,
@@ -132,6 +131,7 @@ def _plain_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
     del values["objects"]
     of_objects = asdict(values.pop("object_options"))
     values["mask"] = None if options.mask is None else digest(options.mask)
+    values["camera"] = None if options.camera is None else digest(options.camera)
     values["intrinsics"] = None if options.intrinsics is None else options.intrinsics.tolist()
     return values | of_objects if has_objects else values
 

@@ -13,12 +13,16 @@ from typing import NamedTuple
 from semraft.config.formats import FORMATS, formats_that_need
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
+from semraft.drive.calibration.camera_file import write_camera
 from semraft.drive.camera.follower import WARM_UP_PAIRS
+from semraft.geometry.camera import Camera
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, option, warn
 from semraft.objects import Instances, ObjectSource, open_objects
 from semraft.sample import Estimate
+from semraft.sequence.calibration.automatic import find_camera, is_calibrated
+from semraft.sequence.calibration.stated import describe_assumed
 from semraft.sequence.captions import Captions, caption_pair
 from semraft.sequence.clips import Clip
 from semraft.sequence.finished import find_finished
@@ -116,9 +120,6 @@ class Job:
             )
             if clip.found.count > 1:
                 inform(f"objects of {clip.name}: {self.source.description}")
-        is_metric = options.overlay or {"pairs", "objects", *formats_that_need("drive")} & {*options.formats}
-        if is_metric and self._is_drive and options.assumed:
-            inform(f"assumed for angles, speeds and distances: {options.assumed}")
         key, self._description = describe_job(
             self.network, self.identity, clip, options, self.settings, self.source
         )
@@ -266,11 +267,35 @@ class Job:
         current = self.progress.sequence
         for pair in pairs:
             sequence = clip.sequence_of(pair)
-            if steps.uses_sequence and sequence.start != current:
+            if sequence.start != current:
                 current = sequence.start
-                ahead = clip.consecutive(pair, WARM_UP_PAIRS) if len(sequence) > 1 else ()
-                steps.warm_up(ahead, pair.image1.shape)
+                steps.use_camera(self._find_camera(pair))
+                if steps.uses_sequence:
+                    ahead = clip.consecutive(pair, WARM_UP_PAIRS) if len(sequence) > 1 else ()
+                    steps.warm_up(ahead, pair.image1)
             yield steps.prepare(pair, is_alone=len(sequence) == 1)
+
+    def _find_camera(self, first: FramePair) -> Camera:
+        """Return the camera of a new sequence, and report what is assumed about the first."""
+        options = self.options
+        camera = find_camera(self.clip, first, options, self._is_drive, self.source)
+        if "assumed" not in self._description:
+            self._description["assumed"] = assumed = describe_assumed(camera)
+            is_metric = options.overlay or {"pairs", "objects", *formats_that_need("drive")} & {
+                *options.formats
+            }
+            if is_metric and self._is_drive and assumed:
+                inform(f"assumed for angles, speeds and distances: {assumed}")
+        return camera
+
+    def _save_camera(self, folder: JobFolder, task: Task) -> None:
+        """Write the camera of a sequence that has calibrated itself, with the sequence's first pair."""
+        sequence = self.clip.sequence_of(task.pair)
+        if sequence.start != self.progress.sequence and is_calibrated(
+            task.camera, sequence, self.options, self._is_drive
+        ):
+            name = self.clip.name if len(self.clip.sequences) == 1 else task.pair.name
+            write_camera(folder.claim_for(f"{name}_camera.yaml", None), task.camera)
 
     def _create_overlay(self, state: OverlayState) -> Overlay:
         assert self.options.overlay is not None
@@ -293,11 +318,15 @@ class Job:
         path = progress.path
         captions: Captions = ()
         if found.scene is not None:  # A network whose flow is not finite has no scene.
-            facts = PairFacts(task.pair, *self.clip.position(task.pair), task.step, found.scene, motions)
+            facts = PairFacts(
+                task.pair, *self.clip.position(task.pair), task.step, found.scene, motions, task.camera
+            )
             path, rows, guesses = self._format_rows(facts)
             outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
             captions = caption_pair(facts, self._is_drive)
         table_bytes = {} if self._folder is None else self._write(self._folder, files, rows)
+        if self._folder is not None:
+            self._save_camera(self._folder, task)
         if not progress.done:
             workspace.begin(self._description)
         if self._parts is not None:
@@ -346,7 +375,8 @@ class Job:
         guesses: list[str] = []
         rows = {name: table.lines(facts) for name, table in TABLES.items() if name in options.formats}
         if "trajectory" in options.formats:
-            path, lines, guesses = extend_path(path, facts, options.cut.every, options.assumed)
+            assumed = "" if facts.lens is None else describe_assumed(facts.lens)
+            path, lines, guesses = extend_path(path, facts, options.cut.every, assumed)
             rows["trajectory"] = lines.encode()
         return path, rows, guesses
 

@@ -12,8 +12,10 @@ from typing import Any, Literal, TypeVar
 import numpy as np
 
 from semraft.data.files.pictures import read_full_depth
-from semraft.geometry.lens import CAMERA_HEIGHT_M, FIELD_OF_VIEW_DEG, centered_intrinsics
-from semraft.geometry.sizes import Matrix
+from semraft.drive.calibration.camera_file import read_camera
+from semraft.geometry.camera import Camera
+from semraft.geometry.lens import HEIGHT_RANGE_M
+from semraft.geometry.sizes import Matrix, resize_mask
 from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
@@ -25,10 +27,8 @@ PathName = str | os.PathLike[str]
 Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6
 """A mask that covers more of the frame is probably inverted."""
-RANGES = {"field_of_view": (5, 170, "degrees"), "camera_height": (0.02, 20, "meters")}
+RANGES = {"field_of_view": (5, 170, "degrees"), "camera_height": (*HEIGHT_RANGE_M, "meters")}
 """A value outside its range has another unit."""
-MAX_OFF_CENTER_FRAC = 0.2
-"""A principal point that is farther from the center, in widths, is probably meant for another size."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -50,6 +50,8 @@ class StreamOptions:
     frames_per_s: float | None = None
     field_of_view: float | None = None
     camera_height: float | None = None
+    camera: Camera | None = None
+    fisheye: bool = False
 
     @classmethod
     def from_arguments(cls: type[Options], arguments: Mapping[str, Any], **replaced: Any) -> Options:
@@ -64,39 +66,26 @@ class StreamOptions:
         require_positive("frames_per_s", self.frames_per_s)
         for name, (low, high, unit) in RANGES.items():
             if (value := getattr(self, name)) is not None and not low <= value <= high:
-                raise ValueError(f"{option(name)} is {value}: expected {low} to {high} {unit}")
-        if self.intrinsics is not None and self.field_of_view is not None:
+                raise ValueError(f"{option(name)} is {value}: expected {low:g} to {high:g} {unit}")
+        lenses = [
+            name for name in ("camera", "intrinsics", "field_of_view") if getattr(self, name) is not None
+        ]
+        if self.fisheye and self.camera is not None:
+            lenses.append("fisheye")
+        if len(lenses) > 1:
+            raise ValueError(f"{option(lenses[0])} and {option(lenses[1])} both describe the lens: omit one")
+
+    def mask_for(self, size: tuple[int, ...]) -> Mask | None:
+        """Scale the mask to a height and width, or raise a ValueError if it has other proportions."""
+        if self.mask is None:
+            return None
+        height, width = self.mask.shape
+        if abs(height * size[1] / (width * size[0]) - 1) > 0.02:
             raise ValueError(
-                f"{option('intrinsics')} and {option('field_of_view')} both describe the lens: omit one"
+                f"{option('mask')} is {width}x{height} (width x height), but the frames are "
+                f"{size[1]}x{size[0]}: draw it on one of the frames"
             )
-
-    def intrinsics_for(self, size: tuple[int, ...]) -> Matrix | None:
-        """Return the camera matrix that the user has stated for frames of this height and width."""
-        if self.intrinsics is None:
-            return None if self.field_of_view is None else centered_intrinsics(size, self.field_of_view)
-        x, y = self.intrinsics[:2, 2]
-        if abs(x / size[1] - 0.5) > MAX_OFF_CENTER_FRAC or not 0 < y < size[0]:
-            warn(
-                f"{option('intrinsics')} has its principal point at ({x:g}, {y:g}), far from the center of "
-                f"frames of {size[1]}x{size[0]} pixels (width x height): scale the values to this size"
-            )
-        return self.intrinsics
-
-    @property
-    def assumed(self) -> str:
-        """The values of the camera that the user has not stated, with the options that state them."""
-        values = []
-        if self.intrinsics is None and self.field_of_view is None:
-            options = f"{option('field_of_view')} or {option('intrinsics')}"
-            values.append(f"a horizontal field of view of {FIELD_OF_VIEW_DEG:g} degrees ({options})")
-        if self.camera_height is None:
-            values.append(f"a camera {CAMERA_HEIGHT_M:g} m above the road ({option('camera_height')})")
-        return " and ".join(values)
-
-    @property
-    def height_m(self) -> float:
-        """The camera's height above the road, as stated or as assumed."""
-        return self.camera_height or CAMERA_HEIGHT_M
+        return resize_mask(np.ascontiguousarray(self.mask), size)
 
     def resolve(self, network: FlowNetwork, needs_geometry: str = "") -> Settings:
         """Return the settings of each pair. `needs_geometry` names another option that implies "rigid"."""
@@ -106,7 +95,11 @@ class StreamOptions:
                 f"({option('model.conditioning', 'truth')}), which frames do not have: score it with "
                 "`semraft evaluate` on a dataset with labels"
             )
-        given = [name for name in ("mask", "intrinsics", *RANGES) if getattr(self, name) is not None]
+        given = [
+            name for name in ("mask", "camera", "intrinsics", *RANGES) if getattr(self, name) is not None
+        ]
+        if self.fisheye:
+            given.append("fisheye")
         implying = [option(name) for name in (["objects"] if self.objects else given)]
         return resolve_settings(
             network,
@@ -146,12 +139,23 @@ def _to_matrix(intrinsics: Intrinsics) -> Matrix:
     if values.shape == (4,):
         fx, fy, cx, cy = values
         values = np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]])
-    if values.shape != (3, 3) or not np.isfinite(values).all() or min(values[0, 0], values[1, 1]) < 2:
+    is_matrix = values.shape == (3, 3) and np.allclose([values[1, 0], *values[2]], [0, 0, 0, 1])
+    if not (is_matrix and np.isfinite(values).all() and min(values[0, 0], values[1, 1]) >= 2):
         raise ValueError(
             f"{option('intrinsics')}: expected fx, fy, cx and cy in pixels, or their matrix K, "
             f"got {np.asarray(intrinsics).tolist()}"
         )
     return values
+
+
+def _to_camera(camera: object) -> Camera:
+    if isinstance(camera, Camera):
+        return camera
+    if not isinstance(camera, str | os.PathLike):
+        raise ValueError(
+            "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
+        )
+    return read_camera(Path(camera))
 
 
 _CONVERSIONS: dict[str, Callable[[Any], Any]] = {
@@ -160,6 +164,7 @@ _CONVERSIONS: dict[str, Callable[[Any], Any]] = {
     "formats": tuple,
     "objects": os.fspath,
     "mask": read_fixed_mask,
+    "camera": _to_camera,
     "intrinsics": _to_matrix,
     **dict.fromkeys(("frames_per_s", "overlay_scale", *RANGES), float),
 }

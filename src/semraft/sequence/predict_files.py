@@ -15,6 +15,7 @@ from semraft.config.formats import Format
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePairs
 from semraft.engine.worker import keep_early
+from semraft.geometry.camera import Camera
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
@@ -75,6 +76,8 @@ def predict_files(
     restart: bool = False,
     jobs: int | Literal["auto"] | None = None,
     ray: str = "",
+    camera: PathName | Camera | None = None,
+    fisheye: bool = False,
 ) -> PredictedFiles:
     """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
 
@@ -114,6 +117,9 @@ def predict_files(
             "auto" for as many as the cores and the memory allow. By default no process is started.
         ray: The address of a Ray cluster that sees the same files, or "auto" for this machine's cluster.
             Each video is a task.
+        camera: A camera file, or the result of `calibrate`. Without a stated lens, each drive measures its
+            lens in its turns, and writes the file NAME_camera.yaml.
+        fisheye: The lens, as for `Stream`.
 
     Raises:
         ValueError: The input or an option is invalid, or a file that semraft did not write would be

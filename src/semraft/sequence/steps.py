@@ -7,11 +7,14 @@ may run for several pairs at once, so `prepare` may be several pairs ahead of `c
 from collections.abc import Iterable
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
+from typing import NamedTuple
 
 import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.drive.calibration.frames import FrameShape, scale_camera
 from semraft.drive.camera.agreement import adopt_travel
 from semraft.drive.camera.depth import KnownDepth, use_known_depth
 from semraft.drive.camera.follower import CameraFollower, warm_up
@@ -20,20 +23,20 @@ from semraft.drive.objects.labels import mark_moving, useful_labels
 from semraft.drive.objects.motions import ObjectMotion, describe_objects
 from semraft.drive.objects.persistence import confirm_moving
 from semraft.drive.objects.tracks import CameraFacts, ObjectTracks, Reading, follow_objects
-from semraft.geometry.derived import share
-from semraft.geometry.lens import centered_intrinsics
+from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize_mask, shrink
-from semraft.geometry.types import Hints, Scene
-from semraft.inference.api import to_hints
+from semraft.geometry.types import Scene
 from semraft.inference.finishing import Keep, estimate_pair, to_full_size, with_scene, working_size
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracker, moving_regions
-from semraft.sample import Estimate, Image, Mask
+from semraft.sample import Estimate, Image, Mask, required
 from semraft.scene.bars import find_picture
+from semraft.sequence.calibration.stated import state_camera
 from semraft.sequence.options import StreamOptions
+from semraft.sequence.pinhole import Pinhole
 
 LARGE_PIXELS = 4_000_000
 """Frames with more pixels get a notice that names the option for the working size."""
@@ -62,6 +65,16 @@ class StepsState:
     handover: Handover = Handover()
     start: np.ndarray | None = None
     """The warm start of the next pair."""
+    camera: Camera | None = None
+
+
+class Rectified(NamedTuple):
+    """A pair in the pixels of its pinhole, which are the frames' own if the lens has no distortion."""
+
+    pinhole: Pinhole
+    pair: FramePair
+    step: Step
+    objects: Instances | None
 
 
 @dataclass(frozen=True)
@@ -83,6 +96,13 @@ class Task:
     """`solve` sets this to the `preceding` of the next task."""
     state: StepsState
     """The state after `prepare`, which `conclude` completes."""
+    rectified: Rectified
+    """What the geometry works on. The other fields are in the pixels of the frames."""
+
+    @property
+    def camera(self) -> Camera:
+        """The camera of the frames."""
+        return self.rectified.pinhole.camera
 
 
 class Steps:
@@ -117,28 +137,41 @@ class Steps:
         self._tracks = state.labeled_tracks
         self._last: Future[Handover] = Future()
         self._last.set_result(state.handover)
-        self._size: tuple[int, ...] = ()
-        self._hints = Hints()
         self._is_warm = False
+        self._pinhole: Pinhole | None = None
+        if state.camera is not None:
+            self.use_camera(state.camera)
 
-    def hints_for(self, size: tuple[int, ...]) -> Hints:
-        """Return what the user has stated about frames of this height and width."""
-        if size[:2] != self._size:
-            fixed = None if self.options.mask is None else _fit_mask(self.options.mask, size)
-            self._hints = to_hints(self.options.intrinsics_for(size), fixed, size)
-            self._size = size[:2]
-            if size[0] * size[1] > LARGE_PIXELS and self.options.max_side is None:
-                warn(
-                    f"frames of {size[1]}x{size[0]} pixels (width x height) take much time and memory: "
-                    f"{option('max_side')} sets a smaller working size, and the flow keeps the frames' size"
-                )
-        return self._hints
+    def use_camera(self, camera: Camera) -> None:
+        """Take the following frames to come from this camera, which has their size."""
+        assert camera.size is not None
+        self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
+        height, width = camera.size
+        if height * width > LARGE_PIXELS and self.options.max_side is None:
+            warn(
+                f"frames of {width}x{height} pixels (width x height) take much time and memory: "
+                f"{option('max_side')} sets a smaller working size, and the flow keeps the frames' size"
+            )
 
-    def warm_up(self, pairs: Iterable[FramePair], size: tuple[int, ...]) -> None:
+    def pinhole_for(self, image: Image) -> Pinhole:
+        """Return the pinhole of a frame. Another size gets the scaled camera, or else the stated one."""
+        if self._pinhole is None or self._pinhole.camera.size != image.shape[:2]:
+            shape = FrameShape.of(image)
+            scaled = None if self._pinhole is None else scale_camera(self._pinhole.camera, shape)
+            self.use_camera(scaled or state_camera(self.options, shape))
+        return required(self._pinhole)
+
+    def warm_up(self, pairs: Iterable[FramePair], first: Image) -> None:
         """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
-        hints = self.hints_for(size)
+        pinhole = self.pinhole_for(first)
+        hints = pinhole.hints
+        alike = takewhile(lambda pair: pair.image1.shape == first.shape, pairs)
         self._drive_state = warm_up(
-            pairs, hints.fixed, hints.intrinsics, self.options.height_m, self.options.max_side
+            map(pinhole.rectify_pair, alike),
+            hints.fixed,
+            hints.intrinsics,
+            pinhole.camera.height_m,
+            self.options.max_side,
         )
         self._is_warm = True
 
@@ -163,9 +196,13 @@ class Steps:
                 taken to be read twice, so that it takes none of the camera's time.
         """
         is_consecutive = pair.name == self._next_name
-        share(pair.image1, pair.image2)
-        step = self._observe(pair, is_consecutive, is_alone, is_stamped)
+        pinhole = self.pinhole_for(pair.image1)
+        flat = pinhole.rectify_pair(pair)
+        step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
         objects = self._label(pair, objects, is_consecutive)
+        rectified = Rectified(
+            pinhole, flat, step, None if objects is None else pinhole.rectify_objects(objects)
+        )
         if step.is_cut:
             self._labeled.reset()
         settings = self.settings
@@ -177,34 +214,55 @@ class Steps:
         if not follows:
             self._tracks = {}
         readings: list[Reading] = []
-        if objects is not None and is_drive:
-            facts = self._camera_facts(pair, step)._replace(is_carried=self._labeled.carried > 0)
-            readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), facts)
+        if rectified.objects is not None and is_drive:
+            facts = _camera_facts(rectified)._replace(is_carried=self._labeled.carried > 0)
+            readings, self._tracks = follow_objects(
+                self._tracks, rectified.objects, (flat.image1, flat.image2), facts
+            )
 
         preceding = self._last if follows and self.uses_sequence else None
         self._last = Future()
         self._next_name = pair.name2
         self._was_cut = step.is_cut
         state = StepsState(
-            pair.name2, step.is_cut, self._drive_state, self._labeled.state(), labeled_tracks=self._tracks
+            pair.name2,
+            step.is_cut,
+            self._drive_state,
+            self._labeled.state(),
+            labeled_tracks=self._tracks,
+            camera=pinhole.camera,
         )
-        return Task(pair, step, follows, is_drive, settings, objects, readings, preceding, self._last, state)
+        step = pinhole.restore_step(step)
+        return Task(
+            pair,
+            step,
+            follows,
+            is_drive,
+            settings,
+            objects,
+            readings,
+            preceding,
+            self._last,
+            state,
+            rectified,
+        )
 
-    def _observe(self, pair: FramePair, follows: bool, is_alone: bool, is_stamped: bool) -> Step:
-        hints = self.hints_for(pair.image1.shape)
-        options = self.options
+    def _observe(
+        self, pair: FramePair, pinhole: Pinhole, follows: bool, is_alone: bool, is_stamped: bool
+    ) -> Step:
+        hints = pinhole.hints
         if self._is_warm:
             follows = True
         self._is_warm = False
         if is_alone or not self.uses_sequence:
             return Step(hints, is_scene_change(pair.image1, pair.image2))
         drive = CameraFollower(
-            hints.fixed, hints.intrinsics, self._drive_state, options.height_m, options.max_side
+            hints.fixed, hints.intrinsics, self._drive_state, pinhole.camera.height_m, self.options.max_side
         )
         step = drive.observe(pair.image1, pair.image2, follows, pair.duration_s)
         if is_stamped or not step.is_repeated:
             self._drive_state = drive.state
-        return step
+        return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
 
     def _label(self, pair: FramePair, given: Instances | None, follows: bool) -> Instances | None:
         if not follows:
@@ -219,12 +277,17 @@ class Steps:
 
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
-        images = task.pair.image1, task.pair.image2
+        found = self._solve_rectified(task, keeps_all, backward)
+        return task.rectified.pinhole.restore_estimate(found, task.pair)
+
+    def _solve_rectified(self, task: Task, keeps_all: bool, backward: bool) -> Estimate:
+        _, pair, step, objects = task.rectified
+        images = pair.image1, pair.image2
         size = images[0].shape
         working = working_size(images[0].shape, task.settings)
-        ids = useful_labels(task.objects, task.readings)
+        ids = useful_labels(objects, task.readings)
         handover = Handover()
-        hints = replace(task.step.hints, bodies=tuple(one.body for one in task.readings))
+        hints = replace(step.hints, bodies=tuple(one.body for one in task.readings))
         keep: Keep = "all" if keeps_all else "last"
         try:
             found = estimate_pair(
@@ -247,61 +310,76 @@ class Steps:
         if task.is_drive and not task.step.is_repeated:
             if before.scene is not None:
                 scene = confirm_moving(before.scene, scene, ids)
-            scene = adopt_travel(scene, task.step.travel.resized(size, scene.moving.shape), fixed)
+            scene = adopt_travel(scene, step.travel.resized(size, scene.moving.shape), fixed)
         return to_full_size(with_scene(found, scene), size, hints)
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
-        motions = list[ObjectMotion]()
-        scene = found.scene
-        images = (task.pair.image1, task.pair.image2)
+        pinhole = task.rectified.pinhole
+        motions: list[ObjectMotion] = []
         tracks = self.state.discovered_tracks if task.follows and self.uses_sequence else {}
         if not task.follows:
             self._discovered.reset()
-        if regions is not None and scene is not None and not task.step.is_cut:
-            facts = self._camera_facts(task.pair, task.step)
-            if facts.travel.camera is None:
-                facts = facts._replace(travel=replace(facts.travel, camera=scene.camera))
-            if task.objects is not None:
-                readings = task.readings
-                if not readings:
-                    readings, _ = follow_objects({}, task.objects, images, facts, scene.flow)
-                motions += describe_objects(task.objects, readings, scene, facts)
+        if regions is not None and found.scene is not None and not task.step.is_cut:
+            facts = _camera_facts(task.rectified)
+            if facts.travel.camera is None and found.scene.camera is not None:
+                camera = pinhole.rectify_motion(found.scene.camera)
+                facts = facts._replace(travel=replace(facts.travel, camera=camera))
+            motions += _describe_labeled(task, found.scene, facts)
             if not task.step.is_repeated:
-                earlier = self.state.handover.scene
-                flow = None if earlier is None else earlier.flow
-                if flow is not None and flow.shape != scene.flow.shape:  # It has a reduced size.
-                    flow = flow * np.float32(scene.flow.shape[1] / flow.shape[1])
-                regions = self._discovered.update(task.pair.image1, regions, flow)
-                readings, tracks = follow_objects(
-                    tracks, regions, images, facts, scene.flow, is_labeled=False
-                )
-                motions += describe_objects(regions, readings, scene, facts, is_labeled=False)
+                discovered, tracks = self._describe_discovered(task, found.scene, facts, regions, tracks)
+                motions += discovered
+        start = None
+        if self.options.start == "previous":
+            start = carried_forward(pinhole.rectify_flow(found.flows[-1]))
         self.state = replace(
             task.state,
             discovered=self._discovered.state(),
             discovered_tracks=tracks,
             handover=task.handover.result(),
-            start=carried_forward(found.flows[-1]) if self.options.start == "previous" else None,
+            start=start,
         )
         return motions
 
-    def _camera_facts(self, pair: FramePair, step: Step) -> CameraFacts:
-        road = step.hints.road
-        camera = step.travel.camera
-        intrinsics = step.hints.intrinsics
-        if intrinsics is None:
-            intrinsics = centered_intrinsics(pair.image1.shape) if camera is None else camera.intrinsics
-        return CameraFacts(
-            travel=replace(step.travel, duration_s=step.travel.duration_s or pair.duration_s),
-            intrinsics=intrinsics,
-            down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),
-            height_m=self.options.height_m,
-            is_height_stated=self.options.camera_height is not None,
-            fixed=step.hints.fixed,
-            is_repeated=step.is_repeated,
-            frame_s=pair.duration_s,
+    def _describe_discovered(
+        self, task: Task, scene: Scene, facts: CameraFacts, regions: Instances, tracks: ObjectTracks
+    ) -> tuple[list[ObjectMotion], ObjectTracks]:
+        pinhole, pair, _, _ = task.rectified
+        earlier = self.state.handover.scene
+        earlier_flow = None if earlier is None else pinhole.restore_flow(earlier.flow, scene.flow.shape)
+        regions = self._discovered.update(task.pair.image1, regions, earlier_flow)
+        flow = pinhole.rectify_flow(scene.flow) if regions.count else None
+        images = pair.image1, pair.image2
+        readings, tracks = follow_objects(
+            tracks, pinhole.rectify_objects(regions), images, facts, flow, is_labeled=False
         )
+        return describe_objects(regions, readings, scene, facts, is_labeled=False), tracks
+
+
+def _describe_labeled(task: Task, scene: Scene, facts: CameraFacts) -> list[ObjectMotion]:
+    pinhole, pair, _, objects = task.rectified
+    if task.objects is None or objects is None:
+        return []
+    readings = task.readings
+    if not readings:
+        images = pair.image1, pair.image2
+        readings, _ = follow_objects({}, objects, images, facts, pinhole.rectify_flow(scene.flow))
+    return describe_objects(task.objects, readings, scene, facts)
+
+
+def _camera_facts(rectified: Rectified) -> CameraFacts:
+    pinhole, pair, step, _ = rectified
+    road = step.hints.road
+    return CameraFacts(
+        travel=replace(step.travel, duration_s=step.travel.duration_s or pair.duration_s),
+        intrinsics=required(pinhole.hints.intrinsics),
+        down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),
+        height_m=pinhole.camera.height_m,
+        is_height_stated=pinhole.camera.height_certainty.source != "assumed",
+        fixed=step.hints.fixed,
+        is_repeated=step.is_repeated,
+        frame_s=pair.duration_s,
+    )
 
 
 def discover(task: Task, found: Estimate) -> Instances | None:
@@ -319,19 +397,10 @@ def _find_fixed_pixels(image1: Image, image2: Image, known: Mask | None, size: t
 
 
 def _mark_tracks(scene: Scene, task: Task, working: tuple[int, ...]) -> Scene:
-    if task.objects is None or not task.readings or scene.is_rejected:
+    _, _, step, objects = task.rectified
+    if objects is None or not task.readings or scene.is_rejected:
         return scene
     if scene.moving.shape != working:  # The labels have exact outlines.
-        scene = scene.resized(working, task.step.hints.resized(task.objects.ids.shape, working).fixed)
-    reduced = Instances(resize_mask(task.objects.ids, working))
+        scene = scene.resized(working, step.hints.resized(objects.ids.shape, working).fixed)
+    reduced = Instances(resize_mask(objects.ids, working))
     return mark_moving(scene, reduced, task.readings[: reduced.count])
-
-
-def _fit_mask(mask: Mask, size: tuple[int, ...]) -> np.ndarray:
-    """Scale a mask to the frames, if it has their proportions."""
-    if abs(mask.shape[0] * size[1] / (mask.shape[1] * size[0]) - 1) > 0.02:
-        raise ValueError(
-            f"{option('mask')} is {mask.shape[1]}x{mask.shape[0]} (width x height), but the frames are "
-            f"{size[1]}x{size[0]}: draw it on one of the frames"
-        )
-    return resize_mask(np.ascontiguousarray(mask), size)

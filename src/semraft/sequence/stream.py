@@ -12,6 +12,7 @@ from torch import nn
 from semraft.data.frames import FramePair
 from semraft.drive.camera.travel import metric_depth
 from semraft.drive.objects.motions import ObjectMotion
+from semraft.geometry.camera import Camera
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.settings import Finish, NamedStart
@@ -48,7 +49,7 @@ class StreamResult:
     speed_m_s: float | None = None
     """The camera's speed, or None if it or the time between the frames is not known."""
     speed_std_m_s: float | None = None
-    """The standard deviation of the speed, if the lens and the camera's height are right."""
+    """The standard deviation of the speed, which includes the doubt about an assumed lens or height."""
     distance_m: float | None = None
     """The distance that the camera has moved between the frames, or None if it is not known."""
 
@@ -76,6 +77,8 @@ class Stream:
             returns its objects in any form that `push` takes.
         fast: Use the fast pipeline, as for `predict`.
         frames_per_s: The camera's frame rate, for speeds and times in seconds if `push` gets no `time_s`.
+            OpenCV's 0 and -1 mean that it is not known. A repeated frame then takes no time, so a file
+            whose rate was raised by repeating frames needs `time_s`.
         mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
         intrinsics: The camera's matrix K (3, 3), or its values (fx, fy, cx, cy), in the frames' pixels.
         field_of_view: The horizontal field of view in degrees, in place of `intrinsics`. Default: 80.
@@ -88,6 +91,9 @@ class Stream:
         start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
         finish: The post-processing, as for `predict`. Default: "rigid", which the scene and objects need.
         object_options: The options of "detect".
+        camera: A camera file or the result of `calibrate`, in place of the lens's other options. A stream
+            does not calibrate itself, so without a lens its speeds are uncertain by a third.
+        fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
 
     Raises:
         ValueError: An option is invalid.
@@ -119,6 +125,8 @@ class Stream:
         start: NamedStart | Literal["previous"] = "as-validated",
         finish: Finish = "rigid",
         object_options: ObjectOptions = ObjectOptions(),
+        camera: PathName | Camera | None = None,
+        fisheye: bool = False,
     ) -> None:
         self._detect = objects if callable(objects) else None
         uses_model = isinstance(objects, str) and objects == "detect"
@@ -126,6 +134,8 @@ class Stream:
             raise ValueError(
                 'objects: expected "detect" or a function. Pass detections to push(frame, objects)'
             )
+        if frames_per_s in (0, -1):
+            frames_per_s = None
         options = StreamOptions.from_arguments(locals(), objects=None)
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
@@ -170,7 +180,7 @@ class Stream:
         if self._latest is not None and self._latest.image.shape != image.shape:
             warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
             self.reset()
-        self._steps.hints_for(image.shape)
+        self._steps.pinhole_for(image)
         before = self._latest
         self._latest = _Frame(image, instances, time_s)
         number = self._frames - 1

@@ -10,6 +10,7 @@ from semraft.data.frames import FramePair
 from semraft.drive.camera.state import Step
 from semraft.drive.camera.travel import Travel
 from semraft.drive.objects.motions import ObjectMotion
+from semraft.geometry.camera import Camera
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.storage.spreadsheet import format_csv
 
@@ -28,6 +29,8 @@ class PairFacts(NamedTuple):
     step: Step
     scene: Scene
     objects: list[ObjectMotion]
+    lens: Camera | None = None
+    """The camera's lens and height."""
 
     @property
     def status(self) -> str:

@@ -68,15 +68,22 @@ def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> CornerTracks:
     starts = np.stack([4 + column * CELL_PX + x, 4 + row * CELL_PX + y], axis=1).astype(np.float32)
     if not len(starts):
         return CornerTracks(starts, starts, 0)
-    ends, found = _follow(gray1, gray2, starts)
-    back, found_back = _follow(gray2, gray1, ends)
-    keep = found & found_back & (np.linalg.norm(back - starts, axis=1) < 0.5)
-    return CornerTracks(starts[keep], ends[keep], len(starts))
+    ends, is_found = follow_both_ways(gray1, gray2, starts)
+    return CornerTracks(starts[is_found], ends[is_found], len(starts))
 
 
-def _follow(gray1: Gray, gray2: Gray, points: Points) -> tuple[Points, Bool[np.ndarray, " _"]]:
+def follow_both_ways(
+    gray1: Gray, gray2: Gray, starts: Points, max_return_px: float = 0.5, levels: int = 3
+) -> tuple[Points, Bool[np.ndarray, " _"]]:
+    """Find points in image 2, and mark those that return to their start when they are followed back."""
+    ends, is_found = _follow(gray1, gray2, starts, levels)
+    back, is_found_back = _follow(gray2, gray1, ends, levels)
+    return ends, is_found & is_found_back & (np.linalg.norm(back - starts, axis=1) < max_return_px)
+
+
+def _follow(gray1: Gray, gray2: Gray, points: Points, levels: int) -> tuple[Points, Bool[np.ndarray, " _"]]:
     stop = (cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 10, 0.02)
     ends, found, _ = cv2.calcOpticalFlowPyrLK(
-        gray1, gray2, points, points.copy(), winSize=(12, 12), maxLevel=3, criteria=stop
+        gray1, gray2, points, points.copy(), winSize=(12, 12), maxLevel=levels, criteria=stop
     )
     return ends, found[:, 0] > 0

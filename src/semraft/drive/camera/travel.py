@@ -1,5 +1,6 @@
 """How the camera has traveled in one pair of a drive, in meters and seconds."""
 
+import math
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -24,6 +25,8 @@ class Travel:
     """Its standard deviation, if the lens and the camera's height are right."""
     duration_s: float | None = None
     """The time between the two exposures, which includes frames that were dropped without a trace."""
+    scale_std: float = 0.0
+    """The relative standard deviation that the doubt about the lens and the height adds to the distance."""
 
     @property
     def speed_m_s(self) -> float | None:
@@ -32,10 +35,10 @@ class Travel:
 
     @property
     def speed_std_m_s(self) -> float | None:
-        """The standard deviation of the speed."""
-        if self.distance_std_m is None or not self.duration_s:
+        """The standard deviation of the speed, which includes the doubt about the lens and the height."""
+        if self.distance_m is None or self.distance_std_m is None or not self.duration_s:
             return None
-        return self.distance_std_m / self.duration_s
+        return math.hypot(self.distance_std_m, self.scale_std * self.distance_m) / self.duration_s
 
     def resized(self, old: tuple[int, ...], new: tuple[int, ...]) -> "Travel":
         """Return the travel for images that are resized from one height and width to another."""

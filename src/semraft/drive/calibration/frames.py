@@ -1,0 +1,93 @@
+"""The camera for frames of a given size, with their pixels' aspect and their black bars."""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.geometry.camera import ASSUMED_DISTORTION, ASSUMED_FOCAL_LENGTH, Camera
+from semraft.geometry.lens import FIELD_OF_VIEW_DEG, centered_intrinsics
+from semraft.geometry.sizes import scaling
+from semraft.sample import Image
+from semraft.scene.bars import find_picture
+
+PHONE_DEG = 68.0
+"""An upright video comes from a phone, whose main lens spans about this angle along the longer side."""
+FISHEYE_DEG = 120.0
+"""The field of view that is assumed for a fisheye."""
+ASPECT_TOLERANCE = 0.02
+MAX_OFF_CENTER_FRAC = 0.2
+"""A principal point that is farther from the center, in widths, is probably meant for another size."""
+MIN_SIZE_RATIO = 1.15
+"""So is a principal point whose two coordinates differ from the center's by the same factor, above this."""
+
+
+class FrameShape(NamedTuple):
+    """What a frame shows about its camera."""
+
+    size: tuple[int, int]
+    picture: tuple[int, int]
+    """The height and width between the black bars."""
+    pixel_aspect: float
+    """The width of a pixel divided by its height."""
+
+    @classmethod
+    def of(cls, image: Image, pixel_aspect: float = 1.0) -> "FrameShape":
+        """Measure a frame. Only equal bars on opposite sides count, since a dark hood is not a bar."""
+        height, width = (
+            part.stop - part.start if abs(part.start + part.stop - side) <= 0.02 * side else side
+            for part, side in zip(find_picture(image, image), image.shape[:2], strict=True)
+        )
+        return cls((image.shape[0], image.shape[1]), (height, width), pixel_aspect)
+
+
+def camera_with_angle(shape: FrameShape, field_of_view_deg: float, is_fisheye: bool) -> Camera:
+    """Return the centered camera whose picture has this horizontal field of view."""
+    intrinsics = centered_intrinsics(shape.size, field_of_view_deg)
+    if is_fisheye:
+        intrinsics[[0, 1], [0, 1]] = shape.size[1] / np.radians(field_of_view_deg)
+    intrinsics[[0, 1], [0, 1]] *= shape.picture[1] / shape.size[1] * np.array([1, shape.pixel_aspect])
+    camera = Camera(size=shape.size, intrinsics=intrinsics)
+    return as_fisheye(camera) if is_fisheye else camera
+
+
+def as_fisheye(camera: Camera) -> Camera:
+    """Give a camera the lens whose radius is proportional to the angle."""
+    return replace(camera, model="equidistant", distortion=(0.0,) * 4)
+
+
+def assume_camera(shape: FrameShape, is_fisheye: bool) -> Camera:
+    """Return the usual camera for frames of this shape. Its field of view spans their longer side."""
+    aspect = shape.picture[1] * shape.pixel_aspect / shape.picture[0]
+    if is_fisheye:
+        angle_deg = FISHEYE_DEG * min(aspect, 1)
+    elif aspect < 1:
+        angle_deg = 2 * np.degrees(np.arctan(aspect * np.tan(np.radians(PHONE_DEG) / 2)))
+    else:
+        angle_deg = FIELD_OF_VIEW_DEG
+    camera = camera_with_angle(shape, angle_deg, is_fisheye)
+    return replace(camera, focal_certainty=ASSUMED_FOCAL_LENGTH, distortion_certainty=ASSUMED_DISTORTION)
+
+
+def scale_camera(camera: Camera, shape: FrameShape) -> Camera | None:
+    """Scale a camera to the frames or to the picture between their bars, or return None if neither fits."""
+    if camera.size is None or camera.size == shape.size:
+        return replace(camera, size=shape.size)
+    for size in (shape.size, shape.picture):
+        stretch = size[1] / size[0] * camera.size[0] / camera.size[1]
+        # The file may describe the stored pixels or the displayed ones.
+        if min(abs(stretch - 1), abs(stretch * shape.pixel_aspect - 1)) < ASPECT_TOLERANCE:
+            pixel_map = scaling(camera.size, size)
+            pixel_map[:2, 2] += (shape.size[1] - size[1]) / 2, (shape.size[0] - size[0]) / 2
+            return camera.warped(pixel_map, shape.size)
+    return None
+
+
+def suits_size(camera: Camera) -> bool:
+    """Return whether the principal point is where a camera of this frame size has it."""
+    assert camera.size is not None
+    x, y = (camera.intrinsics[:2, 2] + 0.5) / camera.size[::-1]
+    if abs(x - 0.5) > MAX_OFF_CENTER_FRAC or not 0 < y < 1:
+        return False
+    limit = np.log(MIN_SIZE_RATIO)
+    return bool(abs(np.log(2 * x)) < limit or abs(np.log(x / y)) > limit)
