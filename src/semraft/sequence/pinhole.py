@@ -10,11 +10,11 @@ from semraft.data.frames import FramePair
 from semraft.drive.camera.state import Step
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import share
-from semraft.geometry.rectification import Rectifier
+from semraft.geometry.rectification import Field, Rectifier
 from semraft.geometry.sizes import reduced_size, resize_flow, resize_mask, shrink
 from semraft.geometry.types import CameraMotion, Hints
 from semraft.objects import Instances
-from semraft.sample import Estimate, Flow, Image, Mask
+from semraft.sample import Estimate, Image, Mask
 from semraft.scene.dense import opencv_flow
 
 BORDER_PIXELS = 60_000
@@ -66,7 +66,7 @@ class Pinhole:
             ids[free[np.abs(free - y).argmin()] if len(free) else y, x] = at + 1
         return replace(objects, ids=ids)
 
-    def rectify_flow(self, flow: Flow) -> Flow:
+    def rectify_flow(self, flow: Field) -> Field:
         """Convert a flow of the frames."""
         return flow if self._rectifier is None else self._rectifier.flow_to_pinhole(flow)
 
@@ -74,7 +74,7 @@ class Pinhole:
         """Give a motion of the frames the pinhole's matrix K."""
         return motion if self._rectifier is None else replace(motion, intrinsics=self._rectifier.intrinsics)
 
-    def restore_flow(self, flow: Flow, size: tuple[int, ...]) -> Flow:
+    def restore_flow(self, flow: Field, size: tuple[int, ...]) -> Field:
         """Convert a flow of the pinhole, which may be reduced, to the vectors of frames of this size."""
         if self._rectifier is not None:
             return self._rectifier.flow_to_frame(resize_flow(flow, self._rectifier.size))
@@ -111,7 +111,7 @@ class Pinhole:
             others["moving1"] = None if found.moving1 is None else others["scene"].moving
         return replace(found, flows=flows, **others)
 
-    def _fill_border(self, flow: Flow, image1: Image, image2: Image) -> None:
+    def _fill_border(self, flow: Field, image1: Image, image2: Image) -> None:
         """Write the flow of the pixels beyond the pinhole, with DIS started from their neighbors' flow."""
         assert self._rectifier is not None
         beyond = self._rectifier.beyond

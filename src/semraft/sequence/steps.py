@@ -25,7 +25,7 @@ from semraft.drive.objects.persistence import confirm_moving
 from semraft.drive.objects.tracks import CameraFacts, ObjectTracks, Reading, follow_objects
 from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize_mask, shrink
-from semraft.geometry.types import Scene
+from semraft.geometry.types import Region, Scene
 from semraft.inference.finishing import Keep, estimate_pair, to_full_size, with_scene, working_size
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Settings
@@ -387,7 +387,7 @@ def discover(task: Task, found: Estimate) -> Instances | None:
     return None if found.scene is None else moving_regions(found.scene.moving, task.objects)
 
 
-def _find_fixed_pixels(image1: Image, image2: Image, known: Mask | None, size: tuple[int, ...]) -> Mask:
+def _find_fixed_pixels(image1: Image, image2: Image, known: Mask | None, size: tuple[int, ...]) -> Region:
     """Return the black bars of two images and their known fixed pixels, as one mask of a height and width."""
     fixed = np.ones(image1.shape[:2], bool)
     fixed[find_picture(image1, image2)] = False

@@ -13,6 +13,7 @@ import semraft
 from semraft.cli.main import run
 from semraft.cli.predict_command import predict
 from semraft.data.frames import FramePair
+from semraft.drive.calibration.frames import FrameShape
 from semraft.drive.camera.state import Step
 from semraft.drive.camera.travel import Travel
 from semraft.drive.objects.motions import ObjectMotion
@@ -20,6 +21,7 @@ from semraft.geometry.types import CameraMotion, Hints, Scene
 from semraft.notices import SemraftWarning
 from semraft.sample import Estimate
 from semraft.sequence import steps
+from semraft.sequence.calibration.stated import state_camera
 from semraft.sequence.captions import Caption, caption_pair, draw_captions
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.options import StreamOptions
@@ -100,7 +102,7 @@ def test_wrong_options_of_the_camera(options, named, tmp_path, capsys):
 
 def test_the_lens_is_given_in_three_ways():
     def matrix(size=(100, 201), **lens):
-        return StreamOptions.from_arguments(lens).intrinsics_for(size)
+        return state_camera(StreamOptions.from_arguments(lens), FrameShape(size, size, 1.0)).intrinsics
 
     expected = [[100.5, 0, 100], [0, 100.5, 49.5], [0, 0, 1]]
     for lens in ({"field_of_view": 90}, {"intrinsics": (100.5, 100.5, 100, 49.5)}, {"intrinsics": expected}):

@@ -124,7 +124,7 @@ def _body_of(track: Track, kind: Kind, box: np.ndarray, facts: CameraFacts) -> B
 
 
 def _guess_shifts(
-    box: np.ndarray, mask: Mask, body: Body, facts: CameraFacts, flow: Flow | None
+    box: np.ndarray, mask: np.ndarray, body: Body, facts: CameraFacts, flow: Flow | None
 ) -> list[Vector]:
     """Return the shifts near which an object is searched, the most likely first."""
     if flow is not None:

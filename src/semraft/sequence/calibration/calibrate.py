@@ -183,7 +183,7 @@ def _measure_height(
         return measured
     warn(
         f"the height is undetermined by {len(heights)} sightings of whole cars within about 40 m: add a "
-        f"video that drives past parked cars, with labels that name classes, or state {option('camera_height')}"
+        f"video that drives past parked cars, with labels of classes, or state {option('camera_height')}"
     )
     return camera
 
