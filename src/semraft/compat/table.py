@@ -26,6 +26,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.clearml_session": "semraft.training.clearml_tracker",
     "semraft.step_result": "semraft.training.step_result",
     "semraft.faults": "semraft.experiments.faults",
+    "semraft.studies.ray_cluster": "semraft.engine.ray_cluster",
     "semraft.studies.catalog": "semraft.experiments.catalog",
     "semraft.studies.answer": "semraft.experiments.answer",
     "semraft.studies.divergence": "semraft.experiments.divergence",
@@ -220,8 +221,8 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.storage.records": {"parsed": "parse_json", "shaped": "validate_schema"},
     "semraft.studies.preflight": {"begun": "started_jobs"},
     "semraft.studies.runner": {
-        "KNOCK_S": "semraft.studies.ray_cluster:KNOCK_S",
-        "RETRIES": "semraft.studies.ray_cluster:RETRIES",
+        "KNOCK_S": "semraft.engine.ray_cluster:KNOCK_S",
+        "RETRIES": "semraft.engine.ray_cluster:RETRIES",
     },
     "semraft.training.session": {"MOST_IDLE_STEPS": "MAX_IDLE_STEPS"},
     "semraft.training.state": {"numbered": "checkpoint_name"},
