@@ -1,24 +1,43 @@
 """The implementation of `semraft adapt`, which fine-tunes a network on drives without ground truth."""
 
-import json
 import math
 import os
 import shutil
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 import torch
 
 from semraft import api, runtime, shipped
-from semraft.adaptation.frames import choose_stretches, copy_frames
-from semraft.adaptation.targets import MIN_PAIRS, TABLE, write_targets
+from semraft.adaptation.frames import (
+    Drive,
+    choose_stretches,
+    copied_size,
+    copy_frames,
+    list_copies,
+    original_size,
+)
+from semraft.adaptation.request import (
+    Request,
+    describe_objects,
+    describe_request,
+    read_request,
+    recorded_stretches,
+    require_same,
+    require_same_objects,
+    require_same_refinement,
+    write_refinement,
+    write_request,
+)
+from semraft.adaptation.targets import MIN_PAIRS, TABLE, refine_frames, write_tables
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
 from semraft.data.frames import WHOLE, Cut
-from semraft.inference.loading import fingerprint_of, load
+from semraft.inference.loading import load
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
 from semraft.runs.find import resolve_checkpoint
@@ -27,11 +46,11 @@ from semraft.runs.scores import read_scores
 from semraft.sample import spread
 from semraft.sequence.clips import Clip, find_videos
 from semraft.sequence.job_options import JobOptions
-from semraft.sequence.options import PathName
-from semraft.storage.atomic import write_text
-from semraft.storage.records import read_json
+from semraft.sequence.options import Intrinsics, PathName
 
-TARGETS, REQUEST = "targets", "request.json"
+TARGETS = "targets"
+CPU_PAIRS = 600
+GPU_PAIRS = 4000
 MIN_GAIN = 0.1
 """Both scores must fall by this fraction. A network that lost accuracy on real scenes can keep either one."""
 
@@ -61,6 +80,12 @@ def adapt(
     seed: int = 0,
     device: str = "auto",
     max_minutes: float = math.inf,
+    mask: PathName | np.ndarray | None = None,
+    intrinsics: Intrinsics | None = None,
+    field_of_view: float | None = None,
+    camera_height: float | None = None,
+    frames_per_s: float | None = None,
+    track: int | None = None,
 ) -> Adaptation:
     """Fine-tune a network on drives without ground truth, as `semraft adapt` does.
 
@@ -75,11 +100,18 @@ def adapt(
             are used in the targets and in the loss.
         object_options: How the objects are read or detected.
         steps: Number of training steps. 0 only makes the targets. The default suits the device.
-        pairs: Use about this many pairs, spread over the drives. Default: 600 on a CPU and 4000 on a GPU.
-        cut: For videos, the frames to use.
+        pairs: Use about this many pairs, spread over the drives. Default: those that `out` already has, or
+            else 600 on a CPU and 4000 on a GPU.
+        cut: The frames to use, as for `predict_files`.
         seed: The seed of the training run.
         device: "auto", "cpu", "cuda" or "cuda:N".
         max_minutes: Save a checkpoint and raise `OutOfTime` after this many minutes of training.
+        mask: The parts that are fixed to the camera in all drives, as for `predict_files`.
+        intrinsics: The lens of all drives, as for `Stream`.
+        field_of_view: The lens of all drives, as for `Stream`.
+        camera_height: The camera's height, as for `Stream`.
+        frames_per_s: The frame rate of all drives. Default: from the times that each states.
+        track: The video track, counted from 0. Default: the main track.
 
     Raises:
         ValueError: The drives have too few usable pairs, or `out` holds something else.
@@ -92,23 +124,24 @@ def adapt(
     for name, value, least in (("steps", steps, 0), ("pairs", pairs, MIN_PAIRS), ("seed", seed, 0)):
         if value is not None and value < least:
             raise ValueError(f"{option(name)} is {value}: expected {least} or more")
-    run, where = Path(out).expanduser(), runtime.choose_training_device(device)
+    run = Path(out).expanduser()
+    options = JobOptions.from_arguments(locals(), out=run, objects=None)
+    where = runtime.choose_training_device(device)
     weights = os.fspath(weights) or shipped.DEFAULT
-    clips = _open_clips(_as_list(drives), _as_list(objects), JobOptions(out=run, cut=cut))
+    clips = _open_clips(_as_list(drives), _as_list(objects), options)
     network = load(weights, device=where)
     if weights in shipped.shipped_names():
         warn(
             f"the included weights gain little: the public ones gain most ({option('weights', 'raft-small')})"
         )
-    pairs = pairs or (600 if where.type == "cpu" else 4000)
-    _prepare(network, clips, run, pairs, object_options or ObjectOptions(), where)
+    _prepare(network, _choose_pairs(clips, run, pairs, options, where), run, options)
     if steps == 0:
         return Adaptation(run)
     config = _configure(network, run / TARGETS, where, steps)
     # A run's last checkpoint may change later, but the record must name what this run started from.
     start = str(resolve_checkpoint(Path(weights))) if Path(weights).is_dir() else weights
-    options = {"model": {"weights": start}, "seed": seed, "device": device}
-    api.train(config, run, resume=True, max_minutes=max_minutes, **options)  # type: ignore[arg-type]
+    changes = {"model": {"weights": start}, "seed": seed, "device": device}
+    api.train(config, run, resume=True, max_minutes=max_minutes, **changes)  # type: ignore[arg-type]
     return _judge(run)
 
 
@@ -134,54 +167,79 @@ def _open_clips(drives: list[str], objects: list[str], options: JobOptions) -> l
     return clips
 
 
-def _prepare(
-    network: FlowNetwork,
-    clips: list[tuple[Clip, str]],
-    run: Path,
-    pairs: int,
-    options: ObjectOptions,
-    device: torch.device,
-) -> None:
+def _choose_pairs(
+    clips: list[tuple[Clip, str]], run: Path, pairs: int | None, options: JobOptions, device: torch.device
+) -> list[Drive]:
+    """Choose the pairs of each input. By default a folder keeps its own, so that it serves on any device."""
+    recorded = read_request(run / TARGETS)
+    if pairs is None and recorded is not None and len(recorded["pairs"]) == len(clips):
+        stretches = recorded_stretches(recorded)
+    else:
+        default = CPU_PAIRS if device.type == "cpu" else GPU_PAIRS
+        stretches = choose_stretches([clip.found for clip, _ in clips], pairs or default)
+    return [
+        Drive(clip, chosen, objects, options.object_options, device)
+        for (clip, objects), chosen in zip(clips, stretches, strict=True)
+    ]
+
+
+def _prepare(network: FlowNetwork, drives: list[Drive], run: Path, options: JobOptions) -> None:
     """Make the targets, or what an interrupted call with the same request has left to do."""
     root = run / TARGETS
-    stretches = choose_stretches([clip.found for clip, _ in clips], pairs)
-    request: dict[str, Any] = {
-        "drives": [[[file.name, file.stat().st_size] for file in clip.files] for clip, _ in clips],
-        "pairs": repr((stretches, clips[0][0].cut)),
-        "objects": [source and f"{Path(source).name} {options}" for _, source in clips],
-        "weights": fingerprint_of(network),
-    }
-    if (root / REQUEST).exists():
-        recorded = read_json(root / REQUEST, dict)
-        if other := [name for name, value in request.items() if recorded.get(name) != value]:
-            raise ValueError(
-                f"{run} was started with other {other[0]}: delete it, or choose another {option('out')}"
-            )
+    request = describe_request(network, drives, options)
+    if (recorded := read_request(root)) is not None:
+        require_same(run, recorded, request)
+        require_same_objects(run, recorded, drives)
     elif any(path.name not in (LOCK, TARGETS) or any(path.glob("[!.]*")) for path in run.glob("*")):
         raise ValueError(f"{run} is not empty: choose another {option('out')}")
+    else:
+        request["objects"] = describe_objects(drives)
     if (root / TABLE).exists():
+        require_same_refinement(run, root, options)
         return
     with lock_run(run):
         root.mkdir(exist_ok=True)
-        for number, ((clip, source), chosen) in enumerate(zip(clips, stretches, strict=True)):
-            folder, unfinished = root / f"{number:03d}", root / ".copying"
-            if not folder.exists():
-                for notice in filter(None, (clip.found.gaps, *clip.found.notices)):
-                    warn(notice)
-                shutil.rmtree(unfinished, ignore_errors=True)
-                unfinished.mkdir()
-                copy_frames(clip, chosen, unfinished, source, options, device)
-                # Until a drive has been copied, a wrong option can still be corrected.
-                write_text(root / REQUEST, json.dumps(request))
-                unfinished.rename(folder)
+        for number, drive in enumerate(drives):
+            if not (folder := root / f"{number:03d}").exists():
+                _copy_drive(drive, folder, request)
         inform(f"making the targets in {root}")
-        # DIS refines to as good a flow as a small network does. Larger networks must teach themselves.
-        write_targets(network, root, fast=network.arch in ("small", "tiny"))
+        folders = []
+        for number in range(len(drives)):
+            for folder in list_copies(root / f"{number:03d}"):
+                refine_frames(network, folder, _options_of_copies(options, folder))
+                folders.append(folder)
+        # Until the tables are written, a wrong mask or camera can still be corrected.
+        write_refinement(root, options)
+        write_tables(root, folders)
+
+
+def _copy_drive(drive: Drive, folder: Path, request: Request) -> None:
+    """Copy a drive atomically. Until the first one has been copied, a wrong option can still be corrected."""
+    for notice in filter(None, (drive.clip.found.gaps, *drive.clip.found.notices)):
+        warn(notice)
+    unfinished = folder.with_name(".copying")
+    shutil.rmtree(unfinished, ignore_errors=True)
+    unfinished.mkdir()
+    copy_frames(drive, unfinished)
+    write_request(folder.parent, request)
+    unfinished.rename(folder)
+
+
+def _options_of_copies(options: JobOptions, folder: Path) -> JobOptions:
+    """Describe the camera for the reduced frames in a folder."""
+    if options.intrinsics is None:
+        return options
+    size = original_size(folder)
+    reduced = copied_size(size)
+    x, y = reduced[1] / size[1], reduced[0] / size[0]
+    scaling = np.array([[x, 0, (x - 1) / 2], [0, y, (y - 1) / 2], [0, 0, 1]])
+    return replace(options, intrinsics=scaling @ options.intrinsics)
 
 
 def _configure(network: FlowNetwork, root: Path, device: torch.device, steps: int | None) -> RunConfig:
     """Fit the recipe `files-adapt` to the device, the network and the size of the frames."""
-    config, dataset = RECIPES["files-adapt"].config, api.open_dataset("files", root)
+    config = RECIPES["files-adapt"].config
+    dataset = api.open_dataset("files", root)
     if device.type != "cpu":
         config = changed(
             config, optim={"steps": 3000, "batch": 4}, model={"recompute": "auto"}, num_updates=12

@@ -1,88 +1,203 @@
 """Choose the pairs of some drives, and copy their frames and objects at a size that suits training."""
 
+import json
 import math
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
 from itertools import accumulate, pairwise
 from pathlib import Path
+from typing import NamedTuple
 
 import cv2
 import numpy as np
 import torch
 from tqdm import tqdm
 
+from semraft.adaptation.held_out import Moment, Span
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.frames.reading import pairs_at
+from semraft.data.frames.sequences import numbered_pairs
 from semraft.data.labels.class_table import COMMON
 from semraft.data.labels.taxonomy import PALETTE
 from semraft.notices import warn
 from semraft.objects import Instances, ObjectOptions, ObjectSource, Tracker, open_objects
 from semraft.objects.labeling.class_names import common_class
 from semraft.ops.classes import THINGS
-from semraft.sample import IGNORE_LABEL, spread
+from semraft.sample import IGNORE_LABEL, Image, spread
 from semraft.sequence.clips import Clip
+from semraft.storage.atomic import write_text
+from semraft.storage.records import read_json, validate_schema
 
 MAX_SIDE_PX = 1280
 """Larger frames are reduced, so that a training crop shows enough of the scene."""
 STRETCH_PAIRS = 25
 """Long drives are sampled in stretches, because the refinement learns from consecutive pairs."""
+TIMES = "times.txt"
+"""The file beside the copied frames from which a job reads their times."""
+MOMENTS = "moments.json"
+"""The file beside the copied frames with the `Moment` of each pair, by the name of its first copy."""
 
 
-def choose_stretches(inputs: Sequence[FramePairs], most_pairs: int) -> list[list[tuple[int, range]]]:
-    """Spread about `most_pairs` pairs over the inputs, as each one's sequence numbers and pair ranges."""
-    stretches = [
-        (number, sequence, range(start, min(start + STRETCH_PAIRS, stop)))
-        for number, found in enumerate(inputs)
-        for sequence, (first, stop) in enumerate(
-            pairwise(accumulate(found.lengths or [found.count], initial=0))
-        )
-        for start in range(first, stop, STRETCH_PAIRS)
-    ]
+class Stretch(NamedTuple):
+    """Consecutive pairs of one sequence of an input, by their indices in the input."""
+
+    sequence: int
+    start: int
+    stop: int
+
+
+@dataclass(frozen=True)
+class Drive:
+    """An input, the pairs that are chosen from it, and its objects."""
+
+    clip: Clip
+    stretches: Sequence[Stretch]
+    objects: str = ""
+    object_options: ObjectOptions = ObjectOptions()
+    device: torch.device | str = "cpu"
+
+    @cached_property
+    def source(self) -> ObjectSource | None:
+        """The source of the objects, or None if there are none or no pair can be read."""
+        if not self.objects or (first := next(self.clip.found.pairs, None)) is None:
+            return None
+        frames = self.clip.frames(first.image1.shape[:2])
+        return open_objects(self.objects, frames, self.object_options, self.device)
+
+
+def choose_stretches(inputs: Sequence[FramePairs], most_pairs: int) -> list[list[Stretch]]:
+    """Spread about `most_pairs` pairs over the inputs, and return the stretches of each."""
+    stretches = []
+    for number, found in enumerate(inputs):
+        ends = accumulate(found.lengths or [found.count], initial=0)
+        for sequence, (first, stop) in enumerate(pairwise(ends)):
+            for start in range(first, stop, STRETCH_PAIRS):
+                stretches.append((number, Stretch(sequence, start, min(start + STRETCH_PAIRS, stop))))
     fraction = most_pairs / sum(found.count for found in inputs)
     chosen = spread(stretches, math.ceil(fraction * len(stretches)))
-    return [[(sequence, pairs) for of, sequence, pairs in chosen if of == at] for at in range(len(inputs))]
+    return [[stretch for of, stretch in chosen if of == number] for number in range(len(inputs))]
 
 
-def copy_frames(
-    clip: Clip,
-    stretches: Sequence[tuple[int, range]],
-    out: Path,
-    objects: str,
-    options: ObjectOptions,
-    device: torch.device,
-) -> None:
-    """Write the folders `frames`, and with objects `labels`, below one folder for each camera and size."""
-    source: ObjectSource | None = None
-    tracker, last, number = Tracker(), ("", out), 0
-    for sequence, pair in _read_stretches(clip, stretches):
+def copy_frames(drive: Drive, out: Path) -> None:
+    """Write the frames, their times and their labels below one folder for each camera and size."""
+    numbers = _numbers_in_names(drive.clip.found)
+    tracker = Tracker()
+    copies: dict[Path, _Copies] = {}
+    for sequence, pair in _read_stretches(drive):
         height, width = pair.image1.shape[:2]
-        scale = min(1.0, MAX_SIDE_PX / max(height, width))
-        size, folder = (round(width * scale), round(height * scale)), out / f"{sequence}-{width}x{height}"
-        new = [pair.image2]
-        if (pair.name, folder) != last:  # A skipped number keeps the frames around a gap from forming a pair.
-            new, number = [pair.image1, pair.image2], number + 1
+        folder = out / f"{sequence}-{width}x{height}"
+        if folder not in copies:
+            copies[folder] = _Copies(folder)
+        copy = copies[folder]
+        if not copy.continues_with(pair):
             tracker.reset()
-        (folder / "frames").mkdir(parents=True, exist_ok=True)
-        for image in new:
-            number += 1
-            write_image(
-                folder / f"frames/{number:06d}.png", cv2.resize(image, size, interpolation=cv2.INTER_AREA)
-            )
-        last = pair.name2, folder
-        if objects:
-            source = source or open_objects(objects, clip.frames((height, width)), options, device)
-            _write_labels(
-                folder / "labels", number - 1, tracker.follow(source, pair.source, pair.image1), size
-            )
-    if source is not None:
-        source.finish()
+        number = copy.add(pair, _find_moment(pair, numbers))
+        if drive.source is not None:
+            found = tracker.follow(drive.source, pair.source, pair.image1)
+            _write_labels(folder / "labels", number, found, copy.size)
+    for copy in copies.values():
+        copy.write_times()
+    if copies and drive.source is not None:
+        drive.source.finish()
 
 
-def _read_stretches(clip: Clip, stretches: Sequence[tuple[int, range]]) -> Iterator[tuple[int, FramePair]]:
-    with tqdm(total=sum(len(pairs) for _, pairs in stretches), desc=clip.name, unit="pair") as progress:
-        lost = progress.total
-        for sequence, pairs in stretches:
-            for pair in pairs_at(clip.found, clip.cut, pairs.start, len(pairs)):
+def list_copies(out: Path) -> list[Path]:
+    """Return the folders that `copy_frames` has written."""
+    return sorted(frames.parent for frames in out.glob("*/frames"))
+
+
+def original_size(folder: Path) -> tuple[int, int]:
+    """Return the height and width that the frames in a folder of `copy_frames` have in their input."""
+    width, height = folder.name.partition("-")[2].split("x")
+    return int(height), int(width)
+
+
+def copied_size(size: tuple[int, int]) -> tuple[int, int]:
+    """Return the height and width of the copies of frames."""
+    scale = min(1.0, MAX_SIDE_PX / max(size))
+    return round(size[0] * scale), round(size[1] * scale)
+
+
+class _Copies:
+    """The reduced frames of one camera. A number is skipped at a gap, so that no pair spans it."""
+
+    def __init__(self, folder: Path) -> None:
+        height, width = copied_size(original_size(folder))
+        self.size = width, height
+        self._folder = folder
+        self._times_s: list[float | None] = [None]
+        """The time of each number so far."""
+        self._moments: dict[str, Moment] = {}
+        self._last_name: str | None = None
+        (folder / "frames").mkdir(parents=True)
+
+    def continues_with(self, pair: FramePair) -> bool:
+        """Return whether a pair starts with the last copied frame."""
+        return pair.name == self._last_name
+
+    def add(self, pair: FramePair, moment: Moment) -> int:
+        """Copy the new frames of a pair, and return the number of its first frame."""
+        if not self.continues_with(pair):
+            self._times_s.append(None)
+            self._write(pair.image1, pair.time_s)
+        number = len(self._times_s) - 1
+        self._write(pair.image2, _end_s(pair))
+        self._moments[f"{number:06d}"] = moment
+        self._last_name = pair.name2
+        return number
+
+    def _write(self, image: Image, time_s: float | None) -> None:
+        reduced = cv2.resize(image, self.size, interpolation=cv2.INTER_AREA)
+        write_image(self._folder / f"frames/{len(self._times_s):06d}.png", reduced)
+        self._times_s.append(time_s)
+
+    def write_times(self) -> None:
+        """Write `MOMENTS`, and `TIMES` if the input has times."""
+        write_text(self._folder / MOMENTS, json.dumps(self._moments))
+        if any(self._times_s):
+            lines = ("\n" if time_s is None else f"{time_s:.9f}\n" for time_s in self._times_s)
+            write_text(self._folder / TIMES, "".join(lines))
+
+
+def read_moments(folder: Path) -> dict[str, Moment]:
+    """Return the moment of each pair of a folder of `copy_frames`, by the name of its first copy."""
+    if (folder / MOMENTS).exists():
+        stored = read_json(folder / MOMENTS, dict)
+        return {name: validate_schema(folder / MOMENTS, moment, Moment) for name, moment in stored.items()}
+    # Release 0.4.0 kept only the order of the frames.
+    names = sorted(frame.stem for frame in folder.glob("frames/*.png"))
+    return {name: Moment(name, {"number": (at, at + 1)}) for at, name in enumerate(names)}
+
+
+def _end_s(pair: FramePair) -> float | None:
+    return None if pair.time_s is None or pair.duration_s is None else pair.time_s + pair.duration_s
+
+
+def _numbers_in_names(found: FramePairs) -> dict[Path, int]:
+    sequences = numbered_pairs(list(found.names))
+    return {frame.path: frame.number for pairs in sequences for pair in pairs for frame in pair}
+
+
+def _find_moment(pair: FramePair, numbers: dict[Path, int]) -> Moment:
+    """Return when a pair was taken. The numbers in names stay the same if a camera lacks some frames."""
+    spans: dict[str, Span] = {}
+    if pair.time_s is not None and (end_s := _end_s(pair)) is not None:
+        spans["seconds"] = pair.origin_s + pair.time_s, pair.origin_s + end_s
+    if isinstance(pair.source, int):
+        spans = spans or {"number": (pair.source, pair.source + 1)}
+    elif pair.source in numbers and pair.file2 in numbers:
+        spans["number"] = numbers[pair.source], numbers[pair.file2]
+    return Moment(Path(pair.name).name, spans)
+
+
+def _read_stretches(drive: Drive) -> Iterator[tuple[int, FramePair]]:
+    clip = drive.clip
+    lost = sum(stretch.stop - stretch.start for stretch in drive.stretches)
+    with tqdm(total=lost, desc=clip.name, unit="pair") as progress:
+        for sequence, start, stop in drive.stretches:
+            for pair in pairs_at(clip.found, clip.cut, start, stop - start):
                 lost -= 1
                 progress.update()
                 yield sequence, pair

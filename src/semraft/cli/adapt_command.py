@@ -7,6 +7,7 @@ from typing import Annotated
 from tyro.conf import Positional, arg
 
 from semraft.cli import fast_imports
+from semraft.cli.camera_options import CameraHeight, FieldOfView, FixedMask, FramesPerS, Intrinsics, Track
 from semraft.cli.frame_options import Every, FrameRange, ObjectFlags, object_options, video_cut
 from semraft.cli.options import Device, LabelTable, require_output_folder
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
@@ -31,11 +32,17 @@ def adapt(
     label_table: LabelTable = None,
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
+    mask: FixedMask = None,
+    intrinsics: Intrinsics = None,
+    field_of_view: FieldOfView = None,
+    camera_height: CameraHeight = None,
+    frames_per_s: FramesPerS = None,
+    track: Track = None,
 ) -> None:
     """Fine-tune a network on your drives, without ground truth.
 
     The network learns the flow that scene geometry refines, and the result is an ordinary run. The same
-    command resumes it.
+    command resumes it. The mask and the camera apply to all drives.
 
     Args:
         drives: Videos, folders of frames, or folders of videos.
@@ -43,7 +50,8 @@ def adapt(
         weights: The initial weights: a name from `semraft weights`, a file or a run. The public weights, such
             as raft-small, gain most. Default: the included weights.
         steps: Number of training steps. 0 only makes the targets. The default suits the device.
-        pairs: Use about this many pairs, spread over the drives. Default: 600 on a CPU and 4000 on a GPU.
+        pairs: Use about this many pairs, spread over the drives. Default: those that the folder already
+            has, or else 600 on a CPU and 4000 on a GPU.
         seed: The seed of the training run.
         max_minutes: Save a checkpoint after this many minutes of training, and exit with code 75.
         objects: The objects of all drives or of each, as for `semraft predict`. They are used in the targets
@@ -54,7 +62,8 @@ def adapt(
         from semraft.adaptation.adapt import adapt as adapt_network
 
     require_output_folder(out)
-    options = object_options(min(objects, default=""), reading, label_table, model, mask_model)
+    source = "detect" if "detect" in objects else max(objects, default="")
+    options = object_options(source, reading, label_table, model, mask_model)
     result = adapt_network(
         drives,
         out,
@@ -67,6 +76,12 @@ def adapt(
         seed=seed,
         device=device,
         max_minutes=max_minutes,
+        mask=mask,
+        intrinsics=intrinsics,
+        field_of_view=field_of_view,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        track=track,
     )
     if result.held_out_fl is None or result.synthetic_fl is None:
         print(f"targets: {out / TARGETS}")
