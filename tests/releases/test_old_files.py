@@ -190,10 +190,22 @@ def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
 
 
 @pytest.mark.parametrize("written", RELEASES[3:], indirect=True)
-def test_the_tables_of_a_finished_job_keep_their_rows_and_columns(written):
+def test_a_finished_job_stays_finished(written, capsys):
+    jobs = {"job-finished": JOB, "job-drive": DRIVE_JOB}
+    for folder in filter(Path.exists, map(Path, jobs)):
+        before = {file: file.read_bytes() for file in folder.glob("[!.]*")}
+        run(f"predict {written}/drive --out {folder} {jobs[folder.name]}")
+        notices = capsys.readouterr().err
+        assert "--restart would predict them again" in notices
+        assert "cannot be checked" not in notices
+        assert {file: file.read_bytes() for file in folder.glob("[!.]*")} == before
+
+
+@pytest.mark.parametrize("written", RELEASES[3:], indirect=True)
+def test_the_tables_of_a_restarted_job_keep_their_rows_and_columns(written):
     kept = {"pairs": ("name", "frame", "time_s"), "objects": ("name", "id", "left", "top", "right", "bottom")}
     before = {table: rows_of(f"job-finished/drive_{table}.csv") for table in kept}
-    run(f"predict {written}/drive --out job-finished {JOB}")
+    run(f"predict {written}/drive --out job-finished {JOB} --restart")
     for table, columns in kept.items():
         old, new = before[table], rows_of(f"job-finished/drive_{table}.csv")
         assert len(old) == JOB_FRAMES - 1
