@@ -9,18 +9,20 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import numpy as np
 import pytest
 import torch
 
-from semraft.config import ModelConfig
+from semraft.config import ModelConfig, load_config
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import write_image
 from semraft.models.memory import KEPT_BYTES_PX
 from semraft.models.weights import build_model
 from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
+from tests.releases.write_files import small_adaptation
 
 pytestmark = [pytest.mark.extended, needs_stand_in]
 SMALL = (
@@ -339,3 +341,41 @@ def test_tensors_of_the_cpu_are_refused_where_cuda_refuses_them(told: Told) -> N
         """
     )
     assert all(refused.values()), refused
+
+
+def test_adapt_trains_there_and_takes_the_targets_of_a_cpu(told: Told, tmp_path: Path) -> None:
+    """The first program is the part `adapt` of `make gpu-check`."""
+    rows = told(
+        f"""
+        from benchmarks.tools.gpu_check import __main__ as check, adapting, setting
+        from tests.releases.write_files import small_adaptation
+
+        options = check.parsed(["--out", "{tmp_path}", "--device", "standin", "--small", "--seconds", "1e6"])
+        with small_adaptation():
+            rows = list(adapting.measure(setting.Setting.of(options)))
+        print()
+        print(json.dumps(rows))
+        """
+    )
+    assert 0 < rows[1]["held-out Fl after"] < 100
+    root = tmp_path / "adapt"
+    config = load_config(root / "run/config.json")
+    assert (config.optim.batch, [term.name for term in config.loss.terms]) == (4, ["signed-distance"])
+    command = ("adapt", str(root / "frames"), "--out", str(root / "here"), "--steps", "0")
+    with (
+        small_adaptation(),
+        patch("semraft.adaptation.adapt.CPU_PAIRS", 5),
+        patch("semraft.adaptation.frames.STRETCH_PAIRS", 5),
+    ):
+        semraft(*command, "--device", "cpu")
+    code = told(
+        f"""
+        from tests.releases.write_files import small_adaptation
+
+        with small_adaptation():
+            code = run({(*command, "--device", "standin")})
+        print()
+        print(code)
+        """
+    )
+    assert code == 0

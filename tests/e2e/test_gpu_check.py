@@ -22,7 +22,7 @@ pytestmark = pytest.mark.extended
 
 ONLY_ON_A_GPU = ("tests", "compiled")
 """The parts that the simulated device cannot run. torch.compile takes minutes on a CPU."""
-SLOW = ("lookups", "resume", "compiled", "speed", "feeding")
+SLOW = ("lookups", "resume", "compiled", "speed", "adapt", "feeding")
 """The parts that take too long to repeat on the CPU device."""
 
 

@@ -12,5 +12,6 @@ bandwidth and 80 % of its arithmetic throughput.
 - steps: A bfloat16 step of RAFT large at 6 x 288x960 takes 0.9 to 1.2 times torchvision's time, with one
   synchronization.
 - resume: The resumed run is bit-identical with `--deterministic`.
+- adapt: The held-out Fl falls.
 - feeding: 16 workers deliver 100 to 160 samples per second from 1080p JPEG files.
 """

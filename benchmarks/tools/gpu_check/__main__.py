@@ -59,6 +59,9 @@ PARTS = {
     "resume": Part(
         module="resuming", share=0.15, about="Compares a killed and resumed run with an uninterrupted run."
     ),
+    "adapt": Part(
+        module="adapting", share=0.3, about="Makes the targets of a rendered drive, and trains on them."
+    ),
     "feeding": Part(
         module="feeding",
         share=0.15,
