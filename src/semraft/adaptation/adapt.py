@@ -4,7 +4,6 @@ import math
 import os
 import shutil
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,10 +14,8 @@ from semraft import api, runtime, shipped
 from semraft.adaptation.frames import (
     Drive,
     choose_stretches,
-    copied_size,
     copy_frames,
     list_copies,
-    original_size,
 )
 from semraft.adaptation.request import (
     Request,
@@ -37,6 +34,7 @@ from semraft.config import RunConfig, changed, with_terms
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
 from semraft.data.frames import WHOLE, Cut
+from semraft.geometry.camera import Camera
 from semraft.inference.loading import load
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
@@ -81,8 +79,10 @@ def adapt(
     device: str = "auto",
     max_minutes: float = math.inf,
     mask: PathName | np.ndarray | None = None,
+    camera: PathName | Camera | None = None,
     intrinsics: Intrinsics | None = None,
     field_of_view: float | None = None,
+    fisheye: bool = False,
     camera_height: float | None = None,
     frames_per_s: float | None = None,
     track: int | None = None,
@@ -107,8 +107,10 @@ def adapt(
         device: "auto", "cpu", "cuda" or "cuda:N".
         max_minutes: Save a checkpoint and raise `OutOfTime` after this many minutes of training.
         mask: The parts that are fixed to the camera in all drives, as for `predict_files`.
+        camera: The camera of all drives, as for `predict_files`. By default each drive finds its own.
         intrinsics: The lens of all drives, as for `Stream`.
         field_of_view: The lens of all drives, as for `Stream`.
+        fisheye: The lens of all drives, as for `Stream`.
         camera_height: The camera's height, as for `Stream`.
         frames_per_s: The frame rate of all drives. Default: from the times that each states.
         track: The video track, counted from 0. Default: the main track.
@@ -204,9 +206,9 @@ def _prepare(network: FlowNetwork, drives: list[Drive], run: Path, options: JobO
                 _copy_drive(drive, folder, request)
         inform(f"making the targets in {root}")
         folders = []
-        for number in range(len(drives)):
+        for number, drive in enumerate(drives):
             for folder in list_copies(root / f"{number:03d}"):
-                refine_frames(network, folder, _options_of_copies(options, folder))
+                refine_frames(network, drive, folder, options)
                 folders.append(folder)
         # Until the tables are written, a wrong mask or camera can still be corrected.
         write_refinement(root, options)
@@ -223,17 +225,6 @@ def _copy_drive(drive: Drive, folder: Path, request: Request) -> None:
     copy_frames(drive, unfinished)
     write_request(folder.parent, request)
     unfinished.rename(folder)
-
-
-def _options_of_copies(options: JobOptions, folder: Path) -> JobOptions:
-    """Describe the camera for the reduced frames in a folder."""
-    if options.intrinsics is None:
-        return options
-    size = original_size(folder)
-    reduced = copied_size(size)
-    x, y = reduced[1] / size[1], reduced[0] / size[0]
-    scaling = np.array([[x, 0, (x - 1) / 2], [0, y, (y - 1) / 2], [0, 0, 1]])
-    return replace(options, intrinsics=scaling @ options.intrinsics)
 
 
 def _configure(network: FlowNetwork, root: Path, device: torch.device, steps: int | None) -> RunConfig:

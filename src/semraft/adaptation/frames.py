@@ -86,10 +86,9 @@ def copy_frames(drive: Drive, out: Path) -> None:
     tracker = Tracker()
     copies: dict[Path, _Copies] = {}
     for sequence, pair in _read_stretches(drive):
-        height, width = pair.image1.shape[:2]
-        folder = out / f"{sequence}-{width}x{height}"
+        folder = out / _folder_name(sequence, pair)
         if folder not in copies:
-            copies[folder] = _Copies(folder)
+            copies[folder] = _Copies(folder, *pair.image1.shape[:2])
         copy = copies[folder]
         if not copy.continues_with(pair):
             tracker.reset()
@@ -108,24 +107,32 @@ def list_copies(out: Path) -> list[Path]:
     return sorted(frames.parent for frames in out.glob("*/frames"))
 
 
-def original_size(folder: Path) -> tuple[int, int]:
-    """Return the height and width that the frames in a folder of `copy_frames` have in their input."""
-    width, height = folder.name.partition("-")[2].split("x")
-    return int(height), int(width)
+def first_original(drive: Drive, folder: Path) -> FramePair:
+    """Return the first pair of the input that has the camera and the size of a folder of `copy_frames`."""
+    clip = drive.clip
+    sequence = int(folder.name.partition("-")[0])
+    starts = [
+        clip.sequences[sequence].start,
+        *(one.start for one in drive.stretches if one.sequence == sequence),
+    ]
+    for start in starts:
+        for pair in pairs_at(clip.found, clip.cut, start, STRETCH_PAIRS):
+            if _folder_name(sequence, pair) == folder.name:
+                return pair
+    raise ValueError(f"{clip.inputs[0]} has changed since {folder} was copied from it: delete that run")
 
 
-def copied_size(size: tuple[int, int]) -> tuple[int, int]:
-    """Return the height and width of the copies of frames."""
-    scale = min(1.0, MAX_SIDE_PX / max(size))
-    return round(size[0] * scale), round(size[1] * scale)
+def _folder_name(sequence: int, pair: FramePair) -> str:
+    height, width = pair.image1.shape[:2]
+    return f"{sequence}-{width}x{height}"
 
 
 class _Copies:
     """The reduced frames of one camera. A number is skipped at a gap, so that no pair spans it."""
 
-    def __init__(self, folder: Path) -> None:
-        height, width = copied_size(original_size(folder))
-        self.size = width, height
+    def __init__(self, folder: Path, height: int, width: int) -> None:
+        scale = min(1.0, MAX_SIDE_PX / max(height, width))
+        self.size = round(width * scale), round(height * scale)
         self._folder = folder
         self._times_s: list[float | None] = [None]
         """The time of each number so far."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.adaptation.frames import read_moments
+from semraft.adaptation.frames import Drive, first_original, read_moments
 from semraft.adaptation.held_out import Moment, choose_held_out
 from semraft.config.formats import FORMATS
 from semraft.config.label_models import ObjectOptions
@@ -24,6 +24,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import inform
 from semraft.ops.classes import BACKGROUND, CLASSES, THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass, spread
+from semraft.sequence.calibration.automatic import find_camera
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.predict_files import run_jobs
 from semraft.storage.atomic import write_text
@@ -55,8 +56,9 @@ class _Target(NamedTuple):
     is_moving: bool
 
 
-def refine_frames(network: FlowNetwork, folder: Path, options: JobOptions) -> None:
-    """Predict the flow of a folder that `copy_frames` wrote, with the user's options for those frames."""
+def refine_frames(network: FlowNetwork, drive: Drive, folder: Path, options: JobOptions) -> None:
+    """Predict the flow of a folder that `copy_frames` wrote, as a job with these options sees the drive."""
+    first = first_original(drive, folder)
     labels = folder / "labels"
     options = replace(
         options,
@@ -66,6 +68,12 @@ def refine_frames(network: FlowNetwork, folder: Path, options: JobOptions) -> No
         # DIS refines to as good a flow as a small network does. Larger networks must teach themselves.
         fast=network.arch in ("small", "tiny"),
         objects=str(labels) if labels.is_dir() else "",
+        mask=options.mask_for(first.image1.shape),
+        # Only the input has its calibration files, its pixels' aspect and all of its turns.
+        camera=find_camera(drive.clip, first, options, is_drive=True),
+        intrinsics=None,
+        field_of_view=None,
+        fisheye=False,
         # The copies are the selected frames, and have their times and their labels beside them.
         object_options=ObjectOptions(),
         cut=WHOLE,

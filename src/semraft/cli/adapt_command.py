@@ -7,7 +7,16 @@ from typing import Annotated
 from tyro.conf import Positional, arg
 
 from semraft.cli import fast_imports
-from semraft.cli.camera_options import CameraHeight, FieldOfView, FixedMask, FramesPerS, Intrinsics, Track
+from semraft.cli.camera_options import (
+    CameraFile,
+    CameraHeight,
+    FieldOfView,
+    Fisheye,
+    FixedMask,
+    FramesPerS,
+    Intrinsics,
+    Track,
+)
 from semraft.cli.frame_options import Every, FrameRange, ObjectFlags, object_options, video_cut
 from semraft.cli.options import Device, LabelTable, require_output_folder
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
@@ -33,8 +42,10 @@ def adapt(
     model: LabelModel = DETECTOR,
     mask_model: MaskModel = MASK_MODEL,
     mask: FixedMask = None,
+    camera: CameraFile = None,
     intrinsics: Intrinsics = None,
     field_of_view: FieldOfView = None,
+    fisheye: Fisheye = False,
     camera_height: CameraHeight = None,
     frames_per_s: FramesPerS = None,
     track: Track = None,
@@ -77,8 +88,10 @@ def adapt(
         device=device,
         max_minutes=max_minutes,
         mask=mask,
+        camera=camera,
         intrinsics=intrinsics,
         field_of_view=field_of_view,
+        fisheye=fisheye,
         camera_height=camera_height,
         frames_per_s=frames_per_s,
         track=track,

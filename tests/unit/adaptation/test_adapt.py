@@ -2,6 +2,8 @@
 
 import csv
 import json
+from inspect import signature
+from typing import Annotated, get_origin, get_type_hints
 from unittest.mock import Mock
 
 import cv2
@@ -11,6 +13,7 @@ import pytest
 import semraft
 from semraft.adaptation import adapt as module
 from semraft.adaptation import frames, targets
+from semraft.cli import adapt_command, camera_options
 from semraft.cli.main import run
 from semraft.config import changed, load_config
 from semraft.config.formats import FORMATS
@@ -19,8 +22,10 @@ from semraft.config.recipes import RECIPES, Recipe, retaining_start
 from semraft.data.files.pictures import read_ids, write_ids, write_mask
 from semraft.data.frames import FramePairs, frame_pairs
 from semraft.data.labels.class_table import COMMON
+from semraft.drive.calibration.camera_file import write_camera
 from semraft.sequence.clips import Clip
 from semraft.sequence.job_options import JobOptions
+from semraft.sequence.steps import Steps
 from semraft.storage.spreadsheet import format_csv
 from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
 
@@ -307,3 +312,36 @@ def test_the_mask_reaches_the_targets_and_can_be_corrected_until_they_are_made(t
     capsys.readouterr()
     assert run(command) == 2
     assert "--mask" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "lens", ["--intrinsics 40 44 23.5 15.5", "--camera", "--field-of-view 110 --fisheye"]
+)
+def test_the_reduced_copies_are_refined_with_the_camera_of_the_drive(tmp_path, monkeypatch, lens):
+    """The half-sized copies have half of the focal lengths that `predict` uses for the frames themselves."""
+    cameras = []
+
+    def use_camera(steps, camera):
+        cameras.append(camera)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(frames, "MAX_SIDE_PX", 24)
+    monkeypatch.setattr(Steps, "use_camera", use_camera)
+    drive = write_numbered(tmp_path / "drive", range(8))
+    if lens == "--camera":
+        matrix = np.array([[120, 0, 71.5], [0, 132, 47.5], [0, 0, 1]])
+        write_camera(tmp_path / "camera.yaml", semraft.Camera(size=(96, 144), intrinsics=matrix))
+        lens += f" {tmp_path / 'camera.yaml'}"
+    for command in ("predict", "adapt"):
+        assert run(f"{command} {drive} --out {tmp_path / command} {lens} --camera-height 2".split()) == 1
+    whole, half = cameras
+    assert (half.size, half.model, half.height_m) == ((16, 24), whole.model, 2)
+    np.testing.assert_allclose(half.intrinsics.diagonal()[:2], whole.intrinsics.diagonal()[:2] / 2)
+    np.testing.assert_allclose(half.intrinsics[:2, 2], (11.5, 7.5))
+
+
+def test_adapt_has_every_option_that_describes_the_camera_for_predict():
+    of_camera = [value for value in vars(camera_options).values() if get_origin(value) is Annotated]
+    hints = get_type_hints(adapt_command.adapt, include_extras=True)
+    assert [hint for hint in of_camera if hint not in hints.values()] == []
+    assert {name for name in hints if hints[name] in of_camera} <= set(signature(semraft.adapt).parameters)

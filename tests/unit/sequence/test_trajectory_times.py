@@ -1,6 +1,5 @@
 """Other tools find the frames of a folder in a job's files, by their times and their names."""
 
-import numpy as np
 import pytest
 
 import semraft
@@ -18,6 +17,6 @@ def test_the_trajectory_has_the_unix_times_and_the_masks_have_the_extensions_of_
         write_image(folder / file, image)
     out = tmp_path / "out"
     semraft.predict_files(semraft.load(), folder, out, formats=["trajectory", "colmap"], fast=True)
-    stamps = np.loadtxt(out / "rgb_trajectory.txt", str)[:, 0]
-    assert stamps.tolist() == [file[:-4] for file in files]
+    lines = (out / "rgb_trajectory.txt").read_text().splitlines()
+    assert [line.split()[0] for line in lines if not line.startswith("#")] == [file[:-4] for file in files]
     assert sorted(mask.stem for mask in out.glob("*.png")) == files
