@@ -178,9 +178,9 @@ def durations(monkeypatch):
     """The duration of each pair that a stream prepares. Its frames are too small for a drive."""
     found, prepare = [], steps.Steps.prepare
 
-    def record(self, pair, *others):
+    def record(self, pair, *others, **options):
         found.append(pair.duration_s)
-        return prepare(self, pair, *others)
+        return prepare(self, pair, *others, **options)
 
     monkeypatch.setattr(steps.Steps, "prepare", record)
     return found
