@@ -55,9 +55,9 @@ class ObjectReading:
     carried along the flow in between."""
     object_classes: ObjectClasses = ()
     min_score: MinScore = None
-    detect_every: Annotated[int, arg(metavar="N")] = 4
-    """With --objects detect on a video or folder, run the models on every Nth frame, and carry the objects
-    along the flow in between."""
+    detect_every: Annotated[int | None, arg(metavar="N")] = None
+    """With --objects detect on a video or folder, run the models on the whole of every Nth frame, and carry
+    the objects along in between. Default: about twice per second, and mainly near the horizon."""
 
     def __post_init__(self) -> None:
         for name in ("detect_every", "objects_step"):
@@ -70,8 +70,8 @@ class ObjectOptions(ObjectReading):
     """How objects are read or detected. Each field is the option of `semraft predict` with the same name.
 
     Examples:
-        >>> semraft.ObjectOptions(objects_start=1, object_classes=("car", "truck")).detect_every
-        4
+        >>> semraft.ObjectOptions(objects_start=1, object_classes=("car", "truck")).object_classes
+        ('car', 'truck')
     """
 
     label_table: IdTable | None = None

@@ -58,6 +58,11 @@ class Instances:
         ]
         return np.array(found, np.int64).reshape(-1, 4)
 
+    @property
+    def numbers(self) -> list[int]:
+        """The track id of each object, or its number in `ids` if there are no track ids."""
+        return list(range(1, self.count + 1)) if self.track_ids is None else list(map(int, self.track_ids))
+
     def select(self, keep: np.ndarray | None = None) -> "Instances":
         """Return the objects that have a pixel and for which `keep` is true, numbered from 1 again."""
         present = np.bincount(self.ids[self.ids != 0])[1:] > 0
@@ -102,3 +107,13 @@ def box_overlaps(one: Float[np.ndarray, "N 4"], other: Float[np.ndarray, "M 4"])
     shared = sides.clip(min=0).prod(axis=2)
     areas = [(boxes[:, 2:] - boxes[:, :2]).prod(axis=1) for boxes in (one, other)]
     return np.asarray(shared / np.maximum(areas[0][:, None] + areas[1] - shared, 1e-9))
+
+
+def match_greedily(overlaps: Float[np.ndarray, "N M"], least: float) -> list[tuple[int, int]]:
+    """Pair rows with columns, from the largest overlap down to `least`. Each is used at most once."""
+    candidates = np.argwhere(overlaps >= least)
+    pairs: dict[int, int] = {}
+    for row, column in candidates[np.argsort(-overlaps[*candidates.T], kind="stable")].tolist():
+        if row not in pairs and column not in pairs.values():
+            pairs[row] = column
+    return list(pairs.items())

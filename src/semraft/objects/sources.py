@@ -10,14 +10,22 @@ from jaxtyping import Int32
 
 from semraft.config.label_models import ObjectOptions
 from semraft.notices import inform, option, warn
+from semraft.objects.detections import Detection
 from semraft.objects.file_source import FileSource
 from semraft.objects.instances import Instances, number_values
-from semraft.objects.labeling.labeler import instances_of_classes, shared_labeler
+from semraft.objects.labeling.fovea import place_fovea
+from semraft.objects.labeling.labeler import instances_of_classes, shared_labeler, without_overlaps
 from semraft.objects.matching import FrameKey, InputFrames
-from semraft.sample import FlowSample, Image
+from semraft.objects.own_vehicle import is_own_vehicle
+from semraft.runtime import choose_precision
+from semraft.sample import FlowSample, Image, Mask
 
 DRIVE_SIDE_PX = 960
-"""The longer side at which the models see the key frames of a drive. A smaller one misses distant cars."""
+"""The longer side at which the models see the whole of a key frame. A smaller one misses distant cars."""
+USUAL_EVERY = 4
+"""The interval of the key frames where neither the user nor a drive chooses them."""
+MIN_SIDE_PX = 2
+"""A thinner box shows nothing."""
 
 
 @runtime_checkable
@@ -46,7 +54,12 @@ class ModelSource:
     skipped = frozenset[FrameKey]()
 
     def __init__(self, options: ObjectOptions, device: torch.device, in_drive: bool = False) -> None:
-        self._max_side = DRIVE_SIDE_PX if in_drive and options.detect_every > 1 else None
+        self.every = options.detect_every or USUAL_EVERY
+        self.follows_traffic = in_drive and options.detect_every is None
+        """Whether `follow_traffic` chooses the key frames, in place of `every`."""
+        self.precision = "bfloat16" if choose_precision("auto", device) == "bfloat16" else "float32"
+        """The precision of the models in `follow_traffic`."""
+        self._max_side = DRIVE_SIDE_PX if in_drive and self.every > 1 else None
         inform(f"loading {options.model} to find the objects")
         self.labeler = shared_labeler(
             options.model, options.mask_model, device, options.min_score, options.object_classes
@@ -56,15 +69,44 @@ class ModelSource:
             file for name in (options.model, options.mask_model) if name for file in Path(name).glob("*")
         ]
         stamps = sorted((file.name, file.stat().st_mtime_ns) for file in files)
-        self.fingerprint, self.every = repr((options, stamps)), options.detect_every
+        self.fingerprint = repr((options, stamps))
         self.frames, self.objects, self.share = 0, 0, 0.0
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of a frame."""
-        found = self.labeler.run(image, self._max_side)[0]
-        self.frames, self.objects = self.frames + 1, self.objects + found.count
-        self.share += float(np.mean(found.ids > 0))
+        return self.find_objects(image)
+
+    def find_objects(self, image: Image, fixed: Mask | None = None) -> Instances:
+        """Return the objects in the whole of a frame. `fixed` helps to leave out the own vehicle."""
+        if self.labeler.is_detector:
+            boxes = _of_others(self.labeler.detect(image, self._max_side), image, fixed)
+            found = self.labeler.outline(boxes, image, self._max_side)
+        else:
+            found = self.labeler.run(image, self._max_side)[0].select()
+            objects = zip(found.boxes.tolist(), found.classes or (), strict=True)
+            is_other = [not is_own_vehicle(tuple(box), name, image.shape, fixed) for box, name in objects]
+            found = found.select(np.array(is_other, bool))
+        self.record(found)
         return found
+
+    def find_boxes(
+        self, image: Image, focus: tuple[float, float] | None, fixed: Mask | None
+    ) -> list[Detection]:
+        """Return a detector's boxes. It looks closely around the point toward which the camera drives."""
+        if focus is not None and self.labeler.takes_any_size:
+            boxes = self.labeler.detect_in_view(image, place_fovea(image.shape, focus), self.precision)
+        else:
+            boxes = self.labeler.detect(image, self._max_side)
+        size = np.array(image.shape[1::-1] * 2)
+        boxes = [one._replace(box=tuple(np.clip(one.box, 0, size).tolist())) for one in boxes]
+        boxes = [one for one in boxes if np.subtract(one.box[2:], one.box[:2]).min() >= MIN_SIDE_PX]
+        return without_overlaps(_of_others(boxes, image, fixed))
+
+    def record(self, found: Instances) -> None:
+        """Count the objects of a labeled frame for `finish`."""
+        self.frames += 1
+        self.objects += found.count
+        self.share += float(np.mean(found.ids > 0))
 
     def finish(self) -> None:
         """Report the number of objects."""
@@ -79,6 +121,10 @@ class ModelSource:
                 f"without objects. If there are some, lower {option('min_score')} ({self.labeler.min_score})"
             )
         self.frames, self.objects, self.share = 0, 0, 0.0
+
+
+def _of_others(boxes: list[Detection], image: Image, fixed: Mask | None) -> list[Detection]:
+    return [one for one in boxes if not is_own_vehicle(one.box, one.name, image.shape, fixed)]
 
 
 def open_objects(

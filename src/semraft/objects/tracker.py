@@ -1,14 +1,15 @@
 """Stable ids for the objects of a sequence, and their masks between the frames on which a detector runs."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
 import cv2
 import numpy as np
 
+from semraft.geometry.body import Body
 from semraft.geometry.derived import to_gray
-from semraft.objects.instances import Instances, box_overlaps, number_parts
+from semraft.objects.instances import Instances, box_overlaps, match_greedily, number_parts
 from semraft.objects.matching import FrameKey
 from semraft.objects.sources import ObjectSource
 from semraft.sample import Flow, Image, Mask
@@ -23,7 +24,10 @@ MAX_MISSES = 3
 """A track ends when it is missing from more than this many detected frames in a row."""
 FLOW_PIXELS = 480 * 270
 """The tracker's own flow is computed at about this many pixels."""
-_GRID, _MIN_POINTS = 12, 6
+FLOW_MARGIN_FRAC = 0.1
+"""It covers the objects that need it, and this fraction of the frame's width around them."""
+_GRID = 12
+_MIN_POINTS = 6
 _NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
 
 
@@ -36,6 +40,8 @@ class _Track(NamedTuple):
     """The mask within its box, as it was last detected. It is never resampled twice, so it does not erode."""
     motion: np.ndarray
     """The affine map (2, 3) from the pixels of `mask` to those of the latest frame."""
+    step: np.ndarray = np.zeros((0, 3))
+    """The affine map from the latest frame to the next. It is empty unless `Tracker.expect` has set it."""
 
     @property
     def box(self) -> np.ndarray:
@@ -64,6 +70,8 @@ class Tracker:
         self.tracks: list[_Track] = []
         self.carried = 0
         """The number of frames since the last detections."""
+        self.outlined: set[int] = set()
+        """The ids whose outline in the latest frame was detected, and not carried."""
 
     def follow(self, source: ObjectSource, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of the next frame, and ask the source for them only if it is a key frame."""
@@ -88,11 +96,38 @@ class Tracker:
         if given is not None and (np.asarray(given) >= 0).all():
             self.tracks = []
         if self.tracks:
-            flow = _coarse_flow(self.gray, gray) if flow is None else flow
-            moved = (_move(track, gray.shape, flow) for track in self.tracks)
-            self.tracks = [track for track in moved if track is not None]
-        self.gray, self.carried = gray, self.carried + 1 if detections is None else 0
-        return self._paint() if detections is None else self._assign(detections.select())
+            self._carry(gray, flow)
+        self.gray = gray
+        self.carried += 1
+        self.outlined = set()
+        return self._paint() if detections is None else self.assign(detections.select())
+
+    def expect(self, bodies: Mapping[int, Body]) -> None:
+        """Carry the objects of these ids to the next frame by a known motion, and not along the flow."""
+        for at, track in enumerate(self.tracks):
+            if track.number in bodies and len(starts := _sample(track, self.gray.shape)):
+                ends = bodies[track.number].targets(*starts.T).T.astype(np.float32, order="C")
+                self.tracks[at] = track._replace(step=_fit_step(track, starts, ends, self.gray.shape))
+
+    def _carry(self, gray: np.ndarray, flow: Flow | None) -> None:
+        """Move the tracks to the next frame, and end those that have left it."""
+        points = [_sample(track, gray.shape) for track in self.tracks]
+        present = [(track, starts) for track, starts in zip(self.tracks, points, strict=True) if len(starts)]
+        unknown = [starts for track, starts in present if not track.step.size]
+        window = np.array([0, 0, *gray.shape[::-1]])
+        if flow is None and unknown:
+            window = _window_around(np.concatenate(unknown), gray.shape)
+            part = np.s_[window[1] : window[3], window[0] : window[2]]
+            flow = _coarse_flow(self.gray[part], gray[part], min((FLOW_PIXELS / gray.size) ** 0.5, 1.0))
+        self.tracks = []
+        for track, starts in present:
+            step = track.step
+            if not step.size:
+                assert flow is not None
+                x, y = ((starts - window[:2]) * flow.shape[1::-1] / (window[2:] - window[:2])).astype(int).T
+                step = _fit_step(track, starts, starts + flow[y, x], gray.shape)
+            motion = step @ np.vstack([track.motion, [0, 0, 1]])
+            self.tracks.append(track._replace(motion=motion, step=np.zeros((0, 3))))
 
     def state(self) -> dict[str, np.ndarray]:
         """Return all that the tracker knows, as arrays that `numpy.savez` stores without pickling."""
@@ -111,20 +146,23 @@ class Tracker:
             tracker.tracks.append(_Track._make(value if value.ndim else value.item() for value in values))
         return tracker
 
-    def _assign(self, found: Instances) -> Instances:
-        """Give each detection the id of the track that it overlaps most, or a new one."""
+    def assign(self, found: Instances, carried: Collection[int] = ()) -> Instances:
+        """Give each detection of the latest frame the id of the track that it overlaps most, or a new one.
+
+        `carried` are the ids whose outlines were taken over from earlier frames.
+        """
         numbers = np.full(found.count, -1) if found.track_ids is None else found.track_ids.astype(np.int64)
         boxes = np.array([track.box for track in self.tracks]).reshape(-1, 4)
         overlaps = box_overlaps(found.boxes.astype(float), boxes.clip(0, self.gray.shape[::-1] * 2))
+        overlaps[numbers >= 0] = 0
+        overlaps[:, np.isin([track.number for track in self.tracks], numbers)] = 0
+        for at, partner in match_greedily(overlaps, MIN_OVERLAP):
+            numbers[at] = self.tracks[partner].number
         taken = set(numbers.tolist())
-        pairs = np.argwhere(overlaps >= MIN_OVERLAP)
-        for at, track in pairs[np.argsort(-overlaps[*pairs.T], kind="stable")]:
-            if numbers[at] < 0 and self.tracks[track].number not in taken:
-                numbers[at] = self.tracks[track].number
-                taken.add(self.tracks[track].number)
         self.next_id = max(self.next_id, int(numbers.max(initial=-1)) + 1)
         new = np.flatnonzero(numbers < 0)
-        numbers[new], self.next_id = self.next_id + np.arange(len(new)), self.next_id + len(new)
+        numbers[new] = self.next_id + np.arange(len(new))
+        self.next_id += len(new)
         missed = [track for track in self.tracks if track.number not in taken and track.misses < MAX_MISSES]
         self.tracks = [track._replace(misses=track.misses + 1) for track in missed]
         for at, (left, top, right, bottom) in enumerate(found.boxes):
@@ -133,6 +171,8 @@ class Tracker:
             mask = found.ids[top:bottom, left:right] == at + 1
             motion = np.array([[1.0, 0, left], [0, 1, top]])
             self.tracks.append(_Track(int(numbers[at]), name, score, 0, mask, motion))
+        self.carried = 0
+        self.outlined = set(numbers.tolist()) - set(carried)
         return replace(found, track_ids=numbers)
 
     def _paint(self) -> Instances:
@@ -169,9 +209,16 @@ def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
     return Instances(ids)
 
 
-def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
+def _window_around(points: np.ndarray, shape: tuple[int, ...]) -> np.ndarray:
+    """Return the left, top, right and bottom edge of the part of a frame whose flow some points need."""
+    # A large object may move far, and DIS reaches only a fraction of its image's size.
+    margin = FLOW_MARGIN_FRAC * shape[1] + np.ptp(points[:, 1])
+    corners = np.r_[points.min(axis=0) - margin, points.max(axis=0) + margin + 1]
+    return np.asarray(corners.astype(int).clip(0, shape[::-1] * 2))
+
+
+def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray, scale: float) -> np.ndarray:
     """Return DIS flow at a reduced size, in the pixels of the full size."""
-    scale = min((FLOW_PIXELS / gray1.size) ** 0.5, 1.0)
     size = [max(round(side * scale), 32) for side in gray1.shape[::-1]]
     small1, small2 = (cv2.resize(gray, size, interpolation=cv2.INTER_AREA) for gray in (gray1, gray2))
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
@@ -179,17 +226,17 @@ def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
     return np.asarray(dis.calc(small1, small2, _NOTHING) * np.divide(gray1.shape[::-1], size), np.float32)
 
 
-def _move(track: _Track, shape: tuple[int, ...], flow: Flow) -> _Track | None:
-    """Move a track by the motion that fits the flow of its pixels. Return None if it left the frame."""
+def _sample(track: _Track, shape: tuple[int, ...]) -> np.ndarray:
+    """Return the x and y of a grid of points on a track's mask, as far as they lie in the frame."""
     steps = np.maximum(np.array(track.mask.shape) // _GRID, 1)
     grid = track.mask[steps[0] // 2 :: steps[0], steps[1] // 2 :: steps[1]]
     starts = (np.argwhere(grid) * steps + steps // 2)[:, ::-1] @ track.motion[:, :2].T + track.motion[:, 2]
     size = np.array(shape[::-1])
-    starts = np.ascontiguousarray(starts[((starts >= 0) & (starts <= size - 1)).all(axis=1)], np.float32)
-    if not len(starts):
-        return None
-    x, y = (starts * flow.shape[1::-1] / size).astype(int).T
-    ends = starts + flow[y, x]
+    return np.ascontiguousarray(starts[((starts >= 0) & (starts <= size - 1)).all(axis=1)], np.float32)
+
+
+def _fit_step(track: _Track, starts: np.ndarray, ends: np.ndarray, shape: tuple[int, ...]) -> np.ndarray:
+    """Return the affine map (2, 3) that fits the motion of a track's points."""
     step = np.hstack([np.eye(2), np.median(ends - starts, axis=0)[:, None]])
     if len(starts) >= _MIN_POINTS:
         tolerance_px = 1 + 0.02 * max(track.mask.shape)
@@ -199,4 +246,4 @@ def _move(track: _Track, shape: tuple[int, ...], flow: Flow) -> _Track | None:
         fitted, _ = fit(starts, ends, ransacReprojThreshold=tolerance_px)
         if fitted is not None and (abs(np.linalg.svd(fitted[:, :2], compute_uv=False) - 1.1) < 0.45).all():
             step = np.asarray(fitted)
-    return track._replace(motion=step @ np.vstack([track.motion, [0, 0, 1]]))
+    return step

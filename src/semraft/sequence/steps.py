@@ -19,10 +19,12 @@ from semraft.drive.camera.agreement import adopt_travel
 from semraft.drive.camera.depth import KnownDepth, use_known_depth
 from semraft.drive.camera.follower import CameraFollower, warm_up
 from semraft.drive.camera.state import DriveState, Step
+from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.labels import mark_moving, useful_labels
 from semraft.drive.objects.motions import ObjectMotion, describe_objects
 from semraft.drive.objects.persistence import confirm_moving
-from semraft.drive.objects.tracks import CameraFacts, ObjectTracks, Reading, follow_objects
+from semraft.drive.objects.reading import Reading
+from semraft.drive.objects.tracks import ObjectTracks, follow_objects
 from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Region, Scene
@@ -32,6 +34,8 @@ from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracker, moving_regions
+from semraft.objects.sources import ModelSource
+from semraft.objects.traffic import KeyFrames, Outlook, follow_traffic
 from semraft.sample import Estimate, Image, Mask, required
 from semraft.scene.bars import find_picture
 from semraft.sequence.calibration.stated import state_camera
@@ -66,6 +70,7 @@ class StepsState:
     start: np.ndarray | None = None
     """The warm start of the next pair."""
     camera: Camera | None = None
+    key_frames: KeyFrames = field(default_factory=KeyFrames)
 
 
 class Rectified(NamedTuple):
@@ -135,6 +140,7 @@ class Steps:
         self._was_cut = state.was_cut
         self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
         self._tracks = state.labeled_tracks
+        self._key_frames = state.key_frames
         self._last: Future[Handover] = Future()
         self._last.set_result(state.handover)
         self._is_warm = False
@@ -199,7 +205,12 @@ class Steps:
         pinhole = self.pinhole_for(pair.image1)
         flat = pinhole.rectify_pair(pair)
         step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
-        objects = self._label(pair, objects, is_consecutive)
+        restored = pinhole.restore_step(step)
+        facts = _camera_facts(Rectified(pinhole, flat, step, None))
+        in_frames = facts._replace(
+            travel=restored.travel, intrinsics=pinhole.camera.intrinsics, fixed=restored.hints.fixed
+        )
+        objects = self._label(pair, objects, is_consecutive, in_frames.outlook)
         rectified = Rectified(
             pinhole, flat, step, None if objects is None else pinhole.rectify_objects(objects)
         )
@@ -215,10 +226,7 @@ class Steps:
             self._tracks = {}
         readings: list[Reading] = []
         if rectified.objects is not None and is_drive:
-            facts = _camera_facts(rectified)._replace(is_carried=self._labeled.carried > 0)
-            readings, self._tracks = follow_objects(
-                self._tracks, rectified.objects, (flat.image1, flat.image2), facts
-            )
+            readings = self._follow_labels(rectified, facts)
 
         preceding = self._last if follows and self.uses_sequence else None
         self._last = Future()
@@ -231,11 +239,11 @@ class Steps:
             self._labeled.state(),
             labeled_tracks=self._tracks,
             camera=pinhole.camera,
+            key_frames=self._key_frames,
         )
-        step = pinhole.restore_step(step)
         return Task(
             pair,
-            step,
+            restored,
             follows,
             is_drive,
             settings,
@@ -264,7 +272,9 @@ class Steps:
             self._drive_state = drive.state
         return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
 
-    def _label(self, pair: FramePair, given: Instances | None, follows: bool) -> Instances | None:
+    def _label(
+        self, pair: FramePair, given: Instances | None, follows: bool, outlook: Outlook
+    ) -> Instances | None:
         if not follows:
             self._labeled.reset()
         if given is not None or (self.source is None and self._labeled.tracks):
@@ -273,7 +283,23 @@ class Steps:
             return None
         if self.options.independent:
             return self._labeled.update(pair.image1, self.source.instances(pair.source, pair.image1))
+        if isinstance(self.source, ModelSource) and self.source.follows_traffic:
+            objects, self._key_frames = follow_traffic(
+                self.source, self._labeled, self._key_frames, pair.image1, outlook
+            )
+            return objects
         return self._labeled.follow(self.source, pair.source, pair.image1)
+
+    def _follow_labels(self, rectified: Rectified, facts: CameraFacts) -> list[Reading]:
+        """Update the tracks of the labeled objects, whose motions then carry the labels to the next frame."""
+        pair = rectified.pair
+        objects = required(rectified.objects)
+        facts = facts._replace(carried=frozenset(objects.numbers) - self._labeled.outlined)
+        readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), facts)
+        if not facts.is_repeated and rectified.pinhole.camera.is_pinhole:
+            bodies = zip(objects.numbers, (one.matched or one.body for one in readings), strict=True)
+            self._labeled.expect({number: body for number, body in bodies if body is not None})
+        return readings
 
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""

@@ -77,7 +77,7 @@ def test_an_outline_that_was_only_carried_does_not_measure_the_distance():
     # A car enters the view, and its cut mask moves away from the border until the detector runs again.
     frames, tracks = [frame(12, jitter_px=14 * (at < 3)) for at in range(8)], {}
     for at, ((image1, objects), (image2, _)) in enumerate(pairwise(frames)):
-        facts = facts_of(8)._replace(is_carried=at < 3)
+        facts = facts_of(8)._replace(carried=frozenset([7] if at < 3 else []))
         (reading,), tracks = follow_objects(tracks, objects, (image1, image2), facts)
     assert reading.distance_m == pytest.approx(12, rel=0.08)
     assert follow(frames, 8)[0][-1].distance_m > 14

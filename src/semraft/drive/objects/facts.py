@@ -8,6 +8,7 @@ from semraft.drive.camera.repeats import ASSUMED_STEP_S
 from semraft.drive.camera.travel import Travel
 from semraft.geometry.body import Vector
 from semraft.geometry.sizes import Matrix
+from semraft.objects.traffic import Outlook
 from semraft.sample import Mask
 
 
@@ -24,13 +25,27 @@ class CameraFacts(NamedTuple):
     is_repeated: bool = False
     frame_s: float | None = None
     """The time between the two frames of the input. After a repeated frame, the travel lasts longer."""
-    is_carried: bool = False
-    """Whether the outlines were only carried along the flow. One that the border had cut then looks whole."""
+    carried: frozenset[int] = frozenset()
+    """The ids whose outlines come from earlier frames. One that the border had cut then looks whole."""
 
     @property
     def duration_s(self) -> float:
         """The measured or else the usual duration."""
         return self.travel.duration_s or ASSUMED_STEP_S
+
+    @property
+    def outlook(self) -> Outlook:
+        """What a detector needs to know."""
+        camera = self.travel.camera
+        if camera is None or self.is_repeated:
+            return Outlook(self.frame_s or self.duration_s, fixed=self.fixed)
+        focus = None if self.travel.distance_m == 0 else camera.focus_of_expansion
+        if focus is not None and self.down is not None:
+            # The horizon still holds for a camera that looks aside, whose focus lies outside the image.
+            horizon = np.linalg.solve(self.intrinsics.T, self.down)
+            focus = focus[0], float(-(horizon[0] * self.intrinsics[0, 2] + horizon[2]) / horizon[1])
+        turn_px = abs(camera.rotation[0, 2]) * self.intrinsics[0, 0]
+        return Outlook(self.frame_s or self.duration_s, focus, float(turn_px), self.fixed)
 
     @property
     def translation_m(self) -> Vector | None:

@@ -71,7 +71,7 @@ def describe_objects(
         has_seconds = facts.travel.duration_s is not None
         motions.append(
             ObjectMotion(
-                id=at + 1 if objects.track_ids is None else int(objects.track_ids[at]),
+                id=objects.numbers[at],
                 is_labeled=is_labeled,
                 class_name=objects.classes[at] if objects.classes else "",
                 box=(left, top, right, bottom),

@@ -48,6 +48,8 @@ class Reading(NamedTuple):
     time_to_collision_s: float | None
     body: Body | None
     """The expected motion, if it is known well enough to be proposed."""
+    matched: Body | None = None
+    """The motion that the object's texture shows in this pair alone, if it could be matched."""
 
     @property
     def stands(self) -> bool:

@@ -22,8 +22,6 @@ from semraft.geometry.derived import once_per_frame, to_gray
 from semraft.objects import Instances
 from semraft.sample import Flow, Image, Mask
 
-__all__ = ["CameraFacts", "ObjectTracks", "Reading", "follow_objects"]
-
 LOST_S = 1.0
 """A track ends if its object is missing for this time."""
 GUESSED_SPEEDS = 1.0, 0.0, 0.5, 1.5, 2.0, 2.5, 3.0
@@ -54,27 +52,28 @@ def follow_objects(
     pyramids = [_halve_repeatedly(image) for image in images] if objects.count else []
     readings = []
     tracks = dict(earlier)
-    for at, box in enumerate(objects.boxes):
-        number = at + 1 if objects.track_ids is None else int(objects.track_ids[at])
+    for at, (box, number) in enumerate(zip(objects.boxes, objects.numbers, strict=False)):
         mask = objects.ids[box[1] : box[3], box[0] : box[2]] == at + 1
         height_px, width_px = mask.shape
         kind = kind_of(objects.classes[at] if objects.classes else "", is_slender=height_px > 2 * width_px)
         track = _continue_track(earlier.get(number), kind, height_px, facts)
 
         # The outline measures the depth.
-        is_new_outline = not (facts.is_repeated or facts.is_carried)
+        is_new_outline = not (facts.is_repeated or number in facts.carried)
         if is_new_outline and _is_whole(objects.ids, box, mask, facts.fixed):
             track = track.updated(measure_outline(track, box, facts, is_labeled))
             track = replace(track, was_whole=True, passed_m=0.0)
 
         # The texture measures the rate.
         body = _body_of(track, kind, box, facts)
+        matched = None
         if not facts.is_repeated and height_px >= MIN_HEIGHT_PX:
             shift = measure_shift(pyramids, box, mask, body, _guess_shifts(box, mask, body, facts, flow))
             if shift is not None:
                 track = track.updated(measure_texture(track, shift, facts))
+                matched = body._replace(shift=shift.mean)
 
-        reading = read_track(track, kind, body, facts)
+        reading = read_track(track, kind, body, facts)._replace(matched=matched)
         readings.append(reading)
         tracks[number] = replace(track, unseen_s=0.0, moves=reading.moves, speed_m_s=reading.speed_m_s)
     if facts.is_repeated:

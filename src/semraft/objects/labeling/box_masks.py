@@ -9,6 +9,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
+from semraft.kernels.conv2d import autocast
 from semraft.objects.labeling.pretrained import Pretrained
 from semraft.sample import Image, Mask
 
@@ -16,6 +17,14 @@ CONTEXT_FRAC = 0.04
 """The model sees this fraction of the image's width above and below the boxes."""
 WINDOW_CELLS = 6
 """The decoder reads the features of a box and of this many cells of 16 x 16 input pixels around it."""
+TILE_PX = 112
+"""The side of the tile in which `masks_in_tiles` shows an object. Four tiles fill one of SAM 2's windows."""
+TILE_MARGIN_FRAC = 0.2
+"""A tile shows this fraction of a box's size on each of its sides."""
+MAX_TILED_PX = 130
+"""The largest object gets a tile of twice the side if it is larger than this."""
+MAX_STRETCH = 1.5
+"""An object is stretched by at most this factor to fill its tile."""
 _MEAN, _STD = np.array([[123.675, 116.28, 103.53], [58.395, 57.12, 57.375]], np.float32)
 """The statistics of ImageNet, by which SAM 2 normalizes its input."""
 
@@ -27,15 +36,31 @@ def masks_of_boxes(
 
     `max_side` limits the input of SAM 2.
     """
-    side, size = sam.model.config.prompt_encoder_config.image_size, image.shape[:2]
+    size = image.shape[:2]
     # The encoder's time grows with the number of rows, and the objects of a road lie in a narrow band.
     margin, rows = CONTEXT_FRAC * max(size), slice(0, size[0])
     if size[0] <= size[1]:  # Otherwise the band would be enlarged.
         top, bottom = np.clip([boxes[:, 1].min(), boxes[:, 3].max()], 0, size[0]).tolist()
         rows = slice(int(max(top - margin, 0)), int(bottom + margin))
+    return _masks_in_band(sam, image, boxes, max_side, rows)
+
+
+def _masks_in_band(
+    sam: Pretrained,
+    image: Image,
+    boxes: np.ndarray,
+    max_side: int | None,
+    rows: slice,
+    precision: str = "float32",
+) -> Iterator[Mask]:
+    """Yield the masks of the boxes, from the embedding of some rows of the image."""
+    side = sam.model.config.prompt_encoder_config.image_size
+    size = image.shape[:2]
     image, boxes = image[rows], boxes - (0, rows.start) * 2
     if sam.processor is None:
-        levels, height, width = _embed_with_sam2(sam.model, image, min(side, max_side or side))
+        with autocast(sam.model.device, precision):
+            levels, height, width = _embed_with_sam2(sam.model, image, min(side, max_side or side))
+        levels = [level.float() for level in levels]
     else:
         inputs = sam.processor(images=image, return_tensors="pt", input_data_format="channels_last")
         pixels = inputs["pixel_values"].to(sam.model.device)
@@ -48,6 +73,46 @@ def masks_of_boxes(
         logits = cv2.resize(logits, None, fx=cell_px / 4, fy=cell_px / 4)[:height, :width]
         mask = np.zeros(size, bool)
         mask[rows] = cv2.resize(logits, image.shape[1::-1]) > 0
+        yield mask
+
+
+@torch.inference_mode()
+def masks_in_tiles(
+    sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"], precision: str = "float32"
+) -> Iterator[Mask]:
+    """Yield masks as `masks_of_boxes` does, from a small mosaic of the objects. The largest comes first.
+
+    The time depends on the number of objects, and not on their size or on the space between them.
+    """
+    if not len(boxes):
+        return
+    sizes = boxes[:, 2:] - boxes[:, :2]
+    sides = np.full(len(boxes), TILE_PX)
+    if np.prod(sizes[0]) > MAX_TILED_PX**2:
+        sides[0] *= 2
+    # The tiles fill columns of two from the left.
+    columns, rows = np.divmod(np.cumsum(np.r_[0, (sides // TILE_PX) ** 2]), 2)
+    corners = TILE_PX * np.c_[columns, rows][:-1]
+    width = 32 * -(-(corners[-1, 0] + sides[-1]) // 32)
+    mosaic = np.zeros((2 * TILE_PX, width, 3), np.uint8)
+
+    shown = np.maximum(sizes, sizes[:, ::-1] / MAX_STRETCH) * (1 + 2 * TILE_MARGIN_FRAC)
+    centers = (boxes[:, :2] + boxes[:, 2:]) / 2
+    windows = (
+        np.rint(np.c_[centers - shown / 2, centers + shown / 2]).astype(int).clip(0, image.shape[1::-1] * 2)
+    )
+    scales = sides[:, None] / (windows[:, 2:] - windows[:, :2])
+    tiles = [np.s_[y : y + side, x : x + side] for (x, y), side in zip(corners, sides, strict=True)]
+    parts = [np.s_[top:bottom, left:right] for left, top, right, bottom in windows]
+    for tile, part, scale in zip(tiles, parts, scales, strict=True):
+        method = cv2.INTER_AREA if scale.max() < 1 else cv2.INTER_LINEAR
+        mosaic[tile] = cv2.resize(image[part], mosaic[tile].shape[1::-1], interpolation=method)
+
+    prompts = (boxes - np.tile(windows[:, :2], 2)) * np.tile(scales, 2) + np.tile(corners, 2)
+    found = _masks_in_band(sam, mosaic, prompts, max(mosaic.shape), slice(0, len(mosaic)), precision)
+    for tile, part, tiled in zip(tiles, parts, found, strict=True):
+        mask = np.zeros(image.shape[:2], bool)
+        mask[part] = cv2.resize(tiled[tile] * np.uint8(255), mask[part].shape[::-1]) > 127
         yield mask
 
 

@@ -9,11 +9,13 @@ import torch
 from jaxtyping import Int32
 
 from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.kernels.conv2d import autocast
 from semraft.notices import option
 from semraft.objects.detections import Detection, is_wanted, paint
-from semraft.objects.instances import Instances, number_parts, split_into_parts
+from semraft.objects.instances import Instances, box_overlaps, number_parts, split_into_parts
 from semraft.objects.labeling.box_masks import masks_of_boxes
 from semraft.objects.labeling.class_names import class_lookup, common_class
+from semraft.objects.labeling.fovea import Fovea
 from semraft.objects.labeling.pretrained import load_pretrained
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
@@ -25,6 +27,8 @@ MIN_SIGMOID_SCORE = 0.4
 0.3 to 0.5."""
 MAX_COVERED_FRAC = 0.6
 """A mask is a duplicate if the masks with higher scores cover this fraction of it."""
+MAX_OVERLAP = 0.5
+"""A box is a duplicate if it has this intersection over union with a box of a higher score."""
 
 
 class ImageLabels(NamedTuple):
@@ -63,7 +67,8 @@ class Labeler:
         self.pretrained = load_pretrained(model, torch.device(device))
         if self.pretrained.task == "masks":
             raise ValueError(f"{model} predicts no classes: pass it as the mask model of a detector")
-        config, is_detector = self.pretrained.model.config, self.pretrained.task == "detection"
+        config = self.pretrained.model.config
+        self.is_detector = self.pretrained.task == "detection"
         self.names: dict[int, str] = config.id2label
         self.lookup = class_lookup(self.names)
         self.wanted = [
@@ -72,14 +77,14 @@ class Labeler:
             if (is_wanted(name, classes) or str(key) in classes if classes else self.lookup[key] in THINGS)
         ]
         unknown = sorted({name for key, name in self.names.items() if self.lookup[key] == IGNORE_LABEL})
-        if not self.wanted and (classes or is_detector or (self.lookup == IGNORE_LABEL).all()):
+        if not self.wanted and (classes or self.is_detector or (self.lookup == IGNORE_LABEL).all()):
             raise ValueError(
                 f"{model} has no class such as {', '.join(classes) or 'person or car'}: choose with "
                 f"{option('object_classes')} from `id2label` in its config.json "
                 f"({', '.join(list(self.names.values())[:4])}, ...)"
             )
         self.notice = ""
-        if unknown and not is_detector:  # Most detector classes are not traffic.
+        if unknown and not self.is_detector:  # Most detector classes are not traffic.
             self.notice = (
                 f"{len(unknown)} classes of {model} are written as unlabeled: {', '.join(unknown[:8])}"
             )
@@ -88,8 +93,14 @@ class Labeler:
         self.min_score = usual if min_score is None else min_score
         self.sam = None
         self.description = model
-        if mask_model is not None and mask_model != "none" and is_detector:
-            self.sam = load_pretrained(mask_model, torch.device(device))
+        if mask_model is not None and mask_model != "none" and self.is_detector:
+            try:
+                self.sam = load_pretrained(mask_model, torch.device(device))
+            except ValueError as error:
+                raise ValueError(
+                    f"{error}. {option('mask_model')} names another mask model, such as "
+                    f"facebook/sam-vit-base, and {option('mask_model', 'none')} uses the boxes"
+                ) from error
             self.description = f"{model} and {mask_model}"
             if self.sam.task != "masks":
                 raise ValueError(f"{mask_model} is not a SAM or SAM 2 model, such as {MASK_MODEL}")
@@ -105,16 +116,13 @@ class Labeler:
 
         `max_side` limits the longer side of the input of DETR and SAM 2, which work at any size.
         """
-        model, processor, task = self.pretrained
-        options: dict[str, Any] = {"return_tensors": "pt", "input_data_format": "channels_last"}
-        if max_side and model.config.model_type == "detr" and (processor.size.longest_edge or 0) > max_side:
-            options["size"] = dict(processor.size) | {"longest_edge": max_side}
-        inputs = processor(images=image, **options)
-        outputs, size = model(**inputs.to(model.device)), image.shape[:2]
-        if task == "detection":
-            objects = paint(self._detections(outputs, image, max_side), size)
+        size = image.shape[:2]
+        if self.is_detector:
+            objects = self.outline(self.detect(image, max_side), image, max_side)
             common = [IGNORE_LABEL, *map(common_class, objects.classes or ())]
             return objects, np.array(common, np.uint8)[objects.ids]
+        _, processor, task = self.pretrained
+        outputs = self._predict(image, max_side)
         if task == "semantic":
             (found,) = processor.post_process_semantic_segmentation(outputs, target_sizes=[size])
             return self._segments(found.cpu().numpy(), {key: key for key in self.names})
@@ -124,18 +132,57 @@ class Labeler:
         class_of = {segment["id"]: segment["label_id"] for segment in found["segments_info"]}
         return self._segments(found["segmentation"].cpu().numpy().astype(np.int32), class_of)
 
-    def _detections(self, outputs: Any, image: Image, max_side: int | None) -> list[Detection]:
+    @torch.inference_mode()
+    def detect(self, image: Image, max_side: int | None = None) -> list[Detection]:
+        """Return the boxes that a detector finds in an image."""
         (found,) = self.pretrained.processor.post_process_object_detection(
-            outputs, threshold=self.min_score, target_sizes=[image.shape[:2]]
+            self._predict(image, max_side), threshold=self.min_score, target_sizes=[image.shape[:2]]
         )
         rows = zip(*(found[key].tolist() for key in ("boxes", "labels", "scores")), strict=True)
-        boxes = [
+        return [
             Detection(tuple(box), self.names[key], score) for box, key, score in rows if key in self.wanted
         ]
+
+    @property
+    def takes_any_size(self) -> bool:
+        """Whether the model is DETR, whose time falls with the size of its input."""
+        return self.is_detector and self.pretrained.model.config.model_type == "detr"
+
+    @torch.inference_mode()
+    def detect_in_view(self, image: Image, fovea: Fovea, precision: str = "float32") -> list[Detection]:
+        """Return the boxes that DETR finds in the view of a fovea, in the pixels of the image."""
+        model, processor, _ = self.pretrained
+        view = fovea.view(image)
+        inputs = processor(
+            images=view, do_resize=False, return_tensors="pt", input_data_format="channels_last"
+        )
+        with autocast(model.device, precision):
+            queries = model.model(**inputs.to(model.device)).last_hidden_state[0]
+        # The heads stay in float32, because bfloat16 would round a box to several pixels.
+        shares = model.class_labels_classifier(queries.float()).softmax(-1)[:, self.wanted].cpu().numpy()
+        centers, sizes = np.split(model.bbox_predictor(queries.float()).sigmoid().cpu().numpy(), 2, axis=1)
+        boxes = np.c_[centers - sizes / 2, centers + sizes / 2] * (view.shape[1::-1] * 2)
+        # A van that is half a car and half a truck is certainly an object.
+        return [
+            Detection(fovea.to_frame(tuple(box)), self.names[self.wanted[share.argmax()]], float(share.sum()))
+            for box, share in zip(boxes, shares, strict=True)
+            if share.sum() > self.min_score
+        ]
+
+    @torch.inference_mode()
+    def outline(self, boxes: list[Detection], image: Image, max_side: int | None = None) -> Instances:
+        """Return the objects in a detector's boxes, with their masks if there is a mask model."""
         if self.sam is None or not boxes:
-            return boxes
+            return paint(boxes, image.shape)
         masks = masks_of_boxes(self.sam, image, np.array([one.box for one in boxes]), max_side)
-        return without_duplicates(zip(boxes, masks, strict=True))
+        return paint(without_duplicates(zip(boxes, masks, strict=True)), image.shape)
+
+    def _predict(self, image: Image, max_side: int | None) -> Any:
+        model, processor, _ = self.pretrained
+        options: dict[str, Any] = {"return_tensors": "pt", "input_data_format": "channels_last"}
+        if max_side and model.config.model_type == "detr" and (processor.size.longest_edge or 0) > max_side:
+            options["size"] = dict(processor.size) | {"longest_edge": max_side}
+        return model(**processor(images=image, **options).to(model.device))
 
     def _segments(self, segments: np.ndarray, class_of: dict[int, int]) -> tuple[Instances, Labels]:
         """Convert an image of segments, given the model's class of each."""
@@ -162,6 +209,17 @@ def without_duplicates(found: Iterable[tuple[Detection, Mask]]) -> list[Detectio
         if np.count_nonzero(mask & covered) < MAX_COVERED_FRAC * np.count_nonzero(mask):
             kept[at], covered = one._replace(outline=partial(np.asarray, mask)), mask | covered
     return [kept[at] for at in sorted(kept)]
+
+
+def without_overlaps(detections: list[Detection]) -> list[Detection]:
+    """Keep the best of the boxes that show one object (non-maximum suppression)."""
+    ranked = sorted(detections, key=lambda one: -(one.score or 0))
+    boxes = np.array([one.box for one in ranked]).reshape(-1, 4)
+    kept: list[int] = []
+    for at, overlaps in enumerate(box_overlaps(boxes, boxes)):
+        if (overlaps[kept] < MAX_OVERLAP).all():
+            kept.append(at)
+    return [ranked[at] for at in kept]
 
 
 shared_labeler = lru_cache(maxsize=1)(Labeler)
