@@ -79,8 +79,7 @@ def describe_job(
     what the user has given and is therefore the same in every version.
     """
     given = _plain_options(options, source is not None)
-    defaults = _plain_options(StreamOptions(), source is not None)
-    stated = {name: value for name, value in given.items() if value != defaults[name]}
+    stated = stated_options(options, source is not None)
     labels = source.digest_labels() if isinstance(source, FileSource) else None
     frames = {
         "input_content": digest(clip.content, list(map(Path, clip.found.names.values()))),
@@ -123,6 +122,14 @@ def describe_job(
     # As JSON, the values equal those that are read back, also for names that are not valid UTF-8.
     plain: Description = json.loads(json.dumps(whole, default=str))
     return JobKey(digest(inputs), *(digest(json.dumps(plain[part])) for part in JobKey._fields[1:])), plain
+
+
+def stated_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
+    """Return the options that differ from their defaults, as plain values."""
+    defaults = _plain_options(StreamOptions(), has_objects)
+    return {
+        name: value for name, value in _plain_options(options, has_objects).items() if value != defaults[name]
+    }
 
 
 def _plain_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:

@@ -7,7 +7,7 @@ release would have given to the present call, so its formulas and constants must
 import hashlib
 from collections.abc import Iterator
 from dataclasses import asdict, make_dataclass
-from itertools import permutations, product
+from itertools import chain, permutations, product
 from pathlib import Path
 from typing import Any
 
@@ -86,7 +86,7 @@ def has_key_of_0_3(
     for network, of_objects in product(
         _network_digests("0.3.0", identity), _object_options("0.3.0", options)
     ):
-        values = stated | {"object_options": of_objects}, resolved, _fingerprint(source, of_objects)
+        values = stated | {"object_options": of_objects}, resolved, _fingerprint("0.3.0", source, of_objects)
         device, track = now["settings"]["device"], now["settings"]["track"]
         if key.settings == digest("0.3.0", network, device, *values, *frames, track):
             return True
@@ -111,7 +111,7 @@ def has_options_of_0_4(
         return False
     if source is None:
         return stored.get("objects") is None
-    fingerprints = (_fingerprint(source, one) for one in _object_options("0.4.0", options))
+    fingerprints = (_fingerprint("0.4.0", source, one) for one in _object_options("0.4.0", options))
     return stored.get("objects") in map(digest, fingerprints)
 
 
@@ -141,10 +141,17 @@ def _object_options(version: str, options: JobOptions) -> Iterator[Any]:
     yield kind(**{name: now[name] for name in then})
 
 
-def _fingerprint(source: ObjectSource | None, options: Any) -> str | None:
+def _fingerprint(version: str, source: ObjectSource | None, options: Any) -> str | None:
     if source is None:
         return None
     if isinstance(source, FileSource):
-        return source.digest_labels(options)
+        classes: Any = getattr(source.files, "classes", 0)
+        if version == "0.3.0" and isinstance(classes, dict):
+            classes = list(classes.values())
+        names = list(source.labels.values())
+        total = hashlib.sha256(repr((options, names, classes)).encode())
+        for file in dict.fromkeys(source.files.files[name] for name in chain(*names)):
+            total.update(file.read_bytes())
+        return total.hexdigest()
     files = [file for name in (options.model, options.mask_model) if name for file in Path(name).glob("*")]
     return repr((options, sorted((file.name, file.stat().st_mtime_ns) for file in files)))
