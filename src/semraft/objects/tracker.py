@@ -8,6 +8,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.body import Body
+from semraft.geometry.camera import Camera
 from semraft.geometry.derived import to_gray
 from semraft.objects.instances import Instances, box_overlaps, match_greedily, number_parts
 from semraft.objects.matching import FrameKey
@@ -102,11 +103,11 @@ class Tracker:
         self.outlined = set()
         return self._paint() if detections is None else self.assign(detections.select())
 
-    def expect(self, bodies: Mapping[int, Body]) -> None:
-        """Carry the objects of these ids to the next frame by a known motion, and not along the flow."""
+    def expect(self, bodies: Mapping[int, Body], camera: Camera) -> None:
+        """Carry the objects of these ids to the camera's next frame by a known motion, not by the flow."""
         for at, track in enumerate(self.tracks):
             if track.number in bodies and len(starts := _sample(track, self.gray.shape)):
-                ends = bodies[track.number].targets(*starts.T).T.astype(np.float32, order="C")
+                ends = _move_points(starts, bodies[track.number], camera).astype(np.float32, order="C")
                 self.tracks[at] = track._replace(step=_fit_step(track, starts, ends, self.gray.shape))
 
     def _carry(self, gray: np.ndarray, flow: Flow | None) -> None:
@@ -233,6 +234,16 @@ def _sample(track: _Track, shape: tuple[int, ...]) -> np.ndarray:
     starts = (np.argwhere(grid) * steps + steps // 2)[:, ::-1] @ track.motion[:, :2].T + track.motion[:, 2]
     size = np.array(shape[::-1])
     return np.ascontiguousarray(starts[((starts >= 0) & (starts <= size - 1)).all(axis=1)], np.float32)
+
+
+def _move_points(starts: np.ndarray, body: Body, camera: Camera) -> np.ndarray:
+    """Return where a body's motion, which is given for the camera's pinhole, takes points of a frame."""
+    if camera.is_pinhole:
+        return body.targets(*starts.T).T
+    focal_px = body.intrinsics.diagonal()[:2]
+    center = body.intrinsics[:2, 2]
+    ends = body.targets(*(camera.to_rays(starts.astype(float)) * focal_px + center).T).T
+    return camera.to_pixels((ends - center) / focal_px)
 
 
 def _fit_step(track: _Track, starts: np.ndarray, ends: np.ndarray, shape: tuple[int, ...]) -> np.ndarray:

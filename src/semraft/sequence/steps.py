@@ -296,9 +296,10 @@ class Steps:
         objects = required(rectified.objects)
         facts = facts._replace(carried=frozenset(objects.numbers) - self._labeled.outlined)
         readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), facts)
-        if not facts.is_repeated and rectified.pinhole.camera.is_pinhole:
-            bodies = zip(objects.numbers, (one.matched or one.body for one in readings), strict=True)
-            self._labeled.expect({number: body for number, body in bodies if body is not None})
+        if not facts.is_repeated:
+            numbered = zip(objects.numbers, readings, strict=True)
+            bodies = {number: one.matched or one.body for number, one in numbered if one.body is not None}
+            self._labeled.expect(bodies, rectified.pinhole.camera)
         return readings
 
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
