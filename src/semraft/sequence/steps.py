@@ -18,6 +18,7 @@ from semraft.drive.calibration.frames import FrameShape, scale_camera
 from semraft.drive.camera.agreement import adopt_travel
 from semraft.drive.camera.depth import KnownDepth, use_known_depth
 from semraft.drive.camera.follower import CameraFollower, warm_up
+from semraft.drive.camera.mounting import REMEDIES
 from semraft.drive.camera.state import DriveState, Step
 from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.labels import mark_moving, useful_labels
@@ -144,6 +145,7 @@ class Steps:
         self._last: Future[Handover] = Future()
         self._last.set_result(state.handover)
         self._is_warm = False
+        self._has_reported_fault = False
         self._pinhole: Pinhole | None = None
         if state.camera is not None:
             self.use_camera(state.camera)
@@ -270,6 +272,9 @@ class Steps:
         step = drive.observe(pair.image1, pair.image2, follows, pair.duration_s)
         if is_stamped or not step.is_repeated:
             self._drive_state = drive.state
+        if step.fault is not None and not self._has_reported_fault:
+            self._has_reported_fault = True
+            warn(f"pair {pair.name} and those like it have no speed, because {REMEDIES[step.fault]}")
         return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
 
     def _label(

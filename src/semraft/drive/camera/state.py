@@ -10,6 +10,7 @@ from semraft.drive.camera.corners import GrayPair
 from semraft.drive.camera.fixed_parts import Exposure, FixedParts, find_veiled_road, learn_fixed_parts
 from semraft.drive.camera.heading import Heading, observe_heading
 from semraft.drive.camera.measurements import Measurements, measure_pair, weigh_distances
+from semraft.drive.camera.mounting import Fault, Mounting, check_mounting
 from semraft.drive.camera.odometry import Odometry, Prior, distance_ratio
 from semraft.drive.camera.repeats import ASSUMED_STEP_S, Repeats, is_repeat, measure_change
 from semraft.drive.camera.road import LEVELS, Tilt, road_motion
@@ -43,6 +44,8 @@ class Step(NamedTuple):
     is_repeated: bool = False
     """Whether image 2 is a copy of image 1."""
     travel: Travel = Travel()
+    fault: Fault | None = None
+    """Why the mounting of the camera allows no speed."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -52,6 +55,7 @@ class DriveState:
     parts: FixedParts
     exposure: Exposure | None = None
     heading: Heading = field(default_factory=Heading)
+    mounting: Mounting = field(default_factory=Mounting)
     tilt: Tilt = field(default_factory=Tilt)
     belief: speed.Belief = field(default_factory=speed.Belief)
     repeats: Repeats = field(default_factory=Repeats)
@@ -91,6 +95,12 @@ def update_state(
     # The speed's filter also finds the pair's true duration.
     state, measured = update_speed(state, pair, step_s, height_m)
     state = replace(state, repeats=state.repeats.advance(change, step_s, state.belief.duration_s))
+
+    # A camera that is not upright and rigid gets no speed, and no road from it.
+    state = _update_mounting(state, pair, measured, height_m)
+    if state.mounting.fault is not None and not state.is_standing:
+        duration_s = None if duration_s is None else state.belief.duration_s * state.repeats.stretch
+        return state, Step(Hints(), travel=Travel(duration_s=duration_s), fault=state.mounting.fault)
 
     # The speed gives the road's flow, which shows where the road ends and the hood begins.
     state, road = find_road(state, measured, height_m)
@@ -138,6 +148,20 @@ def find_road(
     level = known.speed_m_s * duration_s / height_m
     tilt = state.tilt.corrected(measured.road, level, duration_s)
     return replace(state, tilt=tilt), road_motion(measured.camera, tilt, level)
+
+
+def _update_mounting(
+    state: DriveState, pair: GrayPair, measured: Measurements, height_m: float
+) -> DriveState:
+    if measured.odometry is None:
+        return state
+    known = state.speed_within(MAX_ROAD_STD_FRAC)
+    duration_s = state.belief.duration_s
+    level = None if known is None or measured.road is None else known.speed_m_s * duration_s / height_m
+    mounting = check_mounting(
+        state.mounting, measured.odometry, pair.tracks, state.heading, level, duration_s
+    )
+    return replace(state, mounting=mounting)
 
 
 def _update_fixed_parts(

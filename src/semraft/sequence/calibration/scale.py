@@ -40,7 +40,7 @@ def measure_cars(
     # The vehicle may stand at first.
     states = (_warm_up(pinhole, footage, start) for start in chosen[:: max(len(chosen) // 3, WARM_UP_PAIRS)])
     state = next((one for one in states if one is not None and one.heading.std < MAX_HEADING_STD), None)
-    if state is None:
+    if state is None or state.mounting.fault is not None:
         return []
     down = ground_axes(CameraMotion(np.eye(3), np.eye(3), -state.heading.direction), state.tilt)[:, 2]
     places = np.unique(np.linspace(chosen.start, chosen.stop - 1, frames).round().astype(int)).tolist()

@@ -1,0 +1,113 @@
+"""Whether the camera is upright and rigidly fixed to the vehicle, as the measurement of its speed assumes."""
+
+from dataclasses import dataclass, field
+from typing import Literal
+
+import numpy as np
+
+from semraft.drive.camera.corners import CornerTracks, Values
+from semraft.drive.camera.heading import Heading
+from semraft.drive.camera.odometry import Odometry
+from semraft.drive.camera.road import Tilt, ground_axes
+
+Fault = Literal["upside down", "on its side", "loose", "shaking"]
+REMEDIES: dict[Fault, str] = {
+    "upside down": "the camera seems to be upside down: turn the frames by 180 degrees",
+    "on its side": "the camera seems to lie on its side: turn the frames so that the road is at the bottom",
+    "loose": "the camera seems to turn against the vehicle, as on a helmet: fix it, or state its true lens",
+    "shaking": "the frames are warped against each other, as by a vibrating rolling shutter or by digital "
+    "stabilization: mount the camera more firmly, and turn the stabilization off",
+}
+"""What each fault looks like, and what the user can do."""
+
+NEAR_HEIGHTS = 0.5
+"""Nothing static passes the line of travel within this fraction of the camera's height. If it seems to, then
+it is the road, and something else was taken for the road."""
+MIN_NEAR_FRAC = 0.2
+"""A pair votes for a side of the line of travel if this fraction of the corners on that side is so near."""
+MIN_VOTES_FRAC = 0.35
+"""The road is on a side if this fraction of the recent pairs votes for it."""
+VOTES_MEMORY_S = 8.0
+MISFIT_QUANTILE = 0.35
+"""The misfit is this quantile of the corners' distances from their epipolar lines, which ignores traffic."""
+MAX_MISFIT_PX = 0.28
+"""A rigid camera has a misfit of about 0.1 px."""
+MISFIT_MEMORY_S = 2.0
+MIN_BEARING_WEIGHT = 0.31
+"""A bearing with a higher weight comes from most of the corners, and not from the lane or from a truck."""
+MIN_BEARINGS = 6
+LOOSE_RAD = np.radians(6)
+"""A camera is loose if half of those bearings are farther from its heading."""
+TURNED_RAD = np.radians(10)
+"""It is turned away for the moment if the last bearing is farther, and the pair does not fit the heading."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mounting:
+    """The evidence of the recent pairs in which the camera drove. The sums fade with time."""
+
+    votes: Values = field(default_factory=lambda: np.zeros(3))
+    """The number of pairs that show the road on one side, above, and on the other side."""
+    voters: float = 0.0
+    misfit_px: float = 0.0
+    """The mean misfit."""
+    misfits: float = 0.0
+    """The number of pairs in that mean."""
+    fault: Fault | None = None
+
+
+def check_mounting(
+    before: Mounting,
+    odometry: Odometry,
+    tracks: CornerTracks,
+    heading: Heading,
+    level: float | None,
+    step_s: float,
+) -> Mounting:
+    """Add a pair in which the camera drives `level` times its height, if that is known."""
+    votes = before.votes
+    voters = before.voters
+    if level is not None:
+        keep = np.exp(-step_s / VOTES_MEMORY_S)
+        votes = keep * votes + _vote_for_road(odometry, level)
+        voters = keep * voters + 1
+    misfit_px = _measure_misfit(odometry, tracks)
+    misfits = np.exp(-step_s / MISFIT_MEMORY_S) * before.misfits + 1
+    mean_px = before.misfit_px + (min(misfit_px, 2 * MAX_MISFIT_PX) - before.misfit_px) / misfits
+
+    weights = np.linalg.norm(heading.bearings, axis=1)
+    deviations = np.arccos(np.minimum(np.abs(heading.bearings @ heading.direction) / weights, 1))
+    deviations = deviations[weights > MIN_BEARING_WEIGHT]
+    is_scattered = len(deviations) >= MIN_BEARINGS and np.median(deviations) > LOOSE_RAD
+    is_turned = len(deviations) > 0 and deviations[-1] > TURNED_RAD and misfit_px > MAX_MISFIT_PX
+
+    fault: Fault | None = None
+    if votes.max() > MIN_VOTES_FRAC * (voters + 2):
+        fault = "upside down" if votes.argmax() == 1 else "on its side"
+    elif is_scattered or is_turned:
+        fault = "loose"
+    elif mean_px > MAX_MISFIT_PX and misfits > 2.5:
+        fault = "shaking"
+    return Mounting(votes, float(voters), float(mean_px), float(misfits), fault)
+
+
+def _vote_for_road(odometry: Odometry, level: float) -> Values:
+    """Return for the three sides other than the lower one whether their corners are as near as a road."""
+    rays = np.c_[odometry.starts, np.ones(len(odometry.starts))] @ np.linalg.inv(odometry.camera.intrinsics).T
+    aside, down = (rays @ ground_axes(odometry.camera, Tilt())[:, 1:]).T * level / odometry.inverse_depth
+    sides = np.round(np.arctan2(aside, down) / (np.pi / 2)).astype(int) % 4
+    counts = np.bincount(sides, minlength=4)
+    near = np.bincount(sides, np.maximum(np.abs(aside), np.abs(down)) < NEAR_HEIGHTS, 4)
+    votes = ((near > 0) & (near >= MIN_NEAR_FRAC * counts))[1:]
+    # Fast traffic beside a slow camera looks near too, but then most corners lie along a level horizon.
+    if counts[1] + counts[3] > counts[0] + counts[2]:
+        votes[[0, 2]] = False
+    return np.asarray(votes, float)
+
+
+def _measure_misfit(odometry: Odometry, tracks: CornerTracks) -> float:
+    camera = odometry.camera
+    first, second = (rays[tracks.moves] for rays in tracks.rays(camera.intrinsics))
+    lines = np.cross(camera.translation, first @ camera.rotation.T)
+    misses = np.abs((lines * second).sum(axis=1)) / (np.hypot(lines[:, 0], lines[:, 1]) + 1e-9)
+    return float(np.quantile(misses, MISFIT_QUANTILE) * camera.intrinsics[0, 0])
