@@ -46,6 +46,7 @@ _ON_DISK: dict[str, Callable[..., FlowDataset]] = {
     "kitti": kitti.index,
     "kitti-2012": kitti.index_2012,
     "kitti-raw": kitti_raw.index,
+    "kitti-raw-moving": kitti_raw.index_moving,
     "flying-chairs": flying_chairs.index,
     "flying-things": flying_things.index,
     "flying-things-clean": flying_things.index_clean,

@@ -1,4 +1,4 @@
-"""Sparse ground-truth flow of the static scene, from a lidar scan and the poses of the camera."""
+"""Sparse ground-truth flow from a lidar scan, the poses of the camera and the boxes of moving vehicles."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -16,7 +16,12 @@ GAP_RAD = 0.007
 """The angle between two beams of a lidar with 64 beams. Depths are compared within this angle."""
 MOVING_RADIUS_M = 3.0
 """The side of a car slides along itself, so only its ends show that it moves. This radius covers the rest."""
-TRACKED_POINTS, MIN_TRACKED_POINTS = 600, 30
+TRACKED_POINTS = 600
+MIN_TRACKED_POINTS = 30
+MIN_VEHICLE_POINTS = 10
+"""A vehicle gets flow only if this many tracked points, and a quarter of them all, confirm its motion."""
+BOX_ERROR_M = 0.1
+"""The usual error of the motion between two annotated boxes."""
 
 
 class LidarFlow(NamedTuple):
@@ -77,9 +82,7 @@ def lidar_flow(
     pose1 = _pose("pose1", pose1)
     motion = np.linalg.solve(_pose("pose2", pose2), pose1)
     points = _array("points", points, (-1, 3))
-    points = points[camera.sees(points)]
-    # The lidar is mounted elsewhere than the camera, so it also sees points that are hidden in the image.
-    points = points[points[:, 2] <= 1.08 * camera.nearest(points)[camera.pixels(points)] + 0.5]
+    points = points[camera.shows(points)]
     moving = _moving_region(camera, points, pose1, other_scans)
     for box in moving_boxes:
         corners = _array("moving_boxes", box, (8, 3))
@@ -89,12 +92,35 @@ def lidar_flow(
     points = points[cv2.dilate(moving, camera.window(2))[camera.pixels(points)] == 0]
     if refine:
         motion = _refine_motion(camera, image1, image2, points, motion)
-    points = points[transform(motion, points)[:, 2] > NEAR_M / 2]
-    points = points[np.argsort(-points[:, 2], kind="stable")]  # The nearest point of a pixel is written last.
-    flow, valid = np.zeros((*camera.size, 2), np.float32), np.zeros(camera.size, bool)
-    flow[camera.pixels(points)] = camera.project(transform(motion, points)) - camera.project(points)
-    valid[camera.pixels(points)] = True
-    return LidarFlow(flow, valid, motion)
+    return LidarFlow(*camera.draw_flow(points, transform(motion, points)), motion)
+
+
+def vehicle_flow(
+    image1: Image,
+    image2: Image,
+    points: np.ndarray,
+    intrinsics: np.ndarray,
+    vehicles: Iterable[tuple[np.ndarray, np.ndarray]],
+    refine: bool = True,
+) -> tuple[Flow, Mask]:
+    """Compute the sparse flow of rigid objects, and where it is valid. See `lidar_flow` for the arguments.
+
+    Each of the `vehicles` is a mask of its points, and its transform (4, 4) from the coordinates of camera 1
+    to those of camera 2.
+    """
+    camera = _Camera(intrinsics, image1.shape[:2])
+    is_shown = camera.shows(points)
+    grays = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2)]
+    texture = cv2.cornerMinEigenVal(grays[0], 5)
+    starts = ends = np.zeros((0, 3))
+    for is_inside, motion in vehicles:
+        own = points[is_inside & is_shown]
+        shift = _refine_vehicle(camera, grays, texture, own, motion) if refine else np.zeros(3)
+        if shift is not None:
+            own = own[_is_off_the_rim(camera, own)]
+            starts = np.vstack([starts, own])
+            ends = np.vstack([ends, transform(motion, own) + shift])
+    return camera.draw_flow(starts, ends)
 
 
 def transform(matrix: np.ndarray, points: np.ndarray) -> np.ndarray:
@@ -125,6 +151,24 @@ class _Camera(NamedTuple):
         places = np.rint(self.project(points[seen]))
         seen[seen] = ((places >= 0) & (places < self.size[::-1])).all(axis=1)
         return np.asarray(seen)
+
+    def shows(self, points: np.ndarray) -> np.ndarray:
+        """Return True for the visible points. The lidar is mounted elsewhere, so it also sees hidden ones."""
+        shown = self.sees(points)
+        points = points[shown]
+        shown[shown] = points[:, 2] <= 1.08 * self.nearest(points)[self.pixels(points)] + 0.5
+        return shown
+
+    def draw_flow(self, starts: np.ndarray, ends: np.ndarray) -> tuple[Flow, Mask]:
+        """Return the flow of points from camera 1's coordinates to camera 2's, and where it is valid."""
+        order = np.argsort(-starts[:, 2], kind="stable")  # The nearest point of a pixel is written last.
+        order = order[ends[order, 2] > NEAR_M / 2]
+        pixels = self.pixels(starts[order])
+        flow = np.zeros((*self.size, 2), np.float32)
+        flow[pixels] = self.project(ends[order]) - self.project(starts[order])
+        valid = np.zeros(self.size, bool)
+        valid[pixels] = True
+        return flow, valid
 
     def window(self, gaps: float) -> np.ndarray:
         """Return a square that reaches this many gaps between beams from its center."""
@@ -170,16 +214,9 @@ def _refine_motion(
     camera: _Camera, image1: Image, image2: Image, points: np.ndarray, motion: np.ndarray
 ) -> np.ndarray:
     """Fit the motion to the points with the most texture, which are tracked from their predicted places."""
-    gray1, gray2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
-    points = points[camera.sees(transform(motion, points))]
-    texture = cv2.cornerMinEigenVal(gray1, 5)[camera.pixels(points)]
-    points = points[np.argsort(-texture, kind="stable")[: 3 * TRACKED_POINTS : 3]]
-    if len(points) >= MIN_TRACKED_POINTS:
-        starts, ends = (camera.project(one).astype(np.float32) for one in (points, transform(motion, points)))
-        tracked, found, _ = cv2.calcOpticalFlowPyrLK(
-            gray1, gray2, starts, ends, winSize=(11, 11), maxLevel=2, flags=cv2.OPTFLOW_USE_INITIAL_FLOW
-        )
-        points, ends = points[found[:, 0] > 0], tracked[found[:, 0] > 0].astype(np.float32)
+    grays = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2)]
+    points = _sort_by_texture(camera, cv2.cornerMinEigenVal(grays[0], 5), points, motion)
+    points, ends = _track(camera, grays, points[: 3 * TRACKED_POINTS : 3], motion)
     if len(points) >= MIN_TRACKED_POINTS:
         guess = cv2.Rodrigues(motion[:3, :3])[0], motion[:3, 3:].copy()
         fits, turn, shift, inliers = cv2.solvePnPRansac(
@@ -191,6 +228,57 @@ def _refine_motion(
         "too few lidar points could be tracked in a pair of images, so its poses are used without refinement"
     )
     return motion
+
+
+def _is_off_the_rim(camera: _Camera, points: np.ndarray) -> np.ndarray:
+    """Return False for the outermost points of an object. A beam that grazes it is drawn just beside it."""
+    if not len(points):
+        return np.zeros(0, bool)
+    rows, columns = camera.pixels(points)
+    hull = np.zeros(camera.size, np.uint8)
+    cv2.fillConvexPoly(hull, cv2.convexHull(np.c_[columns, rows].astype(np.int32)), (1,))
+    return np.asarray(cv2.erode(hull, camera.window(0.5))[rows, columns] > 0)
+
+
+def _refine_vehicle(
+    camera: _Camera, grays: list[np.ndarray], texture: np.ndarray, points: np.ndarray, motion: np.ndarray
+) -> np.ndarray | None:
+    """Return the shift in meters that fits a vehicle's motion to tracked points, or None if they disagree."""
+    points = _sort_by_texture(camera, texture, points, motion)
+    points, ends = _track(camera, grays, points[: min(len(points) // 2, TRACKED_POINTS)], motion)
+    if len(points) < MIN_VEHICLE_POINTS:
+        return None
+    moved = transform(motion, points)
+
+    def misses(shift: np.ndarray) -> np.ndarray:
+        return np.r_[(camera.project(moved + shift) - ends).ravel(), shift / BOX_ERROR_M]
+
+    shift = scipy.optimize.least_squares(misses, np.zeros(3), loss="soft_l1").x
+    shift = scipy.optimize.least_squares(misses, shift, loss="cauchy", f_scale=0.5).x
+    tolerance_px = 1 + 0.02 * np.linalg.norm(ends - camera.project(points), axis=1)
+    confirming = (np.linalg.norm(camera.project(moved + shift) - ends, axis=1) < tolerance_px).sum()
+    return shift if confirming >= max(MIN_VEHICLE_POINTS, len(points) / 4) else None
+
+
+def _sort_by_texture(
+    camera: _Camera, texture: np.ndarray, points: np.ndarray, motion: np.ndarray
+) -> np.ndarray:
+    """Return the points that stay in the image, from the most textured to the least."""
+    points = points[camera.sees(transform(motion, points))]
+    return points[np.argsort(-texture[camera.pixels(points)], kind="stable")]
+
+
+def _track(
+    camera: _Camera, grays: list[np.ndarray], points: np.ndarray, motion: np.ndarray
+) -> tuple[np.ndarray, np.ndarray]:
+    """Track points from their predicted places. Return those that were found, and their pixels in image 2."""
+    starts, ends = (camera.project(one).astype(np.float32) for one in (points, transform(motion, points)))
+    if not len(points):
+        return points, ends
+    tracked, found, _ = cv2.calcOpticalFlowPyrLK(
+        grays[0], grays[1], starts, ends, winSize=(11, 11), maxLevel=2, flags=cv2.OPTFLOW_USE_INITIAL_FLOW
+    )
+    return points[found[:, 0] > 0], tracked[found[:, 0] > 0].astype(np.float32)
 
 
 def _array(name: str, values: np.ndarray, shape: tuple[int, int]) -> np.ndarray:

@@ -35,6 +35,7 @@ def test_names() -> None:
         "kitti",
         "kitti-2012",
         "kitti-raw",
+        "kitti-raw-moving",
         "flying-chairs",
         "flying-things",
         "flying-things-clean",

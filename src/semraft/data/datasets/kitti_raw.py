@@ -4,6 +4,7 @@ The conventions are those of the development kits of KITTI raw and of the tracki
 lidar appears in the left color image at P_rect_02 R_rect_00 (R|T)_velo_to_cam X.
 """
 
+import dataclasses
 import functools
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -19,15 +20,22 @@ import scipy
 from semraft.data.datasets import pairs
 from semraft.data.files.pictures import read_image, whole
 from semraft.data.labels.taxonomy import read_labels
-from semraft.data.lidar import LidarFlow, lidar_flow, rigid, transform
+from semraft.data.lidar import LidarFlow, lidar_flow, rigid, transform, vehicle_flow
+from semraft.notices import warn
 from semraft.ops.classes import with_background
-from semraft.sample import Choose, DamagedFile, FlowDataset, FramePart, Image, Pair, require_size
+from semraft.sample import Choose, DamagedFile, Flow, FlowDataset, FramePart, Image, Mask, Pair, require_size
 from semraft.storage.records import read_bytes, read_text
 
-IMAGES, SCANS, POSES = "image_02/data", "velodyne_points/data", "oxts/data"
+IMAGES = "image_02/data"
+SCANS = "velodyne_points/data"
+POSES = "oxts/data"
+TRACKLETS = "tracklet_labels.xml"
+TRACKING_LABELS = "tracking*.txt"
 EARTH_RADIUS_M = 6378137.0
 NEIGHBORS = 2
 """Velocities are measured, and scans are compared, over this many frames before and after a frame."""
+BOX_MARGIN_M = 0.2
+"""A vehicle's points lie within this distance of its box, and this far above the road."""
 _UNIT_BOX = np.array(list(product((-0.5, 0.5), (-0.5, 0.5), (0.0, 1.0))))
 """The corners of a box along its length, width and height. Its origin is the center of its bottom."""
 
@@ -37,6 +45,18 @@ class Track(NamedTuple):
 
     kind: str
     corners: dict[int, np.ndarray]
+
+    @property
+    def is_person(self) -> bool:
+        """Whether the object is a person, who is not rigid and may move without leaving the place."""
+        return self.kind.startswith(("Pedestrian", "Person", "Cyclist"))
+
+    def pose(self, number: int) -> tuple[np.ndarray, np.ndarray]:
+        """Return the transform (4, 4) from the box's first corner to the camera, and the box's sides."""
+        corners = self.corners[number]
+        edges = corners[[4, 2, 1]] - corners[0]
+        sides = np.linalg.norm(edges, axis=1)
+        return rigid(edges.T / sides, corners[0]), sides
 
 
 class RawDrive:
@@ -60,12 +80,16 @@ class RawDrive:
         self.from_lidar = from_camera0 @ rigid(rectify) @ from_lidar
         to_imu = np.linalg.inv(self.from_lidar @ from_imu)
         self.poses = {number: pose @ to_imu for number, pose in _read_poses(folder / POSES)}
-        self.tracks = _read_tracklets(folder / "tracklet_labels.xml", self.from_lidar)
-        for path in () if self.tracks else sorted(folder.glob("tracking*.txt"))[:1]:
+        self.tracks = _read_tracklets(folder / TRACKLETS, self.from_lidar)
+        for path in () if self.tracks else sorted(folder.glob(TRACKING_LABELS))[:1]:
             self.tracks = _read_tracking_labels(path, from_camera0)
 
     def scan(self, number: int) -> np.ndarray:
         """Read the front half of a scan, in camera coordinates at the time of the image."""
+        return self._timed_scan(number)[0]
+
+    def _timed_scan(self, number: int) -> tuple[np.ndarray, np.ndarray]:
+        """Return `scan`, and the time (N, 1) from the image to the measurement of each point, in frames."""
         path = self.folder / SCANS / f"{number:010d}.bin"
         with _parsing(path, "four float32 values per point"):
             points = np.frombuffer(read_bytes(path), "<f4").reshape(-1, 4)[:, :3]
@@ -75,13 +99,13 @@ class RawDrive:
         first, last = _span(self.poses, number)
         step, frames = np.linalg.solve(self.poses[first], self.poses[last]), max(last - first, 1)
         points, turn = transform(self.from_lidar, points), cv2.Rodrigues(step[:3, :3])[0].ravel()
-        return np.asarray(points + delays * (np.cross(turn, points) + step[:3, 3]) / frames)
+        return points + delays * (np.cross(turn, points) + step[:3, 3]) / frames, delays
 
     def moves(self, track: Track, number: int) -> bool:
         """Return whether an object may be moving in a frame. People always may."""
         known = {at: self.poses[at] for at in track.corners.keys() & self.poses.keys()}
         first, last = _span(known, number)
-        if first == last or track.kind.startswith(("Pedestrian", "Person", "Cyclist")):
+        if first == last or track.is_person:
             return True
         start, end = (transform(known[at], track.corners[at].mean(axis=0)) for at in (first, last))
         driven_m = np.linalg.norm(known[last][:3, 3] - known[first][:3, 3])
@@ -89,7 +113,7 @@ class RawDrive:
         return bool(np.linalg.norm(end - start) > 0.03 * (last - first) + 0.1 * driven_m)
 
     def flow(self, number: int, image1: Image, image2: Image) -> LidarFlow:
-        """Compute the flow from a frame to the next one."""
+        """Compute the flow of the static scene from a frame to the next one."""
         others = (at for at in _span(self.poses, number) if at != number)
         scanned = (at for at in others if (self.folder / SCANS / f"{at:010d}.bin").exists())
         present = (track for track in self.tracks.values() if number in track.corners)
@@ -104,12 +128,35 @@ class RawDrive:
             moving_boxes=[track.corners[number] for track in present if self.moves(track, number)],
         )
 
+    def vehicle_flow(
+        self, number: int, image1: Image, image2: Image, refine: bool = True
+    ) -> tuple[Flow, Mask]:
+        """Compute the flow of the moving vehicles that have a box in a frame and in the next one."""
+        points, delays = self._timed_scan(number)
+        to_first = np.linalg.solve(self.poses[number], self.poses[number + 1])
+        vehicles = []
+        for track in self.tracks.values():
+            if track.is_person or not {number, number + 1} <= track.corners.keys():
+                continue
+            if not self.moves(track, number):
+                continue
+            pose, sides = track.pose(number)
+            motion = track.pose(number + 1)[0] @ np.linalg.inv(pose)
+            # The vehicle also moves while the lidar turns.
+            timed = points - delays * (transform(to_first @ motion, points) - points)
+            in_box = transform(np.linalg.inv(pose), timed)
+            low = np.array([-BOX_MARGIN_M, -BOX_MARGIN_M, BOX_MARGIN_M])
+            is_inside = ((in_box > low) & (in_box < sides + BOX_MARGIN_M)).all(axis=1)
+            points[is_inside] = timed[is_inside]
+            vehicles.append((is_inside, motion))
+        return vehicle_flow(image1, image2, points, self.intrinsics, vehicles, refine)
+
 
 def index(root: Path, split: str) -> FlowDataset:
     """KITTI raw: real drives with sparse flow of the static scene, computed from lidar and GPS.
 
-    Both `train` and `val` are all pairs, and each drive is a scene. Labels are read from a drive's folder
-    `classes`, as `semraft label` writes it, if every drive has one.
+    Both `train` and `val` are all pairs, and each drive is a scene. Labels are read from a folder `classes`,
+    as `semraft label` writes it, if every drive has one.
 
     Args:
         root: The folder of a drive (`2011_09_26_drive_0013_sync`), of a day, or of several days.
@@ -117,28 +164,78 @@ def index(root: Path, split: str) -> FlowDataset:
     Raises:
         ValueError: If there is no drive, or a calibration file is missing or corrupt.
     """
-    found = (path for depth in ("", "*/", "*/*/") for path in root.glob(f"{depth}{IMAGES}"))
-    # The unsynchronized recordings have other frame rates, and their images are not rectified.
-    folders = sorted(path.parents[1] for path in found if not path.parents[1].name.endswith("_extract"))
+    return _index("kitti-raw", _find_drives("kitti-raw", root), split, with_vehicles=False)
+
+
+def index_moving(root: Path, split: str) -> FlowDataset:
+    """KITTI raw with flow also on moving vehicles, for the drives that have tracked boxes.
+
+    The field `moving1` marks the valid pixels of these vehicles. See `index` for the rest.
+    """
+    name = "kitti-raw-moving"
+    folders = _find_drives(name, root)
+    boxed = [one for one in folders if (one / TRACKLETS).is_file() or any(one.glob(TRACKING_LABELS))]
+    if not boxed:
+        raise ValueError(
+            f"{name}: no drive in {root} has {TRACKLETS} or {TRACKING_LABELS}: unpack the tracklets, or use "
+            "kitti-raw for the static scene"
+        )
+    if len(boxed) < len(folders):
+        warn(f"{name}: {len(folders) - len(boxed)} of {len(folders)} drives have no boxes and are left out")
+    dataset = _index(name, boxed, split, with_vehicles=True)
+    return dataclasses.replace(dataset, provides=dataset.provides | {"moving1"})
+
+
+def _find_drives(name: str, root: Path) -> list[Path]:
+    found = (path.parents[1] for depth in ("", "*/", "*/*/") for path in root.glob(f"{depth}{IMAGES}"))
+    # `semraft label` repeats the folders of the images below these two.
+    folders = sorted(one for one in found if not {"classes", "instances"} & {*one.relative_to(root).parts})
     if not folders:
-        raise ValueError(f"kitti-raw: {root} holds no drive with {IMAGES}: unpack the synced+rectified data")
-    has_labels = all((folder / "classes").is_dir() for folder in folders)
-    listing, candidates = pairs.new_listing(), []
+        raise ValueError(f"{name}: {root} holds no drive with {IMAGES}: unpack the synced+rectified data")
+    # The unsynchronized recordings have other frame rates, and their images are not rectified.
+    synced = [one for one in folders if not one.absolute().name.endswith("_extract")]
+    if not synced:
+        raise ValueError(
+            f"{name}: {folders[0]} is an unsynced+unrectified drive: download its synced+rectified data, "
+            "whose folder ends in _sync"
+        )
+    return synced
+
+
+def _find_labels(folder: Path) -> Path | None:
+    """Return the folder of a drive's classes, whether its images, the drive, its day or all were labeled."""
+    drive = folder.absolute()
+    nested = (top / "classes" / drive.relative_to(top) / IMAGES for top in (drive, *drive.parents[:2]))
+    return next((path for path in (*nested, folder / "classes") if path.is_dir()), None)
+
+
+def _unscanned_frames(folder: Path) -> set[int]:
+    """Return the frames for which KITTI has no scan. Their line among the lidar's times is blank."""
+    path = (folder / SCANS).with_name("timestamps.txt")
+    lines = read_text(path).splitlines() if path.is_file() else []
+    return {number for number, line in enumerate(lines) if not line.strip()}
+
+
+def _index(name: str, folders: list[Path], split: str, with_vehicles: bool) -> FlowDataset:
+    labels = {folder: found for folder in folders if (found := _find_labels(folder))}
+    listing = pairs.new_listing()
+    candidates = []
     for folder in folders:
-        names = (Path(name) for name in listing(folder / IMAGES) if name.endswith((".png", ".jpg")))
-        images = {int(name.stem): folder / IMAGES / name for name in names if name.stem.isdecimal()}
-        for number in sorted(number for number in images if number + 1 in images):
+        names = (Path(file) for file in listing(folder / IMAGES) if file.endswith((".png", ".jpg")))
+        images = {int(file.stem): folder / IMAGES / file for file in names if file.stem.isdecimal()}
+        drive = folder.absolute().name
+        for number in sorted({at for at in images if at + 1 in images} - _unscanned_frames(folder)):
             files = {"flow": folder / SCANS / f"{number:010d}.bin"}
             for frame, at in ((1, number), (2, number + 1)):
                 files |= {f"image{frame}": images[at], f"pose{frame}": folder / POSES / f"{at:010d}.txt"}
-                files |= {f"labels{frame}": folder / "classes" / f"{at:010d}.png"} if has_labels else {}
-            name = folder.absolute().name
-            candidates.append(Pair(id=f"{name}/{number:010d}", scene=f"kitti-raw/{name}", files=files))
-    read = functools.partial(_read, drives={})
-    return pairs.make_dataset("kitti-raw", split, candidates, listing, read, sparse=True)
+                if len(labels) == len(folders):
+                    files[f"labels{frame}"] = labels[folder] / f"{at:010d}.png"
+            candidates.append(Pair(id=f"{drive}/{number:010d}", scene=f"kitti-raw/{drive}", files=files))
+    read = functools.partial(_read, drives={}, with_vehicles=with_vehicles)
+    return pairs.make_dataset(name, split, candidates, listing, read, sparse=True)
 
 
-def _read(pair: Pair, choose: Choose, drives: dict[Path, RawDrive]) -> pairs.Fields:
+def _read(pair: Pair, choose: Choose, drives: dict[Path, RawDrive], with_vehicles: bool) -> pairs.Fields:
     """Compute the flow of a whole pair and return a window of it. `drives` caches the drives."""
     files, folder = pair.files, pair.files["image1"].parents[2]
     if folder not in drives:
@@ -147,8 +244,13 @@ def _read(pair: Pair, choose: Choose, drives: dict[Path, RawDrive]) -> pairs.Fie
     size = image1.shape[0], image1.shape[1]
     part = FramePart(choose(size), size, files["image1"].name)
     require_size(files["image2"], (image2.shape[0], image2.shape[1]), size, part.measured)
-    flow, valid, _ = drives[folder].flow(int(files["image1"].stem), image1, image2)
+    number = int(files["image1"].stem)
+    flow, valid, _ = drives[folder].flow(number, image1, image2)
     arrays = {"image1": image1, "image2": image2, "flow": flow, "valid": valid}
+    if with_vehicles:
+        own_flow, moving = drives[folder].vehicle_flow(number, image1, image2)
+        flow[moving] = own_flow[moving]
+        arrays |= {"valid": valid | moving, "moving1": moving}
     for role in files.keys() & {"labels1", "labels2"}:
         labels = read_labels(files[role], "common-ids", part._replace(window=whole(size)))
         arrays[role] = with_background(labels)

@@ -58,8 +58,8 @@ def look(time, car_x=None):
     return cast(pose[:3, 3], pixels @ np.linalg.inv(K).T @ pose[:3, :3].T, car_x)
 
 
-def image(time):
-    u, v = (look(time)[0][..., 1:] * 15 + (300, 200)).astype("f4").transpose(2, 0, 1)
+def image(time, car_x=None):
+    u, v = (look(time, car_x)[0][..., 1:] * 15 + (300, 200)).astype("f4").transpose(2, 0, 1)
     return np.dstack([cv2.remap(TEXTURE, u, v, cv2.INTER_CUBIC).clip(0, 255).astype("u1")] * 3)
 
 
@@ -92,7 +92,7 @@ def write_drive(root, car=lambda time: None):
     for name, one in (("velo_to_cam", LIDAR_TO_CAMERA0), ("imu_to_velo", IMU_TO_LIDAR)):
         (drive.parent / f"calib_{name}.txt").write_text(entries(R=one[:3, :3], T=one[:3, 3]))
     for time in range(4):
-        write_image(drive / f"image_02/data/{time:010d}.png", image(time))
+        write_image(drive / f"image_02/data/{time:010d}.png", image(time, car(time)))
         scan(time, car(time)).tofile(drive / f"velodyne_points/data/{time:010d}.bin")
         east, north = np.degrees(imu_pose(time)[:2, 3] / 6378137)
         values = (49 + north, 8 + east / np.cos(np.radians(49)), 110, 0.01, -0.02, 0.02 * time, *[0] * 24)
@@ -198,6 +198,69 @@ def test_only_a_vehicle_that_keeps_its_place_counts_as_static(tmp_path, kind):
     assert RawDrive(write_drive(tmp_path)).moves(Track(kind, corners), 1) == (kind != "Car")
 
 
+def write_car_boxes(folder, car, kind="Car"):
+    """Label the car of `cast` with boxes that are 5 cm off in every second frame."""
+    lines = []
+    for time in range(4):
+        bottom = np.array([car(time) + 2, -2 + 0.05 * (time % 2), -0.4])
+        x, y, z = apply(np.linalg.inv(camera_pose(time) @ BASELINE), bottom)
+        lines.append(f"{time} 0 {kind} 0 0 0 0 0 9 9 1.6 1.8 4 {x} {y} {z} {0.02 * time - np.pi / 2}\n")
+    (folder / "tracking.txt").write_text("".join(lines))
+
+
+def test_a_moving_vehicle_gets_its_flow_from_its_boxes_and_the_images(tmp_path):
+    def car(time):
+        return 8 + 1.5 * time
+
+    folder = write_drive(tmp_path, car)
+    with pytest.raises(ValueError, match="tracklet_labels"):
+        semraft.open_dataset("kitti-raw-moving", tmp_path)
+    write_car_boxes(folder, car)
+    dataset = semraft.open_dataset("kitti-raw-moving", tmp_path)
+    sample = dataset[1]
+    static = semraft.open_dataset("kitti-raw", tmp_path)[1]
+    points, on_car = look(1, car(1))
+    seen = apply(np.linalg.inv(camera_pose(2)), points + np.array([1.5, 0, 0])) @ K.T
+    flow = seen[..., :2] / seen[..., 2:] - np.indices(SIZE)[::-1].transpose(1, 2, 0)
+    assert "moving1" in dataset.provides
+    assert sample.moving1.sum() > 200
+    assert on_car[sample.moving1].all()
+    assert np.linalg.norm(sample.flow - flow, axis=2)[sample.moving1].mean() < 0.3  # The boxes miss by 1.4.
+    np.testing.assert_array_equal(sample.valid & ~sample.moving1, static.valid)
+    write_car_boxes(folder, car, "Cyclist")
+    assert not semraft.open_dataset("kitti-raw-moving", tmp_path)[1].moving1.any()
+
+
+@pytest.mark.parametrize("labeled", [f"2011_09_26/{NAME}", "2011_09_26", "."])
+def test_labels_are_found_where_the_label_command_writes_them(tmp_path, labeled):
+    folder = write_drive(tmp_path)
+    for name in ("classes", "instances"):
+        target = tmp_path / labeled / name / folder.relative_to(tmp_path / labeled) / "image_02/data"
+        target.mkdir(parents=True)
+        for time in range(4):
+            write_ids(target / f"{time:010d}.png", np.full(SIZE, 10, np.uint8))
+    for root in (tmp_path, folder.parent, folder):
+        dataset = semraft.open_dataset("kitti-raw", root)
+        assert (len(dataset), dataset.problems) == (3, ())
+        assert "labels1" in dataset.provides
+    assert (dataset[0].labels2 == 10).all()
+
+
+def test_a_frame_that_kitti_has_not_scanned_is_no_fault(tmp_path):
+    folder = write_drive(tmp_path)
+    (folder / "velodyne_points/data/0000000001.bin").unlink()
+    (folder / "velodyne_points/timestamps.txt").write_text("13:08:24.9\n\n13:08:25.1\n13:08:25.2\n")
+    dataset = semraft.open_dataset("kitti-raw", tmp_path)
+    assert [pair.id[-1] for pair in dataset.pairs] == ["0", "2"]
+    assert not dataset.problems
+
+
+def test_an_unsynced_drive_is_named_as_such(tmp_path):
+    (tmp_path / "2011_09_26_drive_0001_extract/image_02/data").mkdir(parents=True)
+    with pytest.raises(ValueError, match="0001_extract is an unsynced"):
+        semraft.open_dataset("kitti-raw", tmp_path)
+
+
 def test_a_detectors_labels_get_a_background(tmp_path):
     folder, labels = write_drive(tmp_path), np.full(SIZE, 255, np.uint8)
     labels[10:20, 30:50] = 10
@@ -210,7 +273,7 @@ def test_a_detectors_labels_get_a_background(tmp_path):
 
 def test_missing_and_corrupt_files_are_named(tmp_path):
     folder = write_drive(tmp_path)
-    (folder / "velodyne_points/data/0000000000.bin").unlink()  # KITTI lacks four scans of drive 0009.
+    (folder / "velodyne_points/data/0000000000.bin").unlink()
     with pytest.warns(semraft.SemraftWarning, match="0000000000.bin"):
         dataset = semraft.open_dataset("kitti-raw", tmp_path)
     assert len(dataset) == 2
