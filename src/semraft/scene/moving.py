@@ -27,13 +27,10 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     lines and looks like a static object at another distance. It is found if it would lie below the road, or
     if it is labeled and its contact with the road is visible.
     """
-    camera = proposals.geometry.camera
     road = proposals.geometry.road
     objects = proposals.objects
-    parallax, px_per_unit = camera.parallax(targets)
-    lowest = 0 if road is None else (1 - FOOT_FRAC) * road.clip(0)
-    tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - proposals.pair.pixels)
-    deviates = length(targets - camera.targets(np.maximum(parallax, lowest))) > tolerance_px
+    parallax, px_per_unit = proposals.geometry.camera.parallax(targets)
+    deviates = is_not_static(proposals, targets)
     unlabeled = deviates & (probability > MIN_PROBABILITY[proposals.geometry.status]) & (objects == 0)
     if proposals.geometry.status == "standing":  # Windows and poles leave gaps in a crossing car.
         unlabeled = ~dilate(~dilate(unlabeled, _MAX_GAP), _MAX_GAP)
@@ -45,6 +42,16 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
         if moves:
             moving[box] |= mask
     return np.asarray(moving)
+
+
+def is_not_static(proposals: Proposals, targets: Positions) -> Region:
+    """Return the points whose flow is off its epipolar line, or would put them below the road."""
+    camera = proposals.geometry.camera
+    road = proposals.geometry.road
+    lowest = 0 if road is None else (1 - FOOT_FRAC) * road.clip(0)
+    nearest = camera.targets(np.maximum(camera.parallax(targets)[0], lowest))
+    tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - proposals.pair.pixels)
+    return np.asarray(length(targets - nearest) > tolerance_px)
 
 
 def static_parallax(proposals: Proposals, targets: Positions, moving: Region) -> Map:

@@ -7,7 +7,8 @@ import numpy as np
 
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.geometry.types import Hints, Scene, SceneOptions
-from semraft.sample import Flow, Image
+from semraft.sample import Flow, Image, required
+from semraft.scene.bare_road import find_bare_road
 from semraft.scene.bars import crop, find_picture
 from semraft.scene.dense import refine_variationally
 from semraft.scene.matches import ObjectIds
@@ -72,8 +73,8 @@ def _refine(
         refined = selection.flow
         if options.subpixel:
             refined = _add_subpixel_detail(image1, image2, selection, proposals, keeps_given=flow is not None)
-    if hints.veiled is not None and options.road:
-        _unveil_road(refined, proposals, hints.veiled if objects is None else hints.veiled & (objects == 0))
+    if proposals.is_road_known:
+        _restore_road(refined, proposals, hints.veiled, objects)
     return _describe(refined, proposals, selection, objects)
 
 
@@ -89,10 +90,19 @@ def _add_subpixel_detail(
     return refined
 
 
-def _unveil_road(flow: Flow, proposals: Proposals, veiled: Region) -> None:
-    """Give the road's flow to the pixels that show mainly reflections."""
-    road = _flow_to(proposals.candidates.road, proposals.pair, flow.shape)
-    cv2.copyTo(road, resize_mask(veiled, flow.shape).astype(np.uint8), flow)
+def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objects: ObjectIds | None) -> None:
+    """Give the road's flow to bare road, and to the pixels that show mainly reflections."""
+    pair = proposals.pair
+    size = flow.shape[:2]
+    targets = pair.targets_of(resize_flow(flow, pair.size))
+    bare = find_bare_road(proposals, required(proposals.geometry.road), targets)
+    is_road = _from_half_grid(np.uint8(255) * bare, pair, size) > 50
+    if veiled is not None:
+        is_road |= resize_mask(veiled, size)
+    if objects is not None:
+        is_road &= (objects == 0) | resize_mask(proposals.behind, size)
+    if is_road.any():
+        cv2.copyTo(_flow_to(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
 
 
 def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds | None) -> Scene:

@@ -12,11 +12,12 @@ from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 from semraft.data.frames import FramePair
 from semraft.drive.camera.agreement import adopt_travel
 from semraft.drive.camera.depth import _carry_forward, use_known_depth
-from semraft.drive.camera.fixed_parts import KEPT_SEARCHES, find_fixed_parts
+from semraft.drive.camera.fixed_parts import KEPT_SEARCHES, FixedParts, expose, find_fixed_parts
 from semraft.drive.camera.follower import CameraFollower, warm_up
 from semraft.drive.camera.road import road_homography
 from semraft.drive.camera.travel import Travel, metric_depth
 from semraft.drive.objects.persistence import confirm_moving
+from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.types import CameraMotion, Scene
 
 SIZE = (180, 320)
@@ -98,6 +99,35 @@ def test_the_marks_of_a_dark_road_show_that_the_camera_drives():
 def test_traffic_on_a_dark_road_does_not_make_a_standing_camera_drive():
     steps = observe([dark_road(0, truck_x=200 - 12 * frame) for frame in range(12)])
     assert [step.hints.road for step in steps] == 11 * [None]
+
+
+def windshield(frame):
+    """Draw a road with dashes behind a mirrored dashboard, which has a smooth outline, and a watermark."""
+    image = dark_road(0.4 * frame).astype(np.float32)
+    x, y = PIXELS.transpose(2, 0, 1)
+    image[y > 128 - ((x - 160) / 50) ** 2] += 30
+    watermark = cv2.putText(np.zeros_like(image, np.uint8), "clips.net", (130, 154), 2, 0.6, (90, 90, 90), 1)
+    return (image + watermark).clip(0, 255).astype(np.uint8)
+
+
+@pytest.mark.extended
+def test_the_lane_below_a_reflection_and_a_watermark_is_not_fixed():
+    frames = [windshield(frame) for frame in range(22)]
+    (step,) = observe(frames[:2], CameraFollower(state=warm_up(to_pairs(frames))))
+    assert step.hints.fixed is None or step.hints.fixed[135:, 100:240].mean() < 0.02
+    assert step.hints.veiled[144:154, 140:200].all()
+
+
+@pytest.mark.parametrize(("last_row", "is_hood"), [(122, True), (165, False)])
+def test_an_outline_is_no_hood_if_a_lane_mark_continues_below_it(last_row, is_hood):
+    x, y = PIXELS.transpose(2, 0, 1)
+    gray = cv2.GaussianBlur(np.where(y > 128 - ((x - 160) / 50) ** 2, 120, 80).astype(np.float32), (0, 0), 1)
+    agreement = np.float32(0.2) * ((np.abs(x - 160) < 6) & (y > 90) & (y < last_row))
+    agreement[122:135] = 0  # The glare on the outline itself hides the road.
+    exposure = replace(expose(None, gray.astype(np.uint8)), agreement=agreement, frames=30)
+    camera = CameraMotion(centered_intrinsics(SIZE), np.eye(3), np.array([0, 0, -1.0]))
+    nothing = FixedParts(np.zeros(SIZE, bool), *np.zeros((2, *SIZE), np.float32))
+    assert find_fixed_parts(exposure, camera, nothing).fixed[150, 160] == is_hood
 
 
 def test_a_hood_outlasts_a_few_searches_that_miss_it():

@@ -40,6 +40,10 @@ SALIENCE = 2.0
 """The hood's outline must exceed the persistent edges above it by about this factor."""
 MAX_TRANSMISSION = 0.3
 """An outline is a reflection's if this fraction of the road's agreement continues below it."""
+MIN_MARK_FRAC = 0.08
+"""A region of clear agreement that spans this fraction of the image's height is road, such as a lane mark."""
+MARK_DEPTH_PX = 8
+"""An outline is also a reflection's if such a region continues this far below it."""
 WINDOW_PX = 21
 """The side of the window in which reflections are measured."""
 MIN_REFLECTION = 0.1
@@ -54,6 +58,10 @@ DARK_GRADIENT = 1.5
 """The least gradient of its outline, which is steeper than the glow of a town in the sky."""
 CLEAR_VIEW = 0.2
 """Within this angle of the heading in radians, distant things hardly move, and nothing is taken as fixed."""
+TEXT_MARGIN_FRAC = 0.12
+"""In this fraction of the rows at the top and the bottom, any text is taken as opaque."""
+OPAQUE_LEVEL = 200
+"""Elsewhere, text on the road that is darker than this is a watermark, which counts as a reflection."""
 TEXT_GRADIENT = 8.0
 """Text has at least this gradient in two directions."""
 TEXT_CONTRAST = 60
@@ -169,10 +177,10 @@ def find_fixed_parts(exposure: Exposure, camera: CameraMotion, before: FixedPart
         # Only the road behind it tells a tall reflection from a hood. A side camera has no such road.
         if exposure.frames < MIN_FRAMES or (is_ahead.any() and not exposure.agreement.any()):
             edges[: int((1 - HOOD_FRAC / 2) * len(edges))] = 0
-        fixed |= _find_hood(edges, np.maximum(upper, 0), lower)
+        fixed |= _find_hood(edges, np.maximum(upper, 0), lower, _find_seen_road(exposure.agreement))
     reflection = np.zeros_like(kept)
     if exposure.frames >= MIN_FRAMES:
-        is_clear = ~is_ahead & ~dilate(fixed, 5)
+        is_clear = _may_hold_text(exposure.gray, camera) & ~is_ahead & ~dilate(fixed, 5)
         contrast = cv2.morphologyEx(exposure.gray, cv2.MORPH_GRADIENT, np.ones((5, 5), np.uint8))
         fixed |= _find_text(x, y, (persistence > 0.75) & is_clear & (contrast > TEXT_CONTRAST))
         lasting = across & (persistence > 2 * needed) & ~dilate(fixed, 9)
@@ -216,6 +224,17 @@ def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Reg
     return np.asarray(is_fixed[parts])
 
 
+def _may_hold_text(gray: Map, camera: CameraMotion) -> Region:
+    """Leave out watermarks, and the horizon, where far buildings and traffic stay as sharp as text does."""
+    rows = np.arange(len(gray))[:, None]
+    focus = camera.focus_of_expansion
+    horizon = focus[1] if focus is not None and 0 < focus[1] < len(gray) else camera.intrinsics[1, 2]
+    dip = (rows - horizon) / camera.intrinsics[1, 1]
+    is_margin = np.abs(rows / len(gray) - 0.5) > 0.5 - TEXT_MARGIN_FRAC
+    is_opaque = dilate(gray > OPAQUE_LEVEL, 9)
+    return np.asarray(is_margin | (dip < -CLEAR_VIEW) | ((dip > CLEAR_VIEW) & is_opaque))
+
+
 def _find_text(x: Map, y: Map, persistent: Region) -> Region:
     """Find rows of persistent strokes of high contrast."""
     xx, xy, yy = (cv2.blur(product * persistent, (9, 5)) for product in (x * x, x * y, y * y))
@@ -226,7 +245,14 @@ def _find_text(x: Map, y: Map, persistent: Region) -> Region:
     return np.asarray(lines & (boxes[:, cv2.CC_STAT_WIDTH] > 16)[parts])
 
 
-def _find_hood(edges: Map, road_above: Map, road_below: Map) -> Region:
+def _find_seen_road(agreement: Map) -> Region:
+    """Find the tall regions that clearly move with the road. Paint that mirrors agrees only in patches."""
+    clear = cv2.blur(np.clip(agreement / ROAD_AGREEMENT, -4, 2), (5, 5)) > 1
+    _, parts, boxes, _ = cv2.connectedComponentsWithStats(clear.view(np.uint8))
+    return np.asarray(clear & (boxes[:, cv2.CC_STAT_HEIGHT] > MIN_MARK_FRAC * len(clear))[parts])
+
+
+def _find_hood(edges: Map, road_above: Map, road_below: Map, seen_road: Region) -> Region:
     """Find what lies below the long persistent edges at the bottom, unless the road shows through them.
 
     `edges` is about 1 on an outline. Reflections in paint agree with the road as often as they disagree.
@@ -239,6 +265,7 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map) -> Region:
     penalty = 2 * np.maximum(cv2.blur(through, (7, 3)) - 0.1, 0)
     rows, columns = np.arange(len(edges))[:, None], np.arange(edges.shape[1])
     floor = np.full(len(columns), len(edges))
+    lowest_road = np.where(seen_road[top:, ::2], rows, 0).max(axis=0)
     for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
         gains = np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty)
         path = np.empty_like(columns)
@@ -250,6 +277,7 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map) -> Region:
             seen = on_edge[start:stop].mean()
             is_long = stop - start > (0.1 if start == 0 or stop == len(path) else 0.3) * len(path)
             is_opaque = through[line].sum() < 0.3 + MAX_TRANSMISSION * np.square(road_above[line]).sum()
+            is_opaque &= np.count_nonzero(lowest_road[start:stop] > line[0] + MARK_DEPTH_PX) < 4
             # A chain of reflections has gaps and corners.
             is_main = floor[start:stop].min() == len(edges) or stop - start > 0.6 * len(path)
             is_unbroken = seen > 1 - 0.12 * (stop - start) / len(path)

@@ -1,0 +1,84 @@
+"""The road that has taken another flow without evidence of its own.
+
+Any flow matches flat asphalt, so it easily gets the flow of a car beside it, or the zero flow of a watermark.
+Where a sequence has given the road, a point keeps a flow that no static scene has only if it belongs to a
+thing whose texture contradicts the road's flow.
+"""
+
+import cv2
+import numpy as np
+
+from semraft.scene.affinities import spread
+from semraft.scene.matching import Box, ImagePair, Map, Positions, Region, dilate, length, local_mean, sample
+from semraft.scene.moving import is_not_static
+from semraft.scene.objects import object_masks
+from semraft.scene.proposals import Proposals
+
+MIN_SLOPE = 0.6
+"""The gradient in gray levels per pixel, along the difference of two flows, that can tell them apart."""
+SLOW_PX = 6.0
+"""Dirt and the blocks of compression match at a flow below this length."""
+SLOW_SLOPE = 1.5
+"""The gradient that such a flow needs instead."""
+MIN_SINE = 0.3
+"""An edge counts only if it crosses that difference. A lane mark runs along it, and matches anywhere."""
+MIN_GAIN = 2.0
+"""The gray levels by which a point's own flow must match better than the road's."""
+MIN_DENSITY = 0.25
+"""The fraction of a point's neighbors that must be evidence too, which noise and thin cracks do not reach."""
+MAX_GAP_HEIGHTS = 1.0
+"""The largest flat part of a vehicle, such as a door, as a multiple of the camera's height."""
+MIN_THING_SHARE = 0.25
+"""The share of a flat point's similar neighbors that must belong to a thing if the point does."""
+
+
+def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Region:
+    """Find the unlabeled points below the horizon whose flow is not static, and that belong to no thing."""
+    unlabeled = proposals.objects == 0
+    doubtful = is_not_static(proposals, targets) & unlabeled
+    if not (doubtful & (road > 0)).any():
+        return np.zeros_like(doubtful)
+    evidence = doubtful & _contradicts(proposals.pair, targets, proposals.candidates.road)
+    evidence &= local_mean(evidence.astype(np.float32), 5) > MIN_DENSITY
+    _, parts = cv2.connectedComponents(doubtful.view(np.uint8))
+    has_evidence = np.bincount(parts[evidence], minlength=parts.max() + 1) > 0
+    per_row = float(road[-1].mean() - road[-2].mean())
+    things = np.zeros_like(doubtful)
+    for box, mask in object_masks(np.where(has_evidence[parts], parts, 0)):
+        own = evidence[box] & mask
+        # At the foot of a thing, the camera's height spans the rows up to the horizon.
+        height = max(float(road[box][own].max()), 0) / max(per_row, 1e-9)
+        things[box] |= _close_gaps(own, min(MAX_GAP_HEIGHTS * height, len(road)), box, road.shape)
+    inner = ~dilate(~things, 3)
+    things = dilate(things, 3)
+    if inner.any():  # A flat part at a thing's rim has the thing's color, and not the road's.
+        share = spread(inner[None].astype(np.float32), np.ones_like(inner), proposals.affinities)[0]
+        things |= share > MIN_THING_SHARE
+    return np.asarray(doubtful & (road > 0) & ~things)
+
+
+def _contradicts(pair: ImagePair, targets: Positions, others: Positions) -> Region:
+    """Return the points whose own texture matches at their targets, and clearly worse at the others."""
+    gray1 = np.ascontiguousarray(pair.sources[..., 3])
+    gray2 = np.ascontiguousarray(pair.features[1][..., 3])
+    apart = targets - others
+    gradient = np.stack([cv2.Sobel(gray1, -1, x, 1 - x, scale=1 / 16) for x in (1, 0)])
+    slope = np.abs((gradient * apart).sum(axis=0)) / (length(apart) + np.float32(1e-3))
+    least = np.where(length(targets - pair.pixels) < SLOW_PX, np.float32(SLOW_SLOPE), np.float32(MIN_SLOPE))
+    is_textured = (slope > least) & (slope > MIN_SINE * length(gradient))
+    own, other = (_mismatch(sample(gray2, one) - gray1) for one in (targets, others))
+    return np.asarray(is_textured & (other - own > MIN_GAIN))
+
+
+def _mismatch(difference: Map) -> Map:
+    return local_mean(np.abs(difference - local_mean(difference, 7)), 3)
+
+
+def _close_gaps(mask: Region, gap: float, box: Box, size: tuple[int, ...]) -> Region:
+    """Fill the gaps of a mask in a box of the grid. A thing may continue beyond the grid's border."""
+    reach = int(gap / 2) + 1
+    margins = [
+        (reach * (part.start > 0), reach * (part.stop < side)) for part, side in zip(box, size, strict=True)
+    ]
+    closed = ~dilate(~dilate(np.pad(mask, margins), 2 * reach + 1), 2 * reach + 1)
+    return closed[margins[0][0] :, margins[1][0] :][: mask.shape[0], : mask.shape[1]]
