@@ -20,6 +20,7 @@ from semraft.drive.camera.depth import KnownDepth, use_known_depth
 from semraft.drive.camera.follower import CameraFollower, warm_up
 from semraft.drive.camera.mounting import REMEDIES
 from semraft.drive.camera.state import DriveState, Step
+from semraft.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.labels import mark_moving, useful_labels
 from semraft.drive.objects.motions import ObjectMotion, describe_objects
@@ -343,6 +344,8 @@ class Steps:
             if before.scene is not None:
                 scene = confirm_moving(before.scene, scene, ids)
             scene = adopt_travel(scene, step.travel.resized(size, scene.moving.shape), fixed)
+            sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
+            scene = keep_measured_depth(scene, sources)
         return to_full_size(with_scene(found, scene), size, hints)
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
