@@ -28,12 +28,11 @@ LAYERS = [
     ["runtime", "plugins"],
     ["objects", "scene"],
     ["inference", "diagnosis"],
-    ["drive"],
+    ["analysis"],
+    ["report", "drive"],
     ["sequence"],
     ["evaluation", "export"],
     ["training"],
-    ["analysis"],
-    ["report"],
     ["studies"],
     ["experiments"],
     ["compat"],
@@ -122,6 +121,12 @@ def test_the_library_addresses_its_caller_through_notices() -> None:
 def test_there_is_no_import_cycle() -> None:
     graph = {module: imports_of(file) for module, file in MODULES.items()}
     assert set(TopologicalSorter(graph).static_order()) == MODULES.keys()
+
+
+def test_training_does_not_import_what_reads_its_files() -> None:
+    for module, file in MODULES.items():
+        if package_of(module) in ("training", "evaluation"):
+            assert not {package_of(name) for name in imports_of(file)} & {"analysis", "report"}, module
 
 
 def test_the_step_imports_nothing_that_observes_it() -> None:

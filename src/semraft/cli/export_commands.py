@@ -147,7 +147,7 @@ def view(folder: Positional[Path], /, port: int = 8000) -> None:
     """Show runs, a study or predictions in a browser, and refresh the page as they change.
 
     Args:
-        folder: A run, a study, a folder of runs, or a folder of flow files, images and videos.
+        folder: A run, a study, a folder of runs, or a folder of flow files, images, videos and drives' pages.
         port: Port on 127.0.0.1, which other machines cannot reach. 0 selects a free port.
     """
     from semraft.report.viewer import make_server

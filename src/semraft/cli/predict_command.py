@@ -53,7 +53,7 @@ from semraft.notices import inform
 from semraft.runs.find import is_run
 
 if TYPE_CHECKING:
-    from semraft.sequence.job import JobResult
+    from semraft.sequence.summary import JobResult
 
 MAX_GUESSED_FILES = 2000
 """The number of files of a folder from which the number of jobs is guessed."""
@@ -221,6 +221,8 @@ def _report(result: "JobResult", out: Path | None) -> None:
         print(f"overlay: {overlay.path} ({overlay.frames_per_s:.5g} frames/s, {scale})")
     for table in result.tables:
         print(f"table: {table}")
+    if result.page is not None:
+        print(f"report: {result.page}")
     print_left_out(found.left_out, [found.gaps, *found.notices])
     if counts["refined"] or counts["rejected"] or counts["repeated"]:
         repeated = f", {counts['repeated']} repeated" if counts["repeated"] else ""

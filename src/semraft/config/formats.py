@@ -17,11 +17,18 @@ class FileFormat(NamedTuple):
     about: str
     needs: Literal["", "backward", "geometry", "drive", "decoder", "occlusion"] = ""
     """What it needs besides the flow: the backward flow, the refinement, a sequence, or a network's head."""
+    bytes_per_pixel: float = 0.01
+    """The size of a pair's file. For an image it is usual for driving by day, and the default is a mask's."""
+
+    @property
+    def is_compressed(self) -> bool:
+        """Whether the size of a file depends on its content."""
+        return not self.ending.endswith((".flo", ".npy"))
 
     @property
     def is_table(self) -> bool:
         """Whether there is one file for the whole input instead of one for each pair."""
-        return self.ending.endswith((".csv", ".txt"))
+        return self.ending.endswith((".csv", ".txt", ".html"))
 
     @property
     def endings(self) -> list[str]:
@@ -31,20 +38,23 @@ class FileFormat(NamedTuple):
 
 
 FORMATS = {
-    "flo": FileFormat(".flo", "the flow in Middlebury's format"),
-    "kitti": FileFormat("_kitti.png", "the flow in KITTI's encoding"),
-    "npy": FileFormat(".npy", "the flow as a NumPy array"),
-    "color": FileFormat("_flow.png", "the flow as an image"),
-    "warped": FileFormat("_warped.png", "frame 2 warped onto frame 1"),
+    "flo": FileFormat(".flo", "the flow in Middlebury's format", "", 8),
+    "kitti": FileFormat("_kitti.png", "the flow in KITTI's encoding", "", 1.1),
+    "npy": FileFormat(".npy", "the flow as a NumPy array", "", 8),
+    "color": FileFormat("_flow.png", "the flow as an image", "", 0.45),
+    "warped": FileFormat("_warped.png", "frame 2 warped onto frame 1", "", 1.3),
     "moving": FileFormat("_moving.png", "a mask of the independently moving objects", "geometry"),
     "colmap": FileFormat(".jpg.png", "a mask of the static scene for COLMAP", "geometry"),
-    "confidence": FileFormat("_confidence.png", "the confidence of each pixel's flow", "geometry"),
+    "confidence": FileFormat("_confidence.png", "the confidence of each pixel's flow", "geometry", 0.25),
     "objects": FileFormat("_objects.csv", "a table of each object's motion in each frame", "geometry"),
     "pairs": FileFormat("_pairs.csv", "a table of the camera's motion in each pair", "geometry"),
     "trajectory": FileFormat("_trajectory.txt", "the camera's path in the TUM format", "drive"),
-    "depth": FileFormat("_depth.npy", "the depth in meters as a NumPy array", "drive"),
-    "sheet": FileFormat("_sheet.png", "the frames, objects, flow and unreliable pixels", "backward"),
-    "backward": FileFormat("_backward.flo", "the backward flow", "backward"),
+    "depth": FileFormat("_depth.npy", "the depth in meters as a NumPy array", "drive", 4),
+    "report": FileFormat(
+        "_report.html", "a page with the speed, the path and the closest encounters", "drive"
+    ),
+    "sheet": FileFormat("_sheet.png", "the frames, objects, flow and unreliable pixels", "backward", 5),
+    "backward": FileFormat("_backward.flo", "the backward flow", "backward", 8),
     "untrusted": FileFormat("_untrusted.png", "a mask of the unreliable pixels", "backward"),
     "labels": FileFormat("_labels.png", "the classes from the network's decoder", "decoder"),
     "occlusion": FileFormat("_occlusion.png", "the mask from the network's occlusion head", "occlusion"),

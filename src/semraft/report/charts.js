@@ -5,6 +5,7 @@ const SMOOTH_OVER = 0.08; // Half the width of the moving average, as a fraction
 const FADED = 0.08;
 const DASHES = [[], [6, 4], [2, 4]]; // There are seven colors, so further variants are dashed and then dotted.
 const WHOLE_STEPS = [1, 2, 5].flatMap((factor) => [...Array(9).keys()].map((n) => factor * 10 ** n)).sort((a, b) => a - b);
+const CLOCK_STEPS = [0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, ...[1, 2, 5, 10, 15, 30, 60, 120, 360, 720, 1440].map((n) => 60 * n)];
 let smoothed = false;
 
 const variantButtons = [...document.querySelectorAll(".legend button[data-variant]")];
@@ -38,6 +39,14 @@ function shortNumber(value) {
   return Math.abs(value) >= 10000 ? `${+(value / 1000).toPrecision(5)}k` : String(+value.toPrecision(5));
 }
 
+function clock(seconds) {
+  const rounded = Math.round(seconds * 100) / 100;
+  const minutes = Math.floor(rounded / 60);
+  const padded = (value) => (value < 10 ? `0${value}` : `${value}`);
+  const start = minutes < 60 ? minutes : `${Math.floor(minutes / 60)}:${padded(minutes % 60)}`;
+  return `${start}:${padded(+(rounded % 60).toFixed(2))}`;
+}
+
 // A line takes one data column. A line with a band takes three: the upper edge, the lower edge and the line.
 function columnsOf({ lines, logarithmic }) {
   const lowest = Math.min(...lines.flatMap((line) => line.y.filter((value) => value !== null)));
@@ -55,7 +64,8 @@ function columnsOf({ lines, logarithmic }) {
 class Chart {
   constructor(figure) {
     this.figure = figure;
-    Object.assign(this, JSON.parse(figure.dataset.chart)); // axis, logarithmic, lines, marks
+    Object.assign(this, JSON.parse(figure.dataset.chart)); // axis, logarithmic, lines, marks, shaded
+    this.isTimed = this.axis === "time";
     this.series = [{}];
     this.bands = [];
     for (const line of this.lines) this.addLine(line);
@@ -63,9 +73,13 @@ class Chart {
     this.plot = new uPlot(this.options(), columnsOf(this), figure);
     figure.classList.add("drawn");
     figure.append(this.tip);
-    new ResizeObserver(() => this.plot.setSize({ width: figure.clientWidth, height: HEIGHT })).observe(figure);
+    new ResizeObserver(() => this.plot.setSize({ width: figure.clientWidth, height: this.height() })).observe(figure);
     figure.addEventListener("blur", () => this.point(null));
     figure.addEventListener("keydown", (event) => this.key(event));
+  }
+
+  height() {
+    return Number(getComputedStyle(this.figure).getPropertyValue("--height")) || HEIGHT;
   }
 
   addLine(line) {
@@ -90,31 +104,49 @@ class Chart {
     const axis = { stroke: () => css("--soft"), font: "11px system-ui, sans-serif", ticks: { show: false } };
     const grid = { stroke: () => css("--line"), width: 1 };
     const labels = (plot, ticks) => ticks.map(shortNumber);
+    const timed = this.isTimed && { incrs: CLOCK_STEPS, values: (plot, ticks) => ticks.map(clock) };
     const logarithmic = this.logarithmic && {
       splits: (plot, index, low, high) => logTicks(low, high),
       filter: (plot, ticks) => ticks,
     };
     return {
       width: this.figure.clientWidth,
-      height: HEIGHT,
+      height: this.height(),
       padding: [8, 10, 0, 0],
       legend: { show: false },
       series: this.series,
       bands: this.bands,
       scales: { x: { time: false }, y: { distr: this.logarithmic ? 3 : 1, range: (plot, low, high) => this.withMargin(low, high) } },
       axes: [
-        { ...axis, size: 24, gap: 4, space: 60, grid: { show: false }, incrs: WHOLE_STEPS, values: labels },
+        { ...axis, size: 24, gap: 4, space: 60, grid: { show: false }, incrs: WHOLE_STEPS, values: labels, ...timed },
         { ...axis, size: 46, gap: 6, space: 28, grid, values: labels, ...logarithmic },
       ],
       cursor: { y: false, points: { show: false }, drag: { x: true, y: false, dist: 8 } },
-      hooks: { setCursor: [(plot) => this.readOut(plot)], setScale: [refreshTools], draw: [(plot) => this.drawMarks(plot)] },
+      hooks: {
+        setCursor: [(plot) => this.readOut(plot)],
+        setScale: [refreshTools],
+        drawClear: [(plot) => this.drawShades(plot)],
+        draw: [(plot) => this.drawMarks(plot)],
+      },
     };
   }
 
   withMargin(low, high) {
     if (this.logarithmic) return [low / (high / low) ** 0.05, high * (high / low) ** 0.05];
+    if (this.isTimed) return [0, 1.05 * high || 1]; // A speed is never negative.
     const margin = 0.05 * (high - low) || 0.05 * Math.abs(high) || 1;
     return [low - margin, high + margin];
+  }
+
+  drawShades(plot) {
+    const { ctx, bbox } = plot;
+    ctx.save();
+    ctx.fillStyle = css("--line");
+    for (const range of this.shaded ?? []) {
+      const [left, right] = range.map((x) => Math.min(Math.max(plot.valToPos(x, "x", true), bbox.left), bbox.left + bbox.width));
+      if (right > left) ctx.fillRect(left, bbox.top, Math.max(right - left, 1), bbox.height);
+    }
+    ctx.restore();
   }
 
   drawMarks(plot) {
@@ -140,7 +172,7 @@ class Chart {
     if (this.tip.hidden) return;
     const step = plot.data[0][index];
     const x = plot.valToPos(step, "x");
-    this.tip.replaceChildren(make("div", { textContent: `${this.axis} ${step}` }));
+    this.tip.replaceChildren(make("div", { textContent: this.isTimed ? clock(step) : `${this.axis} ${step}` }));
     for (const line of this.lines) {
       const value = plot.data[line.column][index];
       if (value === undefined) continue;
@@ -218,7 +250,7 @@ for (const button of variantButtons) {
     for (const chart of charts) chart.pickOut(picked ? Number(button.dataset.variant) : null);
   });
 }
-smoothButton.addEventListener("click", () => {
+smoothButton?.addEventListener("click", () => {
   smoothed = !smoothed;
   press(smoothButton, smoothed);
   for (const chart of charts) chart.smooth();

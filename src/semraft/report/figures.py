@@ -45,13 +45,13 @@ class Curve(NamedTuple):
 class Mark(NamedTuple):
     """The step at which a run went wrong, with a description and the index of the run's variant."""
 
-    step: int
+    step: float
     label: str
     color: int
 
 
 class Chart(NamedTuple):
-    """The curves of one metric over steps or iterations. Each point averages `stretch` logged values."""
+    """The curves of one metric over steps, iterations or "time". Each point averages `stretch` values."""
 
     title: str
     unit: str
@@ -60,6 +60,8 @@ class Chart(NamedTuple):
     stretch: int
     curves: list[Curve]
     marks: list[Mark]
+    shaded: Sequence[tuple[float, float]] = ()
+    """The ranges of the horizontal axis that have a gray background."""
 
     def to_json(self) -> str:
         """Serialize the curves for charts.js. Values are rounded to five digits, or null if not finite."""
@@ -76,7 +78,14 @@ class Chart(NamedTuple):
             for curve in self.curves
         ]
         marks = [mark._asdict() for mark in self.marks]
-        contents = {"axis": self.x_label, "logarithmic": self.logarithmic, "lines": lines, "marks": marks}
+        contents: dict[str, object] = {
+            "axis": self.x_label,
+            "logarithmic": self.logarithmic,
+            "lines": lines,
+            "marks": marks,
+        }
+        if self.shaded:
+            contents["shaded"] = self.shaded
         return json.dumps(contents, separators=(",", ":"))
 
     def table(self) -> tuple[list[str], list[tuple[str, list[str]]]]:
@@ -90,6 +99,14 @@ class Chart(NamedTuple):
             found = [_rounded(values.get(step, math.nan)) for step in shown]
             rows.append((curve.label, ["-" if value is None else f"{value:g}" for value in found]))
         return [f"{step:g}" if step < 1e6 else str(int(step)) for step in shown], rows
+
+
+def format_clock(seconds: float, decimals: int = 1) -> str:
+    """Write a time as a video player does: 1:05.2, or 1:01:05.2 from an hour on."""
+    minutes, rest = divmod(round(seconds, decimals), 60)
+    hours, minutes = divmod(int(minutes), 60)
+    start = f"{hours}:{minutes:02}" if hours else str(minutes)
+    return f"{start}:{rest:0{3 + decimals if decimals else 2}.{decimals}f}"
 
 
 def _rounded(value: float) -> float | None:

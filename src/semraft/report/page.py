@@ -34,7 +34,14 @@ _TEMPLATES.globals.update(definition=definition, format_value=format_value)
 
 
 def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> None:
-    """Render a page and write it atomically.
+    """Write the result of `render_html` atomically."""
+    page = render_html(template, values, extra)
+    out.parent.mkdir(parents=True, exist_ok=True)
+    write_text(out, page)
+
+
+def render_html(template: str, values: Mapping[str, Any], extra: Sequence[str] = ()) -> str:
+    """Render a page.
 
     `template` and the scripts (.js) and styles (.css) in `extra` are names of files in this package.
     """
@@ -42,11 +49,9 @@ def write_html(out: Path, template: str, values: Mapping[str, Any], extra: Seque
     scripts = [text for name, text in files.items() if name.endswith(".js")]
     # uPlot's license requires its notice in every copy.
     script = "\n".join([f"/*\n{files['vendor/LICENSE']}*/", *scripts])
-    page = _TEMPLATES.get_template(template).render(
+    return _TEMPLATES.get_template(template).render(
         values,
         script=Markup(script),
         script_hash=base64.b64encode(hashlib.sha256(script.encode()).digest()).decode(),
         style=Markup("\n".join(text for name, text in files.items() if name.endswith(".css"))),
     )
-    out.parent.mkdir(parents=True, exist_ok=True)
-    write_text(out, page)

@@ -13,16 +13,20 @@ from urllib.parse import unquote, urlsplit
 from semraft.analysis.study_file import RUNS, STUDY, read_study
 from semraft.analysis.summary import SUMMARY, finished_runs
 from semraft.analysis.variants import variants
+from semraft.report.drive_index import find_drives, read_summary, render_index
 from semraft.report.gallery import file_for_browser, gallery_page, is_shown, simple_page
 from semraft.report.report import write_report
 from semraft.runs.find import find_runs, is_run
 
+HTML = "text/html; charset=utf-8"
 REFRESH_S = 10
 ALIVE_S = 600
 """The page stops refreshing when nothing has been written to the folder for this many seconds."""
 
 REPORT = "/report"
 """The address of the report, for a folder that has both runs and images."""
+FILES = "/files"
+"""The address of the flow files, images and videos, for a folder whose main page lists its drives."""
 
 
 def make_server(folder: Path, port: int) -> ThreadingHTTPServer:
@@ -51,20 +55,27 @@ class Pages:
         return latest
 
     def current(self, address: str = "/") -> bytes:
-        """Return the main page, or the report if `address` is REPORT."""
+        """Return the main page, or the page at the address REPORT or FILES."""
         with self.lock:
             if (changed := self.changed()) != self.written_for:
                 self.cache, self.written_for = {}, changed
             if address not in self.cache:
                 is_report = address == REPORT or (self.folder / STUDY).is_file() or is_run(self.folder)
-                self.cache[address] = self._report() if is_report else self._main()
+                self.cache[address] = self._report() if is_report else self._main(address)
             return self.cache[address]
 
-    def _main(self) -> bytes:
-        files = sorted(path for path in self.folder.rglob("*") if is_shown(path) and path.is_file())
-        try:
-            find_runs(self.folder)
-        except ValueError:
+    def _main(self, address: str) -> bytes:
+        paths = sorted(self.folder.rglob("*"))
+        files = [path for path in paths if is_shown(path) and path.is_file()]
+        has_runs = _has_runs(self.folder)
+        # Hidden folders hold the results that a job has replaced.
+        visible = (path for path in paths if "/." not in f"/{path.relative_to(self.folder).as_posix()}")
+        if address != FILES and (drives := find_drives(self.folder, visible)):
+            links = [(FILES, "Flow files, images and videos")] if files else []
+            if has_runs:
+                links.append((REPORT, "Report of the runs in this folder"))
+            return render_index(drives, links=links).encode()
+        if not has_runs:
             return gallery_page(self.folder, files)
         return gallery_page(self.folder, files, REPORT) if files else self._report()
 
@@ -83,9 +94,19 @@ class Pages:
             return (Path(place) / "page.html").read_bytes()
 
     def file(self, path: str) -> Path | None:
-        """Return the flow file, image or video at an address, or None if the folder has no such file."""
+        """Return the flow file, image, video or drive's page at an address, or None if there is none."""
         found = (self.folder / unquote(path, errors="surrogateescape").lstrip("/")).resolve()
-        return found if is_shown(found) and found.is_relative_to(self.folder) and found.is_file() else None
+        if not (found.is_relative_to(self.folder) and found.is_file()):
+            return None
+        return found if is_shown(found) or read_summary(found) else None
+
+
+def _has_runs(folder: Path) -> bool:
+    try:
+        find_runs(folder)
+    except ValueError:
+        return False
+    return True
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -101,11 +122,12 @@ class Handler(BaseHTTPRequestHandler):
         host = self.headers.get("Host", "").partition(":")[0]
         if host not in ("127.0.0.1", "localhost"):  # This blocks DNS rebinding by other websites.
             self.send_error(403)
-        elif path in ("/", REPORT):
+        elif path in ("/", REPORT, FILES):
             is_alive = time.time() - self.pages.changed() < ALIVE_S
-            self._send(self.pages.current(path), "text/html; charset=utf-8", REFRESH_S if is_alive else None)
+            self._send(self.pages.current(path), HTML, REFRESH_S if is_alive else None)
         elif found := self.pages.file(path):
-            self._send(*file_for_browser(found), None)
+            content, kind = file_for_browser(found) if is_shown(found) else (found.read_bytes(), HTML)
+            self._send(content, kind, None)
         else:
             self.send_error(404)
 

@@ -125,6 +125,15 @@ class Clip:
             return name in self._names
         return re.fullmatch(rf"{re.escape(self.name)}_\d{{6,}}", name) is not None
 
+    def is_result(self, file: str) -> bool:
+        """Return whether a file is named like a result of this input, in any format."""
+        return any(
+            name == self.name if kind.is_table else self.has_pair(name)
+            for kind in FORMATS.values()
+            for ending in kind.endings
+            if (name := file.removesuffix(ending)) != file
+        )
+
     def frames(self, size: tuple[int, ...]) -> InputFrames:
         """Describe the frames, which have this height and width, to a source of objects."""
         if (video := self.found.video) is None:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.config.formats import FORMATS, formats_that_need
-from semraft.data.frames import FramePair, FramePairs
+from semraft.data.frames import FramePair
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
 from semraft.drive.calibration.camera_file import write_camera
 from semraft.drive.camera.follower import WARM_UP_PAIRS
@@ -20,6 +20,7 @@ from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, option, warn
 from semraft.objects import Instances, ObjectSource, open_objects
+from semraft.report.drive_log import ROW
 from semraft.sample import Estimate
 from semraft.sequence.calibration.automatic import find_camera, is_calibrated
 from semraft.sequence.calibration.stated import describe_assumed
@@ -28,12 +29,20 @@ from semraft.sequence.clips import Clip
 from semraft.sequence.finished import find_finished
 from semraft.sequence.identity import JobKey, NetworkIdentity, describe_job, report_change
 from semraft.sequence.job_options import JobOptions
+from semraft.sequence.logbook import LOG, Logbook, format_row, log_camera, log_objects, write_page
 from semraft.sequence.meter import Meter
 from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
-from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState, part_path
-from semraft.sequence.resume import JobFolder, Progress, Workspace, workspace_path, write_description
+from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState
+from semraft.sequence.resume import (
+    JobFolder,
+    Progress,
+    Workspace,
+    find_lost,
+    workspace_path,
+    write_description,
+)
 from semraft.sequence.steps import Steps, Task, discover
-from semraft.sequence.summary import describe_outcomes, describe_settings, list_outcomes
+from semraft.sequence.summary import JobResult, describe_outcomes, describe_settings, list_outcomes
 from semraft.sequence.tables import TABLES, PairFacts, measured_travel
 from semraft.sequence.trajectory import Waypoint, extend_path
 from semraft.sequence.workers import choose_workers, map_in_order
@@ -44,22 +53,6 @@ FOLDER_FRAMES_PER_S = 10.0
 """The rate of the overlay of a folder whose frame rate is not given."""
 _REPORTED = ("frames", "count", "left_out", "damaged", "notices")
 """The fields of `FramePairs` that are known only after the last pair."""
-
-
-class JobResult(NamedTuple):
-    """What a job has done with one input."""
-
-    name: str
-    found: FramePairs
-    written: int = 0
-    counts: Counter[str] = Counter()  # noqa: RUF012 (never changed)
-    """The number of pairs with each outcome of `list_outcomes`, and of those that are a "cut"."""
-    objects: str = ""
-    overlay: Overlay | None = None
-    tables: tuple[Path, ...] = ()
-    workspace: Path | None = None
-    number: int = 0
-    """The position of the input among those of the call."""
 
 
 class _Solved(NamedTuple):
@@ -102,9 +95,11 @@ class Job:
         self.progress = Progress()
         self.source: ObjectSource | None = None
         self._parts: OverlayParts | None = None
-        self._tables = {
-            f"{clip.name}{FORMATS[name].ending}": name for name in options.formats if FORMATS[name].is_table
+        files = {
+            name: f"{clip.name}{FORMATS[name].ending}" for name in options.formats if FORMATS[name].is_table
         }
+        self._page = files.pop("report", None)
+        self._tables = {file: name for name, file in files.items()}
 
     def run(self) -> JobResult:
         """Predict the pairs that are not yet done. After an error or a signal, the progress is saved."""
@@ -159,6 +154,7 @@ class Job:
             objects=self.source.description if self.source else "",
             overlay=overlay,
             tables=tuple(self.options.home / file for file in self._tables),
+            page=self.options.home / self._page if self._page in progress.table_bytes else None,
             workspace=workspace_path(self.options.home, self._key),
         )
 
@@ -176,7 +172,7 @@ class Job:
         self._act_as(workspace.key if older is None else older.key)
         if not progress.done:
             return
-        if lost := self._find_lost(progress, workspace):
+        if lost := find_lost(progress, workspace, self._folder, self.options):
             inform(f"{name}: starting again, because {lost} was removed or changed")
             self._act_as(workspace.key)
             return
@@ -193,23 +189,6 @@ class Job:
         """Treat the files that the job with this key has written as this job's."""
         self._key = key
         self._folder = None if self.options.out is None else JobFolder(self.options.out, key)
-
-    def _find_lost(self, progress: Progress, workspace: Workspace) -> Path | None:
-        """Return a file that the progress refers to, and that has been removed or changed."""
-        overlay = self.options.overlay
-        out = self.options.home
-        lost = [] if self._folder is None else [self._folder.find_lost(progress.done)]
-        lost += [
-            out / file
-            for file, size in progress.table_bytes.items()
-            if not (out / file).exists() or (out / file).stat().st_size < size
-        ]
-        if overlay is not None and progress.report is not None:
-            lost.append(overlay if digest_files([overlay]) != progress.overlay_digest else None)
-        elif overlay is not None and progress.overlay is not None:
-            parts = (part_path(workspace.path, number, overlay) for number in range(progress.overlay.parts))
-            lost += [path for path in parts if not path.exists()]
-        return next(filter(None, lost), None)
 
     def _predict(self, pairs: Iterator[FramePair], workspace: Workspace) -> None:
         options = self.options
@@ -249,7 +228,9 @@ class Job:
             flow = estimate.flows[-1]
             moving = None if task.step.is_cut else estimate.moving1
             picture = self._parts.draw(task.pair.image1, flow, moving) if self._parts is not None else b""
-            regions = discover(task, estimate) if "objects" in options.formats or picture else None
+            regions = (
+                discover(task, estimate) if {"objects", "report"} & {*options.formats} or picture else None
+            )
             return _Solved(task, estimate, files, picture, regions, undone)
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
@@ -316,12 +297,15 @@ class Job:
         outcomes = ["cut"] if task.step.is_cut else []
         rows: dict[str, bytes] = {}
         path = progress.path
+        logbook = progress.logbook
         captions: Captions = ()
         if found.scene is not None:  # A network whose flow is not finite has no scene.
             facts = PairFacts(
                 task.pair, *self.clip.position(task.pair), task.step, found.scene, motions, task.camera
             )
             path, rows, guesses = self._format_rows(facts)
+            if self._page is not None:
+                logbook = self._log(facts, task.camera, rows["report"], workspace)
             outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
             captions = caption_pair(facts, self._is_drive)
         table_bytes = {} if self._folder is None else self._write(self._folder, files, rows)
@@ -348,16 +332,27 @@ class Job:
             overlay=None if self._parts is None else self._parts.state,
             steps=steps.state,
             path=path,
+            logbook=logbook,
         )
         if self.clip.found.count > 1:
             workspace.save(self.progress, only_if_due=True)
+
+    def _log(self, facts: PairFacts, camera: Camera, row: bytes, workspace: Workspace) -> Logbook:
+        """Append a pair's row to the log of the page, and return the logbook after the pair."""
+        book = self.progress.logbook or Logbook()
+        _write_at(workspace.path / LOG, book.rows * ROW.itemsize, row)
+        if not book.rows or self.clip.sequence_of(facts.pair).start != self.progress.sequence:
+            book = log_camera(book, facts.pair.name, camera)
+        return log_objects(book, facts)
 
     def _write(self, folder: JobFolder, files: dict[str, Path], rows: dict[str, bytes]) -> dict[str, int]:
         """Put the results of a pair into the output folder, and return the size of each table."""
         done = self.progress.done
         sizes = dict(self.progress.table_bytes)
         if not done:  # Earlier results stay in place until one pair has succeeded.
-            folder.set_aside(self._is_result)
+            if self._page is not None:
+                folder.require_own(self._page)
+            folder.set_aside(self.clip.is_result)
         for file, name in self._tables.items():
             header = TABLES[name].header() if name in TABLES and not done else b""
             place = folder.claim_for(file, 0, is_table=True)
@@ -374,20 +369,12 @@ class Job:
         path = self.progress.path
         guesses: list[str] = []
         rows = {name: table.lines(facts) for name, table in TABLES.items() if name in options.formats}
-        if "trajectory" in options.formats:
+        if {"trajectory", "report"} & {*options.formats}:
             assumed = "" if facts.lens is None else describe_assumed(facts.lens)
             path, lines, guesses = extend_path(path, facts, options.cut.every, assumed)
             rows["trajectory"] = lines.encode()
-        return path, rows, guesses
-
-    def _is_result(self, file: str) -> bool:
-        """Return whether a file is named like a result of this input, in any format."""
-        return any(
-            name == self.clip.name if kind.is_table else self.clip.has_pair(name)
-            for kind in FORMATS.values()
-            for ending in kind.endings
-            if (name := file.removesuffix(ending)) != file
-        )
+            rows["report"] = format_row(facts, options.cut.every, self.progress.path, path, guesses)
+        return path, rows, guesses if "trajectory" in options.formats else []
 
     def _finish(self, workspace: Workspace) -> None:
         found = self.clip.found
@@ -397,10 +384,18 @@ class Job:
             self._parts.join()
         if self.source is not None:
             self.source.finish()
+        sizes = dict(progress.table_bytes)
+        if self._page is not None and self._folder is not None and progress.logbook is not None:
+            page = self._folder.claim_for(self._page, 0, is_table=True)
+            objects = self.source.description if self.source else ""
+            write_page(page, self.clip.name, workspace.path / LOG, progress.logbook, found, objects)
+            sizes[self._page] = page.stat().st_size
         found.notices += describe_outcomes(progress, self.options.formats)
         self.progress = replace(
             progress,
             steps=None,
+            logbook=None,
+            table_bytes=sizes,
             overlay=None if progress.overlay is None else OverlayState(progress.overlay.fastest_px),
             overlay_digest=digest_files([overlay] if overlay else []),
             report={name: getattr(found, name) for name in _REPORTED},

@@ -28,11 +28,11 @@ from semraft.notices import inform, option
 from semraft.plugins.loading import import_plugin
 from semraft.plugins.registry import active_plugins
 from semraft.sequence.identity import JobKey, NetworkIdentity
-from semraft.sequence.job import JobResult
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.meter import Journal, PairBar
 from semraft.sequence.recordings import DISK_FULL, Method, Recording, failed_result, predict_recording
 from semraft.sequence.resume import JOURNALS, Workspace
+from semraft.sequence.summary import JobResult
 from semraft.sequence.workers import CORES_PER_JOB
 
 WATCH_S = 0.25

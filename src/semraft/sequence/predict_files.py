@@ -11,7 +11,7 @@ import numpy as np
 from torch import nn
 
 from semraft.config.data import IdTable
-from semraft.config.formats import Format
+from semraft.config.formats import FORMATS, Format
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePairs
 from semraft.engine.worker import keep_early
@@ -20,16 +20,20 @@ from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
+from semraft.report.drive_index import INDEX, find_drives, render_index
+from semraft.sequence.disk import require_space
 from semraft.sequence.identity import identify_network
-from semraft.sequence.job import JobResult
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.meter import PairBar
 from semraft.sequence.options import Intrinsics, PathName
 from semraft.sequence.overlay import Overlay
 from semraft.sequence.parallel import pack_method, predict_at_once, spread_gpus
-from semraft.sequence.recordings import Method, Recording, list_recordings, predict_recording
+from semraft.sequence.recordings import Method, Recording, extent_of, list_recordings, predict_recording
 from semraft.sequence.resume import remove_ended_journals, remove_workspace
+from semraft.sequence.summary import JobResult
 from semraft.sequence.workers import choose_jobs
+from semraft.storage.atomic import write_text
+from semraft.storage.output_folder import OutputFolder
 
 
 class PredictedFiles(NamedTuple):
@@ -90,7 +94,7 @@ def predict_files(
         out: The folder to write to. It is created if necessary.
         formats: The files to write. Default: flo, kitti and color; for one pair also sheet.
         overlay: A video file that shows the flow over the frames. Several videos add their names to it.
-        cut: For a video, the frames to use.
+        cut: The frames to use. A folder takes only `every`.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
         precision: The precision of the network. Default: the value stored with the weights.
         start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
@@ -124,6 +128,7 @@ def predict_files(
     Raises:
         ValueError: The input or an option is invalid, or a file that semraft did not write would be
             overwritten. Among several videos, one that fails is only reported in `frames.left_out`.
+        OSError: The files would not fit on the disk.
 
     Examples:
         >>> import cv2
@@ -167,9 +172,11 @@ def run_jobs(
             )
     method = Method(network, identify_network(network), options, settings)
     recordings = list_recordings(inputs, options)
+    require_space([extent_of(one, options.cut) for one in recordings if one.name], options)
     remove_ended_journals(options.home)
     numbers = {recording.name: number for number, recording in enumerate(recordings)}
     workspaces = []
+    problems = []
     with (
         PairBar({one.name: one.pairs for one in recordings}) as bar,
         closing(_predict_all(method, recordings, bar)) as results,
@@ -180,10 +187,28 @@ def run_jobs(
             else:
                 bar.close()
             workspaces.append(result.workspace)
+            if not result.written:
+                problems += result.found.left_out[:1]
             yield result._replace(number=numbers.get(result.name, 0))
     if options.out is None:  # Without an output folder, nothing but the overlays remains.
         for workspace in filter(None, workspaces):
             remove_workspace(workspace)
+    elif "report" in options.formats:
+        _write_index(options.out, sorted(problems), is_needed=len(recordings) > 1)
+
+
+def _write_index(out: Path, problems: Sequence[str], is_needed: bool) -> None:
+    """List the pages of all calls that have written to a folder, if there are several."""
+    folder = OutputFolder(out)
+    ending = FORMATS["report"].ending
+    drives = find_drives(out, (out / file for file in folder.own if file.endswith(ending)))
+    if not drives or not (is_needed or len(drives) > 1 or INDEX in folder.own):
+        return
+    if INDEX not in folder.own and (out / INDEX).exists():
+        warn(f"{out / INDEX} was not written by semraft, so it stays: `semraft view` lists the drives")
+        return
+    write_text(folder.claim(INDEX), render_index(drives, problems))
+    inform(f"index: {out / INDEX}")
 
 
 def _predict_all(

@@ -1,6 +1,7 @@
 """The inputs of one call that are each a job of their own, and how one of them is predicted."""
 
 import errno
+import math
 import os
 from collections.abc import Sequence
 from dataclasses import replace
@@ -11,17 +12,20 @@ from typing import NamedTuple
 import av
 
 from semraft.config.formats import DEFAULT_FORMATS, formats_that_need
-from semraft.data.frames import FramePairs
+from semraft.data.frames import Cut, FramePairs
+from semraft.data.frames.reading import pairs_at
 from semraft.data.frames.video import index_video, open_video
 from semraft.engine.worker import WorkerLost
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
 from semraft.sequence.clips import Clip, find_recordings
+from semraft.sequence.disk import Extent, require_space
 from semraft.sequence.identity import NetworkIdentity
-from semraft.sequence.job import Job, JobResult
+from semraft.sequence.job import Job
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.meter import Meter
+from semraft.sequence.summary import JobResult
 
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 """The errors that would fail every other video too."""
@@ -85,6 +89,23 @@ def _read_extent(paths: Sequence[Path], options: JobOptions) -> tuple[int, int]:
     return max(len(selected) - 1, 0), pixels
 
 
+def extent_of(recording: Recording, cut: Cut) -> Extent:
+    """Return how much of a video is to be predicted."""
+    names = (f"{recording.name}_{cut.first + at * cut.every:06d}" for at in range(recording.pairs))
+    return Extent(recording.name, recording.pairs, recording.pixels, names, recording.overlay)
+
+
+def _extent_of_clip(clip: Clip, overlay: Path | None) -> Extent:
+    found = clip.found
+    if found.video is not None:
+        return extent_of(
+            Recording((), clip.name, overlay, pairs=found.count, pixels=math.prod(found.video.size)), clip.cut
+        )
+    first = next(pairs_at(found, clip.cut, 0, found.count), None)
+    pixels = 0 if first is None else math.prod(first.image1.shape[:2])
+    return Extent(clip.name, found.count, pixels, (found.names[file] for file, _ in found.files), overlay)
+
+
 def predict_recording(method: Method, recording: Recording, meter: Meter) -> JobResult:
     """Predict one input. The result of one that has a name reports its failure, unless the disk is full."""
     if not recording.name:
@@ -109,6 +130,8 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
         raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
     formats = options.formats or (*DEFAULT_FORMATS, *(["sheet"] if clip.found.count == 1 else []))
     options = replace(options, formats=formats if options.out else ())
+    if not recording.name and clip.found.count > 1:
+        require_space([_extent_of_clip(clip, recording.overlay)], options)
     return Job(method.network, clip, options, method.settings, method.identity, meter).run()
 
 

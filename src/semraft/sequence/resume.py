@@ -14,11 +14,15 @@ import msgspec
 import numpy as np
 
 from semraft.notices import inform, option
+from semraft.report.drive_log import ROW
 from semraft.sequence.identity import Description, JobKey, from_array
-from semraft.sequence.overlay import OverlayState
+from semraft.sequence.job_options import JobOptions
+from semraft.sequence.logbook import LOG, Logbook
+from semraft.sequence.overlay import OverlayState, part_path
 from semraft.sequence.steps import StepsState
 from semraft.sequence.trajectory import Waypoint
 from semraft.storage.atomic import append_to, open_shared, write_bytes, write_text
+from semraft.storage.hashes import digest_files
 from semraft.storage.locks import NO_LOCKS, is_held, lock_file
 from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
 from semraft.storage.records import read_lines
@@ -63,6 +67,7 @@ class Progress:
     """What a finished job has found out about its input."""
     overlay_digest: str = ""
     path: Waypoint = field(default_factory=Waypoint)
+    logbook: Logbook | None = None
 
 
 class Workspace(ExitStack):
@@ -259,6 +264,31 @@ class JobFolder(OutputFolder):
             f"moved {len(self._set_aside)} files that came from other settings or other frames, such as "
             f"{min(self._set_aside)}, to {self.path / EARLIER}"
         ]
+
+
+def find_lost(
+    progress: Progress, workspace: Workspace, folder: JobFolder | None, options: JobOptions
+) -> Path | None:
+    """Return a file that the progress refers to, and that has been removed or changed."""
+    overlay = options.overlay
+    out = options.home
+    lost = [] if folder is None else [folder.find_lost(progress.done)]
+    lost += [
+        out / file
+        for file, size in progress.table_bytes.items()
+        if not (out / file).exists() or (out / file).stat().st_size < size
+    ]
+    if overlay is not None and progress.report is not None:
+        lost.append(overlay if digest_files([overlay]) != progress.overlay_digest else None)
+    elif overlay is not None and progress.overlay is not None:
+        parts = (part_path(workspace.path, number, overlay) for number in range(progress.overlay.parts))
+        lost += [path for path in parts if not path.exists()]
+    log = workspace.path / LOG
+    if progress.logbook is not None and not (
+        log.exists() and log.stat().st_size >= progress.logbook.rows * ROW.itemsize
+    ):
+        lost.append(log)
+    return next(filter(None, lost), None)
 
 
 def write_description(path: Path, description: Description) -> None:

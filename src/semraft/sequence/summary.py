@@ -1,13 +1,35 @@
 """What a job says about its settings, and about the pairs that it has predicted."""
 
+from collections import Counter
 from collections.abc import Collection
+from pathlib import Path
+from typing import NamedTuple
 
+from semraft.data.frames import FramePairs
 from semraft.data.frames.reading import describe_scene_changes
 from semraft.inference.settings import Settings
 from semraft.notices import option
+from semraft.sequence.overlay import Overlay
 from semraft.sequence.resume import Progress
 from semraft.sequence.tables import PairFacts
 from semraft.sequence.trajectory import GUESSES
+
+
+class JobResult(NamedTuple):
+    """What a job has done with one input."""
+
+    name: str
+    found: FramePairs
+    written: int = 0
+    counts: Counter[str] = Counter()  # noqa: RUF012 (never changed)
+    """The number of pairs with each outcome of `list_outcomes`, and of those that are a "cut"."""
+    objects: str = ""
+    overlay: Overlay | None = None
+    tables: tuple[Path, ...] = ()
+    page: Path | None = None
+    workspace: Path | None = None
+    number: int = 0
+    """The position of the input among those of the call."""
 
 
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:

@@ -20,6 +20,7 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, write_ids, write_mask
 from semraft.data.frames import Cut, pictures_of
 from semraft.notices import SemraftWarning
+from semraft.report.drive_index import read_summary
 from semraft.sequence import identity, job, outputs, overlay, predict_files, resume, steps, tables
 from semraft.sequence.clips import Clip
 from semraft.sequence.job_options import JobOptions
@@ -73,7 +74,17 @@ def street(tmp_path_factory):
 
     def predict(out, **options):
         out.mkdir(exist_ok=True)
-        formats = ["npy", "moving", "confidence", "warped", "objects", "pairs", "trajectory", "depth"]
+        formats = [
+            "npy",
+            "moving",
+            "confidence",
+            "warped",
+            "objects",
+            "pairs",
+            "trajectory",
+            "depth",
+            "report",
+        ]
         options |= {"objects": labels, "overlay": out / "overlay.mp4", "fast": True, "frames_per_s": 10.0}
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(overlay, "PART_FRAMES", 2)
@@ -120,6 +131,10 @@ def test_the_files_and_tables_describe_the_drive(street):
         warped = read_image(out / f"{row['name']}_warped.png")
         np.testing.assert_array_equal(warped, semraft.warp(sample.image2, flow)[0])
         assert read_ids(out / f"{row['name']}_confidence.png").max() > 128
+    speeds = [3.6 * float(row["speed_m_s"]) for row in pairs if row["speed_m_s"]]
+    summary = read_summary(out / "street_report.html")
+    assert (summary.duration_s, summary.no_speed_frac) == pytest.approx((0.5, 1 - len(speeds) / 5))
+    assert summary.mean_km_h == (pytest.approx(np.mean(speeds), abs=0.06) if speeds else None)
     labeled = [row for row in objects if row["source"] == "labeled"]
     assert {row["frame"] for row in labeled} == set("01234")
     assert len({row["id"] for row in labeled}) < len(labeled) / 2
@@ -380,7 +395,11 @@ def test_large_frames_get_a_notice_that_names_the_working_size(pan, tmp_path, mo
 
 
 def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, request):
-    assert FORMATS.keys() == outputs._WRITERS.keys() | tables.TABLES.keys() | {"trajectory", "colmap"}
+    assert FORMATS.keys() == outputs._WRITERS.keys() | tables.TABLES.keys() | {
+        "trajectory",
+        "colmap",
+        "report",
+    }
     guide = (request.config.rootpath / "docs/how-to/predict.md").read_text()
     assert [
         name for name, kind in FORMATS.items() if f"| `{name}` | `NAME{kind.ending}` |" not in guide

@@ -1,0 +1,56 @@
+"""What a job records for the page of a drive: one row for each pair, and the closest encounters."""
+
+from dataclasses import dataclass
+
+import numpy as np
+
+ROW = np.dtype(
+    [
+        ("time", "<f8"),  # Seconds, or the frame's number if the input has no times.
+        ("duration", "<f4"),  # In the unit of the time.
+        ("speed_m_s", "<f4"),  # NaN if it is not known.
+        ("speed_std_m_s", "<f4"),
+        ("right_m", "<f4"),  # The step over the ground, in the axes of the pair's first frame.
+        ("ahead_m", "<f4"),
+        ("turn_rad", "<f4"),  # To the right.
+        ("cause", "u1"),  # The index in `CAUSES`.
+        ("is_timed", "?"),
+        ("is_bridged", "?"),  # The step continues the last known speed.
+        ("is_broken", "?"),  # The motion from the preceding pair to this one is not known.
+    ]
+)
+CAUSES = {
+    "measured": "",
+    "repeated": "the frames repeat",
+    "untimed": "the frame rate is not known",
+    "cut": "the video has a cut",
+    "not rigid": "the scene is not rigid",
+    "no texture": "the frames have too little texture",
+    "unknown": "the camera's motion cannot be told",
+    "no road": "no road is found",
+    "no scale": "the road does not show the distance",
+    "missing": "frames are missing",
+}
+"""Why a pair has no speed."""
+
+
+@dataclass(frozen=True)
+class Encounter:
+    """An object at its least distance."""
+
+    row: int
+    """The index of the pair's row."""
+    name: str
+    """The name of the pair."""
+    object_id: int
+    class_name: str
+    distance_m: float
+    time_to_collision_s: float | None
+    is_moving: bool
+    picture: bytes
+    """A small JPEG file of the frame with the object's box."""
+
+
+def printable(name: str) -> str:
+    """Replace the bytes of a file's name that are not valid UTF-8."""
+    return name.encode(errors="replace").decode()
