@@ -29,6 +29,7 @@ CAUSES = {
     "unknown": "the camera's motion cannot be told",
     "no road": "no road is found",
     "no scale": "the road does not show the distance",
+    "mounting": "the camera is not mounted as expected",
     "missing": "frames are missing",
 }
 """Why a pair has no speed."""

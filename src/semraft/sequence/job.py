@@ -29,7 +29,7 @@ from semraft.sequence.clips import Clip
 from semraft.sequence.finished import find_finished
 from semraft.sequence.identity import JobKey, NetworkIdentity, describe_job, report_change
 from semraft.sequence.job_options import JobOptions
-from semraft.sequence.logbook import LOG, Logbook, format_row, log_camera, log_objects, write_page
+from semraft.sequence.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
 from semraft.sequence.meter import Meter
 from semraft.sequence.outputs import PairOutput, Undone, undone_refinements, write_files
 from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState
@@ -188,7 +188,8 @@ class Job:
     def _act_as(self, key: JobKey) -> None:
         """Treat the files that the job with this key has written as this job's."""
         self._key = key
-        self._folder = None if self.options.out is None else JobFolder(self.options.out, key)
+        prefix = "" if self.clip.found.video is None else self.clip.name
+        self._folder = None if self.options.out is None else JobFolder(self.options.out, key, prefix)
 
     def _predict(self, pairs: Iterator[FramePair], workspace: Workspace) -> None:
         options = self.options
@@ -343,7 +344,7 @@ class Job:
         _write_at(workspace.path / LOG, book.rows * ROW.itemsize, row)
         if not book.rows or self.clip.sequence_of(facts.pair).start != self.progress.sequence:
             book = log_camera(book, facts.pair.name, camera)
-        return log_objects(book, facts)
+        return log_pair(book, facts)
 
     def _write(self, folder: JobFolder, files: dict[str, Path], rows: dict[str, bytes]) -> dict[str, int]:
         """Put the results of a pair into the output folder, and return the size of each table."""

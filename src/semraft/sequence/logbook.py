@@ -8,6 +8,7 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePairs
+from semraft.drive.camera.mounting import REMEDIES, Fault
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize
@@ -43,6 +44,7 @@ class Logbook:
     cameras: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """The first different descriptions of the camera, each after the name of its first pair."""
     has_assumed_lens: bool = False
+    faults: tuple[Fault, ...] = ()
 
 
 def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, guesses: list[str]) -> bytes:
@@ -84,7 +86,7 @@ def write_page(path: Path, name: str, log: Path, book: Logbook, found: FramePair
         for first, lines in book.cameras
         for line in lines
     ]
-    notes = []
+    notes = [f"Some pairs have no speed, because {REMEDIES[fault]}." for fault in book.faults]
     if book.has_assumed_lens:
         notes.append("The lens is not known, so all speeds and distances may be wrong by a large factor.")
     if found.left_out:
@@ -92,8 +94,10 @@ def write_page(path: Path, name: str, log: Path, book: Logbook, found: FramePair
     write_drive_page(path, name, np.fromfile(log, ROW, book.rows), book.encounters, camera, notes, objects)
 
 
-def log_objects(book: Logbook, facts: PairFacts) -> Logbook:
+def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
     """Return the logbook after a pair."""
+    if facts.step.fault is not None and facts.step.fault not in book.faults:
+        book = replace(book, faults=(*book.faults, facts.step.fault))
     if facts.step.is_repeated:
         return replace(book, rows=book.rows + 1)
     placed = [one for one in facts.objects if one.distance_m is not None]
@@ -111,6 +115,8 @@ def _cause(facts: PairFacts) -> str:
         return "measured"
     if not facts.pair.duration_s:
         return "untimed"
+    if facts.step.fault is not None:
+        return "mounting"
     if facts.status in CAUSES:
         return facts.status
     return "no scale" if facts.scene.has_road else "no road"

@@ -35,6 +35,9 @@ from semraft.sequence.workers import choose_jobs
 from semraft.storage.atomic import write_text
 from semraft.storage.output_folder import OutputFolder
 
+TRAFFIC_FORMATS = frozenset({"objects", "moving", "depth", "report"})
+"""The formats that are incomplete if moving vehicles are missed."""
+
 
 class PredictedFiles(NamedTuple):
     """The result of `predict_files`. For several videos it holds their sums, and the last overlay."""
@@ -173,6 +176,12 @@ def run_jobs(
     method = Method(network, identify_network(network), options, settings)
     recordings = list_recordings(inputs, options)
     require_space([extent_of(one, options.cut) for one in recordings if one.name], options)
+    is_one_pair = len(inputs) == 2 and not recordings[0].name
+    is_drive = settings.finish == "rigid" and not (options.independent or is_one_pair)
+    shows_traffic = options.overlay is not None or not TRAFFIC_FORMATS.isdisjoint(options.formats)
+    if is_drive and shows_traffic and not options.objects:
+        remedy = option("objects", "detect")
+        inform(f"without labels, traffic that drives along the road is mostly missed: add {remedy}")
     remove_ended_journals(options.home)
     numbers = {recording.name: number for number, recording in enumerate(recordings)}
     workspaces = []

@@ -25,7 +25,7 @@ from semraft.storage.atomic import append_to, open_shared, write_bytes, write_te
 from semraft.storage.hashes import digest_files
 from semraft.storage.locks import NO_LOCKS, is_held, lock_file
 from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
-from semraft.storage.records import read_lines
+from semraft.storage.records import lines_of
 
 JOBS = ".semraft-jobs"
 """The folder that has a subfolder for each job, in the output folder or next to the overlay."""
@@ -168,11 +168,21 @@ class JobFolder(OutputFolder):
     """An output folder whose record names the job that wrote each file.
 
     Several jobs may write to it at once. One that would spoil the results of another raises a ValueError.
+
+    Args:
+        prefix: The start of the names of all files that the job may write. The lines of other inputs are
+            skipped, because the record of many videos has millions.
     """
 
-    def __init__(self, path: Path, key: JobKey) -> None:
-        self._known_bytes = (path / RECORD).stat().st_size if (path / RECORD).exists() else 0
-        lines: list[JobFile] = read_lines(path / RECORD, JobFile).records
+    def __init__(self, path: Path, key: JobKey, prefix: str = "") -> None:
+        self._known_bytes = 0
+        wanted = []
+        start = json.dumps(prefix).removesuffix('"').encode()
+        of_input = key.input.encode()
+        with suppress(FileNotFoundError), (path / RECORD).open("rb") as record:
+            self._known_bytes = os.fstat(record.fileno()).st_size
+            wanted = [text for text in record if start in text or of_input in text]
+        lines: list[JobFile] = lines_of(path / RECORD, b"".join(wanted), JobFile).records
         self.key = key
         self.job = "-".join(key)
         self._jobs = {line["file"]: line.get("job", "--") for line in lines}

@@ -279,6 +279,22 @@ def test_a_job_names_what_it_assumes_of_the_camera(tmp_path, capsys):
     assert "frame numbers in place of times" in printed
 
 
+@pytest.mark.parametrize(
+    ("options", "count"),
+    [
+        ("--formats objects", 1),
+        ("--formats flo", 0),
+        ("--formats objects --independent", 0),
+        ("--formats report --objects none.txt", 0),
+    ],
+)
+def test_a_call_says_once_that_traffic_needs_labels(tmp_path, capsys, options, count):
+    for name in ("a.mp4", "b.mp4"):
+        (tmp_path / name).touch()
+    run(f"predict {tmp_path} --out {tmp_path}/out --fast {options}".split())
+    assert capsys.readouterr().err.count("add --objects detect") == count
+
+
 def run_beside(monkeypatch, first, second):
     """Run a second job while the first has published two pairs."""
     publish, waiting = job.Job._publish, [second]

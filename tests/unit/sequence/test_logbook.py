@@ -35,7 +35,7 @@ def car(number, distance_m, is_moving=True, left=40):
 def encounters_of(objects_by_pair):
     book = logbook.Logbook()
     for number, objects in enumerate(objects_by_pair):
-        book = logbook.log_objects(book, facts_of(number, objects=objects))
+        book = logbook.log_pair(book, facts_of(number, objects=objects))
     return [(one.object_id, one.row, one.distance_m) for one in book.encounters]
 
 
@@ -72,6 +72,7 @@ def test_a_row_has_the_step_and_the_turn_to_the_right():
 
 
 @pytest.mark.filterwarnings("ignore:.*no rigid scene")
+@pytest.mark.extended
 def test_several_videos_get_an_index_that_never_replaces_a_file_of_the_user(tmp_path):
     def predict():
         semraft.predict_files(semraft.load(), tmp_path / "in", out, formats=["report"], fast=True)
