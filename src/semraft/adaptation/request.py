@@ -2,8 +2,7 @@
 
 import ast
 import json
-from collections.abc import Mapping, Sequence
-from dataclasses import fields
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,9 +12,8 @@ from semraft.inference.loading import fingerprint_of
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
 from semraft.objects.file_source import FileSource
-from semraft.sequence.identity import digest
+from semraft.sequence.identity import stated_options
 from semraft.sequence.job_options import JobOptions
-from semraft.sequence.options import StreamOptions
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import digest_files
 from semraft.storage.records import DamagedFile, read_json
@@ -126,26 +124,16 @@ def write_request(root: Path, request: Request) -> None:
 
 def write_refinement(root: Path, options: JobOptions) -> None:
     """Record the options with which the flow of the targets is refined."""
-    write_text(root / REFINEMENT, json.dumps(_describe_refinement(options)))
+    write_text(root / REFINEMENT, json.dumps(stated_options(options, has_objects=False)))
 
 
 def require_same_refinement(run: Path, root: Path, options: JobOptions) -> None:
     """Raise a ValueError if the finished targets were made with another mask or camera."""
     recorded = read_json(root / REFINEMENT, dict) if (root / REFINEMENT).exists() else {}
-    wanted = _describe_refinement(options)
+    wanted = stated_options(options, has_objects=False)
     for name in recorded | wanted:
         if recorded.get(name) != wanted.get(name):
             raise _refuse(run, f"another value of {option(name)}")
-
-
-def _describe_refinement(options: JobOptions) -> Mapping[str, str]:
-    """Return a digest of each stated option of a stream that is not part of the request."""
-    described = {}
-    for field in fields(StreamOptions):
-        value = getattr(options, field.name)
-        if field.name not in ("object_options", "frames_per_s") and digest(value) != digest(field.default):
-            described[field.name] = digest(value)
-    return described
 
 
 def _refuse(run: Path, what: str) -> ValueError:
