@@ -60,7 +60,7 @@ class Pinhole:
         ids[self._rectifier.unseen] = 0
         is_lost = np.bincount(ids.ravel(), minlength=objects.count + 1)[1:] == 0
         for at in np.flatnonzero(is_lost):
-            left, top, right, bottom = objects.boxes[at]
+            left, top, right, bottom = objects.boxes[at].tolist()
             x, y = self._rectifier.point_to_pinhole((left + right) // 2, (top + bottom) // 2)
             free = np.flatnonzero(ids[:, x] == 0)
             ids[free[np.abs(free - y).argmin()] if len(free) else y, x] = at + 1

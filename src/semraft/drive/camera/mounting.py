@@ -20,9 +20,10 @@ REMEDIES: dict[Fault, str] = {
 }
 """What each fault looks like, and what the user can do."""
 
-NEAR_HEIGHTS = 0.5
-"""Nothing static passes the line of travel within this fraction of the camera's height. If it seems to, then
-it is the road, and something else was taken for the road."""
+NEAR_HEIGHTS = np.array([0.0, 0.72, 0.5, 0.72])
+"""Nothing static passes within this fraction of the camera's height below, beside, above and beside the line
+of travel. If it seems to, then it is the road, and something else was taken for the road. The limit above
+allows for the ceiling of a garage."""
 MIN_NEAR_FRAC = 0.2
 """A pair votes for a side of the line of travel if this fraction of the corners on that side is so near."""
 MIN_VOTES_FRAC = 0.35
@@ -65,13 +66,13 @@ def check_mounting(
     step_s: float,
 ) -> Mounting:
     """Add a pair in which the camera drives `level` times its height, if that is known."""
+    misfit_px = _measure_misfit(odometry, tracks)
     votes = before.votes
     voters = before.voters
-    if level is not None:
+    if level is not None and misfit_px < MAX_MISFIT_PX:  # Otherwise the corners' depths are wrong.
         keep = np.exp(-step_s / VOTES_MEMORY_S)
         votes = keep * votes + _vote_for_road(odometry, level)
         voters = keep * voters + 1
-    misfit_px = _measure_misfit(odometry, tracks)
     misfits = np.exp(-step_s / MISFIT_MEMORY_S) * before.misfits + 1
     mean_px = before.misfit_px + (min(misfit_px, 2 * MAX_MISFIT_PX) - before.misfit_px) / misfits
 
@@ -97,7 +98,7 @@ def _vote_for_road(odometry: Odometry, level: float) -> Values:
     aside, down = (rays @ ground_axes(odometry.camera, Tilt())[:, 1:]).T * level / odometry.inverse_depth
     sides = np.round(np.arctan2(aside, down) / (np.pi / 2)).astype(int) % 4
     counts = np.bincount(sides, minlength=4)
-    near = np.bincount(sides, np.maximum(np.abs(aside), np.abs(down)) < NEAR_HEIGHTS, 4)
+    near = np.bincount(sides, np.maximum(np.abs(aside), np.abs(down)) < NEAR_HEIGHTS[sides], 4)
     votes = ((near > 0) & (near >= MIN_NEAR_FRAC * counts))[1:]
     # Fast traffic beside a slow camera looks near too, but then most corners lie along a level horizon.
     if counts[1] + counts[3] > counts[0] + counts[2]:
