@@ -18,7 +18,7 @@ CARRY ?= pretrained-gpu.pt
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
 GPU_CHECK ?=
 
-.PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-processors soak benchmark gpu-check docs lint type fmt golden clean
+.PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-cluster test-processors soak benchmark gpu-check docs lint type fmt golden clean
 
 # Install semraft with the development tools.
 setup: $(VENV)/.ready $(VENV)/.compiled
@@ -82,6 +82,12 @@ test-slurm: setup
 	command -v slurmctld || { echo "SLURM is missing: apt-get install slurm-wlm"; exit 1; }
 	unshare --net --pid --fork --kill-child --mount-proc sh -c 'ip link set lo up && \
 		ip address add 127.0.0.2/8 dev lo && OMP_NUM_THREADS=1 $(BIN)/python -m pytest tests/slurm -m slow -s'
+
+# torchrun and Ray across two hosts, which are network namespaces. Needs root, iproute2 and the extra `ray`.
+# The outer namespaces have no route out, and end the hosts with the tests.
+test-cluster: setup
+	OMP_NUM_THREADS=1 unshare --net --pid --fork --kill-child --mount-proc \
+		$(BIN)/python -m pytest tests/cluster -m slow
 
 # Repeat the numerical tests with the instruction sets of other processors.
 test-processors: setup

@@ -1,5 +1,8 @@
 """Agreement between processes, with simulated replies. tests/e2e/test_endings.py uses real processes."""
 
+import socket
+import sys
+from contextlib import ExitStack
 from datetime import timedelta
 from pathlib import Path
 
@@ -61,6 +64,17 @@ def test_a_process_that_never_joins_gives_a_one_line_error(
         joined_processes(torch.device("cpu"), tmp_path),
     ):
         pass
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists a process's sockets")
+def test_only_new_connections_are_probed() -> None:
+    """tests/cluster cuts a real link."""
+    with socket.socket() as earlier, ExitStack() as opened:
+        with distributed.probing_new_connections():
+            new = opened.enter_context(socket.socket())
+            opened.enter_context(socket.socket(socket.AF_UNIX))
+        assert [each.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) for each in (earlier, new)] == [0, 1]
+        assert new.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 1000 * distributed.SILENCE_S
 
 
 def test_work_has_failed_for_all_when_it_has_in_one(other: list[float]) -> None:
