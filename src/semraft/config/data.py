@@ -27,8 +27,14 @@ ID_TABLES: tuple[IdTable, ...] = get_args(IdTable)
 FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "relative", "grid-sample"]
 """Names of the encodings of flow files. `semraft.data.files.flow_units` converts them to pixels."""
 
-SAME_FOLDER = {"sintel": "sintel-final", "sintel-final": "sintel", "flying-things-clean": "flying-things"}
-"""For a rendering of a dataset, another dataset whose folder holds it too."""
+SAME_FOLDER = {
+    "kitti-raw": "kitti-raw-moving",
+    "kitti-raw-moving": "kitti-raw",
+    "sintel": "sintel-final",
+    "sintel-final": "sintel",
+    "flying-things-clean": "flying-things",
+}
+"""For a variant of a dataset, another dataset whose folder holds it too."""
 
 CORES = "SEMRAFT_CORES"
 """The environment variable with the number of cores that a study assigns to a run."""

@@ -19,7 +19,16 @@ from semraft.sample import FlowDataset
 from semraft.shipped.public import identify
 from semraft.storage.records import DamagedFile, read_json
 
-SINGLE_SPLIT = ("kitti", "kitti-2012", "kitti-raw", "sintel", "sintel-final", "hd1k", "spring")
+SINGLE_SPLIT = (
+    "kitti",
+    "kitti-2012",
+    "kitti-raw",
+    "kitti-raw-moving",
+    "sintel",
+    "sintel-final",
+    "hd1k",
+    "spring",
+)
 """Datasets that publish ground truth for the training split only, so that `val` reads the same pairs."""
 MAX_ANCESTORS = 20
 """Longest chain of fine-tuning runs that is followed. The limit ends a chain that refers to itself."""

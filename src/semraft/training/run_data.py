@@ -132,7 +132,7 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
         root = roots[name]
         is_common = bool(config.root) and not is_by_name(config.root)
         has_root = name in own or (is_common and name in (*trained, required(root).name))
-        # Without a root of its own, a dataset is looked for only where its other rendering is.
+        # Without a root of its own, a dataset is looked for only where its other variant is.
         if not has_root and needs_root(name) and not (name in SAME_FOLDER and _holds(name, root)):
             left_out.append(f"{name}: no root given ({option('data.root', f'...,{name}=FOLDER')})")
             continue

@@ -112,6 +112,29 @@ def test_micro_batches_give_the_gradient_of_the_batch(case: str, sizes: tuple[in
             assert distance(state.term_weights.shares[name], sums) < ROUNDING
 
 
+def step_in_process(rank: int, folder: Path) -> None:
+    torch.distributed.init_process_group("gloo", f"file://{folder}/store", rank=rank, world_size=2)
+    part = uneven_batch().part(slice(3 * rank, 3 * rank + 3))
+    for case in ("masks of the flow", "surgery"):
+        config = changed(CASES[case], optim={"micro_batch": 2})
+        state = initial_state(config, torch.device("cpu"))
+        state.model.double().train()
+        state.share(torch.device("cpu"))
+        training_step(state, part, config)
+        torch.save(gradient_of(state), folder / f"{case} {rank}")
+    torch.distributed.barrier()
+    torch.distributed.destroy_process_group()
+
+
+@pytest.mark.slow
+def test_micro_batches_in_two_processes_give_the_gradient_of_the_batch(tmp_path: Path) -> None:
+    torch.multiprocessing.spawn(step_in_process, (tmp_path,), nprocs=2)
+    for case in ("masks of the flow", "surgery"):
+        whole = gradient_of(one_step(CASES[case], 0, uneven_batch())[0])
+        for rank in (0, 1):
+            assert distance(torch.load(tmp_path / f"{case} {rank}"), whole) < ROUNDING
+
+
 @pytest.mark.usefixtures("scaled")
 def test_the_monitor_sees_the_whole_batch_with_a_loss_scale() -> None:
     batch = uneven_batch(pairs=3)
