@@ -1,6 +1,7 @@
 """The `semraft data` commands, which synthesize, describe, check and pack datasets."""
 
 import math
+import os
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -14,6 +15,7 @@ from tyro.conf import Positional
 from semraft.cli.options import DatasetName, Json, LabelTable, require_writable, require_writable_folder
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, require
+from semraft.notices import warn
 from semraft.storage.atomic import write_text
 
 Patterns = Annotated[tuple[str, ...], tyro.conf.arg(metavar="PATTERN ...")]
@@ -34,7 +36,7 @@ def synthesize(
     Args:
         root: A new or empty folder to write to, or a new file for a video.
         layout: The dataset whose folders, file names and encodings are used. "video" writes one drive of
-            a dashcam, without ground truth.
+            a dashcam, with its true camera and labels beside it as NAME.camera.yaml and NAME.labels.json.
         train: Number of training pairs.
         val: Number of validation pairs.
         size: Height and width of the frames in pixels.
@@ -42,17 +44,35 @@ def synthesize(
         frames: Number of frames of a video.
     """
     if layout == "video":
-        from semraft.data.synthetic.world.drive import write_video
-        from semraft.sequence.overlay import ENCODER_OPTIONS, choose_codec
-
-        codec = choose_codec(root)
-        write_video(root, codec, ENCODER_OPTIONS[codec], frames=frames, size=size, seed=seed)
-        print(f"video: {root}")
+        _synthesize_drive(root, frames, size, seed)
         return
     from semraft.data.synthetic.world.export import synthesize as write
 
     write(root, layout, train=train, val=val, size=size, seed=seed)
     print(f"data: {root}")
+
+
+def _synthesize_drive(video: Path, frames: int, size: tuple[int, int], seed: int) -> None:
+    from semraft.data.synthetic.world.drive import write_video
+    from semraft.drive.calibration.camera_file import format_camera
+    from semraft.sequence.overlay import ENCODER_OPTIONS, choose_codec
+
+    codec = choose_codec(video)
+    truth = write_video(video, codec, ENCODER_OPTIONS[codec], frames=frames, size=size, seed=seed)
+    print(f"video: {video}")
+    _write_unless_taken("camera", video.with_suffix(".camera.yaml"), format_camera(truth.camera))
+    _write_unless_taken("labels", video.with_suffix(".labels.json"), dumps(truth.labels))
+    print(f"true speed: {truth.speed_m_s:.1f} m/s ({3.6 * truth.speed_m_s:.0f} km/h)")
+
+
+def _write_unless_taken(kind: str, path: Path, text: str) -> None:
+    """Write and name a file that goes with a video. Another file of its name is kept and reported."""
+    if not os.path.lexists(path):
+        write_text(path, text)
+    elif not path.is_file() or path.read_bytes() != text.encode():
+        warn(f"{path} exists and is kept, but does not fit this video: for its {kind}, choose another name")
+        return
+    print(f"{kind}: {path}")
 
 
 def check(

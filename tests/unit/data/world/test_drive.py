@@ -1,5 +1,7 @@
 """Tests of the drives of many frames."""
 
+import json
+
 import av
 import cv2
 import numpy as np
@@ -7,6 +9,9 @@ import pytest
 from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.cli import main
+from semraft.data.synthetic.world import dashcam
+from semraft.drive.calibration.camera_file import read_camera
+from semraft.objects.json_files import read_json_file
 
 SIZE = (96, 160)
 
@@ -63,3 +68,42 @@ def test_the_command_writes_a_video_once(tmp_path, name):
     with av.open(str(tmp_path / name)) as video:
         assert [(frame.height, frame.width) for frame in video.decode(video=0)] == [(64, 96)] * 3
     assert main.run(command) != 0
+
+
+def synthesize(video, *options):
+    small = ["--layout=video", "--frames=2", "--size", "96", "160"]
+    return main.run(["data", "synthesize", str(video), *small, *options])
+
+
+def test_a_video_shows_and_prints_its_true_speed(tmp_path, monkeypatch, capsys):
+    stamps = []
+    monkeypatch.setattr(dashcam.cv2, "putText", lambda image, text, *_: stamps.append(text))
+    assert synthesize(tmp_path / "drive.mp4") == 0
+    assert "12.0 m/s (43 km/h)" in capsys.readouterr().out
+    assert [stamp.split()[-1] for stamp in stamps] == ["43km/h"]
+
+
+def test_the_labels_and_the_camera_of_a_video_are_read_back(tmp_path):
+    assert synthesize(tmp_path / "drive.mp4", "--size", "288", "480") == 0
+    camera = read_camera(tmp_path / "drive.camera.yaml")
+    annotations = json.loads((tmp_path / "drive.labels.json").read_text())["annotations"]
+    read_back = [
+        one for frame in read_json_file(tmp_path / "drive.labels.json").frames.values() for one in frame
+    ]
+    for annotation, detection in zip(annotations, read_back, strict=True):
+        assert list(cv2.boundingRect(detection.outline().astype(np.uint8))) == annotation["bbox"]
+        assert detection.track == annotation["track_id"]
+    ahead = next(one for one in annotations if one["attributes"]["speed_m_s"] == 12)
+    assert camera.size == (288, 480)
+    assert camera.intrinsics[0, 0] == pytest.approx(240 / np.tan(np.radians(37.5)))
+    assert 12 < camera.intrinsics[0, 0] * 1.8 / ahead["bbox"][2] < 22
+
+
+def test_a_video_keeps_other_files_of_its_name(tmp_path, capsys):
+    mine = tmp_path / "drive.camera.yaml"
+    mine.write_text("my calibration")
+    assert synthesize(tmp_path / "drive.mp4") == 0
+    printed = capsys.readouterr()
+    assert mine.read_text() == "my calibration"
+    assert str(mine) in printed.err
+    assert str(mine) not in printed.out

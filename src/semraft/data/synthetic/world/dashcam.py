@@ -46,11 +46,16 @@ class Cockpit(NamedTuple):
 
 
 def draw_cockpit(
-    rng: random.Random, size: tuple[int, int], parts: Collection[Part], reflections: float = 0.0
+    rng: random.Random,
+    size: tuple[int, int],
+    parts: Collection[Part],
+    reflections: float = 0.0,
+    speed_km_h: float = 54.0,
 ) -> Cockpit:
     """Sample the shapes and colors of a dashcam's fixed parts for frames of the given height and width.
 
     `reflections` is the brightness of the dashboard's reflection in the windshield, from 0 to 1.
+    `speed_km_h` is the speed that the text shows.
     """
     height, width = size
     rows, columns = np.indices(size, np.float32)
@@ -66,7 +71,8 @@ def draw_cockpit(
     reflection = reflections * _shapes(rng, size, 30) * np.clip(2.5 * y - 0.5, 0, 1)
     text, bars = np.zeros(size, np.uint8), np.zeros(size, bool)
     if "text" in parts:
-        stamp = f"{rng.randrange(2010, 2030)}/{rng.randrange(1, 13):02d}/17 08:{rng.randrange(60):02d} 54km/h"
+        date = f"{rng.randrange(2010, 2030)}/{rng.randrange(1, 13):02d}/17 08:{rng.randrange(60):02d}"
+        stamp = f"{date} {speed_km_h:.0f}km/h"
         place = (round(rng.uniform(0.02, 0.4) * width), round(rng.choice((0.14, 0.9)) * height))
         cv2.putText(text, stamp, place, cv2.FONT_HERSHEY_SIMPLEX, width / 1100, (255,), max(width // 400, 1))
     if "bars" in parts:

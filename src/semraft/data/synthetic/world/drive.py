@@ -3,24 +3,29 @@
 import math
 import random
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import av
 import numpy as np
 from jaxtyping import Float32
 
+from semraft.data.synthetic.shapes.palettes import Light
 from semraft.data.synthetic.shapes.photo import develop
 from semraft.data.synthetic.world import geometry, photograph, route
 from semraft.data.synthetic.world.bodies import Scene
 from semraft.data.synthetic.world.dashcam import draw_cockpit
 from semraft.data.synthetic.world.driving_scene import Daylight, draw_daylight
-from semraft.data.synthetic.world.layout import draw_street
+from semraft.data.synthetic.world.example_labels import label_objects, to_coco
+from semraft.data.synthetic.world.example_street import draw_example_route
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
+from semraft.geometry.camera import STATED, Camera
 from semraft.sample import Image
 from semraft.storage.atomic import atomic_write
 
 FRAMES_PER_S, FIELD_OF_VIEW_DEG = 20.0, 75.0
+GOOD_EXPOSURE = Light(brightness=1.25, contrast=1.1, tint=(1.0, 1.0, 1.0), noise=2.0)
+"""The example video's light. That of training images is often dim or blurred on purpose."""
 
 
 class Drive(NamedTuple):
@@ -33,15 +38,28 @@ class Drive(NamedTuple):
     size: tuple[int, int]
     field_of_view_deg: float = FIELD_OF_VIEW_DEG
 
+    @property
+    def focal_px(self) -> float:
+        """The focal length. It is longer than the field of view asks for if the frames are tall."""
+        height, width = self.size
+        return max(width / 2 / math.tan(math.radians(self.field_of_view_deg) / 2), 0.7 * height)
+
+    @property
+    def camera(self) -> Camera:
+        """The true lens and height."""
+        height, width = self.size
+        intrinsics = np.diag([self.focal_px, self.focal_px, 1.0])
+        intrinsics[:2, 2] = (width - 1) / 2, (height - 1) / 2
+        return Camera(
+            size=self.size, intrinsics=intrinsics, height_m=self.path.height_m, height_certainty=STATED
+        )
+
     def render(
         self, time_s: float, tints: Float32[np.ndarray, "Q 3"]
     ) -> tuple[geometry.Projection, Float32[np.ndarray, "H W 3"]]:
         """Return the view at a time, and the light that reaches the windshield from patches with `tints`."""
         position, rotation = self.path.pose(time_s)
-        focal_px = max(
-            self.size[1] / 2 / math.tan(math.radians(self.field_of_view_deg) / 2), 0.7 * self.size[0]
-        )
-        camera = geometry.Camera(size=self.size, focal_px=focal_px, position=position, rotation=rotation)
+        camera = geometry.Camera(size=self.size, focal_px=self.focal_px, position=position, rotation=rotation)
         view, patches = geometry.view(self.path.patches_at(time_s), 1, camera), self.path.patches
         fog = self.daylight.fog_color.astype(np.float32), self.daylight.fog_per_m
         color = shade(view, patches, texture_bank(self.split), tints, *fog, self.looks.contrast)
@@ -53,9 +71,18 @@ class Drive(NamedTuple):
         return develop(color, self.looks.light._replace(noise_seed=rng.getrandbits(32)), min(frame, 1))
 
 
+class VideoTruth(NamedTuple):
+    """What the renderer knows about a video."""
+
+    speed_m_s: float
+    camera: Camera
+    labels: dict[str, Any]
+    """The people and vehicles of all frames, as a COCO document."""
+
+
 def write_video(
     path: Path, codec: str, options: dict[str, str], *, frames: int, size: tuple[int, int], seed: int
-) -> None:
+) -> VideoTruth:
     """Write a drive through town, filmed over the hood, with the given encoder of FFmpeg.
 
     Raises:
@@ -69,12 +96,13 @@ def write_video(
             f"got {frames} of {size[0]} x {size[1]}"
         )
     rng = random.Random(f"val/drive-00000/{seed}")
-    scene, motion = Scene(rng, texture_bank("val")), route.Motion()
-    patches = route.build_street(scene, draw_street(rng), motion, (frames + 1) / FRAMES_PER_S)
-    course, daylight = route.draw_route(rng, patches, motion), draw_daylight(rng, "clear")
-    drive = Drive(course, daylight, photograph.draw(rng, patches)._replace(gloss=0.1), "val", size)
-    tints = daylight.tints(patches).astype(np.float32)
-    cockpit = draw_cockpit(rng, size, ("hood", "text"))
+    course = draw_example_route(Scene(rng, texture_bank("val")), (frames + 1) / FRAMES_PER_S)
+    daylight = draw_daylight(rng, "clear")._replace(ambient=0.7)
+    looks = photograph.draw(rng, course.patches)._replace(light=GOOD_EXPOSURE, gloss=0.1)
+    drive = Drive(course, daylight, looks, "val", size)
+    tints = daylight.tints(course.patches).astype(np.float32)
+    cockpit = draw_cockpit(rng, size, ("hood", "text"), speed_km_h=3.6 * course.motion.speed)
+    objects = []
     path.parent.mkdir(parents=True, exist_ok=True)
     with atomic_write(path) as file, av.open(file, "w", path.suffix.lower()[1:]) as video:
         stream = video.add_stream(codec, round(FRAMES_PER_S), dict(options))
@@ -82,7 +110,9 @@ def write_video(
         stream.height, stream.width = size
         stream.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
         for frame in range(frames):
-            _, color = drive.render(frame / FRAMES_PER_S, tints)
+            view, color = drive.render(frame / FRAMES_PER_S, tints)
             image = cockpit.record(drive.expose(rng, frame, cockpit.cover(color)))
             video.mux(stream.encode(av.VideoFrame.from_ndarray(image, format="rgb24")))
+            objects.append(label_objects(view, course.patches, cockpit.car))
         video.mux(stream.encode(None))
+    return VideoTruth(course.motion.speed, drive.camera, to_coco(objects, size))

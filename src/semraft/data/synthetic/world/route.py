@@ -89,12 +89,26 @@ def draw_route(rng: random.Random, patches: Shaped[np.ndarray, " Q"], motion: Mo
     return Route(patches, motion, height_m, tilt, phases)
 
 
+def speeds_m_s(patches: Shaped[np.ndarray, " Q"]) -> Float64[np.ndarray, " Q"]:
+    """Compute the speed of each patch's body over the ground."""
+    return np.asarray(np.linalg.norm(patches["position2"] - patches["position1"], axis=1) / _STEP_S)
+
+
 def build_street(
     scene: bodies.Scene, street: bodies.Street, motion: Motion, duration_s: float
 ) -> Shaped[np.ndarray, " Q"]:
     """Sample the patches of a street with traffic that is long enough for a drive."""
-    rng = scene.rng
-    kind = "country" if motion.speed > 20 else rng.choice(("city", "city", "suburb", "suburb", "country"))
+    kinds = ("city", "city", "suburb", "suburb", "country")
+    kind = "country" if motion.speed > 20 else scene.rng.choice(kinds)
+    surroundings = build_surroundings(scene, street, kind, motion, duration_s)
+    _add_traffic(scene, street, motion, duration_s)
+    return np.concatenate([surroundings, scene.take_patches()])
+
+
+def build_surroundings(
+    scene: bodies.Scene, street: bodies.Street, kind: str, motion: Motion, duration_s: float
+) -> Shaped[np.ndarray, " Q"]:
+    """Sample the sky, the ground and the roadsides of a "city", "suburb" or "country" street."""
     yaw, length = math.radians(motion.yaw_deg), motion.distance_m(duration_s)
     origin = (0.0, 0.0, 0.0)
     layout.add_sky_and_ground(scene, street, layout.Ego(origin, origin, origin, origin))
@@ -102,10 +116,9 @@ def build_street(
     ground["turn1"][0, 0] = ground["turn2"][0, 0] = yaw
     ground["texel_count"][1:, 1] *= (length + 4_000) / -ground["down"][1:, 2]
     ground["corner"][1:, 2], ground["down"][1:, 2] = length + 2_000, -length - 4_000
-    starts = np.arange(*motion.seen_m(duration_s), _BLOCK_M) + rng.uniform(0, 30)
+    starts = np.arange(*motion.seen_m(duration_s), _BLOCK_M) + scene.rng.uniform(0, 30)
     blocks = [_block(scene, street, kind, z, yaw) for z in starts]
-    _add_traffic(scene, street, motion, duration_s)
-    return np.concatenate([ground, *blocks, scene.take_patches()])
+    return np.concatenate([ground, *blocks])
 
 
 def _block(
