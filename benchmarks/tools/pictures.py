@@ -10,12 +10,15 @@ import os
 import shutil
 import subprocess
 import tempfile
+from contextlib import chdir
+from itertools import islice
 from pathlib import Path
 
 import av
 import cv2
 import numpy as np
 from benchmarks.tools.footage import Footage, Motion, drive
+from benchmarks.tools.wheel_check import readme_commands
 
 import semraft
 from semraft.cli.main import run
@@ -102,32 +105,28 @@ def failure(index: int) -> None:
     save("failure.jpg", tiles, 2)
 
 
-def overlay(index: int, frame: int) -> None:
-    """Predict a drive with its labels, and draw one frame with its flow, its overlay and its depth."""
-    footage = Footage(motion=Motion(speed=9.0), frames_per_s=10.0)
-    pairs = list(drive(57, index, (300, 750), "val", frames=10, footage=footage))
-    with tempfile.TemporaryDirectory() as folder:
-        frames, labels, video, out = (Path(folder, name) for name in ("frames", "ids", "flow.mp4", "flow"))
-        frames.mkdir(), labels.mkdir()
-        for number, pair in enumerate(pairs):
-            cv2.imwrite(f"{frames}/{number}.png", pair.sample.image1[..., ::-1])
-            cv2.imwrite(f"{labels}/{number}.png", objects_of_sample(pair.sample).astype(np.uint16))
-        height_m = 1 / np.linalg.norm(pairs[0].road_plane)
-        options = (
-            f"--fast --formats npy depth --frames-per-s 10 --field-of-view 75 --camera-height {height_m}"
-        )
-        run(f"predict {frames} --objects {labels} --overlay {video} --out {out} {options}".split())
-        flow, depth = (np.load(out / f"{frame}{ending}.npy") for ending in ("", "_depth"))
-        with av.open(str(video)) as overlaid:
-            drawn = list(overlaid.decode(video=0))[frame].to_ndarray(format="rgb24")
+def read_frame(video: str, number: int) -> np.ndarray:
+    with av.open(video) as container:
+        return next(islice(container.decode(video=0), number, None)).to_ndarray(format="rgb24")
+
+
+def overlay(frame: int) -> None:
+    """Run the README's commands, and draw one frame with its flow, its overlay and its depth."""
+    with tempfile.TemporaryDirectory() as folder, chdir(folder):
+        for command in readme_commands("data synthesize"):
+            assert run(command) == 0, command
+        image = read_frame("drive.mp4", frame)
+        drawn = read_frame("flow.mp4", frame)
+        flow = np.load(f"flow/drive_{frame:06d}.npy")
+        depth = np.load(f"flow/drive_{frame:06d}_depth.npy")
     nearness = np.uint8(255 * np.nan_to_num(np.sqrt(3 / depth)).clip(0, 1))
     tiles = {
-        "a synthetic drive": pairs[frame].sample.image1,
-        "flow": colors(flow, pairs[frame].sample),
-        "speed and moving objects, with labels": drawn,
+        "drive.mp4": image,
+        "flow.mp4, given the true labels and camera": drawn,
+        "flow": semraft.flow_to_image(flow, None, float(np.percentile(np.abs(flow), 97))),
         "depth": cv2.applyColorMap(nearness, cv2.COLORMAP_MAGMA)[..., ::-1],
     }
-    save("overlay.jpg", tiles, 2, 600)
+    save("overlay.jpg", tiles, 2, 720)
 
 
 def first_screen(report: Path) -> None:
@@ -152,7 +151,7 @@ def main() -> None:
     options = parser.parse_args()
     stages(2)
     failure(0)
-    overlay(3, 5)
+    overlay(12)
     if options.report:
         first_screen(options.report)
 

@@ -1,4 +1,4 @@
-"""Build the wheel, and run the README's quick start from it in a new environment for each given Python.
+"""Build the wheel, and run the README's example drive from it in a new environment for each given Python.
 
     python -m benchmarks.tools.wheel_check ~/.pyenv/versions/3.1[123]*/bin/python
 
@@ -6,6 +6,7 @@ The environment has no development tools and cannot import this checkout. The ch
 """
 
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -23,9 +24,17 @@ VERSIONS = textwrap.dedent("""
 """)
 
 
-def first_block(language: str) -> str:
-    """Return the README's first code block in a language."""
-    return (ROOT / "README.md").read_text().split(f"```{language}\n")[1].split("```")[0]
+def readme_block(words: str) -> str:
+    """Return the README's only code block that contains some words."""
+    blocks = re.findall(r"^```\w+\n(.*?)^```$", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    (block,) = (block for block in blocks if words in block)
+    return block
+
+
+def readme_commands(words: str) -> list[list[str]]:
+    """Return the arguments of the `semraft` commands in the README's block that contains some words."""
+    lines = readme_block(words).replace("\\\n", " ").splitlines()
+    return [shlex.split(line, comments=True)[1:] for line in lines if line.startswith("semraft ")]
 
 
 def build(place: Path) -> Path:
@@ -49,7 +58,7 @@ def build(place: Path) -> Path:
 
 
 def check(python: str, wheel: Path) -> str:
-    """Install the wheel, run the quick start, and return a table row with the versions and output files."""
+    """Install the wheel, run the example drive, and return a table row with the versions and output files."""
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with tempfile.TemporaryDirectory() as place:
 
@@ -64,11 +73,9 @@ def check(python: str, wheel: Path) -> str:
         install = [str(programs / "pip"), "install", "-q", "--only-binary=:all:", constraints]
         run(*install, "--no-compile", str(wheel))
         versions = run(str(programs / "python"), "-c", VERSIONS)
-        for line in first_block("sh").splitlines():
-            program, *arguments = shlex.split(line, comments=True)
-            if program == "semraft":
-                run(str(programs / program), *arguments)
-        run(str(programs / "python"), "-c", first_block("python"))
+        for arguments in readme_commands("data synthesize"):
+            run(str(programs / "semraft"), *arguments)
+        run(str(programs / "python"), "-c", readme_block("semraft.Stream"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
         written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))
         return f"| {versions} | {written} | {EXTRAS.replace(',', ', ')} |"

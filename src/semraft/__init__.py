@@ -1,4 +1,4 @@
-"""RAFT optical flow with semantic supervision on driving data."""
+"""RAFT optical flow that knows the objects, for driving video."""
 
 from importlib import import_module
 from typing import Any

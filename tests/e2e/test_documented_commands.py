@@ -10,12 +10,11 @@ import cv2
 import numpy as np
 import pytest
 import torch
-from benchmarks.tools.wheel_check import first_block
 
 from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.models.weights import build_model
-from tests.test_docs import DOCS, ROOT, commands_of
+from tests.test_docs import DOCS, commands_of
 from tests.unit.export.test_submission import FRAMES, make_frames
 
 LESS = shlex.split(
@@ -55,15 +54,12 @@ def done_on_less(command: list[str]) -> list[str]:
     words = [STANDS_FOR.get(word, re.sub(r"(^|=)/data/", r"\1data/", word)) for word in command]
     words = [found for word in words for found in (sorted(glob.glob(word)) if "*" in word else [word])]
     words = [re.sub(r"step-\d+", "step-000002", word) for word in words]
-    if "synthesize" in words:
-        words += ["--size", "96", "160", "--frames", "4"]
     return words + ([] if "--resume" in words else MORE_OF.get(words[0], []))
 
 
 @pytest.mark.parametrize(
     "page",
     [
-        "README.md",
         pytest.param("check-data.md", marks=pytest.mark.extended),
         pytest.param("train-on-public-data.md", marks=pytest.mark.extended),
         pytest.param("extend-a-run.md", marks=pytest.mark.extended),
@@ -89,11 +85,6 @@ def test_the_commands_of_a_page_run(
         begin = done_on_less(shlex.split("train viper-baseline --model.arch tiny --data.root /data/viper"))
         for run in needed[:1] if page == "extend-a-run.md" else needed[1:]:
             assert main.run([*begin, "--output", f"runs/{run}"]) == 0
-    path = ROOT / page if page == "README.md" else DOCS / "how-to" / page
-    for command in commands_of(path):
+    for command in commands_of(DOCS / "how-to" / page):
         if command[0] not in ("study", "adapt"):  # Their own tests run them at a smaller size.
             assert main.run(done_on_less(command)) == 0, command
-    if page == "README.md":
-        names = {}
-        exec(first_block("python"), names)
-        assert names["flow"].shape == (96, 160, 2)

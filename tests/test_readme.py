@@ -1,0 +1,112 @@
+"""The README's commands and its stream give the speed and the moving vehicles that the renderer knows."""
+
+import csv
+import json
+import shutil
+import tomllib
+from contextlib import chdir
+from pathlib import Path
+
+import av
+import numpy as np
+import pytest
+from benchmarks.tools.wheel_check import ROOT, readme_block, readme_commands
+
+import semraft
+from semraft.cli import main
+from tests.unit.objects.labeling.tiny_models import save_tiny_models
+
+TRUE_SPEED_M_S = 12.0
+SMALLER = ["--size", "144", "480", "--frames", "20"]
+SIZES = [
+    pytest.param(SMALLER, id="smaller", marks=pytest.mark.extended),
+    pytest.param([], id="as-printed", marks=pytest.mark.slow),
+]
+MIN_HEIGHT_FRAC = 0.08
+"""A vehicle counts from this fraction of the frame's height on, which a car has up to about 40 m."""
+
+
+@pytest.fixture(scope="module", params=SIZES)
+def example(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Run the commands below the README's picture, and return their folder."""
+    folder = tmp_path_factory.mktemp("example")
+    synthesize, predict = readme_commands("data synthesize")
+    with chdir(folder):
+        assert main.run(synthesize + request.param) == 0
+        assert main.run(predict) == 0
+    return folder
+
+
+def read_table(path: Path) -> list[dict[str, str]]:
+    return list(csv.DictReader(path.read_text().splitlines()))
+
+
+def test_the_example_has_the_true_speed(example: Path) -> None:
+    speeds = [float(row["speed_m_s"]) for row in read_table(example / "flow" / "drive_pairs.csv")]
+    assert np.median(speeds) == pytest.approx(TRUE_SPEED_M_S, rel=0.05)
+    assert speeds == pytest.approx([TRUE_SPEED_M_S] * len(speeds), rel=0.15)
+    assert f"{3.6 * TRUE_SPEED_M_S:.0f} km/h" in (ROOT / "README.md").read_text()
+
+
+def test_the_example_tells_driving_vehicles_from_parked_ones(example: Path) -> None:
+    labels = json.loads((example / "drive.labels.json").read_text())
+    classes = {one["id"]: one["name"] for one in labels["categories"]}
+    rows = read_table(example / "flow" / "drive_objects.csv")
+    found = {(int(row["frame"]), int(row["id"])): row for row in rows if row["source"] == "labeled"}
+    last = labels["images"][-1]
+    frames = range(3, last["id"])  # A track needs a few frames to measure a speed.
+    verdicts = {"ahead": [], "oncoming": [], "parked": []}
+    for one in labels["annotations"]:
+        is_near = one["bbox"][3] >= MIN_HEIGHT_FRAC * last["height"]
+        if is_near and classes[one["category_id"]] != "person" and one["image_id"] in frames:
+            kind = {0.0: "parked", TRUE_SPEED_M_S: "ahead"}.get(one["attributes"]["speed_m_s"], "oncoming")
+            verdicts[kind].append(found[one["image_id"], one["track_id"]]["moving"] == "1")
+    assert min(map(len, verdicts.values())) >= len(frames)
+    assert np.mean(verdicts["ahead"]) > 0.9
+    assert np.mean(verdicts["oncoming"]) > 0.8
+    assert np.mean(verdicts["parked"]) < 0.05
+
+
+def repeat_every_fifth_frame(source: Path, target: Path) -> None:
+    """Raise a video's rate from 20 to 24 frames per second, as a converter does."""
+    with av.open(str(source)) as original, av.open(str(target), "w") as padded:
+        stream = padded.add_stream("mpeg4", 24, {"qmin": "2", "qmax": "2"})
+        stream.height = original.streams.video[0].height
+        stream.width = original.streams.video[0].width
+        for number, frame in enumerate(original.decode(video=0)):
+            for _ in range(2 if number % 5 == 2 else 1):
+                padded.mux(stream.encode(av.VideoFrame.from_ndarray(frame.to_ndarray(), frame.format.name)))
+        padded.mux(stream.encode(None))
+
+
+@pytest.mark.parametrize("copy", [shutil.copy, repeat_every_fifth_frame], ids=["plain", "repeated-frames"])
+def test_the_stream_has_the_true_speed(example: Path, copy, tmp_path: Path) -> None:
+    copy(example / "drive.mp4", tmp_path / "drive.mp4")
+    shutil.copy(example / "drive.camera.yaml", tmp_path)
+    speeds = []
+    with chdir(tmp_path):
+        exec(readme_block("semraft.Stream"), {"print": lambda speed_m_s, *_: speeds.append(speed_m_s)})
+    later_half = [speed for speed in speeds[len(speeds) // 2 :] if speed is not None]
+    assert len(later_half) > len(speeds) / 3
+    assert np.median(later_half) == pytest.approx(TRUE_SPEED_M_S, rel=0.07)
+
+
+@pytest.mark.extended
+def test_the_command_for_your_own_video_runs(tmp_path: Path) -> None:
+    (command,) = readme_commands("--objects detect")
+    models = save_tiny_models(tmp_path / "models")
+    tiny = ["--model", str(models / "detector"), "--mask-model", str(models / "sam")]
+    video = ["mine.mp4", "--layout", "video", "--size", "96", "160", "--frames", "3"]
+    with chdir(tmp_path):
+        assert main.run(["data", "synthesize", *video]) == 0
+        assert main.run(command + tiny) == 0
+    with av.open(str(tmp_path / command[command.index("--overlay") + 1])) as overlay:
+        assert len(list(overlay.decode(video=0))) == 2
+    assert "pip install '.[labels]'" in (ROOT / "README.md").read_text()
+
+
+def test_the_package_describes_itself_as_the_readme_does() -> None:
+    description = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["description"]
+    assert semraft.__doc__ == f"{description}."
+    for page in ("README.md", "docs/index.md"):
+        assert (ROOT / page).read_text().startswith(f"# semraft\n\nsemraft is {description}.")
