@@ -136,7 +136,7 @@ def test_the_tutorial(
 
 def test_how_to_add_a_recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("semraft.config.recipes.RECIPES", dict(RECIPES))
-    (text,) = files_of(DOCS / "how-to" / "add-a-recipe.md").values()
+    (text,) = files_of(DOCS / "how-to" / "add-a-study.md").values()
     module = imported("recipe", text, tmp_path)
     recipe = module.RECIPES["world-boundary"]
     assert [term.name for term in recipe.config.loss.terms] == ["matching", "boundary-weight"]
@@ -152,7 +152,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     for recipe, seed in product(("viper-baseline", "viper-semantic-v1"), ("0", "42")):
         assert main.run(["train", recipe, "--seed", seed, *TWO_STEPS.split()]) == 0
     runs = sorted(str(run) for run in Path("runs").iterdir())
-    (report,) = commands_of(page)
+    (report,) = (command for command in commands_of(page) if command[0] == "report")
     assert main.run(report) == 0
 
     figures = [tag for name, tag in Page(Path("curves.html").read_text()).tags if name == "figure"]

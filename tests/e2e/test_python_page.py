@@ -32,13 +32,13 @@ def test_the_page_on_python_runs_from_top_to_bottom(tmp_path, monkeypatch):
         code = code.replace(printed, shorter)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
-    for name, text in files_of(page).items():
+    for name, text in files_of(DOCS / "how-to" / "add-a-loss.md").items():
         Path(name).write_text(text)
     names = {}
     exec(code, names)
     assert all(parameter.grad.isfinite().all() for parameter in names["model"].parameters())
     assert names["colors"].shape == names["warped"].shape == (2, 3, 128, 128)
-    assert "sky_loss" in Path("runs/sky/metrics.jsonl").read_text()
+    assert "edge_loss" in Path("runs/edge/metrics.jsonl").read_text()
 
 
 @pytest.mark.parametrize("page", ["how-to/add-a-loss.md", "how-to/add-a-dataset.md", "reference/plugins.md"])
