@@ -181,7 +181,8 @@ class JobFolder(OutputFolder):
         of_input = key.input.encode()
         with suppress(FileNotFoundError), (path / RECORD).open("rb") as record:
             self._known_bytes = os.fstat(record.fileno()).st_size
-            wanted = [text for text in record if start in text or of_input in text]
+            # Empty lines keep the line numbers in a message right.
+            wanted = [text if start in text or of_input in text else b"\n" for text in record]
         lines: list[JobFile] = lines_of(path / RECORD, b"".join(wanted), JobFile).records
         self.key = key
         self.job = "-".join(key)
