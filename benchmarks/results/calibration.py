@@ -238,7 +238,9 @@ def score_fisheye(data: Path, work: Path) -> None:
             truths = (bent_ends - bent_starts)[is_seen], truth[is_seen]
             outliers.append(
                 [
-                    semraft.evaluate_flow(flow[None], one[None].astype(np.float32))["fl"]
+                    semraft.evaluate_flow(
+                        flow[None], one[None].astype(np.float32), np.ones((1, len(one)), bool)
+                    )["fl"]
                     for flow, one in zip(flows, truths, strict=True)
                 ]
             )

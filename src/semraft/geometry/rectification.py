@@ -1,6 +1,7 @@
 """The maps between the frames of a distorted lens and the images of a pinhole with the same rays."""
 
 from dataclasses import replace
+from typing import Any
 
 import cv2
 import numpy as np
@@ -77,12 +78,13 @@ class Rectifier:
 
     def flow_to_frame(self, flow: Field) -> Field:
         """Convert a flow of the pinhole's images. Zero flow stays exactly zero."""
-        return self._project(self._from_pinhole + _sample(flow, self._from_pinhole)) - self._starts
+        ends = self._from_pinhole + _sample(flow, self._from_pinhole)
+        return np.asarray(self._project(ends) - self._starts)
 
     def flow_to_pinhole(self, flow: Field) -> Field:
         """Convert a flow of the frames. Flow that leaves the frame ends at its border."""
         ends = self._from_frame + _sample(flow, self._from_frame)
-        return _sample(self._from_pinhole, ends) - _sample(self._from_pinhole, self._from_frame)
+        return np.asarray(_sample(self._from_pinhole, ends) - _sample(self._from_pinhole, self._from_frame))
 
     def motion_to_frame(self, motion: CameraMotion | None) -> CameraMotion | None:
         """Give a motion the matrix K of the frames, which holds near their center."""
@@ -114,14 +116,14 @@ def _rectify(image: np.ndarray, rectifier: Rectifier) -> np.ndarray:
     return _sample(image, rectifier._from_frame)
 
 
-def _sample(values: np.ndarray, positions: Field) -> np.ndarray:
-    return np.asarray(cv2.remap(values, positions, None, cv2.INTER_LINEAR, None, cv2.BORDER_REPLICATE))
+def _sample(values: np.ndarray, positions: Field, method: int = cv2.INTER_LINEAR) -> np.ndarray:
+    nothing: Any = None  # OpenCV's annotations require a second map.
+    return np.asarray(cv2.remap(values, positions, nothing, method, borderMode=cv2.BORDER_REPLICATE))
 
 
 def _sample_nearest(values: np.ndarray, positions: Field) -> np.ndarray:
     plain = values.view(np.uint8) if values.dtype == bool else values
-    sampled = cv2.remap(plain, positions, None, cv2.INTER_NEAREST, None, cv2.BORDER_REPLICATE)
-    return np.asarray(sampled).view(values.dtype)
+    return _sample(plain, positions, cv2.INTER_NEAREST).view(values.dtype)
 
 
 def _is_inside(positions: Field, size: tuple[int, ...], margin_px: float) -> Region:
@@ -133,7 +135,9 @@ def _rays_of_pixels(camera: Camera, size: tuple[int, int]) -> Field:
     """Return the ray of each pixel of a frame, as its x and y at a depth of 1."""
     step = max(int((size[0] * size[1] / GRID_POINTS) ** 0.5), 1)
     grid = np.dstack(np.meshgrid(np.arange(0, size[1] + step, step), np.arange(0, size[0] + step, step)))
-    rays = camera.to_rays(grid.reshape(-1, 2).astype(float)).reshape(grid.shape).astype(np.float32)
+    rays: np.ndarray = (
+        camera.to_rays(grid.reshape(-1, 2).astype(float)).reshape(grid.shape).astype(np.float32)
+    )
     # Whole steps keep the weights exact, which OpenCV's warps would round.
     for axis, count in enumerate(size):
         before, offsets = np.divmod(np.arange(count), step)

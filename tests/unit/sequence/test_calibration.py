@@ -17,7 +17,7 @@ from semraft.sequence import job
 from semraft.sequence.pinhole import Pinhole
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.drive.test_speed import film, follow
-from tests.unit.sequence.drives import write_folder
+from tests.unit.sequence.drives import drive_frames, write_folder
 
 
 def fisheye(size, focal_px):
@@ -180,6 +180,10 @@ def test_a_camera_that_is_not_upright_and_rigid_has_the_right_speed_or_none(chan
     assert bool(found) == bool(faults)
     speeds = [step.travel.speed_m_s for step in steps if step.travel.speed_m_s is not None]
     assert speeds == pytest.approx([12] * len(speeds), rel=0.12)
+
+
+def test_traffic_ahead_in_small_frames_does_not_turn_the_camera_over():
+    assert {step.fault for step in follow(drive_frames(), 10)} == {None}
 
 
 def test_a_stream_says_once_that_it_is_upside_down():

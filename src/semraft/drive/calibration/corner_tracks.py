@@ -101,7 +101,12 @@ def _find_new_corners(gray: Gray, known: Points, ignored: Region | None) -> Poin
         free[ignored] = 0
     for x, y in known.round().astype(int).tolist():
         cv2.circle(free, (x, y), spacing, (0,), -1)
-    found = cv2.goodFeaturesToTrack(gray, max(CORNERS - len(known), 1), 0.003, spacing, mask=free)
+    return find_corners(gray, max(CORNERS - len(known), 1), 0.003, spacing, free)
+
+
+def find_corners(gray: Gray, most: int, quality: float, spacing_px: int, mask: Gray | None = None) -> Points:
+    """Return the strongest corners, down to the fraction `quality` of the strongest one."""
+    found: np.ndarray | None = cv2.goodFeaturesToTrack(gray, most, quality, spacing_px, mask=mask)
     return np.zeros((0, 2), np.float32) if found is None else np.asarray(found.reshape(-1, 2))
 
 

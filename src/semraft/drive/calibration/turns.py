@@ -1,10 +1,11 @@
 """The turns of a drive, which are the only stretches that show the focal length, and their corners."""
 
+import math
 from typing import NamedTuple
 
-import cv2
 import numpy as np
 
+from semraft.drive.calibration.corner_tracks import find_corners
 from semraft.drive.camera.corners import Values, follow_both_ways
 from semraft.scene.matching import Gray
 
@@ -30,13 +31,12 @@ def measure_sweep(gray1: Gray, gray2: Gray) -> float:
     height, width = gray1.shape
     left, top = width // 4, height // 8
     ahead = gray1[top : 2 * height // 3, left : width - left]
-    corners = cv2.goodFeaturesToTrack(ahead, SCAN_CORNERS, 0.01, 6)
-    if corners is None:
-        return np.nan
-    starts = corners.reshape(-1, 2) + np.array([left, top], np.float32)
+    starts = find_corners(ahead, SCAN_CORNERS, 0.01, 6) + np.array([left, top], np.float32)
+    if not len(starts):
+        return math.nan
     ends, is_found = follow_both_ways(gray1, gray2, starts)
     if is_found.sum() < max(len(starts) / 8, 4):
-        return np.nan
+        return math.nan
     return float(np.median((ends - starts)[is_found, 0])) / max(height, width)
 
 

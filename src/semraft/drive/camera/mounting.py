@@ -5,7 +5,7 @@ from typing import Literal
 
 import numpy as np
 
-from semraft.drive.camera.corners import CornerTracks, Values
+from semraft.drive.camera.corners import CornerTracks, GrayPair, Values
 from semraft.drive.camera.heading import Heading
 from semraft.drive.camera.odometry import Odometry
 from semraft.drive.camera.road import Tilt, ground_axes
@@ -24,6 +24,8 @@ NEAR_HEIGHTS = np.array([0.0, 0.72, 0.5, 0.72])
 """Nothing static passes within this fraction of the camera's height below, beside, above and beside the line
 of travel. If it seems to, then it is the road, and something else was taken for the road. The limit above
 allows for the ceiling of a garage."""
+MIN_OFFSET_FRAC = 0.1
+"""Corners within this fraction of the image's shorter side around the heading may be traffic ahead."""
 MIN_NEAR_FRAC = 0.2
 """A pair votes for a side of the line of travel if this fraction of the corners on that side is so near."""
 MIN_VOTES_FRAC = 0.35
@@ -60,18 +62,18 @@ class Mounting:
 def check_mounting(
     before: Mounting,
     odometry: Odometry,
-    tracks: CornerTracks,
+    pair: GrayPair,
     heading: Heading,
     level: float | None,
     step_s: float,
 ) -> Mounting:
     """Add a pair in which the camera drives `level` times its height, if that is known."""
-    misfit_px = _measure_misfit(odometry, tracks)
+    misfit_px = _measure_misfit(odometry, pair.tracks)
     votes = before.votes
     voters = before.voters
     if level is not None and misfit_px < MAX_MISFIT_PX:  # Otherwise the corners' depths are wrong.
         keep = np.exp(-step_s / VOTES_MEMORY_S)
-        votes = keep * votes + _vote_for_road(odometry, level)
+        votes = keep * votes + _vote_for_road(odometry, level, pair.ignored.shape)
         voters = keep * voters + 1
     misfits = np.exp(-step_s / MISFIT_MEMORY_S) * before.misfits + 1
     mean_px = before.misfit_px + (min(misfit_px, 2 * MAX_MISFIT_PX) - before.misfit_px) / misfits
@@ -92,13 +94,16 @@ def check_mounting(
     return Mounting(votes, float(voters), float(mean_px), float(misfits), fault)
 
 
-def _vote_for_road(odometry: Odometry, level: float) -> Values:
+def _vote_for_road(odometry: Odometry, level: float, size: tuple[int, ...]) -> Values:
     """Return for the three sides other than the lower one whether their corners are as near as a road."""
     rays = np.c_[odometry.starts, np.ones(len(odometry.starts))] @ np.linalg.inv(odometry.camera.intrinsics).T
-    aside, down = (rays @ ground_axes(odometry.camera, Tilt())[:, 1:]).T * level / odometry.inverse_depth
+    offsets = rays @ ground_axes(odometry.camera, Tilt())[:, 1:]
+    is_clear = np.hypot(*offsets.T) * odometry.camera.intrinsics[0, 0] > MIN_OFFSET_FRAC * min(size)
+    aside, down = offsets.T * level / odometry.inverse_depth
     sides = np.round(np.arctan2(aside, down) / (np.pi / 2)).astype(int) % 4
     counts = np.bincount(sides, minlength=4)
-    near = np.bincount(sides, np.maximum(np.abs(aside), np.abs(down)) < NEAR_HEIGHTS[sides], 4)
+    is_near = np.maximum(np.abs(aside), np.abs(down)) < NEAR_HEIGHTS[sides]
+    near = np.bincount(sides, is_near & is_clear, 4)
     votes = ((near > 0) & (near >= MIN_NEAR_FRAC * counts))[1:]
     # Fast traffic beside a slow camera looks near too, but then most corners lie along a level horizon.
     if counts[1] + counts[3] > counts[0] + counts[2]:

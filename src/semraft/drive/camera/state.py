@@ -158,9 +158,7 @@ def _update_mounting(
     known = state.speed_within(MAX_ROAD_STD_FRAC)
     duration_s = state.belief.duration_s
     level = None if known is None or measured.road is None else known.speed_m_s * duration_s / height_m
-    mounting = check_mounting(
-        state.mounting, measured.odometry, pair.tracks, state.heading, level, duration_s
-    )
+    mounting = check_mounting(state.mounting, measured.odometry, pair, state.heading, level, duration_s)
     return replace(state, mounting=mounting)
 
 

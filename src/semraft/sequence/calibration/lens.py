@@ -6,7 +6,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
-from threadpoolctl import threadpool_limits
+from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.drive.calibration.adjustment import MIN_FRAMES, LensFit, fit_lens
