@@ -35,11 +35,11 @@ NAMES = {
 }
 """The spellings of each entry in ROS's files and messages and in OpenCV's samples, as lowercase letters."""
 COEFFICIENTS: dict[str, tuple[int, ...]] = {
-    "plumb_bob": (4, 5),
+    "plumb_bob": (5, 4),
     "rational_polynomial": (8, 12, 14),
     "equidistant": (4,),
 }
-"""The numbers of coefficients that each model may have."""
+"""The numbers of coefficients that each model may have, the usual one first."""
 MAX_BYTES = 10_000_000
 MIN_RADIUS_FRAC = 0.6
 """The distortion must be valid up to this fraction of the way from the center to the frame's side."""
@@ -74,7 +74,7 @@ def _read_entries(path: Path) -> dict[str, Any]:
         mark = getattr(error, "problem_mark", None)
         raise ValueError("the text is not YAML" + (f" at line {mark.line + 1}" if mark else "")) from None
     found = document if isinstance(document, dict) else {}
-    plain = {re.sub("[^a-z]", "", str(key).lower()): value for key, value in found.items()}
+    plain = {re.sub("[^a-z0-9]", "", str(key).lower()): value for key, value in found.items()}
     return {name: plain[key] for name, keys in NAMES.items() for key in keys[::-1] if key in plain}
 
 
@@ -143,8 +143,8 @@ def _read_distortion(entries: Mapping[str, Any], path: Path) -> tuple[LensModel,
     if model not in COEFFICIENTS:
         raise ValueError(f"distortion_model is {model!r}, but must be one of {', '.join(COEFFICIENTS)}")
     counts = COEFFICIENTS[model]
-    if not values[counts[-1] :].any():  # Some tools pad the coefficients with zeros.
-        values = values[: counts[-1]]
+    if not values[max(counts) :].any():  # Some tools pad the coefficients with zeros.
+        values = values[: max(counts)]
     if not values.any():
         values = np.zeros(counts[0])
     return model, tuple(

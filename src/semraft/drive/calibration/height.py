@@ -71,7 +71,9 @@ def with_measured_height(camera: Camera, heights: Sequence[tuple[float, float]])
     std = float(np.hypot(FLEET_STD, scatter / (len(values) / 3) ** 0.5))
     if std > camera.height_certainty.std:
         return None
-    return replace(camera, height_m=height_m, height_certainty=Certainty("measured", std))
+    return replace(
+        camera, height_m=height_m, height_certainty=Certainty("measured", std), measured_scale_std=None
+    )
 
 
 def with_known_scale(camera: Camera, factor: float, std: float) -> Camera:

@@ -14,6 +14,8 @@ SCAN_PIXELS = 30_000
 SCAN_CORNERS = 40
 MIN_SWEEP = 0.25
 """In a turn, the distant scene passes through at least this fraction of the image's longer side."""
+MIN_GAIN = 0.05
+"""It also exceeds by this much what the gentlest turn would sweep in the same time."""
 MAX_TURN_S = 15.0
 """A turn is cut to this duration."""
 
@@ -55,12 +57,12 @@ def find_turns(sweeps: Values, step_s: float) -> list[Turn]:
     turns: list[Turn] = []
     while is_free.any():
         left, right = (np.where(is_free, sign * sweeps - drag, -1e3) for sign in (1, -1))
-        _, start, stop = max(_best_range(left, longest), _best_range(right, longest))
-        sweep = abs(float(sweeps[start:stop].sum()))
-        if sweep < MIN_SWEEP:
+        gain, start, stop = max(_best_range(left, longest), _best_range(right, longest))
+        if gain < MIN_GAIN:
             break
-        turns.append(Turn(start, stop, sweep))
         is_free[start:stop] = False
+        if (sweep := abs(float(sweeps[start:stop].sum()))) >= MIN_SWEEP:
+            turns.append(Turn(start, stop, sweep))
     return turns
 
 

@@ -27,7 +27,7 @@ class Measurements(NamedTuple):
 
     camera: CameraMotion
     """The motion that the camera has if it drives."""
-    still: CameraMotion
+    standing: CameraMotion
     """The motion that it has if it stands."""
     odometry: Odometry | None
     """The tracks' motion, if they show that the camera drives."""
@@ -64,7 +64,7 @@ def measure_pair(
         road = match_road(_subtract_mean(pair, exposure), pair.ignored, camera, tilt, height_m)
     return Measurements(
         camera=camera,
-        still=CameraMotion(pair.intrinsics, rotation, np.zeros(3)),
+        standing=CameraMotion(pair.intrinsics, rotation, np.zeros(3)),
         odometry=odometry,
         road=road,
         landmarks=still + moving,

@@ -20,16 +20,17 @@ REMEDIES: dict[Fault, str] = {
 }
 """What each fault looks like, and what the user can do."""
 
-NEAR_HEIGHTS = np.array([0.0, 0.72, 0.5, 0.72])
-"""Nothing static passes within this fraction of the camera's height below, beside, above and beside the line
-of travel. If it seems to, then it is the road, and something else was taken for the road. The limit above
-allows for the ceiling of a garage."""
+BESIDE_HEIGHTS = 0.72
+"""Nothing static passes beside the line of travel within this fraction of the camera's height. If it seems
+to, then it is the road, and something else was taken for the road."""
+ABOVE_HEIGHTS = 0.5
+"""The same limit above the line of travel, which allows for the ceiling of a garage."""
 MIN_OFFSET_FRAC = 0.1
 """Corners within this fraction of the image's shorter side around the heading may be traffic ahead."""
 MIN_NEAR_FRAC = 0.2
 """A pair votes for a side of the line of travel if this fraction of the corners on that side is so near."""
 MIN_VOTES_FRAC = 0.35
-"""The road is on a side if this fraction of the recent pairs votes for it."""
+"""The camera is turned over if the recent pairs give this many votes per pair."""
 VOTES_MEMORY_S = 8.0
 MISFIT_QUANTILE = 0.35
 """The misfit is this quantile of the corners' distances from their epipolar lines, which ignores traffic."""
@@ -42,7 +43,7 @@ MIN_BEARINGS = 6
 LOOSE_RAD = np.radians(6)
 """A camera is loose if half of those bearings are farther from its heading."""
 TURNED_RAD = np.radians(10)
-"""It is turned away for the moment if the last bearing is farther, and the pair does not fit the heading."""
+"""It is turned away for the moment if one of the last two bearings is farther, and the pair has a high misfit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,23 +70,23 @@ def check_mounting(
 ) -> Mounting:
     """Add a pair in which the camera drives `level` times its height, if that is known."""
     misfit_px = _measure_misfit(odometry, pair.tracks)
-    votes = before.votes
-    voters = before.voters
+    keep = np.exp(-step_s / VOTES_MEMORY_S)
+    votes = keep * before.votes
+    voters = keep * before.voters
     if level is not None and misfit_px < MAX_MISFIT_PX:  # Otherwise the corners' depths are wrong.
-        keep = np.exp(-step_s / VOTES_MEMORY_S)
-        votes = keep * votes + _vote_for_road(odometry, level, pair.ignored.shape)
-        voters = keep * voters + 1
+        votes = votes + _vote_for_road(odometry, level, pair.ignored.shape)
+        voters += 1
     misfits = np.exp(-step_s / MISFIT_MEMORY_S) * before.misfits + 1
     mean_px = before.misfit_px + (min(misfit_px, 2 * MAX_MISFIT_PX) - before.misfit_px) / misfits
 
     weights = np.linalg.norm(heading.bearings, axis=1)
     deviations = np.arccos(np.minimum(np.abs(heading.bearings @ heading.direction) / weights, 1))
-    deviations = deviations[weights > MIN_BEARING_WEIGHT]
-    is_scattered = len(deviations) >= MIN_BEARINGS and np.median(deviations) > LOOSE_RAD
-    is_turned = len(deviations) > 0 and deviations[-1] > TURNED_RAD and misfit_px > MAX_MISFIT_PX
+    is_reliable = weights > MIN_BEARING_WEIGHT
+    is_scattered = is_reliable.sum() >= MIN_BEARINGS and np.median(deviations[is_reliable]) > LOOSE_RAD
+    is_turned = (is_reliable & (deviations > TURNED_RAD))[-2:].any() and misfit_px > MAX_MISFIT_PX
 
     fault: Fault | None = None
-    if votes.max() > MIN_VOTES_FRAC * (voters + 2):
+    if votes.sum() > MIN_VOTES_FRAC * (voters + 2):
         fault = "upside down" if votes.argmax() == 1 else "on its side"
     elif is_scattered or is_turned:
         fault = "loose"
@@ -95,20 +96,25 @@ def check_mounting(
 
 
 def _vote_for_road(odometry: Odometry, level: float, size: tuple[int, ...]) -> Values:
-    """Return for the three sides other than the lower one whether their corners are as near as a road."""
-    rays = np.c_[odometry.starts, np.ones(len(odometry.starts))] @ np.linalg.inv(odometry.camera.intrinsics).T
+    """Return whether the corners show a road on one side, above, and on the other side."""
+    intrinsics = odometry.camera.intrinsics
+    rays = np.c_[odometry.starts, np.ones(len(odometry.starts))] @ np.linalg.inv(intrinsics).T
     offsets = rays @ ground_axes(odometry.camera, Tilt())[:, 1:]
-    is_clear = np.hypot(*offsets.T) * odometry.camera.intrinsics[0, 0] > MIN_OFFSET_FRAC * min(size)
-    aside, down = offsets.T * level / odometry.inverse_depth
-    sides = np.round(np.arctan2(aside, down) / (np.pi / 2)).astype(int) % 4
+    heights = np.abs(offsets).max(axis=1) * level / odometry.inverse_depth
+    # The sides are numbered from below, through one side and above, to the other side.
+    sides = np.round(np.arctan2(*offsets.T) / (np.pi / 2)).astype(int) % 4
+    min_offset = MIN_OFFSET_FRAC * min(size) / intrinsics[0, 0]
     counts = np.bincount(sides, minlength=4)
-    is_near = np.maximum(np.abs(aside), np.abs(down)) < NEAR_HEIGHTS[sides]
-    near = np.bincount(sides, is_near & is_clear, 4)
-    votes = ((near > 0) & (near >= MIN_NEAR_FRAC * counts))[1:]
+
     # Fast traffic beside a slow camera looks near too, but then most corners lie along a level horizon.
-    if counts[1] + counts[3] > counts[0] + counts[2]:
-        votes[[0, 2]] = False
-    return np.asarray(votes, float)
+    if counts[0] + counts[2] > counts[1] + counts[3]:
+        is_near = (heights < BESIDE_HEIGHTS) & (np.hypot(*offsets.T) > min_offset)
+        is_road = np.bincount(sides, is_near, 4) >= np.maximum(MIN_NEAR_FRAC * counts, 1)
+        if is_road[1] or is_road[3]:
+            return np.array([is_road[1], False, is_road[3]], float)
+    # Bare asphalt has few corners, so the marks beside the lane count too.
+    dips = offsets[heights < ABOVE_HEIGHTS, 1]
+    return np.array([False, (dips < -min_offset).sum() > (dips > min_offset).sum(), False], float)
 
 
 def _measure_misfit(odometry: Odometry, tracks: CornerTracks) -> float:

@@ -70,4 +70,4 @@ def is_repeat(
     was_changing = repeats.change > strictness * MIN_CHANGE
     is_frozen = strictness * change < REPEAT_FRAC * repeats.change
     moves = np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX
-    return was_changing and is_frozen and 4 * moves.sum() <= len(moves)
+    return bool(was_changing and is_frozen and 4 * moves.sum() <= len(moves))

@@ -178,7 +178,7 @@ def _hints(state: DriveState, pair: GrayPair, measured: Measurements, road: Road
     veiled = None
     if road is not None and state.exposure is not None:
         veiled = find_veiled_road(state.parts, state.exposure, pair.grays[0], road)
-    only_rocks = bool(np.trace(measured.still.rotation) > 3 - ROCKING**2)
+    only_rocks = bool(np.trace(measured.standing.rotation) > 3 - ROCKING**2)
     return Hints(road=road, veiled=veiled, is_standing=state.is_standing and only_rocks)
 
 
@@ -193,7 +193,7 @@ def _travel(state: DriveState, measured: Measurements, is_timed: bool) -> Travel
     duration_s = seconds * state.repeats.stretch if is_timed else None
     if state.is_standing:
         std_m = STANDING_M_S / 2 * seconds
-        return Travel(camera=measured.still, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
+        return Travel(camera=measured.standing, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
     known = state.speed_within(MAX_STD_FRAC)
     if known is None:
         is_driving = measured.odometry is not None or state.speed_within(MAX_ROAD_STD_FRAC) is not None

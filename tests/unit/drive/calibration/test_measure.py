@@ -67,11 +67,12 @@ def test_turns_that_disagree_widen_the_doubt():
 
 def test_turns_are_found_by_their_size_and_sway_is_none():
     sweeps = 0.01 * np.sin(np.arange(600.0))
-    sweeps[100:130] += 0.02
+    sweeps[100:160] += 0.006
     sweeps[400:430] -= 0.04
     sweeps[415] = np.nan
+    sweeps[250:253] += 0.07
     found = np.array([turn[:2] for turn in find_turns(sweeps, 1 / 6)])
-    np.testing.assert_allclose(found, [(400, 430), (100, 130)], atol=4)
+    np.testing.assert_allclose(found, [(400, 430), (100, 160)], atol=5)
 
 
 def test_whole_cars_give_the_height_of_a_pitched_camera():
