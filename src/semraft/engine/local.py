@@ -6,7 +6,7 @@ import subprocess
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from queue import SimpleQueue
 from typing import Any
@@ -14,6 +14,7 @@ from typing import Any
 from semraft.config.data import CORES
 from semraft.engine.tasks import Slot, Submit, Task
 from semraft.engine.worker import Worker, WorkerLost
+from semraft.notices import inform
 
 RETRIES = 2
 """Number of workers that a task may lose before it counts as failed."""
@@ -56,8 +57,12 @@ def local_engine(
         slot = free.get()
         try:
             for _ in range(RETRIES):
-                with suppress(WorkerLost):
+                try:
                     return task.execute(slot)
+                except WorkerLost as error:
+                    if stop.is_set():
+                        raise
+                    inform(f"resuming a task, because {error}")
             return task.execute(slot)
         finally:
             free.put(slot)
