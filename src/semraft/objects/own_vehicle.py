@@ -1,14 +1,13 @@
 """The camera's own vehicle, which a detector sees as a car, a bus or a train."""
 
+from collections.abc import Sequence
+
 import numpy as np
 
-from semraft.objects.detections import Box
 from semraft.objects.instances import Size
-from semraft.objects.labeling.class_names import common_class
+from semraft.objects.labeling.class_names import VEHICLES, common_class
 from semraft.sample import Mask
 
-VEHICLES = common_class("car"), common_class("truck")
-"""The common classes that a detector gives to the own vehicle."""
 MAX_FIXED_FRAC = 0.5
 """A box of which this fraction is fixed to the camera shows the own vehicle."""
 LOW_FRAC = 0.85
@@ -21,7 +20,7 @@ HOOD_TOP_FRAC = 0.6
 """It begins below this fraction of the frame's height. A vehicle that is as near reaches higher."""
 
 
-def is_own_vehicle(box: Box, name: str, size: Size, fixed: Mask | None = None) -> bool:
+def is_own_vehicle(box: Sequence[float], name: str, size: Size, fixed: Mask | None = None) -> bool:
     """Return whether a detection shows the hood, the dashboard or the windshield.
 
     Args:

@@ -13,6 +13,7 @@ import numpy as np
 from semraft.objects.detections import Detection, mask_detection, paint
 from semraft.objects.instances import Instances, box_overlaps, match_greedily
 from semraft.objects.labeling.box_masks import masks_in_tiles
+from semraft.objects.labeling.class_names import VEHICLES, common_class
 from semraft.objects.labeling.pretrained import Pretrained
 from semraft.objects.sources import ModelSource
 from semraft.objects.tracker import Tracker
@@ -28,6 +29,8 @@ MAX_TURN_FRAC = 0.1
 """A key frame is needed once a turn has brought this fraction of the width into view."""
 MAX_GROWTH = 1.35
 """An outline is out of date once the side of its box has grown or shrunk by this factor."""
+MIN_VISIBLE_PX = 5
+"""An object of which a lower or narrower part is visible is left out."""
 MIN_MASKED_PX = 20
 """A lower object fills its box, because a mask would hardly differ."""
 MIN_MASKED_FRAC = 0.02
@@ -36,8 +39,12 @@ MAX_MASK_AGE_S = 1.5
 """A mask is carried for at most this time, because the object turns and is uncovered."""
 MAX_MASKS = 8
 """The number of masks that a key frame computes at most. The largest objects come first."""
-MIN_FILLED_FRAC = 0.25
-"""A mask that fills less of its box is dropped, and the object fills the box."""
+MIN_FILLED_FRAC = 0.4
+"""A mask that fills less of a vehicle's box is dropped, and the vehicle fills the box."""
+MIN_SPANNED_FRAC = 0.7
+"""The same holds for any mask that spans less of its box's height."""
+MAX_VOTES = 3
+"""The class of an object changes when other classes have outvoted it. Its lead is at most this."""
 MIN_OVERLAP = 0.3
 """The intersection over union from which a detection shows a carried object."""
 GOOD_OVERLAP = 0.6
@@ -85,10 +92,12 @@ class KeyFrames:
     """The latest known focus, which still holds while the camera stands."""
     outlines: dict[int, Outline] = field(default_factory=dict)
     """The outline of each track id."""
+    votes: dict[int, int] = field(default_factory=dict)
+    """By how many key frames the class of each track id leads the other classes."""
 
     def advanced(self, outlook: Outlook) -> "KeyFrames":
         """Return the state at the second frame of a pair."""
-        step_s = outlook.duration_s
+        step_s = float(outlook.duration_s)
         return replace(
             self,
             since_s=self.since_s + step_s,
@@ -105,29 +114,37 @@ def follow_traffic(
     if tracker.gray.shape != image.shape[:2]:
         keys = KeyFrames()
     keys = replace(keys, focus=outlook.focus or keys.focus)
-    carried = tracker.update(image, None)
+    carried = _without_slivers(tracker.update(image, None))
     # The caller of a stream may have given some objects.
     keys = replace(keys, outlines=_describe_outlines(carried, {}) | keys.outlines)
     if not _is_due(keys, carried):
         return carried, keys.advanced(outlook)
     kept: dict[int, Outline] = {}
+    votes: dict[int, int] = {}
     if source.labeler.is_detector:
         detections = source.find_boxes(image, keys.focus, outlook.fixed)
         detections, kept = _keep_outlines(detections, carried, keys.outlines)
+        detections, votes = _vote_on_classes(detections, carried, keys.votes)
         if source.labeler.sam is not None:
             detections = _add_masks(detections, image, source.labeler.sam, source.precision)
         found = paint(detections, image.shape)
         source.record(found)
     else:
         found = source.find_objects(image, outlook.fixed)
-    found = tracker.assign(found, carried=kept)
+    found = tracker.assign(_without_slivers(found), carried=kept)
     keys = KeyFrames(
         since_s=0.0,
         saved_s=max(keys.saved_s - MEAN_INTERVAL_S, 0.0),
         focus=keys.focus,
         outlines=_describe_outlines(found, keys.outlines) | kept,
+        votes=votes,
     )
     return found, keys.advanced(outlook)
+
+
+def _without_slivers(objects: Instances) -> Instances:
+    """Leave out what remains of an object behind another one or at the border."""
+    return objects.select((objects.boxes[:, 2:] - objects.boxes[:, :2]).min(axis=1) >= MIN_VISIBLE_PX)
 
 
 def _is_due(keys: KeyFrames, carried: Instances) -> bool:
@@ -160,7 +177,7 @@ def _has_changed(outline: Outline, box: np.ndarray, width: int) -> bool:
     """Return whether a carried object has entered the view or changed its size. One that leaves has not."""
     if _touches_border(box, width):
         return False
-    return outline.is_cut or abs(np.log(_side_px(box) / outline.side_px)) > np.log(MAX_GROWTH)
+    return outline.is_cut or bool(abs(np.log(_side_px(box) / outline.side_px)) > np.log(MAX_GROWTH))
 
 
 def _keep_outlines(
@@ -180,7 +197,9 @@ def _keep_outlines(
         outline = outlines[number]
         shape = mask_detection(carried.ids == at + 1)._replace(track=number)
         if at not in partners:
-            if outline.sightings >= TRUSTED_SIGHTINGS and overlaps[at].max(initial=0) < MIN_OVERLAP:
+            is_trusted = outline.sightings >= TRUSTED_SIGHTINGS and not _has_changed(outline, box, width)
+            is_gone = _touches_border(box, width) or overlaps[at].max(initial=0) > MIN_OVERLAP / 3
+            if is_trusted and not is_gone:
                 detections.append(shape._replace(name=carried.classes[at] if carried.classes else ""))
                 kept[number] = outline._replace(sightings=0)
             continue
@@ -193,6 +212,24 @@ def _keep_outlines(
     return detections, kept
 
 
+def _vote_on_classes(
+    detections: list[Detection], carried: Instances, earlier: dict[int, int]
+) -> tuple[list[Detection], dict[int, int]]:
+    """Keep a car from becoming a truck for one key frame, which would double its distance."""
+    names = dict(zip(carried.numbers, carried.classes or (), strict=False))
+    voted = []
+    votes = {}
+    for one in detections:
+        if one.track in names:
+            agrees = common_class(one.name) == common_class(names[one.track])
+            lead = earlier.get(one.track, 0) + (1 if agrees else -1)
+            votes[one.track] = int(np.clip(lead, 0, MAX_VOTES))
+            if lead >= 0:
+                one = one._replace(name=names[one.track])
+        voted.append(one)
+    return voted, votes
+
+
 def _add_masks(detections: list[Detection], image: Image, sam: Pretrained, precision: str) -> list[Detection]:
     """Give a mask to the largest detections that have none."""
     boxes = _boxes_of(detections)
@@ -202,7 +239,9 @@ def _add_masks(detections: list[Detection], image: Image, sam: Pretrained, preci
     detections = list(detections)
     for at, mask in zip(chosen, masks_in_tiles(sam, image, boxes[chosen], precision), strict=True):
         # At dusk and behind rain, the model may outline only a lamp.
-        if mask.sum() > MIN_FILLED_FRAC * _side_px(boxes[at]) ** 2:
+        is_filled = mask.sum() > MIN_FILLED_FRAC * _side_px(boxes[at]) ** 2
+        is_spanned = mask.any(axis=1).sum() > MIN_SPANNED_FRAC * (boxes[at, 3] - boxes[at, 1])
+        if is_spanned and (is_filled or common_class(detections[at].name) not in VEHICLES):
             detections[at] = detections[at]._replace(outline=partial(np.asarray, mask))
     return detections
 

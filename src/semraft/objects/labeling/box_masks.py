@@ -79,13 +79,13 @@ def _masks_in_band(
 @torch.inference_mode()
 def masks_in_tiles(
     sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"], precision: str = "float32"
-) -> Iterator[Mask]:
-    """Yield masks as `masks_of_boxes` does, from a small mosaic of the objects. The largest comes first.
+) -> list[Mask]:
+    """Return masks as `masks_of_boxes` does, from a small mosaic of the objects. The largest comes first.
 
     The time depends on the number of objects, and not on their size or on the space between them.
     """
     if not len(boxes):
-        return
+        return []
     sizes = boxes[:, 2:] - boxes[:, :2]
     sides = np.full(len(boxes), TILE_PX)
     if np.prod(sizes[0]) > MAX_TILED_PX**2:
@@ -110,10 +110,14 @@ def masks_in_tiles(
 
     prompts = (boxes - np.tile(windows[:, :2], 2)) * np.tile(scales, 2) + np.tile(corners, 2)
     found = _masks_in_band(sam, mosaic, prompts, max(mosaic.shape), slice(0, len(mosaic)), precision)
+    masks = []
     for tile, part, tiled in zip(tiles, parts, found, strict=True):
+        # The coarse logits round off the roof and the wheels, whose distance is the object's height.
+        grown = cv2.dilate(tiled[tile] * np.uint8(255), np.ones((4, 3), np.uint8), anchor=(1, 2))
         mask = np.zeros(image.shape[:2], bool)
-        mask[part] = cv2.resize(tiled[tile] * np.uint8(255), mask[part].shape[::-1]) > 127
-        yield mask
+        mask[part] = cv2.resize(grown, mask[part].shape[::-1]) > 127
+        masks.append(mask)
+    return masks
 
 
 def _decode(model: Any, levels: list[Tensor], positions: Tensor, box: np.ndarray, cell_px: int) -> np.ndarray:

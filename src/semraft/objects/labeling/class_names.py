@@ -35,6 +35,8 @@ _KNOWN = {
     for entry in CLASSES
     for name in (entry.name.replace("_", " "), *SYNONYMS[entry.name].split(", "))
 }
+VEHICLES = _KNOWN["car"], _KNOWN["large vehicle"]
+"""The ids of the common classes of cars, trucks and buses."""
 _NO_OBJECTS = ("dontcare", "ignore", "ignored", "background", "void", "unlabeled")
 
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Float
+from jaxtyping import Float, UInt8
 
 from semraft.sample import Image
 
@@ -35,7 +35,7 @@ class Fovea(NamedTuple):
     x: Float[np.ndarray, " columns"]
     y: Float[np.ndarray, " rows"]
 
-    def view(self, image: Image) -> Image:
+    def view(self, image: Image) -> UInt8[np.ndarray, "h w 3"]:
         """Return the view of a frame. Each of its pixels is the mean of the area that it covers."""
         # Twice the view's size has all the detail that is needed, and keeps the sums of a large frame cheap.
         scale = min(2 * MAX_WIDTH_PX / image.shape[1], 1)
@@ -44,7 +44,7 @@ class Fovea(NamedTuple):
         columns = _average_between(rows.swapaxes(0, 1), self.x * small.shape[1] / image.shape[1])
         return np.ascontiguousarray(columns.swapaxes(0, 1).round().clip(0, 255), np.uint8)
 
-    def to_frame(self, box: tuple[float, ...]) -> tuple[float, float, float, float]:
+    def to_frame(self, box: np.ndarray) -> tuple[float, float, float, float]:
         """Convert the left, top, right and bottom edge of a box from the view to the frame."""
         left, right = np.interp(box[::2], np.arange(len(self.x)), self.x).tolist()
         top, bottom = np.interp(box[1::2], np.arange(len(self.y)), self.y).tolist()
@@ -55,7 +55,7 @@ def place_fovea(size: tuple[int, ...], focus: tuple[float, float]) -> Fovea:
     """Return the fovea of frames of a height and width, around the x and y toward which the camera drives."""
     height, width = size[:2]
     x, y = focus
-    rows = _warp_axis(height, np.clip(y, 0, height), ABOVE_FRAC * width, BELOW_FRAC * width)
+    rows = _warp_axis(height, float(np.clip(y, 0, height)), ABOVE_FRAC * width, BELOW_FRAC * width)
     columns = np.arange(width + 1.0)  # A camera that looks aside has distant traffic in all columns.
     if 0 <= x <= width:
         columns = _warp_axis(width, x, ASIDE_FRAC * width, ASIDE_FRAC * width)

@@ -14,7 +14,7 @@ from semraft.notices import option
 from semraft.objects.detections import Detection, is_wanted, paint
 from semraft.objects.instances import Instances, box_overlaps, number_parts, split_into_parts
 from semraft.objects.labeling.box_masks import masks_of_boxes
-from semraft.objects.labeling.class_names import class_lookup, common_class
+from semraft.objects.labeling.class_names import VEHICLES, class_lookup, common_class
 from semraft.objects.labeling.fovea import Fovea
 from semraft.objects.labeling.pretrained import load_pretrained
 from semraft.ops.classes import THINGS
@@ -27,6 +27,10 @@ MIN_SIGMOID_SCORE = 0.4
 0.3 to 0.5."""
 MAX_COVERED_FRAC = 0.6
 """A mask is a duplicate if the masks with higher scores cover this fraction of it."""
+VIEW_MARGINS_PX = -1.0, -1.5, 1.0, 1.5
+"""In a view as small as a fovea's, DETR's boxes are this much tighter than in the whole frame."""
+MAX_INSIDE_FRAC = 0.8
+"""A vehicle with this fraction in the box of a better one is a part of it, unless it stands in front."""
 MAX_OVERLAP = 0.5
 """A box is a duplicate if it has this intersection over union with a box of a higher score."""
 
@@ -161,10 +165,10 @@ class Labeler:
         # The heads stay in float32, because bfloat16 would round a box to several pixels.
         shares = model.class_labels_classifier(queries.float()).softmax(-1)[:, self.wanted].cpu().numpy()
         centers, sizes = np.split(model.bbox_predictor(queries.float()).sigmoid().cpu().numpy(), 2, axis=1)
-        boxes = np.c_[centers - sizes / 2, centers + sizes / 2] * (view.shape[1::-1] * 2)
+        boxes = np.c_[centers - sizes / 2, centers + sizes / 2] * (view.shape[1::-1] * 2) + VIEW_MARGINS_PX
         # A van that is half a car and half a truck is certainly an object.
         return [
-            Detection(fovea.to_frame(tuple(box)), self.names[self.wanted[share.argmax()]], float(share.sum()))
+            Detection(fovea.to_frame(box), self.names[self.wanted[share.argmax()]], float(share.sum()))
             for box, share in zip(boxes, shares, strict=True)
             if share.sum() > self.min_score
         ]
@@ -215,9 +219,19 @@ def without_overlaps(detections: list[Detection]) -> list[Detection]:
     """Keep the best of the boxes that show one object (non-maximum suppression)."""
     ranked = sorted(detections, key=lambda one: -(one.score or 0))
     boxes = np.array([one.box for one in ranked]).reshape(-1, 4)
+    overlaps = box_overlaps(boxes, boxes)
+    sizes = boxes[:, 2:] - boxes[:, :2]
+    areas = sizes.prod(axis=1)
+    shared = overlaps / (1 + overlaps) * (areas[:, None] + areas)
+    is_inside = shared > MAX_INSIDE_FRAC * areas[:, None]
+    is_in_front = (boxes[:, None, 3] > boxes[:, 3] - sizes[:, 1] / 4) & (
+        sizes[:, None, 1] < 0.7 * sizes[:, 1]
+    )
+    is_vehicle = np.array([common_class(one.name) in VEHICLES for one in ranked], bool)
+    is_part = is_inside & ~is_in_front & is_vehicle & is_vehicle[:, None]
     kept: list[int] = []
-    for at, overlaps in enumerate(box_overlaps(boxes, boxes)):
-        if (overlaps[kept] < MAX_OVERLAP).all():
+    for at, repeats in enumerate((overlaps > MAX_OVERLAP) | is_part):
+        if not repeats[kept].any():
             kept.append(at)
     return [ranked[at] for at in kept]
 
