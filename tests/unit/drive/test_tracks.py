@@ -11,6 +11,7 @@ from semraft.drive.camera.travel import Travel
 from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.labels import mark_moving, useful_labels
 from semraft.drive.objects.motions import describe_objects
+from semraft.drive.objects.track_filter import Lane
 from semraft.drive.objects.tracks import LOST_S, follow_objects
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.objects import Instances
@@ -79,8 +80,13 @@ def test_an_outline_that_was_only_carried_does_not_measure_the_distance():
     for at, ((image1, objects), (image2, _)) in enumerate(pairwise(frames)):
         facts = facts_of(8)._replace(carried=frozenset([7] if at < 3 else []))
         (reading,), tracks = follow_objects(tracks, objects, (image1, image2), facts)
-    assert reading.distance_m == pytest.approx(12, rel=0.08)
-    assert follow(frames, 8)[0][-1].distance_m > 14
+        assert reading.distance_m == (None if at < 3 else pytest.approx(12, rel=0.08))
+
+
+def test_a_car_that_first_showed_only_a_part_gets_its_distance_once_it_is_whole():
+    readings, _ = follow([frame(12, jitter_px=14 * (at < 3)) for at in range(8)], 8)
+    assert readings[2].distance_m > 14
+    assert readings[-1].distance_m == pytest.approx(12, rel=0.08)
 
 
 def test_a_slow_approach_is_timed_by_the_texture_and_not_by_a_jittering_outline():
@@ -168,3 +174,59 @@ def test_the_track_of_a_lost_object_ends():
         )
         counts.append(len(tracks))
     assert counts == [1, 1, 1, 1, 0, 0]
+
+
+def follow_beside(own_m_s, name, lane=None, camera_m_s=8.0, right_m=-4.0, **changes):
+    """Follow a vehicle in the next lane. Another vehicle, which is no longer seen, may have had a `lane`."""
+    frames = [frame(depth, right_m) for depth in 20 + (own_m_s - camera_m_s) * np.arange(-4, 2) / 10]
+    facts = facts_of(camera_m_s)._replace(down=None, **changes)
+    tracks = {} if lane is None else {99: replace(follow(frames[:2], camera_m_s)[1][7], lane=lane)}
+    for (image1, objects), (image2, _) in pairwise(frames):
+        (reading,), tracks = follow_objects(
+            tracks, replace(objects, classes=(name,)), (image1, image2), facts
+        )
+    return reading
+
+
+@pytest.mark.parametrize(
+    ("lane", "moves"),
+    [(None, None), (Lane(-3.0, 2.0), True), (Lane(3.0, 2.0), None), (Lane(-3.0, 1.0), None)],
+)
+def test_an_oncoming_vehicle_of_uncertain_height_moves_if_another_has_driven_in_its_lane(lane, moves):
+    assert follow_beside(-1.5, "van", lane, right_m=-3.0).moves is moves
+
+
+def test_a_parked_car_does_not_follow_the_traffic_of_its_lane():
+    assert not follow_beside(0, "car", Lane(-3.0, 2.0)).moves
+
+
+@pytest.mark.parametrize("wrong", [0.75, 1.3])
+def test_a_wrong_height_of_the_camera_does_not_change_the_verdicts(wrong):
+    travel = facts_of(8 * wrong).travel
+    assert not follow_beside(0, "car", travel=travel, is_height_stated=False).moves
+    assert follow_beside(8, "car", travel=travel, is_height_stated=False).moves
+
+
+def test_a_parked_car_stays_parked_while_its_outline_jitters():
+    jitters = [0, 0, 0, 6, 7, 0, 7, 7, 7, 6, 0]
+    readings, _ = follow([frame(22 - 0.8 * at, 2, jitter_px=px) for at, px in enumerate(jitters)], 8)
+    assert [one.moves for one in readings[2:]] == [False] * 8
+
+
+def test_a_truck_that_turns_out_to_be_a_car_gets_the_distance_of_a_car():
+    (image, objects), tracks, distances = frame(12), {}, []
+    for name in ("truck", "truck", "car"):
+        facts = facts_of(8)._replace(down=None)
+        (reading,), tracks = follow_objects(tracks, replace(objects, classes=(name,)), (image, image), facts)
+        distances.append(reading.distance_m)
+    assert distances[1:] == pytest.approx([24, 12], rel=0.08)
+
+
+@pytest.mark.parametrize(
+    ("right_m", "across_m_s", "meets"), [(-0.9, 0, True), (-4.4, 0, False), (-4.4, 3, True), (-0.9, 3, False)]
+)
+def test_only_a_car_whose_path_meets_the_camera_is_on_a_collision_course(right_m, across_m_s, meets):
+    times = np.arange(-5, 2) / 10
+    last = follow([frame(14 - 12 * time, right_m + across_m_s * time) for time in times], 8)[0][-1]
+    assert last.time_to_collision_s == pytest.approx(14 / 12, rel=0.2)
+    assert last.meets_camera is meets

@@ -68,7 +68,7 @@ def test_the_tracks_learn_which_outlines_were_only_carried(monkeypatch):
     carried, follow = [], steps.follow_objects
 
     def record(earlier, objects, images, view, *flow, is_labeled=True):
-        carried.extend([view.is_carried] * is_labeled)
+        carried.extend([bool(view.carried)] * is_labeled)
         return follow(earlier, objects, images, view, *flow, is_labeled=is_labeled)
 
     monkeypatch.setattr(steps, "follow_objects", record)

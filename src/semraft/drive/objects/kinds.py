@@ -13,6 +13,8 @@ class Kind(NamedTuple):
     spread: float
     length_m: float
     speed_m_s: float
+    max_aspect: float = 5.0
+    """An outline that is wider than this multiple of its height shows only a part of the height."""
 
     @property
     def is_vehicle(self) -> bool:
@@ -21,7 +23,7 @@ class Kind(NamedTuple):
 
 
 KINDS = {
-    "car": Kind(1.5, 0.1, 4.0, 10.0),
+    "car": Kind(1.5, 0.1, 4.0, 10.0, max_aspect=3.3),
     "van": Kind(2.1, 0.17, 4.8, 10.0),
     "large_vehicle": Kind(3.0, 0.3, 8.0, 10.0),
     "person": Kind(1.7, 0.1, 0.5, 1.5),

@@ -44,6 +44,8 @@ class ObjectMotion:
     """The object's own speed over the ground, which is 0 if it is known to stand."""
     is_motion_known: bool = True
     """False if it cannot be told yet whether the object moves. `is_moving` is then not True either."""
+    is_on_collision_course: bool = False
+    """Whether the object is known to arrive within 1 m to the side of the camera, at the present velocity."""
 
 
 def describe_objects(
@@ -84,6 +86,7 @@ def describe_objects(
                 distance_m=reading.distance_m,
                 speed_m_s=reading.speed_m_s if has_seconds and moves is not None else None,
                 is_motion_known=moves is not None,
+                is_on_collision_course=reading.meets_camera,
             )
         )
     return motions

@@ -3,40 +3,29 @@
 from typing import NamedTuple
 
 import numpy as np
-from jaxtyping import Float
 
 from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.kinds import Kind
-from semraft.drive.objects.track_filter import Measurement, State, Track, measure_standing, static_velocity
-from semraft.geometry.body import Body, Vector
+from semraft.drive.objects.track_filter import (
+    Lane,
+    State,
+    Track,
+    add_lasting_errors,
+    line_of_sight,
+    measure_standing,
+    static_velocity,
+)
+from semraft.drive.objects.verdict import Verdict, decide_motion
+from semraft.geometry.body import Body
 
-MOVING_ODDS = 10.0
-"""The ratio of the likelihoods above which an object moves. A moving parked car is the worse mistake."""
-STANDING_ODDS = 2.0
-"""The inverse ratio above which an object stands."""
-MAX_STANDING_FRAC = 0.4
-"""An object is known to stand only if the error of its speed is below this fraction of its usual speed."""
-CROSSING_FRAC = 0.3
-"""The fraction of the moving objects that do not move along the camera's axis."""
-ALONG_STD = np.array([0.04, 0.02, 1])
-"""The spread of the velocity of an object that moves along that axis, in units of its usual speed."""
-CROSSING_STD = np.array([1, 0.02, 1])
-"""The same for the other moving objects."""
+CORRIDOR_M = 1.0
+"""Half the width of the camera's vehicle."""
 MAX_DEPTH_STD = 0.3
 """A distance with a larger relative error is not reported."""
 MAX_RATE_STD_FRAC = 0.2
 """A motion is proposed to the flow if the error of the rate is below this fraction of the rate."""
 MAX_RATE_STD = 0.1
 """The error that is allowed beyond that fraction, in 1/s."""
-
-
-class Verdict(NamedTuple):
-    """Whether an object moves. None means that a value is not known."""
-
-    moves: bool | None = None
-    speed_m_s: float | None = None
-    seems_static: bool = False
-    """Whether standing explains a vehicle better than moving does, even if that is not certain."""
 
 
 class Reading(NamedTuple):
@@ -50,6 +39,9 @@ class Reading(NamedTuple):
     """The expected motion, if it is known well enough to be proposed."""
     matched: Body | None = None
     """The motion that the object's texture shows in this pair alone, if it could be matched."""
+    lane: Lane | None = None
+    meets_camera: bool = False
+    """Whether the paths of the object and of the camera meet, at their present velocities."""
 
     @property
     def stands(self) -> bool:
@@ -57,40 +49,31 @@ class Reading(NamedTuple):
         return self.moves is False or (self.body is not None and self.body.stands)
 
 
-def read_track(track: Track, kind: Kind, body: Body, facts: CameraFacts) -> Reading:
-    """Decide whether an object moves, and return what is known about it."""
+def read_track(
+    track: Track, kind: Kind, box: np.ndarray, body: Body, facts: CameraFacts, lanes: list[Lane]
+) -> Reading:
+    """Decide whether an object moves, and return what is known about it.
+
+    Args:
+        lanes: The lanes of the other vehicles.
+    """
     if facts.is_repeated:
-        return _to_reading(track, Verdict(track.moves, track.speed_m_s), body, facts)
+        return _to_reading(track, Verdict(track.moves, track.speed_m_s), box, body, facts)
     static_m_s = static_velocity(track, facts)
     if static_m_s is None:
-        return _to_reading(track, Verdict(), body, facts)
-    standing = measure_standing(track, static_m_s, facts)
-    verdict = _decide_motion(track, standing, kind, float(np.linalg.norm(static_m_s)))
+        return _to_reading(track, Verdict(), box, body, facts)
+    doubted = add_lasting_errors(track, box, static_m_s, facts)
+    standing = measure_standing(doubted, static_m_s, facts)
+    position_m = np.exp(track.mean[State.DEPTH]) * line_of_sight(box, facts)
+    verdict = decide_motion(doubted, kind, standing, static_m_s, position_m, lanes)
     if verdict.moves is False:
         # The parallax of a standing object also measures its depth. The stored track stays without this
         # measurement, so that a wrong verdict does not confirm itself.
-        track = track.updated(standing)
-    return _to_reading(track, verdict, body, facts)
+        track = doubted.updated(standing)
+    return _to_reading(track, verdict, box, body, facts)
 
 
-def _decide_motion(track: Track, standing: Measurement, kind: Kind, camera_m_s: float) -> Verdict:
-    """Compare how likely the object's own velocity is if it stands and if it moves."""
-    own_m_s = -standing.misses
-    error = standing.rows @ track.covariance @ standing.rows.T + standing.noise
-    usual_m_s = max(kind.speed_m_s, camera_m_s) if kind.is_vehicle else kind.speed_m_s
-    if_along = _log_likelihood(own_m_s, error + np.diag(usual_m_s * ALONG_STD) ** 2)
-    if_crossing = _log_likelihood(own_m_s, error + np.diag(usual_m_s * CROSSING_STD) ** 2)
-    if_moving = np.logaddexp(if_along + np.log(1 - CROSSING_FRAC), if_crossing + np.log(CROSSING_FRAC))
-    evidence = if_moving - _log_likelihood(own_m_s, error)
-    if evidence > np.log(MOVING_ODDS):
-        return Verdict(True, float(np.hypot(own_m_s[0], own_m_s[2])))
-    is_precise = np.trace(error) < (MAX_STANDING_FRAC * usual_m_s) ** 2
-    if evidence < -np.log(STANDING_ODDS) and is_precise:
-        return Verdict(False, 0.0)
-    return Verdict(seems_static=bool(evidence < 0 and kind.is_vehicle))
-
-
-def _to_reading(track: Track, verdict: Verdict, body: Body, facts: CameraFacts) -> Reading:
+def _to_reading(track: Track, verdict: Verdict, box: np.ndarray, body: Body, facts: CameraFacts) -> Reading:
     """Report each value of a track whose error is small enough."""
     rate = track.mean[State.RATE]
     std = np.sqrt(track.covariance.diagonal())
@@ -104,8 +87,18 @@ def _to_reading(track: Track, verdict: Verdict, body: Body, facts: CameraFacts) 
         speed_m_s=verdict.speed_m_s,
         time_to_collision_s=float(-1 / rate[State.APPROACH]) if approaches else None,
         body=body._replace(shift=rate * facts.duration_s, stands=stands) if has_rate else None,
+        lane=verdict.lane,
+        meets_camera=bool(approaches) and _meets_camera(track, box, facts),
     )
 
 
-def _log_likelihood(value: Vector, covariance: Float[np.ndarray, "3 3"]) -> float:
-    return float(-(value @ np.linalg.solve(covariance, value) + np.linalg.slogdet(covariance)[1]) / 2)
+def _meets_camera(track: Track, box: np.ndarray, facts: CameraFacts) -> bool:
+    """Return whether an approaching object is clearly in the corridor when it reaches the camera's plane."""
+    time_s = -1 / track.mean[State.APPROACH]
+    # These lengths are in units of the present depth.
+    drift = track.mean[State.RATE][0] * time_s
+    miss = line_of_sight(box, facts)[0] + drift
+    slopes = time_s * np.array([1, 0, drift])
+    miss_std = np.sqrt(slopes @ track.covariance[State.RATE, State.RATE] @ slopes)
+    reach = (box[2] - box[0]) / (2 * facts.intrinsics[0, 0]) + CORRIDOR_M / np.exp(track.mean[State.DEPTH])
+    return bool(abs(miss) + miss_std < reach)

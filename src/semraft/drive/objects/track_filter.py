@@ -6,6 +6,7 @@ usual height of the class and from the contact with the ground. The errors of bo
 so they are part of the state, and do not average out.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -38,6 +39,8 @@ class InitialStd:
     TILT_RAD = 0.02
     STATED_SCALE = 0.05  # Relative, if the user has stated the camera's height
     ASSUMED_SCALE = 0.2  # Relative, otherwise
+    INHERITED_SCALE = 0.12  # Relative, at best, if the track of another object has measured it
+    OTHER_CLASS = 1.0  # log m, of the height and the depth alike, when the label changes its class
 
 
 class ProcessStd:
@@ -72,9 +75,16 @@ class MeasurementStd:
     STILL_M_S = 0.15
     HEADING_RAD = 0.02  # The direction of the camera's travel
 
+    # Two errors are the same in every frame. The side of an object stretches as if the object approached.
+    LASTING_OUTLINE_PX = 2.0
+    OBLIQUE = 0.5  # Along the line of sight, relative to the speed at which the static scene crosses it
+    OBLIQUE_RAD = 0.5  # The angle from the camera's path beyond which that error does not grow
+
 
 OUTLINE_S = 0.1
 """The time after which the error of an outline is a new one. More frames per second do not reduce it."""
+UNCOVERED = 0.15
+"""An outline that is this much higher than expected shows that the earlier ones were only a part."""
 MIN_DEPTH_M = 1.0
 """The state describes the part of an object that is at least this far ahead."""
 
@@ -88,6 +98,20 @@ class Measurement(NamedTuple):
     """The derivatives of the predicted values by the state."""
     noise: np.ndarray
     """The covariance of the measured values."""
+
+
+class Lane(NamedTuple):
+    """The place and the speed of a vehicle, which others in its lane are likely to share."""
+
+    offset_m: float
+    """The distance to the right of the camera's path."""
+    approach: float
+    """The speed of approach as a multiple of the camera's speed, which is 1 for a standing object."""
+
+    @property
+    def is_parking(self) -> bool:
+        """Whether the vehicle stands."""
+        return self.approach == 1
 
 
 @dataclass(frozen=True)
@@ -104,6 +128,10 @@ class Track:
     moves: bool | None = None
     speed_m_s: float | None = None
     """The latest reading's values, which a repeated pair reports again."""
+    usual_height_m: float | None = None
+    """The height of the class that the state assumes."""
+    lane: Lane | None = None
+    """The vehicle's lane at the latest reading, if its verdict was sure."""
 
     def updated(self, measurement: Measurement) -> "Track":
         """Add a measurement. One that misses its prediction by far counts less."""
@@ -113,6 +141,12 @@ class Track:
         gain = np.linalg.solve(expected + noise * max(surprise, 1), rows @ self.covariance).T
         covariance = self.covariance - gain @ rows @ self.covariance
         return replace(self, mean=self.mean + gain @ misses, covariance=(covariance + covariance.T) / 2)
+
+    def loosened(self, parts: list[int], std: float) -> "Track":
+        """Allow some parts of the state to jump together by about this much."""
+        jump = np.zeros(State.SIZE)
+        jump[parts] = std
+        return replace(self, covariance=self.covariance + np.outer(jump, jump))
 
     def advanced(self, duration_s: float) -> "Track":
         """Predict the state after a time, at a constant velocity."""
@@ -143,8 +177,8 @@ class Track:
         )
 
 
-def start_track(kind: Kind, height_px: int, facts: CameraFacts) -> Track:
-    """Return a track that knows only the class and the height in the image."""
+def start_track(kind: Kind, height_px: int, facts: CameraFacts, others: Iterable[Track]) -> Track:
+    """Return a track that knows the class, the height in the image, and what others know of the scale."""
     depth_m = max(facts.intrinsics[1, 1] * kind.height_m / height_px, MIN_DEPTH_M)
     mean = np.zeros(State.SIZE)
     mean[[State.DEPTH, State.HEIGHT]] = np.log([depth_m, kind.height_m])
@@ -155,7 +189,28 @@ def start_track(kind: Kind, height_px: int, facts: CameraFacts) -> Track:
     std[State.HEIGHT] = kind.spread
     std[State.TILT] = InitialStd.TILT_RAD
     std[State.SCALE] = InitialStd.STATED_SCALE if facts.is_height_stated else InitialStd.ASSUMED_SCALE
-    return Track(mean, np.diag(std**2))
+    for other in others:
+        inherited_std = max(other.covariance[State.SCALE, State.SCALE] ** 0.5, InitialStd.INHERITED_SCALE)
+        if inherited_std < std[State.SCALE]:
+            mean[State.SCALE] = other.mean[State.SCALE]
+            std[State.SCALE] = inherited_std
+    return Track(mean, np.diag(std**2), usual_height_m=kind.height_m)
+
+
+def change_kind(track: Track, kind: Kind) -> Track:
+    """Replace the height that a track assumes by that of another class. The depth follows."""
+    track = track.loosened([State.DEPTH, State.HEIGHT], InitialStd.OTHER_CLASS)
+    rows = np.eye(State.SIZE)[[State.HEIGHT]]
+    height = Measurement(np.log(kind.height_m) - rows @ track.mean, rows, np.array([[kind.spread**2]]))
+    return replace(track.updated(height), usual_height_m=kind.height_m)
+
+
+def add_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labeled: bool) -> Track:
+    """Update a track with an outline that shows the object's whole height, as far as can be told."""
+    outline = measure_outline(track, box, facts, is_labeled)
+    if is_labeled and outline.misses[0] > UNCOVERED:
+        track = track.loosened([State.DEPTH], outline.misses[0])
+    return replace(track.updated(outline), was_whole=True, passed_m=0.0)
 
 
 def measure_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labeled: bool) -> Measurement:
@@ -204,6 +259,19 @@ def measure_earlier_rate(earlier: Track) -> Measurement:
     return Measurement(rate, np.eye(3, State.SIZE), noise)
 
 
+def add_lasting_errors(track: Track, box: np.ndarray, static_m_s: Vector, facts: CameraFacts) -> Track:
+    """Add the errors that all measurements of an object share, and that the filter would average out."""
+    track = track.loosened([State.DEPTH], MeasurementStd.LASTING_OUTLINE_PX / (box[3] - box[1]))
+    sight = line_of_sight(box, facts)
+    sight /= np.linalg.norm(sight)
+    passing_m_s = np.linalg.norm(np.cross(sight, static_m_s))
+    limit_m_s = np.linalg.norm(static_m_s) * np.sin(MeasurementStd.OBLIQUE_RAD)
+    error = sight * MeasurementStd.OBLIQUE * min(passing_m_s, limit_m_s) / np.exp(track.mean[State.DEPTH])
+    covariance = track.covariance.copy()
+    covariance[State.RATE, State.RATE] += np.outer(error, error)
+    return replace(track, covariance=covariance)
+
+
 def measure_standing(track: Track, static_m_s: Vector, facts: CameraFacts) -> Measurement:
     """Measure the object's own velocity as 0, given the result of `static_velocity`."""
     rows = np.exp(track.mean[State.DEPTH]) * np.eye(3, State.SIZE)
@@ -217,6 +285,11 @@ def measure_standing(track: Track, static_m_s: Vector, facts: CameraFacts) -> Me
     noise = ((facts.travel.distance_std_m or 0) / facts.duration_s) ** 2 * np.outer(ahead, ahead)
     noise += (MeasurementStd.STILL_M_S**2 + (MeasurementStd.HEADING_RAD * camera_m_s) ** 2) * np.eye(3)
     return Measurement(-own_m_s, rows, noise)
+
+
+def line_of_sight(box: np.ndarray, facts: CameraFacts) -> Vector:
+    """Return the ray through the center of a box, at a depth of 1."""
+    return np.asarray(np.linalg.solve(facts.intrinsics, np.r_[(box[:2] + box[2:]) / 2, 1]))
 
 
 def static_velocity(track: Track, facts: CameraFacts) -> Vector | None:

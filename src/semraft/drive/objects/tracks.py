@@ -12,8 +12,9 @@ from semraft.drive.objects.shift import measure_shift, shift_of_flow
 from semraft.drive.objects.track_filter import (
     State,
     Track,
+    add_outline,
+    change_kind,
     measure_earlier_rate,
-    measure_outline,
     measure_texture,
     start_track,
 )
@@ -56,13 +57,13 @@ def follow_objects(
         mask = objects.ids[box[1] : box[3], box[0] : box[2]] == at + 1
         height_px, width_px = mask.shape
         kind = kind_of(objects.classes[at] if objects.classes else "", is_slender=height_px > 2 * width_px)
-        track = _continue_track(earlier.get(number), kind, height_px, facts)
+        track = _continue_track(earlier, number, kind, height_px, facts)
 
         # The outline measures the depth.
         is_new_outline = not (facts.is_repeated or number in facts.carried)
-        if is_new_outline and _is_whole(objects.ids, box, mask, facts.fixed):
-            track = track.updated(measure_outline(track, box, facts, is_labeled))
-            track = replace(track, was_whole=True, passed_m=0.0)
+        is_flat = width_px > kind.max_aspect * height_px
+        if is_new_outline and not is_flat and _is_whole(objects.ids, box, mask, facts.fixed):
+            track = add_outline(track, box, facts, is_labeled)
 
         # The texture measures the rate.
         body = _body_of(track, kind, box, facts)
@@ -73,9 +74,12 @@ def follow_objects(
                 track = track.updated(measure_texture(track, shift, facts))
                 matched = body._replace(shift=shift.mean)
 
-        reading = read_track(track, kind, body, facts)._replace(matched=matched)
-        readings.append(reading)
-        tracks[number] = replace(track, unseen_s=0.0, moves=reading.moves, speed_m_s=reading.speed_m_s)
+        lanes = [one.lane for key, one in earlier.items() if key != number and one.lane is not None]
+        reading = read_track(track, kind, box, body, facts, lanes)
+        readings.append(reading._replace(matched=matched))
+        tracks[number] = replace(
+            track, unseen_s=0.0, moves=reading.moves, speed_m_s=reading.speed_m_s, lane=reading.lane
+        )
     if facts.is_repeated:
         return readings, earlier
     present = {number: track for number, track in tracks.items() if track.unseen_s < LOST_S}
@@ -89,13 +93,17 @@ def _halve_repeatedly(image: Image) -> list[np.ndarray]:
     return levels
 
 
-def _continue_track(earlier: Track | None, kind: Kind, height_px: int, facts: CameraFacts) -> Track:
-    """Return the earlier track. If its depth was only a guess, start again with roughly its rate."""
+def _continue_track(
+    tracks: ObjectTracks, number: int, kind: Kind, height_px: int, facts: CameraFacts
+) -> Track:
+    """Return the track of an id. If its depth was only a guess, start again with roughly its rate."""
+    earlier = tracks.get(number)
+    if earlier is not None and (earlier.was_whole or facts.is_repeated):
+        return earlier if earlier.usual_height_m == kind.height_m else change_kind(earlier, kind)
+    track = start_track(kind, height_px, facts, tracks.values())
     if earlier is None:
-        return start_track(kind, height_px, facts)
-    if earlier.was_whole or facts.is_repeated:
-        return earlier
-    return start_track(kind, height_px, facts).updated(measure_earlier_rate(earlier))
+        return track
+    return replace(track.updated(measure_earlier_rate(earlier)), moves=earlier.moves)
 
 
 def _is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray, fixed: Mask | None) -> bool:
