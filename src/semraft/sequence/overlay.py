@@ -17,7 +17,7 @@ from semraft.data.files.pictures import decode, encode
 from semraft.objects import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
-from semraft.sequence.captions import Caption, Captions, draw_captions
+from semraft.sequence.captions import LEGEND_PARTS, Caption, Captions, draw_captions
 from semraft.storage.atomic import atomic_path
 
 _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
@@ -115,7 +115,8 @@ class Overlay:
             outlines, _ = cv2.findContours(regions, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
             for color, width_px in (((0, 0, 0), 2 * line_px), ((255, 255, 255), line_px)):
                 cv2.drawContours(image, outlines, -1, color, width_px, cv2.LINE_AA)
-        side, (height, width) = short_side // 7, image.shape[:2]
+        side = short_side // LEGEND_PARTS
+        height, width = image.shape[:2]
         image[-side:, -side:] = _wheel(side)
         draw_captions(image, (Caption(f"{self.fastest_px:.1f} px", width, height - side),))
         return image

@@ -22,7 +22,7 @@ from semraft.notices import SemraftWarning
 from semraft.sample import Estimate
 from semraft.sequence import steps
 from semraft.sequence.calibration.stated import state_camera
-from semraft.sequence.captions import Caption, caption_pair, draw_captions
+from semraft.sequence.captions import caption_pair, draw_captions
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.options import StreamOptions
 from semraft.sequence.outputs import PairOutput, write_files
@@ -248,34 +248,48 @@ def test_a_stream_takes_gray_and_rgba_frames():
         np.testing.assert_array_equal(flow(convert), expected)
 
 
-def test_the_overlay_labels_what_moves():
-    def car(left, is_moving, time_s):
-        return ObjectMotion(
-            id=1,
-            is_labeled=True,
-            class_name="car",
-            box=(left, 50, left + 9, 60 + left),
-            mask=np.ones((1, 1), bool),
-            flow=(0, 0),
-            relative_flow=(0, 0),
-            is_moving=is_moving,
-            time_to_collision_frames=None,
-            time_to_collision_s=time_s,
-            distance_m=12.3,
-        )
-
-    captions = caption_pair(
-        facts_of(objects=[car(1, True, 9.0), car(2, False, 1.0), car(3, True, 2.04)]), True
+def car_at(box, distance_m, is_moving=True, time_s=None, meets=False):
+    return ObjectMotion(
+        id=1,
+        is_labeled=True,
+        class_name="car",
+        box=box,
+        mask=np.ones((1, 1), bool),
+        flow=(0, 0),
+        relative_flow=(0, 0),
+        is_moving=is_moving,
+        time_to_collision_frames=None,
+        time_to_collision_s=time_s,
+        distance_m=distance_m,
+        is_on_collision_course=meets,
     )
-    assert [one.text for one in captions] == ["14 km/h", "car 12 m 2.0 s", "car 12 m"]
+
+
+def test_the_overlay_labels_what_moves_from_near_to_far_and_warns_only_of_a_collision():
+    cars = [
+        car_at((0, 50, 9, 70), 30.0, time_s=9.0, meets=True),
+        car_at((10, 50, 19, 60), 5.0, is_moving=False),
+        car_at((20, 50, 29, 60), 20.0, time_s=2.0),
+        car_at((30, 50, 39, 60), 12.3, time_s=2.04, meets=True),
+    ]
+    captions = caption_pair(facts_of(objects=cars), True)
+    assert [one.text for one in captions] == ["14 km/h", "", "car 12 m 2.0 s", "car 20 m", "car 30 m"]
+    assert [one.is_urgent for one in captions] == [False, False, True, False, False]
     assert caption_pair(facts_of(distance_m=None), True)[0].text == "? km/h"
-    both, first, moved = np.full((3, 100, 200, 3), 128, np.uint8)
-    draw_captions(both, captions[1:])
-    draw_captions(first, captions[1:2])
-    draw_captions(moved, (Caption(captions[1].text, 199, 0, True),))
-    assert (both == first)[first != 128].all()
-    assert (both != first).sum() > 500
-    assert (first != 128).sum() == (moved != 128).sum() > 500
+
+
+def test_captions_cover_neither_an_object_nor_the_caption_of_a_nearer_one():
+    boxes = [(0, 0, 60, 40), (100, 50, 120, 70), (122, 48, 135, 62), (90, 30, 140, 48)]
+    cars = [car_at(box, 10.0 + at, is_moving=at < 3) for at, box in enumerate(boxes)]
+    captions = caption_pair(facts_of(objects=cars), True)
+    every, nearest = np.full((2, 120, 240, 3), 128, np.uint8)
+    draw_captions(every, captions)
+    draw_captions(nearest, (*captions[:3], *(one._replace(text="") for one in captions[3:])))
+    is_plate = (every == 20).all(axis=2)
+    assert not any(is_plate[top:bottom, left:right].any() for left, top, right, bottom in boxes)
+    assert is_plate[(nearest == 20).all(axis=2)].all()
+    assert cv2.connectedComponents(is_plate.view(np.uint8))[0] > 4
+    assert is_plate.sum() > (nearest == 20).all(axis=2).sum() + 200
 
 
 def test_the_masks_for_colmap_are_black_on_what_moves_in_both_frames(tmp_path):
