@@ -1,27 +1,36 @@
 """Score the labeled objects of real and synthetic drives, for docs/moving-objects.md.
 
-    python -m benchmarks.results.objects --data FOLDER [--cache FOLDER] [--parts drives jam kitti synthetic]
+    python -m benchmarks.results.objects --data FOLDER [--parts traffic drives jam kitti synthetic]
 
 The script searches FOLDER for drives of KITTI raw with a file `tracking*.txt` of the tracking benchmark, for
 KITTI 2015, and for a folder with `frames` and `car_ahead.csv`. A `Stream` with `fast=True` gets the camera's
-intrinsics and height. The detector runs on every fourth frame, and `--cache` keeps its results.
+intrinsics and height. The dashcam clips NAME.mp4 get no camera, and their vehicles are the rows of
+NAME_vehicles.csv (frame, left, top, right, bottom). Times are CPU times on one thread, in units of DIS.
 """
 
 import argparse
+import csv
 import tempfile
+import time
 import warnings
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from itertools import count, islice
+from collections.abc import Iterator
+from itertools import count, islice, pairwise
 from pathlib import Path
 
+import av
+import cv2
 import numpy as np
+import torch
 from benchmarks.results import scene_geometry
 from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.timing.drive_cost import time_dis
 from benchmarks.tools.footage import draw_footage, drive
 
 import semraft
+from semraft import runtime
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
+from semraft.data.frames import Cut
 from semraft.data.lidar import transform
 from semraft.objects import InputFrames, Instances, open_objects
 from semraft.objects.instances import box_overlaps
@@ -30,31 +39,40 @@ from semraft.sequence.stream import StreamResult
 
 KITTI_LENS = np.array([[721.5, 0, 609.6], [0, 721.5, 172.9], [0, 0, 1]])
 PARKED_M_S, MOVING_M_S, MIN_HEIGHT_PX, MAX_TIME_S = 0.7, 3.0, 25, 6.0
+STRETCHES = {"freeway": (0, 119), "reflections": (0, 150), "hills": (2390, 2540)}
+MIN_VEHICLE_PX = 20
+LABELS = ["none", "boxes", "detect"]
 SEED, SIZE = 54, (288, 512)
 
 
-def follow(frames: list[Path], labels: Iterable[Instances | None]) -> Iterator[StreamResult]:
+def follow(frames: list[Path], labels: str, ratios: list[float]) -> Iterator[StreamResult]:
+    """Yield a stream's results for "none", "detect" or a file of boxes. Append its time in units of DIS."""
     stream = semraft.Stream(
-        semraft.load(), fast=True, frames_per_s=10, intrinsics=KITTI_LENS, camera_height=1.65
+        semraft.load(),
+        "detect" if labels == "detect" else None,
+        fast=True,
+        frames_per_s=10,
+        intrinsics=KITTI_LENS,
+        camera_height=1.65,
     )
-    results = (stream.push(semraft.read_image(path), one) for path, one in zip(frames, labels, strict=True))
-    return filter(None, results)
-
-
-def detect(frames: list[Path], cache: Path) -> Iterator[Instances | None]:
-    """Yield the objects of the key frames of `--objects detect`, and None for the other frames."""
-    cache.mkdir(parents=True, exist_ok=True)
-    source = None
+    before = semraft.read_image(frames[0])
+    boxes = None
+    if labels not in ("none", "detect"):
+        boxes = open_objects(labels, InputFrames.of_images(frames, before.shape[:2]))
+    stream_s, dis_s = [], []
     for number, path in enumerate(frames):
-        if number % semraft.ObjectOptions().detect_every:
-            yield None
-            continue
-        if not (file := cache / f"{number}.npz").exists():
-            source = source or open_objects("detect", None, in_drive=True)
-            found = source.instances(path, semraft.read_image(path))
-            np.savez_compressed(file, ids=found.ids, classes=found.classes or ())
-        with np.load(file) as stored:
-            yield Instances(stored["ids"], tuple(stored["classes"].tolist()))
+        image = semraft.read_image(path)
+        objects = None if boxes is None else boxes.instances(path, image)
+        started_s = time.process_time()
+        result = stream.push(image, objects)
+        if number > 2:  # The first pairs load the kernels.
+            stream_s.append(time.process_time() - started_s)
+        if number % 8 == 1:
+            dis_s.append(time_dis(before, image)[1])
+        before = image
+        if result is not None:
+            yield result
+    ratios.append(np.mean(stream_s) / np.mean(dis_s))
 
 
 def true_objects(folder: Path) -> dict[int, list[tuple[np.ndarray, float, float, float]]]:
@@ -94,30 +112,80 @@ def score_objects(objects: list, truths: list, figures: dict[str, list]) -> None
 def drives(options: argparse.Namespace) -> None:
     """Score the flow of every second pair, and all objects, without labels, with boxes and with masks."""
     shares, errors = ("parked", "moving", "undecided"), ("distance", "speed", "time")
-    print_header("drive", "labels", "EPE / Fl", *shares, *errors)
+    print_header("drive", "labels", "EPE / Fl", *shares, *errors, "time")
     for file in sorted(options.data.rglob("*_sync/tracking*.txt")):
         folder, frames = file.parent, sorted((file.parent / IMAGES).iterdir())
         pairs, truths = semraft.open_dataset("kitti-raw", folder), true_objects(folder)
         samples = {number: pairs[number] for number in range(0, len(pairs), 2)}
-        boxes = open_objects(file, InputFrames.of_images(frames, samples[0].valid.shape))
-        for name, labels in {
-            "none": [None] * len(frames),
-            "KITTI's boxes": (boxes.instances(path, samples[0].image1) for path in frames),
-            "`detect`": detect(frames, options.cache / folder.name),
-        }.items():
-            figures, scores = defaultdict(list), []
-            for result in follow(frames, labels):
+        for name in options.labels:
+            figures, scores, ratios = defaultdict(list), [], []
+            for result in follow(frames, str(file) if name == "boxes" else name, ratios):
                 if result.frame in samples:
                     scores += list(scene_geometry.scores([result.flow], [samples[result.frame]]))
-                if name != "none":
-                    score_objects(result.objects, truths[result.frame], figures)
+                score_objects(result.objects, truths[result.frame], figures)
             print_row(
                 folder.name.split("_")[-2],
                 name,
                 "{:.2f} / {:.2f}".format(*np.mean(scores, axis=0)),
                 *(f"{sum(figures[key])} of {len(figures[key])}" if figures[key] else "" for key in shares),
                 *(f"{np.median(figures[key]):.1%}" if figures[key] else "" for key in errors),
+                f"{ratios[0]:.1f}",
             )
+
+
+def read_rows(path: Path) -> tuple[list[dict[str, str]], np.ndarray]:
+    """Return the rows of a table of objects, and their boxes."""
+    with path.open(newline="") as file:
+        rows = list(csv.DictReader(file))
+    boxes = [[float(row[side]) for side in ("left", "top", "right", "bottom")] for row in rows]
+    return rows, np.array(boxes).reshape(-1, 4)
+
+
+def score_traffic(table: Path, reference: Path) -> list[str]:
+    """Return the vehicles that are marked as moving, the marks on no vehicle, and the rows that stand."""
+    rows, boxes = read_rows(table)
+    vehicles, true_boxes = read_rows(reference)
+    found, false = [], []
+    for frame in {one["frame"] for one in vehicles}:
+        true = true_boxes[[one["frame"] == frame for one in vehicles]]
+        marked = boxes[np.array([row["frame"] == frame and row["moving"] == "1" for row in rows], bool)]
+        overlaps = box_overlaps(true, marked)
+        found += list(overlaps.max(axis=1, initial=0)[true[:, 3] - true[:, 1] >= MIN_VEHICLE_PX] > 0.3)
+        false += list(overlaps.max(axis=0) < 0.1)
+    return [
+        f"{sum(flags)} of {len(flags)}" for flags in (found, false, [row["moving"] == "0" for row in rows])
+    ]
+
+
+def traffic(options: argparse.Namespace) -> None:
+    """Score `semraft predict CLIP --fast` on the stretches of dashcam clips in which all vehicles move."""
+    print_header("clip", "labels", "vehicles found", "false marks", "rows that stand", "time")
+    for name in options.clips:
+        video, (first, last) = next(options.data.rglob(f"{name}.mp4")), STRETCHES[name]
+        with av.open(str(video)) as opened:
+            images = [frame.to_ndarray(format="rgb24") for frame in islice(opened.decode(video=0), 9)]
+        for labels in (one for one in options.labels if one != "boxes"):
+            out = options.out / f"{name}-{labels}"
+            objects = "detect" if labels == "detect" else ""
+            if objects:
+                open_objects(objects, None)  # The job then finds the models loaded.
+            dis_s = [time_dis(*pair)[1] for pair in pairwise(images)]
+            started_s = time.process_time()
+            semraft.predict_files(
+                semraft.load(),
+                video,
+                out,
+                formats=["objects", "pairs"],
+                cut=Cut(first, last),
+                fast=True,
+                objects=objects,
+                workers=1,
+                restart=True,
+            )
+            pair_s = (time.process_time() - started_s) / (last - first)
+            dis_s += [time_dis(*pair)[1] for pair in pairwise(images)]
+            scores = score_traffic(next(out.glob("*objects.csv")), video.with_name(f"{name}_vehicles.csv"))
+            print_row(name, labels, *scores, f"{pair_s / np.mean(dis_s):.1f}")
 
 
 def jam(options: argparse.Namespace) -> None:
@@ -128,7 +196,7 @@ def jam(options: argparse.Namespace) -> None:
         np.loadtxt(file, delimiter=",", skiprows=1)[:, 1],
     )
     errors = []
-    for result in islice(follow(frames, detect(frames, options.cache / file.parent.name)), 3, None):
+    for result in islice(follow(frames, "detect", []), 3, None):
         ahead = [
             one for one in result.objects if one.is_labeled and one.box[0] < KITTI_LENS[0, 2] < one.box[2]
         ]
@@ -182,16 +250,21 @@ def synthetic(options: argparse.Namespace) -> None:
 
 def main() -> None:
     """Print the figures of the chosen parts."""
-    parts = {part.__name__: part for part in (drives, jam, kitti, synthetic)}
+    parts = {part.__name__: part for part in (traffic, drives, jam, kitti, synthetic)}
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--data", type=Path, required=True)
-    parser.add_argument("--cache", type=Path, help="folder that keeps the detections")
+    parser.add_argument("--out", type=Path, help="folder that keeps the tables of the dashcam clips")
+    parser.add_argument("--clips", nargs="+", choices=STRETCHES, default=list(STRETCHES))
+    parser.add_argument("--labels", nargs="+", choices=LABELS, default=LABELS)
     parser.add_argument("--parts", nargs="+", choices=parts, default=list(parts))
     parser.add_argument("--drives", type=int, default=16, help="number of synthetic drives")
     options = parser.parse_args()
     warnings.simplefilter("ignore", semraft.SemraftWarning)
+    cv2.setNumThreads(1)
+    torch.set_num_threads(1)
+    runtime.keep_freed_memory()  # As in the streams. Without it, DIS would be slower.
     with tempfile.TemporaryDirectory() as temporary:
-        options.cache = options.cache or Path(temporary)
+        options.out = options.out or Path(temporary)
         for name in options.parts:
             parts[name](options)
 

@@ -7,7 +7,6 @@ the CPU time of OpenCV's DIS (medium) on the same full frames. All methods take 
 
     stream  `Stream(fast=True)` on one thread; with `--release`, beside release 0.3.0 from the git history
     job     a job with the flow, both tables and the overlay
-    detect  `objects="detect"` against that release, which downloads three models
     live    frames per second and the slowest push at several working sizes, on an idle machine
     cores   a job on two cores against one, on an idle machine
     plot    time against Fl, as a picture; `--public` adds the authors' `raft-small.pth`
@@ -189,16 +188,6 @@ def cores(options: argparse.Namespace) -> None:
     video_job.compare_cores(highway(options), min(options.pairs, 220))
 
 
-def detect(options: argparse.Namespace) -> None:
-    clip = next(kitti_drives(options))
-    with versions(with_release=True) as processes:
-        now, before = run_streams(processes, clip._replace(frames=clip.frames[:17]), 3, objects="detect")
-    print_header(f"{clip.name}, `detect`", "s per pair", "time", "EPE / Fl")
-    for name, cost in (("this version", now), (RELEASE, before)):
-        print_row(name, f"{np.mean(cost.cpu_s):.2f}", f"{cost.in_dis:.1f}", cost.accuracy)
-    print(f"\nRatio: {sum(now.cpu_s) / sum(before.cpu_s):.2f}")
-
-
 def live(options: argparse.Namespace) -> None:
     clip = next(kitti_drives(options))
     print_header(f"{clip.name}, `max_side`", "frames per second", "slowest push, ms", "EPE / Fl")
@@ -271,7 +260,7 @@ def draw(curves: dict[str, dict[str, Cost]], title: str) -> str:
     return "\n".join([head, *parts, "</svg>\n"])
 
 
-PARTS = {part.__name__: part for part in (stream, job, detect, live, cores, plot)}
+PARTS = {part.__name__: part for part in (stream, job, live, cores, plot)}
 
 
 def main() -> None:
