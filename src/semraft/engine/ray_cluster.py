@@ -1,5 +1,6 @@
 """Run tasks on a Ray cluster (the `ray` extra)."""
 
+import os
 import signal
 import socket
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,6 +19,9 @@ KNOCK_S = 5.0
 """Time limit for the first connection. Ray itself retries an unreachable cluster for minutes."""
 RETRIES = 10
 """Number of nodes that a task may lose before it counts as failed."""
+KEEPALIVE = {"RAY_grpc_client_keepalive_time_ms": "65000", "RAY_grpc_client_keepalive_timeout_ms": "30000"}
+"""The task of a node that falls silent moves only when its connection times out, by default after 7 minutes.
+Ray's workers expect at most one ping per minute."""
 
 
 @contextmanager
@@ -105,6 +109,8 @@ def _connect(address: str) -> Any:
     """Connect to a cluster and return the `ray` module."""
     host, _, port = address.removeprefix("ray://").rpartition(":")
     handler = signal.getsignal(signal.SIGTERM)
+    for name, value in KEEPALIVE.items():  # Ray reads them when it is imported.
+        os.environ.setdefault(name, value)
     try:
         if port.isdigit():
             socket.create_connection((host, int(port)), KNOCK_S).close()
