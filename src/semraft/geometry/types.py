@@ -167,7 +167,8 @@ class Scene(Deferring):
     """The distance that the camera moved, divided by the depth. It is None unless the status is `driving`.
 
     It is 0 at infinity and on pixels that are fixed to the camera, and unreliable at the focus of expansion.
-    A moving object has the depth of the road below it.
+    A moving object has the depth of the road below it. In a drive, it is also 0 where it was not measured,
+    and a labeled object has the distance of its track.
     """
     static_flow: Float32[np.ndarray, "_ _ 2"]
     """The flow that each pixel would have if it were static. It equals `flow` for a rejected pair."""
@@ -193,15 +194,26 @@ class Scene(Deferring):
             (filled.view(np.uint64)[..., 0] if values.ndim == 3 else filled)[fixed] = on_fixed
             return filled
 
+        def convert_depth() -> np.ndarray | None:
+            if self.inverse_depth is None:
+                return None
+            depth = convert(self.inverse_depth)
+            if size[1] <= self.moving.shape[1]:
+                return depth
+            # Mixing in the zeros would surround each gap with depths that are too far.
+            share = interpolate((self.inverse_depth > 0).astype(np.float32), size)
+            return np.divide(depth, share, out=np.zeros_like(depth), where=share > 0.5)
+
         scene = replace(
             self,
+            inverse_depth=None,  # Reading it may start a computation.
             flow=convert(self.flow),
             moving=convert(self.moving * np.uint8(255)) > 127,
             camera=self.camera and self.camera.warped(scaling(self.moving.shape, size)),
         )
         scene._defer(
             confidence=lambda: convert(self.confidence, on_fixed=1),
-            inverse_depth=lambda: None if self.inverse_depth is None else convert(self.inverse_depth),
+            inverse_depth=convert_depth,
             static_flow=lambda: convert(self.static_flow),
         )
         return scene if on_demand else replace(scene)
