@@ -64,11 +64,9 @@ def _refine(
         hints.resized(size, small),
         options,
     )
-    if flow is None and proposals.is_road_known:
+    if flow is None and objects is None and proposals.is_road_known:
         # No proposal has more detail than the half grid, and a median does most of what the refinement would.
-        half = small[0] // 2, small[1] // 2
-        objects = None if objects is None else resize_mask(objects, half)
-        selection = select(proposals, resize_flow(start, half), objects)
+        selection = select(proposals, resize_flow(start, (small[0] // 2, small[1] // 2)), None)
         refined = np.asarray(cv2.medianBlur(selection.flow, 5))
     else:
         selection = select(proposals, resize_flow(start, size) if flow is None else flow, objects)
@@ -118,11 +116,10 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
         moving = find_moving(proposals, targets, selection.moving)
     parallax = static_parallax(proposals, targets, moving)
     static_flow = _flow_to(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()
-    is_unlabeled = (proposals.objects == 0) | proposals.added
     scene = Scene(
         flow=flow,
         confidence=_from_half_grid(selection.confidence, pair, size),
-        moving=_from_half_grid(np.uint8(255) * (moving & is_unlabeled), pair, size) > 100,
+        moving=_from_half_grid(np.uint8(255) * (moving & (proposals.objects == 0)), pair, size) > 100,
         status=geometry.status,
         reason=geometry.reason,
         has_road=geometry.road is not None,

@@ -329,7 +329,7 @@ class Steps:
             before = Handover() if task.preceding is None else task.preceding.result()
             if found.scene is None:
                 return to_full_size(found, size, hints)
-            scene = _mark_tracks(found.scene, task)
+            scene = _mark_tracks(found.scene, task, working)
             first, second = (shrink(image, working) for image in images)
             fixed = _find_fixed_pixels(first, second, hints.fixed, scene.moving.shape)
             if task.step.is_repeated:
@@ -431,9 +431,11 @@ def _find_fixed_pixels(image1: Image, image2: Image, known: Mask | None, size: t
     return resize_mask(fixed, size)
 
 
-def _mark_tracks(scene: Scene, task: Task) -> Scene:
-    objects = task.rectified.objects
+def _mark_tracks(scene: Scene, task: Task, working: tuple[int, ...]) -> Scene:
+    _, _, step, objects = task.rectified
     if objects is None or not task.readings or scene.is_rejected:
         return scene
-    reduced = Instances(resize_mask(objects.ids, scene.moving.shape))
+    if scene.moving.shape != working:  # The labels have exact outlines.
+        scene = scene.resized(working, step.hints.resized(objects.ids.shape, working).fixed)
+    reduced = Instances(resize_mask(objects.ids, working))
     return mark_moving(scene, reduced, task.readings[: reduced.count])
