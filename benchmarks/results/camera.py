@@ -68,7 +68,9 @@ KINDS = {
 STEPS = {
     "none": {},
     "ratio of the corners' depths": {"semraft.drive.camera.state.distance_ratio": lambda *_: None},
-    "the corners' term of the likelihood": {"semraft.drive.camera.odometry.Odometry.lowest_level": lambda _: 1e-4},
+    "the corners' term of the likelihood": {
+        "semraft.drive.camera.odometry.Odometry.lowest_level": lambda _: 1e-4
+    },
     "road's tilt": {"semraft.drive.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
     "lane's direction": {"semraft.drive.camera.heading.find_lane_direction": lambda *_: None},
     "landmarks": {"semraft.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},

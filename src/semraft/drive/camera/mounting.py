@@ -43,7 +43,7 @@ MIN_BEARINGS = 6
 LOOSE_RAD = np.radians(6)
 """A camera is loose if half of those bearings are farther from its heading."""
 TURNED_RAD = np.radians(10)
-"""It is turned away for the moment if one of the last two bearings is farther, and the pair has a high misfit."""
+"""It is turned away for the moment if one of the last two bearings is farther, and the misfit is high."""
 
 
 @dataclass(frozen=True, slots=True)
