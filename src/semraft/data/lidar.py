@@ -251,7 +251,7 @@ def _refine_vehicle(
     moved = transform(motion, points)
 
     def misses(shift: np.ndarray) -> np.ndarray:
-        return np.r_[(camera.project(moved + shift) - ends).ravel(), shift / BOX_ERROR_M]
+        return np.concatenate([(camera.project(moved + shift) - ends).ravel(), shift / BOX_ERROR_M])
 
     shift = scipy.optimize.least_squares(misses, np.zeros(3), loss="soft_l1").x
     shift = scipy.optimize.least_squares(misses, shift, loss="cauchy", f_scale=0.5).x

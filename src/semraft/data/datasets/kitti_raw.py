@@ -146,7 +146,7 @@ class RawDrive:
             timed = points - delays * (transform(to_first @ motion, points) - points)
             in_box = transform(np.linalg.inv(pose), timed)
             low = np.array([-BOX_MARGIN_M, -BOX_MARGIN_M, BOX_MARGIN_M])
-            is_inside = ((in_box > low) & (in_box < sides + BOX_MARGIN_M)).all(axis=1)
+            is_inside = np.asarray(((in_box > low) & (in_box < sides + BOX_MARGIN_M)).all(axis=1))
             points[is_inside] = timed[is_inside]
             vehicles.append((is_inside, motion))
         return vehicle_flow(image1, image2, points, self.intrinsics, vehicles, refine)

@@ -124,6 +124,7 @@ def time_files(
     for pairs in filter(None, sequences):
         frames = list(dict.fromkeys(frame for pair in pairs for frame in pair))
         step = median_low(other.number - one.number for one, other in pairs)
+        clock: _SequenceTimes | None
         if frames_per_s:
             clock = _stated_times(frames, set(pairs), step, frames_per_s)
         else:

@@ -39,7 +39,7 @@ def measure_sweep(gray1: Gray, gray2: Gray) -> float:
     ends, is_found = follow_both_ways(gray1, gray2, starts)
     if is_found.sum() < max(len(starts) / 8, 4):
         return math.nan
-    return float(np.median((ends - starts)[is_found, 0])) / max(height, width)
+    return float(np.median((ends - starts)[is_found, 0]) / max(height, width))
 
 
 def find_turns(sweeps: Values, step_s: float) -> list[Turn]:
