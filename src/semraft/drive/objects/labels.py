@@ -25,7 +25,7 @@ def useful_labels(objects: Instances | None, readings: list[Reading]) -> ObjectI
     if not is_kept.any():
         return None
     numbers = np.where(is_kept, np.arange(len(is_kept)), 0).astype(np.int32)
-    return numbers[objects.ids]
+    return np.asarray(numbers[objects.ids])
 
 
 def mark_moving(scene: Scene, objects: Instances, readings: list[Reading]) -> Scene:
