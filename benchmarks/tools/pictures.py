@@ -124,7 +124,7 @@ def overlay(frame: int) -> None:
         "drive.mp4": image,
         "flow.mp4, given the true labels and camera": drawn,
         "flow": semraft.flow_to_image(flow, None, float(np.percentile(np.abs(flow), 97))),
-        "depth": cv2.applyColorMap(nearness, cv2.COLORMAP_MAGMA)[..., ::-1],
+        "depth; black: not measured": cv2.applyColorMap(nearness, cv2.COLORMAP_MAGMA)[..., ::-1],
     }
     save("overlay.jpg", tiles, 2, 720)
 
@@ -151,7 +151,7 @@ def main() -> None:
     options = parser.parse_args()
     stages(2)
     failure(0)
-    overlay(12)
+    overlay(32)
     if options.report:
         first_screen(options.report)
 
