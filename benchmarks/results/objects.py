@@ -112,7 +112,7 @@ def score_objects(objects: list, truths: list, figures: dict[str, list]) -> None
 def drives(options: argparse.Namespace) -> None:
     """Score the flow of every second pair, and all objects, without labels, with boxes and with masks."""
     shares, errors = ("parked", "moving", "undecided"), ("distance", "speed", "time")
-    print_header("drive", "labels", "EPE / Fl", *shares, *errors, "time")
+    print_header("drive", "labels", "EPE / Fl", *shares, *errors, "cost")
     for file in sorted(options.data.rglob("*_sync/tracking*.txt")):
         folder, frames = file.parent, sorted((file.parent / IMAGES).iterdir())
         pairs, truths = semraft.open_dataset("kitti-raw", folder), true_objects(folder)
