@@ -15,7 +15,7 @@ from semraft.geometry import types
 from semraft.geometry.derived import share, to_gray
 from semraft.geometry.sizes import resize, shrink
 from semraft.scene import matching
-from semraft.sequence import steps
+from semraft.sequence import pinhole, steps
 from tests.unit.sequence.drives import SIZE, drive_pairs, turning_pairs
 
 
@@ -44,7 +44,7 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
 
     flow = last_flow()
     assert len(calls) == 4
-    monkeypatch.setattr(steps, "share", lambda *_: None)
+    monkeypatch.setattr(pinhole, "share", lambda *_: None)
     np.testing.assert_array_equal(last_flow(), flow)
     assert len(calls) == 4 + 6
 

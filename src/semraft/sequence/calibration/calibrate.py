@@ -87,6 +87,15 @@ def calibrate(
 
     Raises:
         ValueError: An input or an option is invalid, or the inputs have frames of different aspects.
+
+    Examples:
+        >>> import cv2
+        >>> sample = semraft.open_dataset("world", split="val", size=(96, 192))[0]
+        >>> cv2.imwrite("1.png", sample.image1) and cv2.imwrite("2.png", sample.image2)
+        True
+        >>> camera = semraft.calibrate(".", "camera.yaml", field_of_view=90, camera_height=1.4)
+        >>> camera.describe()[0]
+        'focal length: 96 px, or 90 degrees horizontally (stated)'
     """
     options = JobOptions.from_arguments(locals(), out=Path())
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
