@@ -86,5 +86,7 @@ def test_the_commands_of_a_page_run(
         for run in needed[:1] if page == "../reliability.md" else needed[1:]:
             assert main.run([*begin, "--output", f"runs/{run}"]) == 0
     for command in commands_of(DOCS / "how-to" / page):
-        if command[0] not in ("study", "adapt"):  # Their own tests run them at a smaller size.
+        # Their own tests run these at a smaller size, and RAFT's last stages on the datasets that they mix.
+        is_stage = command[:2] in (["train", "sintel"], ["train", "kitti"])
+        if command[0] not in ("study", "adapt") and not is_stage:
             assert main.run(done_on_less(command)) == 0, command

@@ -202,7 +202,7 @@ class Scene(Deferring):
                 return depth
             # Mixing in the zeros would surround each gap with depths that are too far.
             share = interpolate((self.inverse_depth > 0).astype(np.float32), size)
-            return np.divide(depth, share, out=np.zeros_like(depth), where=share > 0.5)
+            return np.asarray(np.divide(depth, share, out=np.zeros_like(depth), where=share > 0.5))
 
         scene = replace(
             self,

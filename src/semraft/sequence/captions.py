@@ -88,10 +88,10 @@ def draw_captions(image: Image, captions: Captions) -> None:
         taken.append((width - side, height - side, width, height))
     placed = []
     for caption in (one for one in captions if one.text):
-        size = [side + 2 * pad for side in cv2.getTextSize(caption.text, *font, line_px)[0]]
+        text_width, text_height = cv2.getTextSize(caption.text, *font, line_px)[0]
         free = (
             one
-            for one in _places(caption, *size, image.shape)
+            for one in _places(caption, text_width + 2 * pad, text_height + 2 * pad, image.shape)
             if not any(_overlap(one, other) for other in taken)
         )
         if (plate := next(free, None)) is not None:

@@ -112,12 +112,12 @@ def has_options_of_0_4(
     if source is None:
         return stored.get("objects") is None
     fingerprints = (_fingerprint("0.4.0", source, one) for one in _object_options("0.4.0", options))
-    return stored.get("objects") in map(digest, fingerprints)
+    return stored.get("objects", "") in map(digest, fingerprints)
 
 
 def has_network_of_0_4(stored: dict[str, Any], identity: NetworkIdentity) -> bool:
     """Return whether the settings that 0.4.0 has stored name the present network."""
-    return stored.get("weights") in _network_digests("0.4.0", identity)
+    return stored.get("weights", "") in _network_digests("0.4.0", identity)
 
 
 def _network_digests(version: str, identity: NetworkIdentity) -> Iterator[str]:
