@@ -1,6 +1,7 @@
 """The functions that the package exports for use in other people's code."""
 
 import doctest
+import gc
 import inspect
 import pickle
 
@@ -153,6 +154,7 @@ def test_evaluate_flow_pools_a_batch_of_tensors(rng):
 
 @pytest.mark.parametrize("workers", [0, 1])
 def test_a_dataset_works_in_a_plain_data_loader(world, workers):
+    gc.collect()  # A forked worker would hang in the destructor of a video decoder that another test left.
     batch = next(iter(DataLoader(world, batch_size=2, num_workers=workers))).to("cpu")
     assert batch.ids == (world[0].id, world[1].id)
     assert torch.equal(batch.flow[1], torch.from_numpy(world[1].flow).permute(2, 0, 1))

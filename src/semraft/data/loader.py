@@ -6,6 +6,7 @@ workers or processes, or on resuming, and no random state needs to be saved.
 """
 
 import dataclasses
+import gc
 import hashlib
 import signal
 import threading
@@ -237,7 +238,7 @@ class _Steps(Dataset[_Result]):
 
 def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[TrainingBatch, None, None]:
     before = signal.getsignal(signal.SIGCHLD) if hasattr(signal, "SIGCHLD") else None  # Not on Windows.
-    batches: Any = iter(loader)
+    batches: Any = _start_loader(loader)
     if before is not None and threading.current_thread() is threading.main_thread():
         # DataLoader's handler would raise an exception in the middle of a step when a worker dies.
         signal.signal(signal.SIGCHLD, before)
@@ -251,6 +252,20 @@ def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[
             # Shut down explicitly. A traceback can keep the iterator alive, and Python would then wait
             # forever at exit for workers that ignore SIGTERM.
             batches._shutdown_workers()
+            for worker in batches._workers:
+                worker.kill()
+                worker.join()
+
+
+def _start_loader(loader: Iterable[_Result]) -> Iterator[_Result]:
+    """Start the workers with the garbage collector off, until each has frozen the objects it inherits."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        return iter(loader)
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _next_loaded(batches: Iterator[_Result]) -> _Result | None:
@@ -269,6 +284,9 @@ def _next_loaded(batches: Iterator[_Result]) -> _Result | None:
 
 
 def _start_worker(worker: int) -> None:
+    # The parent's garbage may hold a video decoder, whose destructor would wait for its threads forever.
+    gc.freeze()
+    gc.enable()
     # Use one core per worker. With the value 1, a forked OpenCV would wait forever for its parent's threads.
     cv2.setNumThreads(0)
     # Ctrl-C, torchrun and SLURM also signal the workers. The training process saves first and then stops

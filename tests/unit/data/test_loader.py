@@ -1,5 +1,6 @@
 import dataclasses
 import errno
+import gc
 import multiprocessing
 import os
 import random
@@ -306,6 +307,45 @@ def test_workers_survive_a_parent_that_has_used_opencv_threads() -> None:
         cv2.GaussianBlur(cv2.resize(large, (1900, 1400)), (9, 9), 2)
     config = dataclasses.replace(CONFIG, workers=1)
     assert len(list(training_batches([make_dataset()], [1.0], config, 42, OPTIM))) == 5
+
+
+def test_workers_leave_the_garbage_of_their_parent_alone(tmp_path: Path) -> None:
+    """The destructor of a video decoder would wait forever for threads that the fork did not copy."""
+
+    class Decoder:
+        def __init__(self) -> None:
+            self.cycle = self
+
+        def __del__(self) -> None:
+            (tmp_path / str(os.getpid())).touch()
+
+    def collecting(pair: Pair) -> FlowSample:
+        assert gc.isenabled()
+        gc.collect()
+        return read(pair)
+
+    dataset = dataclasses.replace(make_dataset(), read=collecting)
+    config = dataclasses.replace(CONFIG, workers=1)
+    batches = training_batches([dataset], [1.0], config, 42, OptimConfig(steps=1, batch=1))
+    Decoder()
+    assert len(list(batches)) == 1
+    assert gc.isenabled()
+    gc.collect()
+    assert [path.name for path in tmp_path.iterdir()] == [str(os.getpid())]
+
+
+def test_a_worker_that_hangs_ends_with_the_loader(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Workers ignore SIGTERM, so Python would wait for this one forever at exit."""
+    monkeypatch.setattr("torch.utils.data._utils.MP_STATUS_CHECK_INTERVAL", 0.1)
+    config = dataclasses.replace(CONFIG, workers=1)
+    batches = training_batches([make_dataset()], [1.0], config, 42, OPTIM)
+    next(batches)
+    (worker,) = multiprocessing.active_children()
+    os.kill(worker.pid, signal.SIGSTOP)
+    batches.close()
+    survives = worker.is_alive()
+    worker.kill()
+    assert not survives
 
 
 # ---- corrupt files -----------------------------------------------------------------------------------------
