@@ -6,6 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.drive.objects.kinds import KINDS, kind_of
+from semraft.drive.objects.tracks import is_whole
 from semraft.geometry.body import Vector
 from semraft.geometry.camera import Camera, Certainty
 from semraft.geometry.types import Hints
@@ -35,27 +36,18 @@ def measure_heights(objects: Instances, hints: Hints, down: Vector) -> list[tupl
     assert hints.intrinsics is not None
     to_dip = down @ np.linalg.inv(hints.intrinsics)
     heights = []
-    for at, (left, top, right, bottom) in enumerate(objects.boxes.tolist()):
+    for at, box in enumerate(objects.boxes):
+        left, top, right, bottom = box.tolist()
+        mask = objects.ids[top:bottom, left:right] == at + 1
         name = objects.classes[at] if objects.classes else ""
-        if kind_of(name, is_slender=False) != KINDS["car"] or not _is_whole(objects, at, hints):
+        if kind_of(name, is_slender=False) != KINDS["car"] or not is_whole(
+            objects.ids, box, mask, hints.fixed
+        ):
             continue
         roof, foot = (to_dip @ ((left + right - 1) / 2, y - 0.5, 1) for y in (top, bottom))
         if foot - roof > MIN_CAR_RAD and bottom - top >= MIN_CAR_PX and foot > 0:
             heights.append((float(KINDS["car"].height_m * foot / (foot - roof)), float(foot - roof)))
     return heights
-
-
-def _is_whole(objects: Instances, at: int, hints: Hints) -> bool:
-    """Return whether the image's border, the hood and the other objects leave an object's height visible."""
-    left, top, right, bottom = objects.boxes[at]
-    height, width = objects.ids.shape
-    if min(left, top, width - right, height - bottom) < 3:
-        return False
-    below = np.s_[bottom : bottom + 3, left:right]
-    is_hidden = objects.ids[below] > 0
-    if hints.fixed is not None:
-        is_hidden |= hints.fixed[below]
-    return bool(is_hidden.mean() < 0.5)
 
 
 def with_measured_height(camera: Camera, heights: Sequence[tuple[float, float]]) -> Camera | None:

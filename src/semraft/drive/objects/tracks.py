@@ -62,7 +62,7 @@ def follow_objects(
         # The outline measures the depth.
         is_new_outline = not (facts.is_repeated or number in facts.carried)
         is_flat = width_px > kind.max_aspect * height_px
-        if is_new_outline and not is_flat and _is_whole(objects.ids, box, mask, facts.fixed):
+        if is_new_outline and not is_flat and is_whole(objects.ids, box, mask, facts.fixed):
             track = add_outline(track, box, facts, is_labeled)
 
         # The texture measures the rate.
@@ -106,7 +106,7 @@ def _continue_track(
     return replace(track.updated(measure_earlier_rate(earlier)), moves=earlier.moves)
 
 
-def _is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray, fixed: Mask | None) -> bool:
+def is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray, fixed: Mask | None) -> bool:
     """Return whether neither the image's border, the hood nor another object hides an object's height."""
     left, top, right, bottom = box
     height, width = ids.shape
