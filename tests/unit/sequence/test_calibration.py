@@ -15,6 +15,7 @@ from semraft.drive.calibration.camera_file import read_camera
 from semraft.geometry.rectification import Rectifier
 from semraft.sequence import job
 from semraft.sequence.pinhole import Pinhole
+from semraft.sequence.publisher import Publisher
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.drive.test_speed import film, follow
 from tests.unit.sequence.drives import drive_frames, write_folder
@@ -98,7 +99,7 @@ def test_a_job_calibrates_itself_once_and_its_file_gives_the_same_speeds(tmp_pat
     folder = write_folder(tmp_path / "in", frames)
     height_m = 1 / np.linalg.norm(first.road_plane)
     command = f"predict {folder} --fast --frames-per-s 8 --formats pairs --workers 1 --out".split()
-    publish = job.Job._publish
+    publish = Publisher.publish
 
     def stop(self, *arguments):
         publish(self, *arguments)
@@ -106,7 +107,7 @@ def test_a_job_calibrates_itself_once_and_its_file_gives_the_same_speeds(tmp_pat
             raise KeyboardInterrupt
 
     with monkeypatch.context() as patched:
-        patched.setattr(job.Job, "_publish", stop)
+        patched.setattr(Publisher, "publish", stop)
         assert run([*command, str(tmp_path / "own"), "--camera-height", str(height_m)]) == 1
     with monkeypatch.context() as patched:
         patched.delattr(job, "find_camera")

@@ -21,10 +21,11 @@ from semraft.data.files.pictures import read_ids, read_image, write_ids, write_m
 from semraft.data.frames import Cut, pictures_of
 from semraft.notices import SemraftWarning
 from semraft.report.drive_index import read_summary
-from semraft.sequence import identity, job, outputs, overlay, predict_files, resume, steps, tables
+from semraft.sequence import identity, outputs, overlay, predict_files, resume, steps, tables
 from semraft.sequence.clips import Clip
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.options import StreamOptions
+from semraft.sequence.publisher import Publisher
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.records import read_table
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
@@ -238,7 +239,7 @@ def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path,
     with monkeypatch.context() as patch, suppress(ZeroDivisionError):
         patch.setattr(identity, "METHOD_REVISION", 0)
         if change == "unfinished":
-            patch.setattr(job.Job, "_finish", lambda *_: 1 / 0)
+            patch.setattr(Publisher, "finish", lambda *_: 1 / 0)
         semraft.predict_files(network, pan, out, formats=["flo"])
     if change == "weights":
         network.px.data += 1
@@ -297,14 +298,14 @@ def test_a_call_says_once_that_traffic_needs_labels(tmp_path, capsys, options, c
 
 def run_beside(monkeypatch, first, second):
     """Run a second job while the first has published two pairs."""
-    publish, waiting = job.Job._publish, [second]
+    publish, waiting = Publisher.publish, [second]
 
     def publish_and_wait(self, *arguments):
         publish(self, *arguments)
         if self.progress.done == 2 and waiting:
             waiting.pop()()
 
-    monkeypatch.setattr(job.Job, "_publish", publish_and_wait)
+    monkeypatch.setattr(Publisher, "publish", publish_and_wait)
     first()
     assert not waiting
 

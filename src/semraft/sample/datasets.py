@@ -1,0 +1,194 @@
+"""A dataset: the files of its pairs, its label table, and the ways in which reading a pair can fail."""
+
+import dataclasses
+import errno
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+import numpy as np
+
+from semraft.sample.samples import FlowSample, Window
+from semraft.storage.records import DamagedFile
+
+LabelTable = Literal[
+    "label-ids",
+    "train-ids",
+    "viper-ids",
+    "virtual-kitti-colours",
+    "carla-0.9.13",
+    "carla-0.9.14",
+    "synthia",
+    "synthia-seqs",
+    "bdd100k",
+    "bdd100k-panoptic",
+    "common-ids",
+]
+"""The names of the tables that map the values in label files to classes (see `LABEL_TABLES`)."""
+
+
+class SourceClass(NamedTuple):
+    """A class as a dataset defines it: its id, name and RGB color, and the common class that it maps to."""
+
+    id: int
+    name: str
+    color: tuple[int, int, int]
+    common: int
+
+
+class OwnTable(NamedTuple):
+    """A label table that the user describes in a file, for label images of ids or of colors."""
+
+    path: str
+    classes: tuple[SourceClass, ...]
+    by_color: bool
+    stuff: tuple[int, ...] = ()
+    """The ids of the classes that have no instances."""
+    channel: str = ""
+    """The color channel that holds the ids in RGB label files: `red`, `green` or `blue`."""
+
+
+AnyTable = LabelTable | OwnTable
+"""The label table of a dataset: the name of a built-in table, or a table that the user defines."""
+
+
+class WrongSize(DamagedFile):
+    """A file that is valid by itself, but whose height and width differ from the rest of its pair."""
+
+
+Choose = Callable[[tuple[int, int]], Window]
+"""A function from the height and width of a frame to the window that is to be read."""
+
+
+class FramePart(NamedTuple):
+    """The window that is to be read from every file of a pair."""
+
+    window: Window
+    frame: tuple[int, int]
+    """The height and width that every file of the pair must have."""
+    measured: str
+    """The name of the file that `frame` was read from, for error messages."""
+
+    def within(self, path: Path, size: tuple[int, int]) -> Window:
+        """Return the window, after checking the size of a file with `require_size`."""
+        require_size(path, size, self.frame, self.measured)
+        return self.window
+
+    def of(self, path: Path, array: np.ndarray) -> np.ndarray:
+        """Return a view of the window in a file's array, after checking its size with `require_size`."""
+        return self.within(path, array.shape[:2]).of(array)
+
+
+def require_size(path: Path, size: tuple[int, int], frame: tuple[int, int], measured: str) -> None:
+    """Raise WrongSize if a file's size differs from `frame`, which is the size of the file `measured`."""
+    (rows, columns), (height, width) = size, frame
+    if (rows, columns) != (height, width):
+        raise WrongSize(path, f"is {columns}x{rows} (width x height), but {measured} is {width}x{height}")
+
+
+class Problem(NamedTuple):
+    """The reason why a pair cannot be used: the pair, the file, and what is wrong with the file.
+
+    The kind `misfit` means that the ground truth does not match the frames. The kind `copied` means that the
+    frames duplicate another pair.
+    """
+
+    pair_id: str
+    path: Path
+    kind: Literal["missing", "empty", "damaged", "size", "misfit", "copied"]
+    detail: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Pair:
+    """An entry of a dataset's index: the id, the scene, and the files by role (`image1`, `flow`, ...).
+
+    `id` must be unique within the split and the same on every machine. `scene` groups pairs that are not
+    independent, such as the pairs of one video. Confidence intervals and `--data.split` treat a scene as one
+    unit.
+    """
+
+    id: str
+    scene: str
+    files: dict[str, Path]
+    indexed_sizes: dict[Path, int] = dataclasses.field(default_factory=dict, compare=False, repr=False)
+    """The file sizes in bytes, cached during indexing to avoid a second `stat` call per file."""
+
+    def sizes(self) -> dict[str, int]:
+        """Return the size in bytes of the file of each role."""
+        known = self.indexed_sizes
+        return {role: known.get(path) or path.stat().st_size for role, path in self.files.items()}
+
+
+@contextmanager
+def unreadable_is_damaged(pair: Pair) -> Iterator[None]:
+    """Convert an OSError from reading a pair to DamagedFile, so that the pair can be skipped.
+
+    This covers deleted files, missing permissions and failing disks or networks. Errors of the process itself
+    (out of memory, too many open files) are not converted. If the error names no file, the first file of the
+    pair is reported.
+    """
+    try:
+        yield
+    except OSError as error:
+        if error.errno in (None, errno.ENOMEM, errno.EMFILE, errno.ENFILE):
+            raise
+        path = error.filename or next(iter(pair.files.values()), pair.id)
+        raise DamagedFile(path, f"can't be read: {error.strerror}") from error
+
+
+class Origin(NamedTuple):
+    """The information that identifies the original files of a pair."""
+
+    sizes: dict[str, int]
+    """The size in bytes of the file of each role."""
+    image1_sha256: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FlowDataset:
+    """One split of a dataset: its usable pairs, the function that reads a pair, and the unusable pairs."""
+
+    name: str
+    split: str
+    pairs: tuple[Pair, ...]
+    read: Callable[[Pair], FlowSample]
+    """The function that reads a pair. It raises DamagedFile for a corrupt file."""
+    provides: frozenset[str] = frozenset()
+    """The optional fields of `FlowSample` that every sample has, such as "labels1"."""
+    sparse: bool = False
+    problems: tuple[Problem, ...] = ()
+    read_window: Callable[[Pair, Choose], tuple[FlowSample, tuple[int, int]]] | None = None
+    """An optional implementation of `read_part` that avoids reading the whole pair."""
+    hide: Callable[[FlowSample], FlowSample] | None = None
+    """An optional function that removes withheld ground truth from an augmented sample."""
+    origin: Callable[[Pair], Origin] | None = None
+    """For a packed dataset, the function that identifies a pair's original files."""
+    label_table: AnyTable | None = None
+    """The table that maps the values in the label files to classes, or None if there are no label files."""
+    reading: str = ""
+    """The classes and encodings that the user's tables specify, as text for the dataset's fingerprint."""
+
+    def __len__(self) -> int:
+        return len(self.pairs)
+
+    def __getitem__(self, index: int) -> FlowSample:
+        with unreadable_is_damaged(self.pairs[index]):
+            return self.read(self.pairs[index])
+
+    def read_part(self, pair: Pair, choose: Choose) -> tuple[FlowSample, tuple[int, int]]:
+        """Read the window of a pair that `choose` selects. Also return the height and width of the frame.
+
+        Labels and values outside the window may not be validated.
+
+        Raises:
+            DamagedFile: The part that was read is corrupt.
+        """
+        with unreadable_is_damaged(pair):
+            if self.read_window is not None:
+                return self.read_window(pair, choose)
+            sample = self.read(pair)
+        height, width = sample.valid.shape
+        return sample.part(choose((height, width))), (height, width)

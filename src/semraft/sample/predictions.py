@@ -1,0 +1,119 @@
+"""The output of a network, as tensors for a batch and as arrays for one pair."""
+
+import dataclasses
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import torch
+from jaxtyping import Float
+
+from semraft.geometry.types import Scene
+from semraft.sample.samples import Flow, Labels, Mask, map_fields, required
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class View:
+    """A scaled and optionally flipped crop of a frame (`ops.crops`). Offsets are in pixels of the frame.
+
+    Without flipping, pixel (i, j) of the view is the point (top + i / scale, left + j / scale) of the frame.
+    """
+
+    size: tuple[int, int]
+    """The height and width of the view, in pixels of the view."""
+    top_px: float
+    left_px: float
+    scale: float
+    """The number of view pixels per frame pixel."""
+    upside_down: bool = False
+    left_to_right: bool = False
+
+
+@dataclass(kw_only=True, slots=True)
+class Prediction:
+    """The output of a network for a batch of image pairs. All fields except `flows` are optional.
+
+    Attributes:
+        flows: One full-resolution flow per returned iteration, in pixels.
+        features1: The features of frame 1 that the correlation compares, at 1/8 of the size (rounded up). The
+            `matching` term reads them.
+        features2: The features of frame 2.
+        occlusion: The logits of an occlusion head. Positive means occluded.
+        segmentation1: The class logits of a segmentation head for frame 1.
+        segmentation2: The class logits for frame 2.
+        backward_flow: The final flow from frame 2 to frame 1. Training adds it if a loss term needs it.
+        still: The output for frame 1 paired with itself. Training adds it if a loss term needs it.
+        viewed: The output for a transformed crop. Training adds it if a loss term needs it.
+    """
+
+    flows: list[Float[torch.Tensor, "B 2 H W"]]
+    features1: Float[torch.Tensor, "B C h w"] | None = None
+    features2: Float[torch.Tensor, "B C h w"] | None = None
+    occlusion: Float[torch.Tensor, "B H W"] | None = None
+    segmentation1: Float[torch.Tensor, "B K H W"] | None = None
+    segmentation2: Float[torch.Tensor, "B K H W"] | None = None
+    backward_flow: Float[torch.Tensor, "B 2 H W"] | None = None
+    still: "Prediction | None" = None
+    viewed: "Viewed | None" = None
+
+    def detached(self) -> "Prediction":
+        """Return a copy that is detached from the autograd graph, without `still` and `viewed`."""
+        flows = [flow.detach() for flow in self.flows]
+        return map_fields(self, torch.Tensor, torch.Tensor.detach, flows=flows, still=None, viewed=None)
+
+    @property
+    def flow(self) -> Float[torch.Tensor, "B 2 H W"]:
+        """The flow of the last iteration, in pixels."""
+        return self.flows[-1]
+
+
+def join_predictions(parts: Sequence[Prediction]) -> Prediction:
+    """Concatenate the predictions for consecutive parts of a batch."""
+    first = parts[0]
+    if len(parts) == 1:
+        return first
+    joined = Prediction(flows=_join_flows([part.flows for part in parts]))
+    for field in dataclasses.fields(first):
+        if isinstance(getattr(first, field.name), torch.Tensor):
+            setattr(joined, field.name, torch.cat([getattr(part, field.name) for part in parts]))
+    if first.still is not None:
+        joined.still = join_predictions([required(part.still) for part in parts])
+    if first.viewed is not None:
+        joined.viewed = Viewed(
+            first.viewed.view, _join_flows([required(part.viewed).flows for part in parts])
+        )
+    return joined
+
+
+def _join_flows(parts: Sequence[list[torch.Tensor]]) -> list[torch.Tensor]:
+    return [torch.cat(of_iteration) for of_iteration in zip(*parts, strict=True)]
+
+
+class Viewed(NamedTuple):
+    """A view of a pair and the network's flow for it at each iteration, in pixels of the view."""
+
+    view: View
+    flows: list[Float[torch.Tensor, "B 2 h w"]]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Estimate:
+    """A prediction for one pair as NumPy arrays, with class ids and a binary mask in place of logits.
+
+    The output of a head is None if the network does not have that head.
+    """
+
+    flows: Sequence[Flow]
+    """The flow of each requested iteration. The last one is the prediction."""
+    errors_px: Sequence[float] | None = None
+    """The endpoint error summed over the valid pixels for each iteration except the last, if it was computed
+    on the device. `flows` then holds only the last flow."""
+    backward_flow: Flow | None = None
+    """The flow from frame 2 to frame 1, if it was requested."""
+    occluded1: Mask | None = None
+    labels1: Labels | None = None
+    labels2: Labels | None = None
+    moving1: Mask | None = None
+    """The independently moving pixels of frame 1. It is None unless the geometry refined the flow."""
+    scene: Scene | None = None
+    """The result of the post-processing "rigid", whose flow is the last of `flows`."""
