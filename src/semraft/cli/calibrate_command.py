@@ -18,7 +18,7 @@ from semraft.cli.camera_options import (
 )
 from semraft.cli.frame_options import FrameRange, ObjectFlags, object_options, video_cut
 from semraft.cli.options import Device, LabelTable, require_writable
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, ObjectReading
+from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 
 
 def calibrate(
@@ -39,6 +39,7 @@ def calibrate(
     reading: ObjectFlags = ObjectReading(),
     label_table: LabelTable = None,
     model: LabelModel = DETECTOR,
+    mask_model: MaskModel = MASK_MODEL,
     device: Device = "auto",
 ) -> None:
     """Measure a camera on its own drives, and write a file for --camera.
@@ -73,7 +74,7 @@ def calibrate(
         cut=video_cut(frames, 1),
         frames_per_s=frames_per_s,
         track=track,
-        object_options=object_options(objects, reading, label_table, model, MASK_MODEL),
+        object_options=object_options(objects, reading, label_table, model, mask_model),
         device=runtime.choose_device(device) if objects == "detect" else "cpu",
     )
     print(*found.describe(), f"camera: {out}", sep="\n")

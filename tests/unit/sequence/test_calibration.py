@@ -138,6 +138,19 @@ def test_a_straight_drive_leaves_the_lens_open_and_a_known_speed_gives_its_scale
     assert "--known-speed: 9 s is not in" in capsys.readouterr().err
 
 
+def test_calibrate_replaces_only_its_own_file(tmp_path, capsys):
+    folder = write_folder(tmp_path / "in", film("hill")[1][:2])
+    file = tmp_path / "camera.yaml"
+    command = f"calibrate {folder} --field-of-view 70 --out {file} --camera-height".split()
+    assert [run([*command, height]) for height in ("1.2", "1.5")] == [0, 0]
+    assert read_camera(file).height_m == 1.5
+    of_checkerboard = file.read_text().partition("semraft:")[0]
+    file.write_text(of_checkerboard)
+    assert run([*command, "1.2"]) == 2
+    assert "not written by semraft" in capsys.readouterr().err
+    assert file.read_text() == of_checkerboard
+
+
 def test_an_assumed_camera_widens_the_doubt_of_the_speed():
     def relative_std(**camera):
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10, **camera)

@@ -75,10 +75,17 @@ class _Projection(NamedTuple):
 
 
 def fit_lens(seen: Observations, side_px: float) -> LensFit | None:
-    """Fit a lens to corners whose pixels are square and centered, or return None if they are too few."""
+    """Fit a lens to corners whose pixels are square and centered, or return None if they show none."""
     seen = _longest_connected_part(_without_still_corners(seen))
     if not len(seen.frames) or seen.frames.max() + 1 < MIN_FRAMES:
         return None
+    try:
+        return _adjust(seen, side_px)
+    except linalg.LinAlgError:  # A degenerate turn must not end a job that calibrates itself.
+        return None
+
+
+def _adjust(seen: Observations, side_px: float) -> LensFit:
     links = _link(seen, every=1)
     some = _link(seen, every=1 + (int(links.corners.max()) + 1) // ROUGH_CORNERS)
     tried = []
@@ -127,7 +134,8 @@ def _link(seen: Observations, every: int) -> _Links:
     age = at - first[corners]
     hosts = first[corners] + (age - 1) // SPAN * SPAN
     is_used = (age > 0) & (corners % every == 0)
-    hosts, at = hosts[is_used], at[is_used]
+    hosts = hosts[is_used]
+    at = at[is_used]
     numbers = np.unique(hosts, return_inverse=True)[1]
     return _Links(numbers, seen.frames[hosts], seen.frames[at], seen.pixels[hosts], seen.pixels[at])
 
@@ -157,7 +165,8 @@ def _guess_steps(seen: Observations, focal_px: float) -> Float[np.ndarray, "F 4 
 
 
 def _project(unknowns: _Unknowns, links: _Links, with_cameras: bool = False) -> _Projection:
-    focal_px, k = np.exp(unknowns.lens[0]), unknowns.lens[1]
+    focal_px = np.exp(unknowns.lens[0])
+    k = unknowns.lens[1]
     poses = np.tile(np.eye(4), (len(unknowns.steps) + 1, 1, 1))
     for number, step in enumerate(unknowns.steps):
         poses[number + 1] = poses[number] @ step

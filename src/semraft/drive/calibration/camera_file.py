@@ -41,6 +41,8 @@ COEFFICIENTS: dict[str, tuple[int, ...]] = {
 }
 """The numbers of coefficients that each model may have, the usual one first."""
 MAX_BYTES = 10_000_000
+_HEIGHT_LINE = re.compile(r"(?im)^[ \t]*(cam(era)?[ _-]?height|height[ _-]?m\b).{0,30}")
+"""Matches a line in which a user has tried to add the camera's height."""
 MIN_RADIUS_FRAC = 0.6
 """The distortion must be valid up to this fraction of the way from the center to the frame's side."""
 
@@ -63,6 +65,14 @@ def read_camera(path: Path) -> Camera:
         ) from None
 
 
+def is_own_file(path: Path) -> bool:
+    """Return whether a file is a camera file that semraft has written."""
+    try:
+        return "semraft" in _read_entries(path)
+    except ValueError:
+        return False
+
+
 def _read_entries(path: Path) -> dict[str, Any]:
     if path.stat().st_size > MAX_BYTES:
         raise ValueError("the file is too large")
@@ -75,6 +85,11 @@ def _read_entries(path: Path) -> dict[str, Any]:
         raise ValueError("the text is not YAML" + (f" at line {mark.line + 1}" if mark else "")) from None
     found = document if isinstance(document, dict) else {}
     plain = {re.sub("[^a-z0-9]", "", str(key).lower()): value for key, value in found.items()}
+    if "cameraheightm" not in plain and (line := _HEIGHT_LINE.search(text)):
+        warn(
+            f"{path}: `{line[0].strip()}` is not read: write the height as `camera_height_m: METERS`, not "
+            "indented and before the `---` that ends a message"
+        )
     return {name: plain[key] for name, keys in NAMES.items() for key in keys[::-1] if key in plain}
 
 

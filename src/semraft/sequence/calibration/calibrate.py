@@ -11,7 +11,7 @@ import torch
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import WHOLE, Cut
-from semraft.drive.calibration.camera_file import write_camera
+from semraft.drive.calibration.camera_file import is_own_file, write_camera
 from semraft.drive.calibration.frames import FrameShape, scale_camera
 from semraft.drive.calibration.height import with_measured_height
 from semraft.geometry.camera import Camera
@@ -86,7 +86,8 @@ def calibrate(
         The camera, which `Stream`, `predict_files` and `adapt` take as `camera`.
 
     Raises:
-        ValueError: An input or an option is invalid, or the inputs have frames of different aspects.
+        ValueError: An input or an option is invalid, the inputs have frames of different aspects, or `out`
+            is a file that semraft did not write.
 
     Examples:
         >>> import cv2
@@ -99,8 +100,8 @@ def calibrate(
     """
     options = JobOptions.from_arguments(locals(), out=Path())
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
-    if out is not None and Path(out).suffix.lower() not in (".yaml", ".yml"):
-        raise ValueError(f"{option('out')} {out}: the name of a camera file ends in .yaml")
+    if out is not None:
+        _check_output(Path(out))
     opened = _open_inputs(paths, options)
     found = state_camera(options, opened[0].shape, opened[0].file)
     for one in opened:
@@ -128,6 +129,13 @@ def calibrate(
     if out is not None:
         write_camera(Path(out), found)
     return found
+
+
+def _check_output(out: Path) -> None:
+    if out.suffix.lower() not in (".yaml", ".yml"):
+        raise ValueError(f"{option('out')} {out}: the name of a camera file ends in .yaml")
+    if out.is_file() and out.stat().st_size and not is_own_file(out):
+        raise ValueError(f"{out} exists and was not written by semraft: choose another {option('out')}")
 
 
 def _open_inputs(paths: Sequence[Path], options: JobOptions) -> list[_Input]:

@@ -89,6 +89,14 @@ def test_a_malformed_file_gets_one_line_that_names_it_and_its_fault(tmp_path, ol
     assert "\n" not in str(raised.value)
 
 
+@pytest.mark.parametrize(
+    "text", [f"{MESSAGE}camera_height_m: 1.4", f"{ROS}  camera_height_m: 1.4", f"{ROS}camera_height: 1.4"]
+)
+def test_a_height_that_is_not_read_gets_a_notice(tmp_path, text):
+    with pytest.warns(SemraftWarning, match="1.4` is not read"):
+        assert read(tmp_path, text).height_certainty.source == "assumed"
+
+
 def test_a_file_keeps_what_is_assumed_until_the_user_edits_it(tmp_path):
     camera = with_known_scale(assume_camera(FrameShape((360, 640), (360, 640), 1.0), False), 1.2, 0.04)
     write_camera(tmp_path / "camera.yaml", camera)

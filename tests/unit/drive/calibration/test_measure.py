@@ -1,7 +1,10 @@
 """Tests of the lens, the height and the scale that a drive gives."""
 
+from unittest.mock import Mock
+
 import numpy as np
 import pytest
+from scipy import linalg
 from scipy.spatial.transform import Rotation
 
 from semraft import Camera, Instances
@@ -55,6 +58,11 @@ def test_a_turn_gives_the_focal_length_and_the_distortion(focal_px, k, step_m):
 def test_a_straight_drive_and_too_few_corners_give_no_lens():
     assert not is_usable(fit_lens(observe(500, 0, 0.0), 640), 640)
     assert fit_lens(Observations(*(values[:40] for values in observe(500, 0, 0.7))), 640) is None
+
+
+def test_a_turn_whose_equations_are_singular_gives_no_lens(monkeypatch):
+    monkeypatch.setattr(linalg, "cho_factor", Mock(side_effect=linalg.LinAlgError))
+    assert fit_lens(observe(500, 0, 0.7), 640) is None
 
 
 def test_turns_that_disagree_widen_the_doubt():
