@@ -4,6 +4,7 @@ import ast
 import re
 import subprocess
 import sys
+from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -66,6 +67,7 @@ def package_of(module: str) -> str:
     return module.removeprefix("semraft.").split(".")[0]
 
 
+@cache
 def imports_of(file: Path) -> set[str]:
     """Return the semraft modules that a file imports, at the top or inside a function."""
     names = set()

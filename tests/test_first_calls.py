@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from jaxtyping import TypeCheckError
+from jaxtyping import Float, TypeCheckError, jaxtyped
 
 from semraft.ops.color import flow_to_color
 from tests import first_calls
@@ -17,3 +17,25 @@ def test_a_wrong_shape_is_refused_in_the_first_calls_of_a_test() -> None:
     first_calls.check_again()
     with pytest.raises(TypeCheckError):
         flow_to_color(wrong)
+
+
+@jaxtyped(typechecker=first_calls.checked)
+def shorten(
+    rows: Float[np.ndarray, " N"], *others: Float[np.ndarray, " N"], cut: int = 0, **scales: float
+) -> Float[np.ndarray, " N"]:
+    return rows[cut:]
+
+
+@pytest.mark.parametrize(
+    ("others", "options", "named"),
+    [
+        ([np.zeros(4)], {}, "parameters"),
+        ([], {"cut": 0.5}, "parameters"),
+        ([], {"scale": "2"}, "parameters"),
+        ([], {"cut": 1}, "return value"),
+    ],
+)
+def test_all_arguments_and_the_result_share_their_sizes(others: list, options: dict, named: str) -> None:
+    shorten(np.zeros(3), np.zeros(3), scale=2)
+    with pytest.raises(TypeCheckError, match=named):
+        shorten(np.zeros(3), *others, **options)

@@ -7,6 +7,7 @@ in `semraft.losses`.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
 from math import fsum, nan, prod
 from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
 
@@ -376,6 +377,7 @@ def pixels_name(name: str) -> str:
     return f"pixels_{name}"
 
 
+@cache
 def split_metric_name(name: str) -> tuple[str, str]:
     """Split a name into metric and stratum: `1px_speed_10_40` gives (`1px`, `speed_10_40`).
 
