@@ -133,7 +133,8 @@ def _read_targets(root: Path, folder: Path) -> Iterator[tuple[str, _Target | Non
     moments = read_moments(folder)
     table = folder / "flow" / f"frames{FORMATS['pairs'].ending}"
     for row in csv.DictReader(table.read_text().splitlines()):
-        name, status = row["name"], row["status"]
+        name = row["name"]
+        status = row["status"]
         if status not in ("driving", "standing", "unknown"):
             yield "repeated" if status == "repeated" else "unreliable", None
             continue

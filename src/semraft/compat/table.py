@@ -219,6 +219,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "MOST_INFLATED": "MAX_INFLATED",
     },
     "semraft.storage.records": {"parsed": "parse_json", "shaped": "validate_schema"},
+    "semraft.studies.job": {"Engine": "semraft.engine.tasks:Engine", "Submit": "semraft.engine.tasks:Submit"},
     "semraft.studies.preflight": {"begun": "started_jobs"},
     "semraft.studies.runner": {
         "KNOCK_S": "semraft.engine.ray_cluster:KNOCK_S",

@@ -1,6 +1,6 @@
 """The four stages in which RAFT's authors train it (Teed and Deng, ECCV 2020).
 
-The settings are those of train_standard.sh, core/datasets.py and core/utils/augmentor.py in their repository.
+The settings come from train_standard.sh, core/datasets.py and core/utils/augmentor.py in their repository.
 """
 
 import math

@@ -106,7 +106,7 @@ def vehicle_flow(
     """Compute the sparse flow of rigid objects, and where it is valid. See `lidar_flow` for the arguments.
 
     Each of the `vehicles` is a mask of its points, and its transform (4, 4) from the coordinates of camera 1
-    to those of camera 2.
+    to the coordinates of camera 2.
     """
     camera = _Camera(intrinsics, image1.shape[:2])
     is_shown = camera.shows(points)

@@ -133,7 +133,8 @@ def _trained_scenes(ancestor: _Ancestor, name: str, root: Path | None) -> list[T
 
     If the run has no record of them, its training sets are listed again, provided that they are in `root`.
     """
-    run, data = ancestor.run, ancestor.data
+    run = ancestor.run
+    data = ancestor.data
     if run is None or data is None:
         return []
     if name not in MADE and (run / ENVIRONMENT).exists():

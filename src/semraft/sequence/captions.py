@@ -59,7 +59,7 @@ def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:
 
 
 def _rough_distance_m(one: ObjectMotion, objects: list[ObjectMotion]) -> float:
-    """Return an object's distance, or else that of the nearest object whose foot is not lower."""
+    """Return an object's distance, or else the distance of the nearest object whose foot is not lower."""
     if one.distance_m is not None:
         return one.distance_m
     behind = [other.distance_m for other in objects if other.distance_m and other.box[3] <= one.box[3]]

@@ -83,11 +83,12 @@ def has_key_of_0_3(
     stated = {name: getattr(options, name) for name in _STATED}
     resolved = {name: getattr(settings, name) for name in _RESOLVED}
     frames = clip.content, list(map(Path, clip.found.names.values())), options.cut.every
+    device = now["settings"]["device"]
+    track = now["settings"]["track"]
     for network, of_objects in product(
         _network_digests("0.3.0", identity), _object_options("0.3.0", options)
     ):
         values = stated | {"object_options": of_objects}, resolved, _fingerprint("0.3.0", source, of_objects)
-        device, track = now["settings"]["device"], now["settings"]["track"]
         if key.settings == digest("0.3.0", network, device, *values, *frames, track):
             return True
     return False
@@ -103,7 +104,7 @@ def has_outputs_of_0_3(key: JobKey, clip: Clip, options: JobOptions) -> bool:
 def has_options_of_0_4(
     stored: dict[str, Any], now: Description, options: JobOptions, source: ObjectSource | None
 ) -> bool:
-    """Return whether the settings that 0.4.0 has stored are those of the present call, except the network."""
+    """Return whether the settings that 0.4.0 has stored match the present call, except for the network."""
     compared = {*_RESOLVED, *_STATED, *_CAMERA, "input_content", "every", "track"}
     if now["request"]["options"].keys() - compared - OBJECT_DEFAULTS["0.4.0"].keys():
         return False

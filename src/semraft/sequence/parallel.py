@@ -30,7 +30,14 @@ from semraft.plugins.registry import active_plugins
 from semraft.sequence.identity import JobKey, NetworkIdentity
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.meter import Journal, PairBar
-from semraft.sequence.recordings import DISK_FULL, Method, Recording, failed_result, predict_recording
+from semraft.sequence.recordings import (
+    Method,
+    Recording,
+    failed_result,
+    is_disk_full,
+    needs_traceback,
+    predict_recording,
+)
 from semraft.sequence.resume import JOURNALS, Workspace
 from semraft.sequence.summary import JobResult
 from semraft.sequence.workers import CORES_PER_JOB
@@ -174,10 +181,10 @@ def _predict_here(task: VideoTask, packed: PackedMethod) -> JobResult | OSError:
             options = replace(packed.options, jobs=task.jobs, ray="")
             method = Method(network, packed.identity, options, options.resolve_outputs(network))
             result = predict_recording(method, task.recording, journal)
-        except Exception as error:
-            if isinstance(error, OSError) and error.errno in DISK_FULL:
+        except Exception as error:  # It would end the process, and the engine would repeat the task in vain.
+            if is_disk_full(error):
                 return OSError(error.errno, error.strerror)
-            if os.environ.get("SEMRAFT_TRACEBACK"):
+            if needs_traceback(error):
                 raise
             return failed_result(task.recording, error)
     # The reader of the pairs cannot be sent back.

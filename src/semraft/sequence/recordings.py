@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeGuard
 
 import av
 
@@ -26,9 +26,6 @@ from semraft.sequence.job import Job
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.meter import Meter
 from semraft.sequence.summary import JobResult
-
-DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
-"""The errors that would fail every other video too."""
 
 
 class Method(NamedTuple):
@@ -113,12 +110,20 @@ def predict_recording(method: Method, recording: Recording, meter: Meter) -> Job
     inform(recording.heading)
     try:
         return _predict(method, recording, meter)
-    except Exception as error:
-        if isinstance(error, OSError) and error.errno in DISK_FULL:
-            raise
-        if not isinstance(error, ValueError) and os.environ.get("SEMRAFT_TRACEBACK"):
+    except Exception as error:  # Whatever one video causes must not cost the hours of the others.
+        if is_disk_full(error) or needs_traceback(error):
             raise
         return failed_result(recording, error)
+
+
+def is_disk_full(error: Exception) -> TypeGuard[OSError]:
+    """Return whether an error is a full disk or quota, which would fail every other video too."""
+    return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
+
+
+def needs_traceback(error: Exception) -> bool:
+    """Return whether an error is unexpected, and the user has asked for tracebacks."""
+    return not isinstance(error, ValueError) and bool(os.environ.get("SEMRAFT_TRACEBACK"))
 
 
 def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:

@@ -29,7 +29,7 @@ class JobResult(NamedTuple):
     page: Path | None = None
     workspace: Path | None = None
     number: int = 0
-    """The position of the input among those of the call."""
+    """The position of the input among the call's inputs."""
 
 
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO
 
 from semraft.analysis.study_file import RUNS
-from semraft.engine.tasks import Engine, Slot, Submit  # noqa: F401 (earlier releases had them here)
+from semraft.engine.tasks import Slot
 from semraft.engine.worker import GRACE_S
 from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
 from semraft.runs.schema import MetricsLine

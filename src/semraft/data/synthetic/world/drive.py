@@ -25,7 +25,7 @@ from semraft.storage.atomic import atomic_write
 
 FRAMES_PER_S, FIELD_OF_VIEW_DEG = 20.0, 75.0
 GOOD_EXPOSURE = Light(brightness=1.25, contrast=1.1, tint=(1.0, 1.0, 1.0), noise=2.0)
-"""The example video's light. That of training images is often dim or blurred on purpose."""
+"""The example video's light. Training images are often dim or blurred on purpose."""
 
 
 class Drive(NamedTuple):
