@@ -4,7 +4,7 @@
 
 The simulated device's tensors report that device but compute on the CPU. As on a GPU, mixing them with CPU
 tensors raises an error, and autocast lowers the precision of the same operations. Lookups use the Numba
-kernels or, with STAND_IN_TRITON=1, the Triton kernels in the much slower interpreter. `tallied` counts the
+kernels, or inside `looking_up_with` the Triton kernels in the much slower interpreter. `tallied` counts the
 operations that a device would launch and the synchronizations with it. The simulation cannot show speed,
 CUDA's kernels or memory use.
 
@@ -42,8 +42,6 @@ from semraft.kernels.gpu import correlation_triton
 from semraft.models import correlation
 
 NAME = "standin"
-BY_TRITON = "STAND_IN_TRITON"
-"""The environment variable that selects the Triton kernels for the lookups."""
 MATRICES = ("conv2d", "linear", "matmul", "mm", "bmm", "addmm", "baddbmm")
 """Operations that autocast runs in lower precision. Its promotions to float32 on a GPU are not simulated."""
 PROMOTED = ("grid_sampler",)
@@ -316,6 +314,18 @@ def register() -> list[torch.library.Library]:
 
 
 @contextmanager
+def looking_up_with(kernels: Any) -> Iterator[None]:
+    """Use these kernels for the lookups on the simulated device."""
+    before = correlation.correlation_kernels
+    of_there = over_here(kernels)
+    correlation.correlation_kernels = lambda x: (of_there if x.device.type == NAME else before)(x)
+    try:
+        yield
+    finally:
+        correlation.correlation_kernels = before
+
+
+@contextmanager
 def pretended(kernels: Any = correlation_triton) -> Iterator[None]:
     """Provide the device `standin` inside this context, also to semraft's kernels and file loading.
 
@@ -329,9 +339,7 @@ def pretended(kernels: Any = correlation_triton) -> Iterator[None]:
     torch.load = loaded_to(torch.load)
     # No work is ever pending, and torch would reject the call.
     torch.accelerator.synchronize = lambda device: None
-    own, of_there = correlation.correlation_kernels, over_here(kernels)
-    correlation.correlation_kernels = lambda x: (of_there if x.device.type == NAME else own)(x)
-    with MadeThere():
+    with looking_up_with(kernels), MadeThere():
         yield
     del libraries  # The reference is kept until here, because the registrations are removed with it.
 
@@ -348,6 +356,7 @@ def answer(program: str) -> dict[str, str]:
 
 
 if __name__ == "__main__":
-    with pretended(correlation_triton if os.environ.get(BY_TRITON) else correlation_numba):
+    sys.modules["tests.stand_in"] = sys.modules[__name__]  # The benchmarks import it under this name.
+    with pretended(correlation_numba):
         for line in sys.stdin:
             print(json.dumps(answer(json.loads(line))), flush=True)

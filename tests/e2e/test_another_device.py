@@ -6,7 +6,6 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -18,6 +17,7 @@ import torch
 from semraft.config import ModelConfig, load_config
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import write_image
+from semraft.losses import terms
 from semraft.models.memory import KEPT_BYTES_PX
 from semraft.models.weights import build_model
 from tests.e2e.needs import needs_stand_in
@@ -37,18 +37,20 @@ TERMS = (
     *("matching:0.5", "segmentation:1", "temporal-consistency:0.5", "occlusion:1", "zero-forcing:0.2"),
     "transform-consistency:0.2,where=things",
 )
+MOST = {"motion-model": 400, "census": 500}
+"""The terms that may add more than the usual 250 operations to a step, and their limits."""
 
 
 Told = Callable[[str], Any]
 """Runs a program on the stand-in and returns the JSON that it prints."""
 
 
-@contextmanager
-def stand_in(**environment: str) -> Iterator[Told]:
+@pytest.fixture(scope="module")
+def told() -> Iterator[Told]:
     """Start the simulated device in a separate process, because torch cannot unregister it."""
     command = [sys.executable, "-m", "tests.stand_in"]
     with subprocess.Popen(
-        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=ONE_THREAD | environment
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=ONE_THREAD
     ) as process:
         assert process.stdin is not None
         assert process.stdout is not None
@@ -62,12 +64,6 @@ def stand_in(**environment: str) -> Iterator[Told]:
 
         yield told
         programs.close()
-
-
-@pytest.fixture(scope="module")
-def told() -> Iterator[Told]:
-    with stand_in() as told:
-        yield told
 
 
 def semraft_there(told: Told, *commands: tuple[str, ...]) -> None:
@@ -161,7 +157,7 @@ def test_a_step_and_a_prediction_on_fake_cuda_tensors() -> None:
     assert found["prediction"]["correlate_kernel"] == 2
 
 
-def test_flow_by_the_kernels_of_a_gpu(tmp_path: Path) -> None:
+def test_flow_by_the_kernels_of_a_gpu(told: Told, tmp_path: Path) -> None:
     """The Triton kernels run in Triton's interpreter, so no GPU is needed."""
     checkpoint, rng = tmp_path / "tiny.pt", np.random.default_rng(0)
     model = build_model(ModelConfig(arch="tiny"), seed=0)
@@ -171,8 +167,19 @@ def test_flow_by_the_kernels_of_a_gpu(tmp_path: Path) -> None:
         write_image(Path(image), rng.integers(0, 256, (64, 72, 3), dtype=np.uint8))
     command = ("predict", str(checkpoint), *images, "--precision", "float32", "--num-updates", "1")
     there, here = tmp_path / "there", tmp_path / "here"
-    with stand_in(STAND_IN_TRITON="1") as told:
-        semraft_there(told, (*command, "--device", "standin", "--out", str(there)))
+    code, launches = told(
+        f"""
+        from unittest.mock import patch
+
+        triton = stand_in.correlation_triton
+        with stand_in.looking_up_with(triton), patch.object(triton, "launch", wraps=triton.launch) as launch:
+            code = run({(*command, "--device", "standin", "--out", str(there))})
+        print()
+        print(json.dumps([code, launch.call_count]))
+        """
+    )
+    assert code == 0
+    assert launches > 0
     semraft(*command, "--device", "cpu", "--out", str(here))
     flows = [read_flow(folder / "a.flo")[0] for folder in (there, here)]
     np.testing.assert_allclose(flows[0], flows[1], atol=1e-3)
@@ -208,6 +215,23 @@ def test_a_step_gives_a_device_fewer_operations_than_torchvisions(told: Told) ->
     assert counts["full"] < 0.8 * counts["torchvision"]
     assert counts["half"] < 0.9 * counts["torchvision"]
     assert counts["full"] < 2850
+
+
+def test_terms_ask_a_device_for_little(told: Told) -> None:
+    counts = told(
+        """
+        from benchmarks.timing import operations
+
+        print(json.dumps(dict(operations.counts(terms_only=True))))
+        """
+    )
+    assert 0 < counts["flow loss alone"] <= 50
+    del counts["flow loss alone"]
+    assert {name[2:] for name in counts} >= set(terms.TERMS)
+    too_many = {
+        name: count for name, count in counts.items() if count > MOST.get(name[2:].split(",")[0], 250)
+    }
+    assert not too_many
 
 
 def test_a_step_waits_for_its_device_once(told: Told) -> None:

@@ -13,7 +13,9 @@ from pathlib import Path
 
 import pytest
 
+import semraft
 from semraft.cli import main
+from semraft.studies.study import load_study
 from tests.helpers import PATIENCE_S
 
 MINE = """
@@ -92,7 +94,10 @@ def kill_at_a_random_moment(file: Path, out: Path, between_lines: tuple[int, int
 def test_a_study_trains_its_variants_and_reports_their_difference(tmp_path: Path) -> None:
     out = tmp_path / "study"
     options = ["--out", str(out), "--jobs", "2", "--data.workers", "0"]
-    assert main.run(["study", "run", str(mine(tmp_path, steps=2, seeds=1)), *options]) == 0
+    file = mine(tmp_path, steps=2, seeds=1)
+    # In a new checkout, each of the study's processes would compile the same kernels.
+    semraft.train(load_study(file).variants["v1"], tmp_path / "warm-up", data={"workers": 0})
+    assert main.run(["study", "run", str(file), *options]) == 0
     base, v1 = (lines(out / "runs" / f"{name}-seed0")[-1]["epe"] for name in ("base", "v1"))
     comparisons = json.loads((out / "summary.json").read_text())["comparisons"]
     (epe,) = [entry for entry in comparisons if entry["metric"] == "epe"]

@@ -203,6 +203,12 @@ def use_old_source() -> None:
     else:
         compiled = import_module("semraft.kernels.compiled")
         compiled.has_cpu_kernel = functools.wraps(compiled.has_cpu_kernel)(lambda *_, **__: False)
+    # For a few small samples, the monitor's kernels take longer to compile than to interpret.
+    source = Path(semraft.__file__).parent
+    for file in (*source.rglob("monitor/data_checks.py"), *source.glob("ops/readings.py")):
+        module = import_module(".".join(file.relative_to(source.parent).with_suffix("").parts))
+        for name, value in list(vars(module).items()):
+            setattr(module, name, getattr(value, "py_func", value))
 
 
 def main() -> None:

@@ -15,10 +15,13 @@ import torch
 from torch import nn
 
 import semraft
+from semraft import inference
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.export.network_export import write_graph
+from semraft.inference.loading import load
 from semraft.models.correlation import lookup, make_lookup, pyramid
+from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from tests.helpers import REAL_DATA
 
@@ -56,9 +59,9 @@ class Lookup(nn.Module):
         return make_lookup(features1, features2, levels=2, radius=1, num_updates=1)(points)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_graph_of_a_lookup() -> None:
-    """The lookup is the part of the graph that depends most on the frame size."""
+    """The lookup is the part of the graph that depends most on the frame size. `test_onnx` includes it."""
     rng = torch.Generator().manual_seed(0)
 
     def inputs(height: int, width: int) -> tuple[torch.Tensor, ...]:
@@ -101,14 +104,23 @@ def test_nothing_stays_of_a_graph_that_the_disk_has_no_room_for(
     assert not list(tmp_path.iterdir())
 
 
+def load_shallow(path: str | Path) -> RAFT:
+    """Load a network without the second block of each stage, which repeats the operations of the first."""
+    model = load(path)
+    for stage in (*model.feature_encoder.stages, *model.context_encoder.stages):
+        del stage[1]
+    return model
+
+
 @pytest.mark.extended
-def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(inference, "load", load_shallow)  # Tracing takes a time for each operation.
     weights, out = tmp_path / "small.pt", tmp_path / "small.onnx"
     torch.save(build_model(ModelConfig(arch="small"), 1).state_dict(), weights)
     assert run(["export", str(weights), str(out), "--num-updates", "1"]) == 0
     assert re.search("1 iteration.*differs by", capsys.readouterr().out)
     image1, image2 = frames(72, 128)
-    expected = semraft.predict(semraft.load(weights), image1, image2, 1, "float32")
+    expected = semraft.predict(load_shallow(weights), image1, image2, 1, "float32")
     found = flow_by_onnxruntime(out, image1, image2)
     assert np.abs(expected).max() > 0.1
     assert np.abs(found - expected).max() < PARITY_PX

@@ -1,10 +1,6 @@
-"""The numbers of device operations and of collective operations that the losses need."""
+"""The ways in which the losses save operations, and the number of their collective operations."""
 
-import importlib.util
-import subprocess
-import sys
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 import torch
@@ -14,27 +10,7 @@ from torch import Tensor
 from semraft.config import LossConfig, TermConfig
 from semraft.losses.objective import objective, term_values
 from semraft.losses.reduction import Flows
-from semraft.losses.terms import TERMS
 from tests.property.test_loss_laws import UPDATES, VARIANTS, make, value
-
-MOST = {"motion-model": 400, "census": 500}
-"""The terms that may add more than the usual 250 operations to a step, and their limits."""
-
-
-@pytest.mark.extended
-@pytest.mark.skipif(importlib.util.find_spec("triton") is None, reason="triton exists for Linux alone")
-def test_terms_ask_a_device_for_little() -> None:
-    command = [sys.executable, "-m", "benchmarks.timing.operations", "--terms-only"]
-    root = Path(__file__).parents[3]
-    printed = subprocess.run(command, cwd=root, capture_output=True, text=True, check=True).stdout
-    rows = [line.strip("| ").split(" | ") for line in printed.splitlines()[2:]]
-    counts = {name: int(count) for name, count in rows}
-    assert counts.pop("flow loss alone") <= 50
-    assert {name[2:] for name in counts} >= set(TERMS)
-    too_many = {
-        name: count for name, count in counts.items() if count > MOST.get(name[2:].split(",")[0], 250)
-    }
-    assert not too_many
 
 
 @pytest.mark.parametrize("term", VARIANTS, ids=lambda term: f"{term.name}-{term.where}")
