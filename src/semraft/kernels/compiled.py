@@ -38,7 +38,8 @@ def _decorator(**options: Any) -> Callable[[Callable[..., Any]], Any]:
     Numba's cache does not notice a change of the options, so delete the cached kernels after one.
     """
     # No kernel is called through a C pointer, and its wrapper would lengthen the compilation.
-    return lambda func: njit(no_cfunc_wrapper=True, **options)(inspect.unwrap(func))
+    options["no_cfunc_wrapper"] = True
+    return lambda func: njit(**options)(inspect.unwrap(func))
 
 
 kernel = _decorator(cache=True, nogil=True, fastmath=REORDERED_SUMS, error_model="numpy")

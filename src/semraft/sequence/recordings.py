@@ -131,6 +131,8 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
         raise ValueError(recording.refusal)
     options = replace(method.options, overlay=recording.overlay)
     clip = Clip(recording.paths, options, recording.name)
+    if recording.name and not clip.found.count and not clip.found.left_out:
+        clip.found.left_out.append(f"{recording.paths[0]} has fewer than two frames")
     if clip.found.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
         raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
     formats = options.formats or (*DEFAULT_FORMATS, *(["sheet"] if clip.found.count == 1 else []))

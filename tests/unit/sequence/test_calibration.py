@@ -18,6 +18,7 @@ from semraft.sequence.pinhole import Pinhole
 from semraft.sequence.publisher import Publisher
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.drive.test_speed import film, follow
+from tests.unit.objects.labeling.tiny_models import save_tiny_models
 from tests.unit.sequence.drives import drive_frames, write_folder
 
 
@@ -149,6 +150,37 @@ def test_calibrate_replaces_only_its_own_file(tmp_path, capsys):
     assert run([*command, "1.2"]) == 2
     assert "not written by semraft" in capsys.readouterr().err
     assert file.read_text() == of_checkerboard
+
+
+def test_a_broken_video_and_a_video_of_one_frame_are_reported_among_others(tmp_path, capsys):
+    videos = tmp_path / "videos"
+    videos.mkdir()
+    (videos / "a.mp4").write_bytes(b"unfinished")
+    for name, count in (("b.mp4", 3), ("c.mp4", 1)):
+        writer = cv2.VideoWriter(str(videos / name), cv2.VideoWriter_fourcc(*"mp4v"), 10, (320, 180))
+        for frame in film("hill")[1][:count]:
+            writer.write(frame)
+        writer.release()
+    command = f"calibrate {videos} --field-of-view 70 --out {tmp_path}/camera.yaml".split()
+    assert run([*command, "--known-speed", "0", "50"]) == 2  # Its time is in the broken video.
+    capsys.readouterr()
+    assert run([*command, "--camera-height", "1.4", "--objects", "detect"]) == 0
+    notices = capsys.readouterr().err
+    assert "a.mp4 can't be decoded" in notices
+    assert "--objects is not used" in notices
+
+    assert run(f"predict {videos} --fast --formats pairs --out {tmp_path}/flow".split()) == 1
+    assert "c.mp4 has fewer than two frames" in "".join(capsys.readouterr())
+
+
+@pytest.mark.extended
+def test_calibrate_takes_the_option_that_it_advises_for_a_missing_mask_model(tmp_path, capsys):
+    folder = write_folder(tmp_path / "in", film("hill")[1][:2])
+    detector = save_tiny_models(tmp_path / "models") / "detector"
+    command = f"calibrate {folder} --objects detect --model {detector} --out {tmp_path}/camera.yaml".split()
+    assert run([*command, "--mask-model", str(folder)]) == 2
+    assert "--mask-model none" in capsys.readouterr().err
+    assert run([*command, "--mask-model", "none"]) == 0
 
 
 def test_an_assumed_camera_widens_the_doubt_of_the_speed():

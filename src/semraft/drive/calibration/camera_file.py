@@ -76,8 +76,12 @@ def is_own_file(path: Path) -> bool:
 def _read_entries(path: Path) -> dict[str, Any]:
     if path.stat().st_size > MAX_BYTES:
         raise ValueError("the file is too large")
+    try:
+        content = read_user_text(path)
+    except ValueError:  # Its advice is for tables.
+        raise ValueError("the file is not text") from None
     # OpenCV writes a directive that is not YAML. All values are read as text, which ignores its tags too.
-    text = re.sub(r"\A\s*%YAML.*", "", read_user_text(path))
+    text = re.sub(r"\A\s*%YAML.*", "", content)
     try:
         document = next(yaml.load_all(text, yaml.BaseLoader), None)
     except (yaml.YAMLError, RecursionError) as error:

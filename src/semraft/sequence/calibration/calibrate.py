@@ -98,11 +98,11 @@ def calibrate(
         >>> camera.describe()[0]
         'focal length: 96 px, or 90 degrees horizontally (stated)'
     """
-    options = JobOptions.from_arguments(locals(), out=Path())
+    options = JobOptions.from_arguments(locals(), out=Path(), device=None)
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
     if out is not None:
         _check_output(Path(out))
-    opened = _open_inputs(paths, options)
+    opened = _open_inputs(paths, options, needs_first=known_speed is not None)
     found = state_camera(options, opened[0].shape, opened[0].file)
     for one in opened:
         _scale_to(found, one)
@@ -115,6 +115,8 @@ def calibrate(
         found = _measure_lens(found, opened, options)
     if found.height_certainty.source == "assumed" and options.objects:
         found = _measure_height(found, opened, options, device)
+    elif options.objects:
+        warn(f"{option('objects')} is not used, because the height is {found.height_certainty.source}")
     if known_speed is not None:
         found = _apply_known_speed(found, opened[0], known_speed, options)
     if (
@@ -138,22 +140,32 @@ def _check_output(out: Path) -> None:
         raise ValueError(f"{out} exists and was not written by semraft: choose another {option('out')}")
 
 
-def _open_inputs(paths: Sequence[Path], options: JobOptions) -> list[_Input]:
+def _open_inputs(paths: Sequence[Path], options: JobOptions, needs_first: bool) -> list[_Input]:
+    """Open each sequence of the inputs. A video among several that cannot be read is left out."""
     recordings = find_recordings(paths, chapters=False) or {tuple(paths): ""}
-    opened = []
+    opened: list[_Input] = []
     for files, name in recordings.items():
-        clip = Clip(files, options, name)
-        for sequence in clip.sequences:
-            footage = Footage.of(clip, sequence, beyond_cut=False)
-            if (first := next(footage.read_pairs(sequence.start, len(sequence)), None)) is not None:
-                shape = FrameShape.of(first.image1, float(clip.pixel_aspect(first.image1.shape[:2])))
-                opened.append(
-                    _Input(clip, footage, shape, first.source if isinstance(first.source, Path) else None)
-                )
+        try:
+            opened += _open_sequences(Clip(files, options, name))
+        except ValueError as error:
+            if len(recordings) == 1 or (needs_first and not opened):
+                raise
+            warn(f"leaving out a video: {error}")
     if not opened:
         raise ValueError(
             f"{paths[0]} has no two consecutive frames that can be read: pass a video of a drive"
         )
+    return opened
+
+
+def _open_sequences(clip: Clip) -> list[_Input]:
+    opened = []
+    for sequence in clip.sequences:
+        footage = Footage.of(clip, sequence, beyond_cut=False)
+        if (first := next(footage.read_pairs(sequence.start, len(sequence)), None)) is not None:
+            shape = FrameShape.of(first.image1, float(clip.pixel_aspect(first.image1.shape[:2])))
+            file = first.source if isinstance(first.source, Path) else None
+            opened.append(_Input(clip, footage, shape, file))
     return opened
 
 
