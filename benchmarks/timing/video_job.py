@@ -12,7 +12,7 @@ OpenCV's DIS on one core, and reports the main thread's share of the time, which
 These three write the flow, both tables, the page and the overlay.
 
 `videos` compares the wall time of four copies of a video on one and on two cores. `short` compares the time
-for many videos of ten small frames with that of another version. Both write only the tables.
+for many videos of ten small frames with another version's. Both write only the tables.
 """
 
 import argparse
@@ -52,13 +52,15 @@ def time_command(
 ) -> Cost:
     """Run `semraft predict --fast` on some cores, optionally from another source folder.
 
-    The cost includes the processes that the command starts, and the memory is that of the largest.
+    The cost includes the processes that the command starts, and the memory is the largest one's.
     """
     environment = {name: value for name, value in os.environ.items() if "THREADS" not in name}
     if source is not None:
         environment["PYTHONPATH"] = str(source)
     with tempfile.TemporaryDirectory() as out, tempfile.TemporaryFile("w+") as log:
         command = [
+            # `preexec_fn` could deadlock, because several threads start commands.
+            *("taskset", "--cpu-list", ",".join(map(str, cores))),
             sys.executable,
             "-m",
             "semraft",
@@ -71,7 +73,6 @@ def time_command(
             stdout=log,
             stderr=log,
             env=environment,
-            preexec_fn=lambda: os.sched_setaffinity(0, cores),
         )
         _, status, usage = os.wait4(process.pid, 0)
         wall_s = time.perf_counter() - started_s
