@@ -9,19 +9,12 @@ import cv2
 import numpy as np
 
 from semraft.scene.affinities import spread
-from semraft.scene.matching import Box, ImagePair, Map, Positions, Region, dilate, length, local_mean, sample
+from semraft.scene.matches import tells_apart
+from semraft.scene.matching import Box, ImagePair, Map, Positions, Region, dilate, local_mean, sample
 from semraft.scene.moving import is_not_static
 from semraft.scene.objects import object_masks
 from semraft.scene.proposals import Proposals
 
-MIN_SLOPE = 0.6
-"""The gradient in gray levels per pixel, along the difference of two flows, that can tell them apart."""
-SLOW_PX = 6.0
-"""Dirt and the blocks of compression match at a flow below this length."""
-SLOW_SLOPE = 1.5
-"""The gradient that such a flow needs instead."""
-MIN_SINE = 0.3
-"""An edge counts only if it crosses that difference. A lane mark runs along it, and matches anywhere."""
 MIN_GAIN = 2.0
 """The gray levels by which a point's own flow must match better than the road's."""
 MIN_DENSITY = 0.25
@@ -61,13 +54,8 @@ def _contradicts(pair: ImagePair, targets: Positions, others: Positions) -> Regi
     """Return the points whose own texture matches at their targets, and clearly worse at the others."""
     gray1 = np.ascontiguousarray(pair.sources[..., 3])
     gray2 = np.ascontiguousarray(pair.features[1][..., 3])
-    apart = targets - others
-    gradient = np.stack([cv2.Sobel(gray1, -1, x, 1 - x, scale=1 / 16) for x in (1, 0)])
-    slope = np.abs((gradient * apart).sum(axis=0)) / (length(apart) + np.float32(1e-3))
-    least = np.where(length(targets - pair.pixels) < SLOW_PX, np.float32(SLOW_SLOPE), np.float32(MIN_SLOPE))
-    is_textured = (slope > least) & (slope > MIN_SINE * length(gradient))
     own, other = (_mismatch(sample(gray2, one) - gray1) for one in (targets, others))
-    return np.asarray(is_textured & (other - own > MIN_GAIN))
+    return np.asarray(tells_apart(pair, targets, others) & (other - own > MIN_GAIN))
 
 
 def _mismatch(difference: Map) -> Map:

@@ -7,13 +7,31 @@ import numpy as np
 from jaxtyping import Int32
 
 from semraft.scene.affinities import Affinities, find_affinities
-from semraft.scene.matching import NEUTRAL_COST, ImagePair, Positions, Region, dilate, to_half_grid
+from semraft.scene.matching import (
+    EVERYWHERE,
+    NEUTRAL_COST,
+    Box,
+    ImagePair,
+    Positions,
+    Region,
+    dilate,
+    length,
+    to_half_grid,
+)
 
 ObjectIds = Int32[np.ndarray, "_ _"]
 """An instance map with 0 for the background and 1 to N for the objects."""
 
 MAX_TRUSTED_COST = 0.7
 """A match is trusted if its target is inside the image and its local matching cost is below this value."""
+MIN_SLOPE = 0.6
+"""The gradient in gray levels per pixel, along the difference of two flows, that can tell them apart."""
+SLOW_PX = 6.0
+"""Dirt and the blocks of compression match at a flow below this length."""
+SLOW_SLOPE = 1.5
+"""The gradient that such a flow needs instead."""
+MIN_SINE = 0.3
+"""An edge counts only if it crosses that difference. A lane mark runs along it, and matches anywhere."""
 
 
 class Matches(NamedTuple):
@@ -49,3 +67,14 @@ def find_matches(
     voters = trusted & textured & (objects == 0) & (cost < NEUTRAL_COST)
     colors = to_half_grid(cv2.GaussianBlur(pair.image1, (0, 0), 1.0))
     return Matches(targets, usable, trusted, textured, voters, objects, find_affinities(colors, objects))
+
+
+def tells_apart(pair: ImagePair, targets: Positions, others: Positions, box: Box = EVERYWHERE) -> Region:
+    """Return the points of a box whose texture can speak for their targets and against the others."""
+    gray = np.ascontiguousarray(pair.sources[box][..., 3])
+    gradient = np.stack([cv2.Sobel(gray, -1, x, 1 - x, scale=1 / 16) for x in (1, 0)])
+    apart = targets - others
+    slope = np.abs((gradient * apart).sum(axis=0)) / (length(apart) + np.float32(1e-3))
+    is_slow = length(targets - pair.pixels[:, *box]) < SLOW_PX
+    least = np.where(is_slow, np.float32(SLOW_SLOPE), np.float32(MIN_SLOPE))
+    return np.asarray((slope > least) & (slope > MIN_SINE * length(gradient)))

@@ -1,13 +1,16 @@
 """The motion of each labeled object."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
+from typing import NamedTuple
 
 import numpy as np
 
 from semraft.geometry.body import Body
 from semraft.scene.camera import Camera
+from semraft.scene.completion import complete_mask
 from semraft.scene.matches import Matches, ObjectIds
-from semraft.scene.matching import Box, ImagePair, Positions, Region, contrast_features
+from semraft.scene.matching import Box, Features, ImagePair, Positions, Region, contrast_features
 from semraft.scene.object_motion import Motion, Points, align, fit_affine, search_affine, to_motion
 from semraft.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 
@@ -18,9 +21,22 @@ TRACK_BONUS = 0.04
 LEAVING_BONUS = 0.3
 """Also subtracted, times the share of the object that the track's motion moves out of the image. For such
 points, any wrong motion within the image finds a better match."""
+GOOD_COST = 0.3
+"""No other motion is tried if the track's has less than this cost."""
 _FIT_PX = 2.0
 _MIN_MATCHES = 10
 _MAX_POINTS = 2000
+
+
+class MovedObjects(NamedTuple):
+    """The result of `move_objects`. Outside the objects, the targets are those of the static scene."""
+
+    affine: Positions
+    near: Positions
+    """The same, but with large objects as rigid bodies."""
+    has_motion: Region
+    ids: ObjectIds
+    """The labels, with the masks of large moving objects completed."""
 
 
 def move_objects(
@@ -31,58 +47,78 @@ def move_objects(
     near_objects: bool,
     bodies: tuple[Body | None, ...],
     core: Region,
-) -> tuple[Positions, Positions, Region]:
-    """Propose two motions for each object.
+    boxed: Region,
+) -> MovedObjects:
+    """Propose two motions for each object. Only `core` is fitted.
 
-    Three initial motions are aligned to the images: a fit to the object's trusted matches, a fit to all its
-    matches, and a search that ignores them. The best one is the start of the rigid body. In a
-    sequence, the motion of the object's track in `bodies` competes with them. Only `core` is fitted.
-
-    Returns:
-        The targets under the affine motions and as rigid bodies, which equal `static` outside
-        the objects, and the mask of the objects that have a motion.
+    In a sequence, `bodies` holds the motions of the tracks, and the masks, which are not `boxed`, may be
+    incomplete. The affinities of `matches` must then not be cut at the outlines.
     """
     first, second = ([contrast_features(gray, *scale) for scale in _SCALES] for gray in pair.grays)
     scales = list(zip(first, second, strict=True))
-    affine = static.copy()
-    near = static.copy()
-    has_motion = np.zeros(static.shape[1:], bool)
-    for box, whole in object_masks(matches.objects):
-        mask = whole & core[box] if (whole & core[box]).sum() >= _MIN_MATCHES else whole
-        pixels = pair.pixels[:, *box]
-        targets = matches.targets[:, *box]
-        trusted = matches.trusted[box] & mask
-        number = matches.objects[box][mask][0]
+    found = MovedObjects(static.copy(), static.copy(), np.zeros_like(core), matches.objects.copy())
+    matches = matches._replace(objects=found.ids)
+    for box, whole in list(object_masks(found.ids)):
+        number = found.ids[box][whole][0]
         body = bodies[number - 1] if number <= len(bodies) else None
         stands = body is not None and body.stands
-        starts = []
-        if not stands:
-            parts = (part for part in (trusted, mask) if part.sum() >= _MIN_MATCHES)
-            starts = [fit_affine(pixels[:, part], targets[:, part], _FIT_PX) for part in parts]
-            starts.append(search_affine(pair, *_to_full_grid(box, mask)))
-        points = pixels[:, mask]
-        some = np.ascontiguousarray(points[:, :: -(-points.shape[1] // _MAX_POINTS)])
-        motions = [align(to_motion(start, some), some, scales) for start in starts if start is not None]
-        costs = [_mean_cost(pair, some, motion) for motion in motions]
-        if body is not None:
-            expected = to_motion(np.zeros((2, 3)), some)._replace(base=body)
-            bonus = TRACK_BONUS + LEAVING_BONUS * (1 - pair.contains(expected.targets(some)).mean())
-            for motion, share in ((expected, 1), (align(expected, some, scales), 0.8)):
-                motions.append(motion)
-                costs.append(_mean_cost(pair, some, motion) - share * bonus)
-        if not motions:
+        mask = whole & core[box] if (whole & core[box]).sum() >= _MIN_MATCHES else whole
+        is_near = mask.sum() >= NEAR_POINTS
+        motion = _fit_motion(pair, matches, box, mask, body, scales)
+        if motion is None:
             continue
-        motion = motions[np.argmin(costs)]
-        proposed = motion.targets(pixels)
-        np.copyto(affine[:, *box], proposed, where=whole)
-        if near_objects and mask.sum() >= NEAR_POINTS:
+        if bodies and is_near and not stands and not boxed[box][whole].any():
+            box, whole = complete_mask(pair, matches, static, box, whole, motion)
+            found.ids[box][whole] = number
+            mask = whole
+            motion = align(motion, _thin(pair.pixels[:, *box][:, mask]), scales)
+        proposed = motion.targets(pair.pixels[:, *box])
+        np.copyto(found.affine[:, *box], proposed, where=whole)
+        if near_objects and is_near:
             curved = motion.as_quadratic()
             if motion.base is None or stands:
-                curved = align(curved, some, scales)
+                curved = align(curved, _thin(pair.pixels[:, *box][:, mask]), scales)
             proposed = fit_rigid_body(pair, camera, box, mask & matches.usable[box], curved, stands)
-        np.copyto(near[:, *box], proposed, where=whole)
-        has_motion[box] |= whole
-    return affine, near, has_motion
+        np.copyto(found.near[:, *box], proposed, where=whole)
+        found.has_motion[box] |= whole
+    return found
+
+
+def _fit_motion(
+    pair: ImagePair,
+    matches: Matches,
+    box: Box,
+    mask: Region,
+    body: Body | None,
+    scales: Sequence[tuple[Features, Features]],
+) -> Motion | None:
+    """Align several initial motions of an object to the images, and return the best one.
+
+    They are the motion of its track, a fit to its trusted matches, a fit to all its matches, and a search
+    that ignores them. The track is enough if it matches well, or if the object stands or is small.
+    """
+    pixels = pair.pixels[:, *box]
+    some = _thin(pixels[:, mask])
+    rated = []
+    if body is not None:
+        expected = to_motion(np.zeros((2, 3)), some)._replace(base=body)
+        bonus = TRACK_BONUS + LEAVING_BONUS * (1 - pair.contains(expected.targets(some)).mean())
+        for motion, share in ((expected, 1), (align(expected, some, scales), 0.8)):
+            rated.append((_mean_cost(pair, some, motion) - share * bonus, motion))
+        cost, best = min(rated, key=itemgetter(0))
+        if cost < GOOD_COST or body.stands or mask.sum() < NEAR_POINTS:
+            return best
+    targets = matches.targets[:, *box]
+    parts = (part for part in (matches.trusted[box] & mask, mask) if part.sum() >= _MIN_MATCHES)
+    starts = [fit_affine(pixels[:, part], targets[:, part], _FIT_PX) for part in parts]
+    starts.append(search_affine(pair, *_to_full_grid(box, mask)))
+    motions = [align(to_motion(start, some), some, scales) for start in starts if start is not None]
+    rated += [(_mean_cost(pair, some, motion), motion) for motion in motions]
+    return min(rated, key=itemgetter(0))[1] if rated else None
+
+
+def _thin(points: Points) -> Points:
+    return np.ascontiguousarray(points[:, :: -(-points.shape[1] // _MAX_POINTS)])
 
 
 def object_masks(objects: ObjectIds) -> Iterator[tuple[Box, Region]]:

@@ -116,10 +116,11 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
         moving = find_moving(proposals, targets, selection.moving)
     parallax = static_parallax(proposals, targets, moving)
     static_flow = _flow_to(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()
+    is_unlabeled = (proposals.objects == 0) | proposals.added
     scene = Scene(
         flow=flow,
         confidence=_from_half_grid(selection.confidence, pair, size),
-        moving=_from_half_grid(np.uint8(255) * (moving & (proposals.objects == 0)), pair, size) > 100,
+        moving=_from_half_grid(np.uint8(255) * (moving & is_unlabeled), pair, size) > 100,
         status=geometry.status,
         reason=geometry.reason,
         has_road=geometry.road is not None,

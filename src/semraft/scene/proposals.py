@@ -6,7 +6,7 @@ import numpy as np
 
 from semraft.geometry.types import Hints, SceneOptions
 from semraft.sample import Flow, Image
-from semraft.scene.affinities import Affinities, add_local_offset, cut_outlines
+from semraft.scene.affinities import Affinities, add_local_offset, cut_outlines, join_outlines
 from semraft.scene.boxes import find_background, rate_boxes
 from semraft.scene.dense import dense_inverse_search, opencv_flow
 from semraft.scene.matches import Matches, ObjectIds, find_matches
@@ -49,6 +49,8 @@ class Proposals(NamedTuple):
     """The convex hulls of the matches of discovered objects."""
     behind: Region
     """The background inside the labels that are boxes, which is not part of `objects`."""
+    added: Region
+    """The points of `objects` that their labels have missed."""
 
 
 def propose(
@@ -84,7 +86,17 @@ def propose(
     candidates = Candidates(given, dis, static, road, affine=static, near=static)
     is_road_known = hints.road is not None and geometry.road is not None
     found = Proposals(
-        pair, geometry, candidates, ids, matched, matches.affinities, is_road_known, nowhere, nowhere, nowhere
+        pair,
+        geometry,
+        candidates,
+        ids,
+        matched,
+        matches.affinities,
+        is_road_known,
+        has_object_motion=nowhere,
+        hulls=nowhere,
+        behind=nowhere,
+        added=nowhere,
     )
     if options.object_motion and ids.any():
         found = _add_labeled_objects(found, matches._replace(objects=ids), boxed, prior, hints, options)
@@ -116,11 +128,15 @@ def _add_labeled_objects(
     """Give each label its motions, and leave the background in a box to the static scene."""
     pair = found.pair
     static = found.candidates.static
-    ids = found.objects
     behind = found.behind
-    affine, near, has_motion = move_objects(
-        pair, matches, found.geometry.camera, static, options.near_objects, hints.bodies, prior > 0
+    is_completed = bool(hints.bodies) and bool((found.objects * ~boxed).any())
+    if is_completed:
+        join_outlines(found.affinities, found.objects * ~boxed)
+    affine, near, has_motion, ids = move_objects(
+        pair, matches, found.geometry.camera, static, options.near_objects, hints.bodies, prior > 0, boxed
     )
+    if is_completed:
+        cut_outlines(found.affinities, ids * ~boxed)
     if boxed.any():
         behind = find_background(pair, found.affinities, boxed, prior, static, near)
         affine = np.where(behind, static, affine)
@@ -129,7 +145,13 @@ def _add_labeled_objects(
         has_motion = has_motion & ~behind
         cut_outlines(found.affinities, ids * boxed)
     candidates = found.candidates._replace(affine=affine, near=near)
-    return found._replace(candidates=candidates, objects=ids, has_object_motion=has_motion, behind=behind)
+    return found._replace(
+        candidates=candidates,
+        objects=ids,
+        has_object_motion=has_motion,
+        behind=behind,
+        added=(ids > 0) & (found.objects == 0),
+    )
 
 
 def _add_unlabeled_objects(found: Proposals, fixed: Region) -> Proposals:
