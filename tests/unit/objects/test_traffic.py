@@ -138,6 +138,17 @@ def test_a_part_of_a_vehicle_is_dropped_but_not_what_stands_in_front_of_it():
 
 
 @pytest.mark.parametrize(
+    ("box", "is_kept"),
+    [((0.0, 0.0, 200.0, 200.0), False), ((0.0, 0.0, 200.0, 150.0), True), ((0.0, 110.0, 200.0, 250.0), True)],
+    ids=["building", "truck behind it", "near pickup"],
+)
+def test_a_tall_vehicle_through_which_a_distant_car_shows_is_dropped(box, is_kept):
+    car = Detection((10.0, 125.0, 45.0, 150.0), "car", 0.99)
+    large = Detection(box, "truck", 0.9)
+    assert without_overlaps([large, car]) == [car, large][: 1 + is_kept]
+
+
+@pytest.mark.parametrize(
     ("box", "name", "is_own"),
     [
         ((2, 3, 638, 355), "train", True),

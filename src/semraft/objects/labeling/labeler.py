@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
-from jaxtyping import Int32
+from jaxtyping import Bool, Float, Int32
 
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.kernels.conv2d import autocast
@@ -31,6 +31,10 @@ VIEW_MARGINS_PX = -1.0, -1.5, 1.0, 1.5
 """In a view as small as a fovea's, DETR's boxes are this much tighter than in the whole frame."""
 MAX_INSIDE_FRAC = 0.8
 """A vehicle with this fraction in the box of a better one is a part of it, unless it stands in front."""
+NEARER_FRAC = 0.15
+"""A vehicle is nearer than another if its foot is lower by this fraction of its height."""
+TOWERING_FRAC = 0.5
+"""It towers above the other if this fraction of its height is above the other's roof."""
 MAX_OVERLAP = 0.5
 """A box is a duplicate if it has this intersection over union with a box of a higher score."""
 
@@ -216,7 +220,7 @@ def without_duplicates(found: Iterable[tuple[Detection, Mask]]) -> list[Detectio
 
 
 def without_overlaps(detections: list[Detection]) -> list[Detection]:
-    """Keep the best of the boxes that show one object (non-maximum suppression)."""
+    """Keep the best of the boxes that show one object, or that cannot both be vehicles."""
     ranked = sorted(detections, key=lambda one: -(one.score or 0))
     boxes = np.array([one.box for one in ranked]).reshape(-1, 4)
     overlaps = box_overlaps(boxes, boxes)
@@ -228,12 +232,26 @@ def without_overlaps(detections: list[Detection]) -> list[Detection]:
         sizes[:, None, 1] < 0.7 * sizes[:, 1]
     )
     is_vehicle = np.array([common_class(one.name) in VEHICLES for one in ranked], bool)
-    is_part = is_inside & ~is_in_front & is_vehicle & is_vehicle[:, None]
+    is_part = is_inside & ~is_in_front
+    conflicts = (is_part | (is_inside.T & _would_hide(boxes))) & is_vehicle & is_vehicle[:, None]
     kept: list[int] = []
-    for at, repeats in enumerate((overlaps > MAX_OVERLAP) | is_part):
+    for at, repeats in enumerate((overlaps > MAX_OVERLAP) | conflicts):
         if not repeats[kept].any():
             kept.append(at)
     return [ranked[at] for at in kept]
+
+
+def _would_hide(boxes: Float[np.ndarray, "N 4"]) -> Bool[np.ndarray, "N N"]:
+    """Return whether each row's vehicle is nearer than each column's, and towers above it.
+
+    The far one cannot be seen inside such a box, so a box that shows it is a building or a reflection.
+    """
+    tops = boxes[:, 1]
+    feet = boxes[:, 3]
+    heights = (feet - tops)[:, None]
+    is_nearer = feet[:, None] - feet > NEARER_FRAC * heights
+    towers = tops - tops[:, None] > TOWERING_FRAC * heights
+    return np.asarray(is_nearer & towers)
 
 
 shared_labeler = lru_cache(maxsize=1)(Labeler)
