@@ -50,7 +50,8 @@ class CameraFacts(NamedTuple):
     @property
     def translation_m(self) -> Vector | None:
         """The translation of the static scene relative to the camera."""
-        camera, distance_m = self.travel.camera, self.travel.distance_m
+        camera = self.travel.camera
+        distance_m = self.travel.distance_m
         if distance_m == 0:
             return np.zeros(3)
         return None if camera is None or distance_m is None else distance_m * camera.translation

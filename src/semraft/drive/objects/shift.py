@@ -30,7 +30,7 @@ POINT_NOISE_PX = 0.15
 INDEPENDENT_POINTS = 10
 """The number of matches that count as independent, although their windows overlap."""
 RELIEF_M = 0.6
-"""How far the depth of a point differs from that of the `Body`."""
+"""How far the depth of a point differs from the depth that the `Body` gives it."""
 _NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
 
 
@@ -87,7 +87,7 @@ def measure_shift(
             break
     if best is None:
         return None
-    # A motion that few of the corners follow may be that of a reflection or of the background.
+    # A motion that few of the corners follow may belong to a reflection or to the background.
     return best._replace(covariance=best.covariance * max(len(corners) / best.support / 2, 1) ** 4)
 
 

@@ -198,7 +198,7 @@ def start_track(kind: Kind, height_px: int, facts: CameraFacts, others: Iterable
 
 
 def change_kind(track: Track, kind: Kind) -> Track:
-    """Replace the height that a track assumes by that of another class. The depth follows."""
+    """Let a track assume the height of another class. The depth follows."""
     track = track.loosened([State.DEPTH, State.HEIGHT], InitialStd.OTHER_CLASS)
     rows = np.eye(State.SIZE)[[State.HEIGHT]]
     height = Measurement(np.log(kind.height_m) - rows @ track.mean, rows, np.array([[kind.spread**2]]))
@@ -264,7 +264,7 @@ def add_lasting_errors(track: Track, box: np.ndarray, static_m_s: Vector, facts:
     track = track.loosened([State.DEPTH], MeasurementStd.LASTING_OUTLINE_PX / (box[3] - box[1]))
     sight = line_of_sight(box, facts)
     sight /= np.linalg.norm(sight)
-    passing_m_s = np.linalg.norm(np.cross(sight, static_m_s))
+    passing_m_s = np.linalg.norm(static_m_s - sight * (sight @ static_m_s))
     limit_m_s = np.linalg.norm(static_m_s) * np.sin(MeasurementStd.OBLIQUE_RAD)
     error = sight * MeasurementStd.OBLIQUE * min(passing_m_s, limit_m_s) / np.exp(track.mean[State.DEPTH])
     covariance = track.covariance.copy()

@@ -2,7 +2,7 @@
 
 An object's own velocity is the difference of two uncertain velocities. The errors of the object's height and
 of the camera's height scale them, so an oncoming vehicle resembles a smaller one that stands. The verdict
-compares the likelihood of standing with that of the ways in which traffic moves.
+compares how well standing and the usual ways of traffic explain the measured velocity.
 """
 
 from typing import NamedTuple
@@ -96,7 +96,8 @@ def decide_motion(
     followed = []
     if camera_m_s > SLOW_M_S:
         ahead = static_m_s / camera_m_s
-        lane = Lane(float(np.cross(position_m, ahead)[1]), float(1 + own_m_s @ ahead / camera_m_s))
+        offset_m = position_m[2] * ahead[0] - position_m[0] * ahead[2]
+        lane = Lane(float(offset_m), float(1 + own_m_s @ ahead / camera_m_s))
         beside = [one for one in lanes if abs(one.offset_m - lane.offset_m) < LANE_M]
         if not any(one.is_parking for one in beside):
             ways += _ways_of_the_road(kind, static_m_s, lane.offset_m)
@@ -104,10 +105,11 @@ def decide_motion(
                 _following(Weight.IN_LANE / len(beside), (one.approach - 1) * static_m_s) for one in beside
             ]
 
-    evidence = _weigh_moving(own_m_s, error, ways + followed)
+    log_odds = _weigh_ways(own_m_s, error, ways + followed)
+    evidence = np.logaddexp.reduce(log_odds)
     if evidence > np.log(MOVING_ODDS[track.moves]):
         # Only an object that needs no help from others marks a lane, so that one mistake does not spread.
-        is_sure = _weigh_moving(own_m_s, error, ways) > np.log(MOVING_ODDS[None])
+        is_sure = np.logaddexp.reduce(log_odds[: len(ways)]) > np.log(MOVING_ODDS[None])
         marks_lane = (
             is_sure and kind.is_vehicle and lane is not None and abs(lane.approach - 1) > MIN_LANE_FRAC
         )
@@ -137,14 +139,12 @@ def _following(weight: float, velocity_m_s: Vector) -> Way:
     return Way(weight, FOLLOWING_FRAC * velocity_m_s, np.linalg.norm(velocity_m_s) * FOLLOWING_STD)
 
 
-def _weigh_moving(own_m_s: Vector, error: Float[np.ndarray, "3 3"], ways: list[Way]) -> float:
-    """Return the logarithm of the odds that an object moves in one of these ways, and does not stand."""
-    terms = [
-        np.log(weight) + _log_likelihood(own_m_s - mean, error + np.diag(std**2))
-        for weight, mean, std in ways
-    ]
-    return float(np.logaddexp.reduce(terms)) - _log_likelihood(own_m_s, error)
-
-
-def _log_likelihood(value: Vector, covariance: Float[np.ndarray, "3 3"]) -> float:
-    return float(-(value @ np.linalg.solve(covariance, value) + np.linalg.slogdet(covariance)[1]) / 2)
+def _weigh_ways(own_m_s: Vector, error: Float[np.ndarray, "3 3"], ways: list[Way]) -> Float[np.ndarray, " N"]:
+    """Return for each way the logarithm of the odds that an object moves in it, and does not stand."""
+    standing = Way(1.0, np.zeros(3), np.zeros(3))
+    weights, means, stds = map(np.array, zip(standing, *ways, strict=True))
+    misses = own_m_s - means
+    covariances = error + np.eye(3) * stds[:, None] ** 2
+    squares = (misses * np.linalg.solve(covariances, misses[..., None])[..., 0]).sum(axis=1)
+    log_likelihoods = np.log(weights) - (squares + np.linalg.slogdet(covariances)[1]) / 2
+    return np.asarray(log_likelihoods[1:] - log_likelihoods[0])
