@@ -15,8 +15,10 @@ import time
 import warnings
 from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import count, islice, pairwise
 from pathlib import Path
+from unittest import mock
 
 import av
 import cv2
@@ -35,6 +37,8 @@ from semraft.data.lidar import transform
 from semraft.objects import InputFrames, Instances, open_objects
 from semraft.objects.instances import box_overlaps
 from semraft.objects.sources import objects_of_sample
+from semraft.sample import FlowSample
+from semraft.sequence.calibration.automatic import find_camera
 from semraft.sequence.stream import StreamResult
 
 KITTI_LENS = np.array([[721.5, 0, 609.6], [0, 721.5, 172.9], [0, 0, 1]])
@@ -109,24 +113,35 @@ def score_objects(objects: list, truths: list, figures: dict[str, list]) -> None
                 figures["time"].append(abs((one.time_to_collision_s or 0) * approach / distance - 1))
 
 
+def find_outliers(flow: np.ndarray, sample: FlowSample) -> np.ndarray:
+    """Return whether the flow of each point with ground truth on a moving vehicle is an outlier."""
+    is_scored = sample.valid & sample.moving1
+    errors = np.linalg.norm((flow - sample.flow)[is_scored], axis=1)
+    return (errors > 3) & (errors > 0.05 * np.linalg.norm(sample.flow[is_scored], axis=1))
+
+
 def drives(options: argparse.Namespace) -> None:
     """Score the flow of every second pair, and all objects, without labels, with boxes and with masks."""
     shares, errors = ("parked", "moving", "undecided"), ("distance", "speed", "time")
-    print_header("drive", "labels", "EPE / Fl", *shares, *errors, "cost")
+    print_header("drive", "labels", "EPE / Fl", "Fl on vehicles", *shares, *errors, "cost")
     for file in sorted(options.data.rglob("*_sync/tracking*.txt")):
         folder, frames = file.parent, sorted((file.parent / IMAGES).iterdir())
         pairs, truths = semraft.open_dataset("kitti-raw", folder), true_objects(folder)
         samples = {number: pairs[number] for number in range(0, len(pairs), 2)}
+        with_vehicles = semraft.open_dataset("kitti-raw-moving", folder)
+        vehicles = {number: with_vehicles[number] for number in samples}
         for name in options.labels:
             figures, scores, ratios = defaultdict(list), [], []
             for result in follow(frames, str(file) if name == "boxes" else name, ratios):
                 if result.frame in samples:
                     scores += list(scene_geometry.scores([result.flow], [samples[result.frame]]))
+                    figures["vehicles"] += list(find_outliers(result.flow, vehicles[result.frame]))
                 score_objects(result.objects, truths[result.frame], figures)
             print_row(
                 folder.name.split("_")[-2],
                 name,
                 "{:.2f} / {:.2f}".format(*np.mean(scores, axis=0)),
+                f"{100 * np.mean(figures['vehicles']):.2f}" if figures["vehicles"] else "",
                 *(f"{sum(figures[key])} of {len(figures[key])}" if figures[key] else "" for key in shares),
                 *(f"{np.median(figures[key]):.1%}" if figures[key] else "" for key in errors),
                 f"{ratios[0]:.1f}",
@@ -157,9 +172,26 @@ def score_traffic(table: Path, reference: Path) -> list[str]:
     ]
 
 
+@contextmanager
+def timed_calibration() -> Iterator[list[float]]:
+    """Collect the CPU times that jobs take to find their cameras."""
+
+    def find_timed(*arguments: object) -> semraft.Camera:
+        started_s = time.process_time()
+        camera = find_camera(*arguments)
+        times_s.append(time.process_time() - started_s)
+        return camera
+
+    times_s: list[float] = []
+    with mock.patch("semraft.sequence.job.find_camera", find_timed):
+        yield times_s
+
+
 def traffic(options: argparse.Namespace) -> None:
     """Score `semraft predict CLIP --fast` on the stretches of dashcam clips in which all vehicles move."""
-    print_header("clip", "labels", "vehicles found", "false marks", "rows that stand", "time")
+    print_header(
+        "clip", "labels", "vehicles found", "false marks", "rows that stand", "time", "of which calibration"
+    )
     for name in options.clips:
         video, (first, last) = next(options.data.rglob(f"{name}.mp4")), STRETCHES[name]
         with av.open(str(video)) as opened:
@@ -171,21 +203,22 @@ def traffic(options: argparse.Namespace) -> None:
                 open_objects(objects, None)  # The job then finds the models loaded.
             dis_s = [time_dis(*pair)[1] for pair in pairwise(images)]
             started_s = time.process_time()
-            semraft.predict_files(
-                semraft.load(),
-                video,
-                out,
-                formats=["objects", "pairs"],
-                cut=Cut(first, last),
-                fast=True,
-                objects=objects,
-                workers=1,
-                restart=True,
-            )
-            pair_s = (time.process_time() - started_s) / (last - first)
+            with timed_calibration() as calibration_s:
+                semraft.predict_files(
+                    semraft.load(),
+                    video,
+                    out,
+                    formats=["objects", "pairs"],
+                    cut=Cut(first, last),
+                    fast=True,
+                    objects=objects,
+                    workers=1,
+                    restart=True,
+                )
+            pair_s = np.array([time.process_time() - started_s, sum(calibration_s)]) / (last - first)
             dis_s += [time_dis(*pair)[1] for pair in pairwise(images)]
             scores = score_traffic(next(out.glob("*objects.csv")), video.with_name(f"{name}_vehicles.csv"))
-            print_row(name, labels, *scores, f"{pair_s / np.mean(dis_s):.1f}")
+            print_row(name, labels, *scores, *(f"{units:.1f}" for units in pair_s / np.mean(dis_s)))
 
 
 def jam(options: argparse.Namespace) -> None:

@@ -2,8 +2,8 @@
 
     python -m benchmarks.timing.drive_cost --data FOLDER [--parts stream ...] [--release] [--pairs N]
 
-FOLDER holds `kitti_raw` (drives, and their flow in `reference/NUMBER`), `dashcams` and `cameras`. The unit is
-the CPU time of OpenCV's DIS (medium) on the same full frames. All methods take turns, pair by pair.
+FOLDER holds `kitti_raw`, `dashcams` and `cameras`. Every second pair of KITTI is scored. The unit is the CPU
+time of OpenCV's DIS (medium) on the same full frames. All methods take turns, pair by pair.
 
     stream  `Stream(fast=True)` on one thread; with `--release`, beside release 0.3.0 from the git history
     job     a job with the flow, both tables and the overlay
@@ -28,13 +28,15 @@ from typing import NamedTuple
 import av
 import cv2
 import numpy as np
+from benchmarks.results import camera
 from benchmarks.results.scene_geometry import print_header, print_row
 from benchmarks.timing import video_job
 
 import semraft
 from semraft import runtime
-from semraft.data.files.formats import read_flow
+from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.files.pictures import read_image
+from semraft.sample import FlowSample
 
 ROOT, RELEASE = Path(__file__).parents[2], "91fde0ab"
 WARM_UP_FRAMES = 5
@@ -68,7 +70,9 @@ class Clip(NamedTuple):
     name: str
     frames: list[np.ndarray]
     frames_per_s: float
-    references: dict[int, Path]
+    references: dict[int, FlowSample]
+    camera: dict[str, object]
+    """The options that describe the camera."""
 
 
 class Cost(NamedTuple):
@@ -87,25 +91,26 @@ class Cost(NamedTuple):
     def accuracy(self) -> str:
         return "{:.2f} / {:.1f}".format(*np.mean(self.scores, axis=0)) if self.scores else ""
 
-    def score(self, flow: np.ndarray, reference: Path | None) -> None:
+    def score(self, flow: np.ndarray, reference: FlowSample | None) -> None:
         if reference is not None:
-            found = semraft.evaluate_flow(flow, *read_flow(reference, encoding="kitti"))
+            found = semraft.evaluate_flow(flow, reference.flow, reference.valid)
             self.scores.append((found["epe"], found["fl"]))
 
 
 def kitti_drives(options: argparse.Namespace) -> Iterator[Clip]:
-    for folder in sorted(path for path in options.data.glob("kitti_raw/reference/*") if path.is_dir()):
-        files = sorted(options.data.glob(f"kitti_raw/*/*_{folder.name}_sync/image_02/data/*"))
-        references = {int(file.stem): file for file in folder.glob("*.png")}
-        frames = [read_image(file) for file in files[: options.pairs + 1]]
-        yield Clip(f"KITTI {folder.name}", frames, 10, references)
+    for name, folder in camera.kitti_drives(options.data).items():
+        frames = [read_image(file) for file in sorted((folder / IMAGES).iterdir())[: options.pairs + 1]]
+        pairs = semraft.open_dataset("kitti-raw", folder)
+        references = {number: pairs[number] for number in range(0, len(frames) - 1, 2)}
+        stated = {"intrinsics": RawDrive(folder).intrinsics, "camera_height": camera.KITTI_HEIGHT_M}
+        yield Clip(f"KITTI {name}", frames, camera.KITTI_RATE, references, stated)
 
 
 def dashcam(options: argparse.Namespace) -> Clip:
     with av.open(str(min(options.data.glob("dashcams/*.mp4")))) as video:
         frames = [one.to_ndarray(format="rgb24") for one in islice(video.decode(video=0), options.pairs + 1)]
         name = "dashcam, {1} x {0}".format(*frames[0].shape)
-        return Clip(name, frames, float(video.streams.video[0].average_rate), {})
+        return Clip(name, frames, float(video.streams.video[0].average_rate), {}, {})
 
 
 def time_dis(image1: np.ndarray, image2: np.ndarray, preset: str = "medium") -> tuple[np.ndarray, float]:
@@ -147,7 +152,7 @@ def run_streams(
     for frames in (clip.frames[:warm_up], clip.frames):
         costs, dis_s = [Cost([], [], [], []) for _ in processes], []
         for process in processes:
-            send(process, {"fast": True, "frames_per_s": clip.frames_per_s} | options)
+            send(process, {"fast": True, "frames_per_s": clip.frames_per_s} | clip.camera | options)
         for number, frame in enumerate(frames):
             for process, cost in zip(processes, costs, strict=True):
                 send(process, frame)
