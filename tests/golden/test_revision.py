@@ -18,7 +18,8 @@ from tests.test_architecture import MODULES, imports_of
 
 GOLDEN = Path(__file__).with_name("revision.json")
 METHOD = re.compile(
-    r"semraft\.(scene|drive|geometry|inference|objects|ops|kernels\.cpu|sequence\.steps|.*scene_change)\b"
+    r"semraft\.(scene|drive|geometry|inference|objects|ops|kernels\.cpu|.*scene_change"
+    r"|sequence\.(steps|tasks|pinhole))\b"
 )
 """The parts whose modules count if the steps of a drive import them."""
 

@@ -32,9 +32,10 @@ from semraft.sequence.resume import (
     find_lost,
     workspace_path,
 )
-from semraft.sequence.steps import Steps, Task, discover
+from semraft.sequence.steps import Steps, discover
 from semraft.sequence.summary import JobResult, describe_settings
 from semraft.sequence.tables import measured_travel
+from semraft.sequence.tasks import Task
 from semraft.sequence.workers import choose_workers, map_in_order
 
 

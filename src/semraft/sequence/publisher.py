@@ -29,9 +29,10 @@ from semraft.sequence.resume import (
     Workspace,
     write_description,
 )
-from semraft.sequence.steps import Steps, Task
+from semraft.sequence.steps import Steps
 from semraft.sequence.summary import describe_outcomes, list_outcomes
 from semraft.sequence.tables import TABLES, PairFacts
+from semraft.sequence.tasks import Task
 from semraft.sequence.trajectory import Waypoint, extend_path
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files

@@ -19,7 +19,7 @@ from semraft.sequence.identity import Description, JobKey, from_array
 from semraft.sequence.job_options import JobOptions
 from semraft.sequence.logbook import LOG, Logbook
 from semraft.sequence.overlay import OverlayState, part_path
-from semraft.sequence.steps import StepsState
+from semraft.sequence.tasks import StepsState
 from semraft.sequence.trajectory import Waypoint
 from semraft.storage.atomic import append_to, open_shared, write_bytes, write_text
 from semraft.storage.hashes import digest_files

@@ -6,9 +6,8 @@ may run for several pairs at once, so `prepare` may be several pairs ahead of `c
 
 from collections.abc import Iterable
 from concurrent.futures import Future
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from itertools import takewhile
-from typing import NamedTuple
 
 import numpy as np
 
@@ -16,10 +15,10 @@ from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.drive.calibration.frames import FrameShape, scale_camera
 from semraft.drive.camera.agreement import adopt_travel
-from semraft.drive.camera.depth import KnownDepth, use_known_depth
+from semraft.drive.camera.depth import use_known_depth
 from semraft.drive.camera.follower import CameraFollower, warm_up
 from semraft.drive.camera.mounting import REMEDIES
-from semraft.drive.camera.state import DriveState, Step
+from semraft.drive.camera.state import Step
 from semraft.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.labels import mark_moving, useful_labels
@@ -35,81 +34,18 @@ from semraft.inference.network import carried_forward
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
-from semraft.objects import FIRST_DISCOVERED_ID, Instances, ObjectSource, Tracker, moving_regions
+from semraft.objects import Instances, ObjectSource, Tracker, moving_regions
 from semraft.objects.sources import ModelSource
-from semraft.objects.traffic import KeyFrames, Outlook, follow_traffic
+from semraft.objects.traffic import Outlook, follow_traffic
 from semraft.sample import Estimate, Image, Mask, required
 from semraft.scene.bars import find_picture
 from semraft.sequence.calibration.stated import state_camera
 from semraft.sequence.options import StreamOptions
 from semraft.sequence.pinhole import Pinhole
+from semraft.sequence.tasks import Handover, Rectified, StepsState, Task
 
 LARGE_PIXELS = 4_000_000
 """Frames with more pixels get a notice that names the option for the working size."""
-
-
-@dataclass(frozen=True)
-class Handover:
-    """What `solve` passes from one pair to the next."""
-
-    scene: Scene | None = None
-    """The scene before `confirm_moving`."""
-    depth: KnownDepth | None = None
-
-
-@dataclass(frozen=True)
-class StepsState:
-    """What the pairs up to one pair leave for the next. No part of it is changed in place."""
-
-    next_name: str | None = None
-    was_cut: bool = False
-    drive: DriveState | None = None
-    labeled: dict[str, np.ndarray] = field(default_factory=Tracker().state)
-    discovered: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
-    labeled_tracks: ObjectTracks = field(default_factory=dict)
-    discovered_tracks: ObjectTracks = field(default_factory=dict)
-    handover: Handover = Handover()
-    start: np.ndarray | None = None
-    """The warm start of the next pair."""
-    camera: Camera | None = None
-    key_frames: KeyFrames = field(default_factory=KeyFrames)
-
-
-class Rectified(NamedTuple):
-    """A pair in the pixels of its pinhole, which are the frames' own if the lens has no distortion."""
-
-    pinhole: Pinhole
-    pair: FramePair
-    step: Step
-    objects: Instances | None
-
-
-@dataclass(frozen=True)
-class Task:
-    """A pair with everything that `solve` needs."""
-
-    pair: FramePair
-    step: Step
-    follows: bool
-    """Whether the pair continues the preceding pair, without a gap or a cut."""
-    is_drive: bool
-    """Whether the pair is part of a drive, and is neither a cut nor solved alone."""
-    settings: Settings
-    objects: Instances | None
-    readings: list[Reading]
-    """What the tracks tell about `objects`. It is empty for a pair that is solved alone."""
-    preceding: Future[Handover] | None
-    handover: Future[Handover]
-    """`solve` sets this to the `preceding` of the next task."""
-    state: StepsState
-    """The state after `prepare`, which `conclude` completes."""
-    rectified: Rectified
-    """What the geometry works on. The other fields are in the pixels of the frames."""
-
-    @property
-    def camera(self) -> Camera:
-        """The camera of the frames."""
-        return self.rectified.pinhole.camera
 
 
 class Steps:

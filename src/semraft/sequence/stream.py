@@ -23,8 +23,9 @@ from semraft.objects import AnyObjects, Instances, ObjectOptions, open_objects, 
 from semraft.sample import Image
 from semraft.sequence.clock import Clock, to_stamp
 from semraft.sequence.options import Intrinsics, PathName, StreamOptions
-from semraft.sequence.steps import Steps, Task, discover
+from semraft.sequence.steps import Steps, discover
 from semraft.sequence.tables import REPEATED, measured_travel
+from semraft.sequence.tasks import Task
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
