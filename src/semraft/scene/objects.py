@@ -5,6 +5,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 import numpy as np
+from jaxtyping import Float32
 
 from semraft.geometry.body import Body
 from semraft.scene.camera import Camera
@@ -117,7 +118,7 @@ def _fit_motion(
     return min(rated, key=itemgetter(0))[1] if rated else None
 
 
-def _thin(points: Points) -> Points:
+def _thin(points: Points) -> Float32[np.ndarray, "2 M"]:
     return np.ascontiguousarray(points[:, :: -(-points.shape[1] // _MAX_POINTS)])
 
 
