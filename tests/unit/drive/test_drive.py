@@ -96,6 +96,16 @@ def test_the_marks_of_a_dark_road_show_that_the_camera_drives():
     assert hints.fixed is None
 
 
+def test_the_many_patches_of_a_reflection_do_not_outvote_the_marks():
+    rng = np.random.default_rng(0)
+    reflection = 30 + cv2.GaussianBlur(rng.normal(0, 30, PIXELS.shape[:2]), (0, 0), 4)[..., None]
+    noise = rng.normal(0, 1, (7, *reflection.shape))
+    frames = [0.4 * dark_road(0.4 * frame) + reflection + noise[frame] for frame in range(len(noise))]
+    road = observe([frame.astype(np.uint8) for frame in frames], rate=30)[-1].hints.road
+    assert road is not None
+    assert np.linalg.norm(road.plane) == pytest.approx(0.4, rel=0.2)
+
+
 def test_traffic_on_a_dark_road_does_not_make_a_standing_camera_drive():
     steps = observe([dark_road(0, truck_x=200 - 12 * frame) for frame in range(12)])
     assert [step.hints.road for step in steps] == 11 * [None]

@@ -160,7 +160,14 @@ def test_the_traced_path_is_the_best_of_all_paths():
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("name", "first", "speeds_m_s"),
-    [("city", 225, (5, 8)), ("reflections", 398, (18, 32)), ("night", 0, (22, 34)), ("rain", 0, None)],
+    [
+        ("city", 225, (5, 8)),
+        ("reflections", 220, (22, 40)),
+        ("reflections", 398, (18, 32)),
+        ("night", 0, (22, 34)),
+        ("night", 300, (18, 30)),
+        ("rain", 0, None),
+    ],
 )
 def test_real_dashcams_get_a_steady_speed_or_none(name, first, speeds_m_s):
     with av.open(str(REAL_DATA / f"dashcams/{name}.mp4")) as video:

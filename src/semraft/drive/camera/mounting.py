@@ -25,12 +25,18 @@ BESIDE_HEIGHTS = 0.72
 to, then it is the road, and something else was taken for the road."""
 ABOVE_HEIGHTS = 0.5
 """The same limit above the line of travel, which allows for the ceiling of a garage."""
+SUNKEN_HEIGHTS = 1.25
+"""If most corners below the line of travel are this far from it, no floor is there, and so no ceiling."""
 MIN_OFFSET_FRAC = 0.1
 """Corners within this fraction of the image's shorter side around the heading may be traffic ahead."""
 MIN_NEAR_FRAC = 0.2
 """A pair votes for a side of the line of travel if this fraction of the corners on that side is so near."""
+MIN_CORNERS = 4
+"""The number of corners whose median distance counts."""
 MIN_VOTES_FRAC = 0.35
 """The camera is turned over if the recent pairs give this many votes per pair."""
+KEPT_VOTES_FRAC = 0.25
+"""It remains so down to this many."""
 VOTES_MEMORY_S = 8.0
 MISFIT_QUANTILE = 0.35
 """The misfit is this quantile of the corners' distances from their epipolar lines, which ignores traffic."""
@@ -86,7 +92,8 @@ def check_mounting(
     is_turned = (is_reliable & (deviations > TURNED_RAD))[-2:].any() and misfit_px > MAX_MISFIT_PX
 
     fault: Fault | None = None
-    if votes.sum() > MIN_VOTES_FRAC * (voters + 2):
+    needed = KEPT_VOTES_FRAC if before.fault in ("upside down", "on its side") else MIN_VOTES_FRAC
+    if votes.sum() > needed * (voters + 2):
         fault = "upside down" if votes.argmax() == 1 else "on its side"
     elif is_scattered or is_turned:
         fault = "loose"
@@ -113,8 +120,13 @@ def _vote_for_road(odometry: Odometry, level: float, size: tuple[int, ...]) -> V
         if is_road[1] or is_road[3]:
             return np.array([is_road[1], False, is_road[3]], float)
     # Bare asphalt has few corners, so the marks beside the lane count too.
-    dips = offsets[heights < ABOVE_HEIGHTS, 1]
-    return np.array([False, (dips < -min_offset).sum() > (dips > min_offset).sum(), False], float)
+    above = offsets[:, 1] < -min_offset
+    below = offsets[:, 1] > min_offset
+    is_above = (heights[above] < ABOVE_HEIGHTS).sum() > (heights[below] < ABOVE_HEIGHTS).sum()
+    if min(above.sum(), below.sum()) >= MIN_CORNERS:
+        drops = offsets[:, 1] * level / odometry.inverse_depth
+        is_above |= -np.median(drops[above]) < BESIDE_HEIGHTS and np.median(drops[below]) > SUNKEN_HEIGHTS
+    return np.array([False, is_above, False], float)
 
 
 def _measure_misfit(odometry: Odometry, tracks: CornerTracks) -> float:

@@ -57,8 +57,13 @@ class RoadMatches(NamedTuple):
     """The place of each patch ahead of the camera and to the side, in camera heights."""
 
     def log_likelihood(self) -> Values:
-        """Return the evidence of all patches for each of `LEVELS`."""
-        return np.asarray(np.log1p(self.odds).sum(axis=0))
+        """Return the evidence of all patches for each of `LEVELS`.
+
+        A patch counts only as far as it matches better than at a distance of 0. Otherwise, the many patches
+        of a reflection, which stays in its place, would add up to a slow drive.
+        """
+        evidence = np.log1p(self.odds)
+        return np.asarray(np.maximum(evidence - evidence[:, :1], 0).sum(axis=0))
 
 
 @dataclass(frozen=True, slots=True)
