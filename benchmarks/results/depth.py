@@ -77,7 +77,7 @@ def road(options: argparse.Namespace) -> None:
     areas = []
     for frame, path in enumerate(predict(options, options.data / "dashcams/freeway.mp4", "moving")):
         moving = cv2.imread(str(path), cv2.IMREAD_GRAYSCALE)
-        # Only every tenth frame has boxes, so those of the two nearest ones count.
+        # Only every tenth frame has boxes, so the boxes of the two nearest such frames count.
         nearest = sorted(set(labeled), key=lambda other: abs(other - frame))[:2]
         for left, top, right, bottom in boxes[np.isin(labeled, nearest)]:
             moving[top:bottom, left:right] = 0

@@ -31,6 +31,10 @@ FLAT_SLOPE = 1.0
 """The gradient along the epipolar lines, in gray levels per grid step, below which no depth is measured."""
 MIN_FLAT_SIDE = 5
 """A smaller flat region, in grid steps, has the depth of the texture around it."""
+MAX_PATCH_SIDE = 11
+"""So has a narrower region that texture encloses, such as a patch of a wall, unless it may be sky."""
+SKY_FRAC = 0.6
+"""It may be sky if it has this fraction of the image's brightest blue."""
 SUNKEN_FRAC = 0.3
 """A point with this much less parallax than the road behind it is a thing that drives ahead."""
 SAME_FRAC = 0.25
@@ -90,7 +94,7 @@ def _find_measured(parallax: Map, moving: Region, camera: CameraMotion, sources:
 
     is_measured = depth * px_per_unit > MIN_PARALLAX_PX
     # Flat road has the depth of the road's plane.
-    is_measured &= (ground > 0) | ~_is_flat(shrink(to_gray(sources.image), size), along)
+    is_measured &= (ground > 0) | ~_is_flat(sources.image, along)
     is_measured &= ~_drives_ahead(depth, ground, px_per_unit, moving)
     # The flow at the rim of a moving region mixes two motions.
     is_measured &= ~dilate(moving, 5)
@@ -129,11 +133,18 @@ def _ground_depth(camera: CameraMotion, road: RoadMotion | None, pixels: Positio
     return np.asarray(transform(plane[None], pixels)[0])
 
 
-def _is_flat(gray: np.ndarray, along: Positions) -> Region:
-    """Find the regions without texture along the epipolar lines, up to the edges that bound them."""
+def _is_flat(image: Image, along: Positions) -> Region:
+    """Find the open or bright regions without texture along the epipolar lines, up to their edges."""
+    gray = shrink(to_gray(image), along.shape[1:])
     x, y = (cv2.Sobel(gray, cv2.CV_32F, at, 1 - at, scale=1 / 8) for at in (1, 0))
     is_textured = local_mean(np.abs(x * along[0] + y * along[1]), 3) > FLAT_SLOPE * length(along)
-    return dilate(~dilate(is_textured, MIN_FLAT_SIDE - 2), MIN_FLAT_SIDE + 2)
+    cores = ~dilate(is_textured, MIN_FLAT_SIDE - 2)
+    blue = shrink(cv2.extractChannel(image, 2), gray.shape)
+    may_be_sky = (blue > SKY_FRAC * np.quantile(blue[::4, ::4], 0.98)) | ~dilate(~cores, MAX_PATCH_SIDE)
+    may_be_sky[0] = True
+    count, parts = cv2.connectedComponents(cores.view(np.uint8), connectivity=4)
+    is_open = np.bincount(parts[may_be_sky & cores], minlength=count) > 0
+    return dilate(is_open[parts], MIN_FLAT_SIDE + 2)
 
 
 def _drives_ahead(depth: Map, ground: Map, px_per_unit: Map, moving: Region) -> Region:

@@ -56,6 +56,14 @@ def test_a_flat_sky_has_no_depth_and_a_flat_road_has_one():
     assert np.isfinite(report(image=image)[NEAR_ROAD]).all()
 
 
+@pytest.mark.parametrize(("color", "has_depth"), [((110, 90, 70), True), ((150, 190, 250), False)])
+def test_a_small_flat_patch_has_the_depth_around_it_unless_it_may_be_sky(color, has_depth):
+    patch = np.s_[20:32, 30:42]
+    image = TRUTH.image1.copy()
+    image[patch] = color
+    assert (np.isfinite(report(image=image)[patch]) == has_depth).all()
+
+
 def test_a_creeping_camera_measures_only_what_is_near():
     depth_m = report(driven_m=0.12)
     assert np.isnan(depth_m[CAR]).mean() > 0.95

@@ -50,7 +50,7 @@ def measure_pair(
         odometry = None
 
     rotation = np.eye(3)
-    still, moving = 0, 0
+    still = moving = 0
     if odometry is None or prior.may_reverse:
         rotation, misses_px = fit_rotation(pair.tracks, pair.intrinsics)
         still, moving = count_still_landmarks(pair, rotation, misses_px, prior.heading)
