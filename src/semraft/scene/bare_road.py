@@ -10,7 +10,7 @@ import numpy as np
 
 from semraft.scene.affinities import spread
 from semraft.scene.matches import tells_apart
-from semraft.scene.matching import Box, ImagePair, Map, Positions, Region, dilate, local_mean, sample
+from semraft.scene.matching import Box, ImagePair, Map, Positions, Region, dilate, length, local_mean, sample
 from semraft.scene.moving import is_not_static
 from semraft.scene.objects import object_masks
 from semraft.scene.proposals import Proposals
@@ -23,6 +23,14 @@ MAX_GAP_HEIGHTS = 1.0
 """The largest flat part of a vehicle, such as a door, as a multiple of the camera's height."""
 MIN_THING_SHARE = 0.25
 """The share of a flat point's similar neighbors that must belong to a thing if the point does."""
+STILL_PX = 1.5
+"""Drops on the windshield have less flow than this."""
+DROP_GAP = 9
+"""The largest distance between the drops of a wet windshield, in steps of the half grid."""
+MIN_WET_AREA_FRAC = 0.5
+"""Still texture is on the windshield if it covers this fraction of the visible road."""
+MIN_WET_WIDTH_FRAC = 0.85
+"""It must also span this fraction of the road's columns, which a truck ahead does not."""
 
 
 def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Region:
@@ -33,6 +41,7 @@ def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Regio
         return np.zeros_like(doubtful)
     evidence = doubtful & _contradicts(proposals.pair, targets, proposals.candidates.road)
     evidence &= local_mean(evidence.astype(np.float32), 5) > MIN_DENSITY
+    evidence &= ~_find_drops(proposals.pair, targets, evidence, road > 0)
     _, parts = cv2.connectedComponents(doubtful.view(np.uint8))
     has_evidence = np.bincount(parts[evidence], minlength=parts.max() + 1) > 0
     per_row = float(road[-1].mean() - road[-2].mean())
@@ -48,6 +57,16 @@ def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Regio
         share = spread(inner[None].astype(np.float32), np.ones_like(inner), proposals.affinities)[0]
         things |= share > MIN_THING_SHARE
     return np.asarray(doubtful & (road > 0) & ~things)
+
+
+def _find_drops(pair: ImagePair, targets: Positions, evidence: Region, ground: Region) -> Region:
+    """Return the evidence that stays in its place, if it covers most of the road."""
+    still = evidence & (length(targets - pair.pixels) < STILL_PX)
+    visible = ground & pair.contains(pair.pixels)
+    covered = dilate(still, DROP_GAP) & visible
+    is_large = covered.sum() > MIN_WET_AREA_FRAC * visible.sum()
+    is_wide = covered.any(axis=0).sum() > MIN_WET_WIDTH_FRAC * visible.any(axis=0).sum()
+    return np.asarray(still & is_large & is_wide)
 
 
 def _contradicts(pair: ImagePair, targets: Positions, others: Positions) -> Region:
