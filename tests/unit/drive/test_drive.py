@@ -128,11 +128,14 @@ def test_the_lane_below_a_reflection_and_a_watermark_is_not_fixed():
     assert step.hints.veiled[144:154, 140:200].all()
 
 
-@pytest.mark.parametrize(("last_row", "is_hood"), [(122, True), (165, False)])
-def test_an_outline_is_no_hood_if_a_lane_mark_continues_below_it(last_row, is_hood):
+@pytest.mark.parametrize(("width_px", "is_hood"), [(0, True), (3, True), (11, False)])
+def test_an_outline_is_no_hood_if_a_solid_lane_mark_continues_below_it(width_px, is_hood):
     x, y = PIXELS.transpose(2, 0, 1)
     gray = cv2.GaussianBlur(np.where(y > 128 - ((x - 160) / 50) ** 2, 120, 80).astype(np.float32), (0, 0), 1)
-    agreement = np.float32(0.2) * ((np.abs(x - 160) < 6) & (y > 90) & (y < last_row))
+    widths_px = np.where(y < 122, 11, width_px)
+    is_mark = (np.abs(x - 160) < widths_px / 2) & (y > 90) & (y < 165)
+    is_mark |= (width_px > 0) & (np.abs(x - 160) < 6) & (np.abs(y - 160) < 3)
+    agreement = np.float32(0.2) * is_mark
     agreement[122:135] = 0  # The glare on the outline itself hides the road.
     exposure = replace(expose(None, gray.astype(np.uint8)), agreement=agreement, frames=30)
     camera = CameraMotion(centered_intrinsics(SIZE), np.eye(3), np.array([0, 0, -1.0]))

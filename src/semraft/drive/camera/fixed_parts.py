@@ -248,6 +248,7 @@ def _find_text(x: Map, y: Map, persistent: Region) -> Region:
 def _find_seen_road(agreement: Map) -> Region:
     """Find the tall regions that clearly move with the road. Paint that mirrors agrees only in patches."""
     clear = cv2.blur(np.clip(agreement / ROAD_AGREEMENT, -4, 2), (5, 5)) > 1
+    clear = dilate(~dilate(~clear, 5), 5)  # Thin threads would join those patches into a tall region.
     _, parts, boxes, _ = cv2.connectedComponentsWithStats(clear.view(np.uint8))
     return np.asarray(clear & (boxes[:, cv2.CC_STAT_HEIGHT] > MIN_MARK_FRAC * len(clear))[parts])
 
