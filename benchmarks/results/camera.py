@@ -229,26 +229,6 @@ def score_standing(data: Path, curves: dict[str, np.ndarray]) -> None:
         print_row(name, f"{(values == 0).sum()} of {len(values)}")
 
 
-def score_flow(data: Path) -> None:
-    print_header("drive", "DIS", "semraft")
-    for name, folder in kitti_drives(data).items():
-        dataset, frames = semraft.open_dataset("kitti-raw", folder), read_folder(folder / "image_02/data")
-        options = StreamOptions(
-            fast=True, intrinsics=kitti_raw.RawDrive(folder).intrinsics, camera_height=KITTI_HEIGHT_M
-        )
-        dis, scores = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM), []
-        for number, scene in enumerate(solve(frames, range(len(frames)), options, KITTI_RATE)):
-            if number % 2 == 0:
-                sample = dataset[number]
-                grays = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (sample.image1, sample.image2))
-                found = (
-                    semraft.evaluate_flow(flow, sample.flow, sample.valid)
-                    for flow in (dis.calc(*grays, None), scene.flow)
-                )
-                scores.append([(one["epe"], one["fl"]) for one in found])
-        print_row(name, *(f"{epe:.1f} / {fl:.1f}" for epe, fl in np.mean(scores, axis=0)))
-
-
 def plot(curves: dict[str, np.ndarray], path: Path) -> None:
     """Draw each clip's speed over its pairs in black, and the ground truth in red."""
     panels = []
@@ -322,7 +302,6 @@ def main() -> None:
         score(arguments.data, curves)
     if arguments.plot:
         plot(curves, arguments.plot)
-    score_flow(arguments.data)
 
 
 if __name__ == "__main__":
