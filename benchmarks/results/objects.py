@@ -281,6 +281,11 @@ def synthetic(options: argparse.Namespace) -> None:
     )
 
 
+def keep_polynomial(pair, camera, box, mask, motion, stands) -> np.ndarray:
+    """Replace `fit_rigid_body` with the motion that it starts from."""
+    return motion.targets(pair.pixels[:, *box])
+
+
 def main() -> None:
     """Print the figures of the chosen parts."""
     parts = {part.__name__: part for part in (traffic, drives, jam, kitti, synthetic)}
@@ -291,7 +296,10 @@ def main() -> None:
     parser.add_argument("--labels", nargs="+", choices=LABELS, default=LABELS)
     parser.add_argument("--parts", nargs="+", choices=parts, default=list(parts))
     parser.add_argument("--drives", type=int, default=16, help="number of synthetic drives")
+    parser.add_argument("--without-rigid-bodies", action="store_true", help="give near objects a polynomial")
     options = parser.parse_args()
+    if options.without_rigid_bodies:
+        mock.patch("semraft.scene.objects.fit_rigid_body", keep_polynomial).start()
     warnings.simplefilter("ignore", semraft.SemraftWarning)
     cv2.setNumThreads(1)
     torch.set_num_threads(1)

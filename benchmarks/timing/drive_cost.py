@@ -5,7 +5,7 @@
 FOLDER holds `kitti_raw`, `dashcams` and `cameras`. Every second pair of KITTI is scored. The unit is the CPU
 time of OpenCV's DIS (medium) on the same full frames. All methods take turns, pair by pair.
 
-    stream  `Stream(fast=True)` on one thread; with `--release`, beside release 0.3.0 from the git history
+    stream  `Stream(fast=True)` on one thread; with `--release`, beside release 0.4.0 from the git history
     job     a job with the flow, both tables and the overlay
     live    frames per second and the slowest push at several working sizes, on an idle machine
     cores   a job on two cores against one, on an idle machine
@@ -38,7 +38,7 @@ from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.files.pictures import read_image
 from semraft.sample import FlowSample
 
-ROOT, RELEASE = Path(__file__).parents[2], "91fde0ab"
+ROOT, RELEASE = Path(__file__).parents[2], "2f4e4668"
 WARM_UP_FRAMES = 5
 COLORS = "#666", "#0072b2", "#009e73", "#d55e00"
 PRESETS = {

@@ -126,6 +126,8 @@ class Hints:
     """Whether a sequence shows that the camera stands, whatever the traffic suggests."""
     bodies: tuple[Body | None, ...] = ()
     """The motion that a sequence expects of each labeled object, from object 1 on."""
+    incomplete: frozenset[int] = frozenset()
+    """The labeled objects whose masks may lack parts, because a model made them or they were carried."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""

@@ -1,6 +1,6 @@
 """The motion of each labeled object."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -48,12 +48,12 @@ def move_objects(
     near_objects: bool,
     bodies: tuple[Body | None, ...],
     core: Region,
-    boxed: Region,
+    incomplete: Collection[int],
 ) -> MovedObjects:
     """Propose two motions for each object. Only `core` is fitted.
 
-    In a sequence, `bodies` holds the motions of the tracks, and the masks, which are not `boxed`, may be
-    incomplete. The affinities of `matches` must then not be cut at the outlines.
+    In a sequence, `bodies` holds the motions of the tracks. The masks of the objects `incomplete` may grow,
+    so the affinities of `matches` must not be cut at their outlines.
     """
     first, second = ([contrast_features(gray, *scale) for scale in _SCALES] for gray in pair.grays)
     scales = list(zip(first, second, strict=True))
@@ -68,7 +68,7 @@ def move_objects(
         motion = _fit_motion(pair, matches, box, mask, body, scales)
         if motion is None:
             continue
-        if bodies and is_near and not stands and not boxed[box][whole].any():
+        if number in incomplete and is_near and not stands:
             box, whole = complete_mask(pair, matches, static, box, whole, motion)
             found.ids[box][whole] = number
             mask = whole

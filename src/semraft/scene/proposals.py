@@ -129,13 +129,20 @@ def _add_labeled_objects(
     pair = found.pair
     static = found.candidates.static
     behind = found.behind
-    is_completed = bool(hints.bodies) and bool((found.objects * ~boxed).any())
-    if is_completed:
+    incomplete = hints.incomplete - set(np.unique(found.objects[boxed]).tolist())
+    if incomplete:
         join_outlines(found.affinities, found.objects * ~boxed)
     affine, near, has_motion, ids = move_objects(
-        pair, matches, found.geometry.camera, static, options.near_objects, hints.bodies, prior > 0, boxed
+        pair,
+        matches,
+        found.geometry.camera,
+        static,
+        options.near_objects,
+        hints.bodies,
+        prior > 0,
+        incomplete,
     )
-    if is_completed:
+    if incomplete:
         cut_outlines(found.affinities, ids * ~boxed)
     if boxed.any():
         behind = find_background(pair, found.affinities, boxed, prior, static, near)

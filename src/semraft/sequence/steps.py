@@ -164,8 +164,10 @@ class Steps:
         if not follows:
             self._tracks = {}
         readings: list[Reading] = []
+        incomplete = frozenset[int]()
         if rectified.objects is not None and is_drive:
             readings = self._follow_labels(rectified, facts)
+            incomplete = self._find_incomplete(rectified.objects)
 
         preceding = self._last if follows and self.uses_sequence else None
         self._last = Future()
@@ -192,6 +194,7 @@ class Steps:
             self._last,
             state,
             rectified,
+            incomplete,
         )
 
     def _observe(
@@ -244,6 +247,11 @@ class Steps:
             self._labeled.expect(bodies, rectified.pinhole.camera)
         return readings
 
+    def _find_incomplete(self, objects: Instances) -> frozenset[int]:
+        """Return the objects that a model has outlined or the tracker has carried. A user's mask is exact."""
+        exact = () if isinstance(self.source, ModelSource) else self._labeled.outlined
+        return frozenset(at for at, number in enumerate(objects.numbers, 1) if number not in exact)
+
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
         found = self._solve_rectified(task, keeps_all, backward)
@@ -256,7 +264,8 @@ class Steps:
         working = working_size(images[0].shape, task.settings)
         ids = useful_labels(objects, task.readings)
         handover = Handover()
-        hints = replace(step.hints, bodies=tuple(one.body for one in task.readings))
+        bodies = tuple(one.body for one in task.readings)
+        hints = replace(step.hints, bodies=bodies, incomplete=task.incomplete)
         keep: Keep = "all" if keeps_all else "last"
         try:
             found = estimate_pair(

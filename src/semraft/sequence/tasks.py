@@ -76,6 +76,8 @@ class Task:
     """The state after `prepare`, which `conclude` completes."""
     rectified: Rectified
     """What the geometry works on. The other fields are in the pixels of the frames."""
+    incomplete: frozenset[int]
+    """The numbers in `objects` of those whose masks may lack parts."""
 
     @property
     def camera(self) -> Camera:

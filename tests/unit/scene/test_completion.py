@@ -3,6 +3,8 @@
 import cv2
 import numpy as np
 
+import semraft
+from semraft.data.frames import FramePair
 from semraft.geometry.body import Body
 from semraft.scene import Hints, SceneOptions
 from semraft.scene.pipeline import refine_scene
@@ -29,7 +31,7 @@ def test_the_rest_of_a_vehicle_gets_the_flow_of_its_incomplete_mask():
         None,
         np.int32(part),
         SceneOptions(unlabeled_objects=False),
-        Hints(road=ROAD, bodies=(CAR,)).resized(scene.objects.shape, car.shape),
+        Hints(road=ROAD, bodies=(CAR,), incomplete=frozenset({1})).resized(scene.objects.shape, car.shape),
     )
     errors = np.linalg.norm(found.flow - 2 * enlarged(scene.flow), axis=2)
     rest = cv2.erode(car, np.ones((13, 13))) > part
@@ -37,3 +39,12 @@ def test_the_rest_of_a_vehicle_gets_the_flow_of_its_incomplete_mask():
     assert (errors[rest] > 3).mean() < 0.2
     assert found.moving[rest].mean() > 0.8
     assert found.moving[around].mean() < 0.02
+
+
+def test_only_a_carried_mask_counts_as_incomplete():
+    scene = street(car_m=CROSSING)
+    steps = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)._steps
+    given = steps.prepare(FramePair("0", scene.image1, scene.image2, "1"), semraft.Instances(scene.objects))
+    carried = steps.prepare(FramePair("1", scene.image2, scene.image1, "2"))
+    assert given.incomplete == set()
+    assert carried.incomplete == {1, 2}
