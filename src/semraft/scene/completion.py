@@ -69,7 +69,7 @@ def _matching_gain(pair: ImagePair, matches: Matches, box: Box, moved: Positions
     is_similar = length(matched - moved) < SIMILAR_FRAC * length(moved - static)
     cost = np.where(is_similar, np.minimum(cost, pair.local_cost(matched, 3, box)), cost)
     gain = np.minimum(pair.local_cost(static, 3, box), NEUTRAL_COST) - cost
-    return np.where(tells_apart(pair, moved, static, box), gain, np.minimum(gain, -FLAT_LOSS))
+    return np.asarray(np.where(tells_apart(pair, moved, static, box), gain, np.minimum(gain, -FLAT_LOSS)))
 
 
 def _widen(part: slice, side: int) -> slice:

@@ -30,7 +30,7 @@ _MAX_POINTS = 2000
 
 
 class MovedObjects(NamedTuple):
-    """The result of `move_objects`. Outside the objects, the targets are those of the static scene."""
+    """The result of `move_objects`. Outside the objects, the targets follow the static scene."""
 
     affine: Positions
     near: Positions
