@@ -10,6 +10,8 @@ SOAK ?= soak
 # One single-threaded process per core, because tiny networks are slower on two threads.
 # By default, xdist would leave the files with few but long tests to the end, when the other cores are idle.
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest -n logical --maxprocesses 8 --dist loadfile --no-loadscope-reorder
+# The markers of the tests that `make test` runs.
+TESTS := not extended and not slow
 PEERS ?=
 WEIGHTS ?= pretrained
 CARRY ?= pretrained-gpu.pt
@@ -65,7 +67,7 @@ weights-gpu:
 	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.tools.pretrain --chain gpu --out $(WEIGHTS) --minutes 8 --carry $(CARRY)
 
 test: setup
-	$(PYTEST) -m 'not extended and not slow'
+	$(PYTEST) -m '$(TESTS)'
 
 # The tests that start several processes, a browser or an old release, or that take several seconds each.
 test-extended: setup

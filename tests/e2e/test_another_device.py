@@ -185,6 +185,7 @@ def test_flow_by_the_kernels_of_a_gpu(told: Told, tmp_path: Path) -> None:
     np.testing.assert_allclose(flows[0], flows[1], atol=1e-3)
 
 
+@pytest.mark.slow
 def test_a_step_gives_a_device_fewer_operations_than_torchvisions(told: Told) -> None:
     counts = told(
         """

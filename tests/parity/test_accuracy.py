@@ -92,7 +92,7 @@ def roundings(
 
 @pytest.mark.parametrize(
     ("arch", "frames"),
-    combinations_of(TORCHVISION, ("textures", "kitti"), short=[("large", "kitti"), ("small", "textures")]),
+    combinations_of(TORCHVISION, ("textures", "kitti"), short=[("small", "textures")]),
 )
 def test_float32_is_float64_but_for_rounding(arch: str, frames: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Gradients get a wider tolerance, because one ReLU that flips by rounding changes them by 1e-3."""

@@ -152,6 +152,7 @@ def test_without_a_reachable_server_the_session_is_stored(online):
     assert session_of(online.folder / "unreachable")[0]["status"] == "completed"
 
 
+@pytest.mark.slow
 def test_offline_mode_is_respected_and_sigterm_loses_nothing(offline):
     assert not offline.server.hosts
     task, events = session_of(offline.folder / "a")
@@ -163,6 +164,7 @@ def test_offline_mode_is_respected_and_sigterm_loses_nothing(offline):
     assert (task["status"], task["tags"]) == ("stopped", ["stopped"])
 
 
+@pytest.mark.slow
 def test_an_open_offline_session_is_in_the_run_directory(offline):
     """A killed run must not leave its session in the home folder of a cluster node."""
     assert offline.codes["open sessions"] == 1
