@@ -34,7 +34,7 @@ from semraft.data.frames import Cut
 from semraft.drive.calibration.camera_file import read_camera, write_camera
 from semraft.geometry.sizes import resize, scaling
 from semraft.sample import Image
-from semraft.sequence import job
+from semraft.sequence.jobs import job
 
 WHEELBASE_M, STEERING_RATIO = 2.85, 14.8
 """The car that recorded `hills`."""

@@ -76,8 +76,10 @@ STEPS = {
     "landmarks": {"semraft.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
     "fixed parts": {"semraft.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before: before},
     "road behind reflections": {"semraft.drive.camera.state.find_veiled_road": lambda *_: None},
-    "carried depth": {"semraft.sequence.steps.use_known_depth": lambda _, scene, *__: (scene, None)},
-    "confirmation of what moves": {"semraft.sequence.steps.confirm_moving": lambda _, scene, *__: scene},
+    "carried depth": {"semraft.sequence.pairs.steps.use_known_depth": lambda _, scene, *__: (scene, None)},
+    "confirmation of what moves": {
+        "semraft.sequence.pairs.steps.confirm_moving": lambda _, scene, *__: scene
+    },
 }
 """What replaces a function to turn each step off."""
 

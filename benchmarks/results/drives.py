@@ -34,8 +34,8 @@ from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene
 from semraft.sample import FlowSample, Image, Mask
 from semraft.sequence.options import StreamOptions
-from semraft.sequence.steps import Steps
-from semraft.sequence.tasks import Handover
+from semraft.sequence.pairs.steps import Steps
+from semraft.sequence.pairs.tasks import Handover
 
 HIGHWAY_RATE, CAMERAS_RATE = 25.0, 10.0
 

@@ -183,7 +183,7 @@ def timed_calibration() -> Iterator[list[float]]:
         return camera
 
     times_s: list[float] = []
-    with mock.patch("semraft.sequence.job.find_camera", find_timed):
+    with mock.patch("semraft.sequence.jobs.job.find_camera", find_timed):
         yield times_s
 
 

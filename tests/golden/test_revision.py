@@ -19,7 +19,7 @@ from tests.test_architecture import MODULES, imports_of
 GOLDEN = Path(__file__).with_name("revision.json")
 METHOD = re.compile(
     r"semraft\.(scene|drive|geometry|inference|objects|ops|kernels\.cpu|.*scene_change"
-    r"|sequence\.(steps|tasks|pinhole))\b"
+    r"|sequence\.pairs\.(steps|tasks|pinhole))\b"
 )
 """The parts whose modules count if the steps of a drive import them."""
 
@@ -37,7 +37,7 @@ def strip_prose(source):
 
 
 def digest_method():
-    found, waiting = set(), {"semraft.sequence.steps", "semraft.inference.api"}
+    found, waiting = set(), {"semraft.sequence.pairs.steps", "semraft.inference.api"}
     while waiting:
         found.add(module := waiting.pop())
         waiting |= {name for name in imports_of(MODULES[module]) if METHOD.match(name)} - found

@@ -8,7 +8,7 @@ import torch
 import semraft
 from semraft import limits, runtime
 from semraft.notices import SemraftWarning
-from semraft.sequence.workers import choose_workers
+from semraft.sequence.scheduling.workers import choose_workers
 
 GB = 2**30
 NO_LIMIT_V1 = "9223372036854771712"

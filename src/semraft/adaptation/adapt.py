@@ -42,8 +42,8 @@ from semraft.runs.find import resolve_checkpoint
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.scores import read_scores
 from semraft.sample import spread
-from semraft.sequence.clips import Clip, find_videos
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.clips import Clip, find_videos
+from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.options import Intrinsics, PathName
 
 TARGETS = "targets"

@@ -26,7 +26,7 @@ from semraft.objects import Instances, ObjectOptions, ObjectSource, Tracker, ope
 from semraft.objects.labeling.class_names import common_class
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, Image, spread
-from semraft.sequence.clips import Clip
+from semraft.sequence.jobs.clips import Clip
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json, validate_schema
 

@@ -12,8 +12,8 @@ from semraft.inference.loading import fingerprint_of
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
 from semraft.objects.file_source import FileSource
-from semraft.sequence.identity import stated_options
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.identity import stated_options
+from semraft.sequence.jobs.job_options import JobOptions
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import digest_files
 from semraft.storage.records import DamagedFile, read_json

@@ -25,7 +25,7 @@ from semraft.notices import inform
 from semraft.ops.classes import BACKGROUND, CLASSES, THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass, spread
 from semraft.sequence.calibration.automatic import find_camera
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.predict_files import run_jobs
 from semraft.storage.atomic import write_text
 from semraft.storage.spreadsheet import format_csv

@@ -53,7 +53,7 @@ from semraft.notices import inform
 from semraft.runs.find import is_run
 
 if TYPE_CHECKING:
-    from semraft.sequence.summary import JobResult
+    from semraft.sequence.jobs.summary import JobResult
 
 MAX_GUESSED_FILES = 2000
 """The number of files of a folder from which the number of jobs is guessed."""
@@ -140,11 +140,11 @@ def predict(
         ray: The address of a Ray cluster that sees the same files, or `auto` for this machine's cluster. Each
             video is a task.
     """
-    with start_early(0 if ray else _guess_jobs(inputs, jobs), "semraft.sequence.parallel"):
+    with start_early(0 if ray else _guess_jobs(inputs, jobs), "semraft.sequence.scheduling.parallel"):
         with fast_imports():
             from semraft.inference.loading import choose_network, describe_network
             from semraft.models.kernel_choice import use_kernels
-            from semraft.sequence.job_options import JobOptions
+            from semraft.sequence.jobs.job_options import JobOptions
             from semraft.sequence.predict_files import run_jobs
 
         if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):

@@ -17,8 +17,8 @@ from semraft.inference.settings import Finish, resolve_finish
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
 from semraft.sample import Estimate, Flow, Image
-from semraft.sequence.outputs import PairOutput, write_files
-from semraft.sequence.overlay import Overlay
+from semraft.sequence.writers.outputs import PairOutput, write_files
+from semraft.sequence.writers.overlay import Overlay
 from semraft.storage.output_folder import OutputFolder, written_before
 
 BOTH_WAYS = formats_that_need("backward")

@@ -1,7 +1,7 @@
 """The files that `semraft predict` can write.
 
 The choices and the help of `--formats`, and the images that are never read as frames, follow from `FORMATS`.
-A new format needs a row here and an entry in `sequence/outputs.py`, or in `sequence/tables.py` for a table.
+A new format needs a row here and an entry in `sequence/writers/outputs.py`, or in `sequence/writers/tables.py` for a table.
 """
 
 from typing import TYPE_CHECKING, Literal, NamedTuple

@@ -21,17 +21,23 @@ from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
 from semraft.report.drive_index import INDEX, find_drives, render_index
-from semraft.sequence.disk import require_space
-from semraft.sequence.identity import identify_network
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.meter import PairBar
+from semraft.sequence.jobs.identity import identify_network
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.resume import remove_ended_journals, remove_workspace
+from semraft.sequence.jobs.summary import JobResult
 from semraft.sequence.options import Intrinsics, PathName
-from semraft.sequence.overlay import Overlay
-from semraft.sequence.parallel import pack_method, predict_at_once, spread_gpus
-from semraft.sequence.recordings import Method, Recording, extent_of, list_recordings, predict_recording
-from semraft.sequence.resume import remove_ended_journals, remove_workspace
-from semraft.sequence.summary import JobResult
-from semraft.sequence.workers import choose_jobs
+from semraft.sequence.scheduling.disk import require_space
+from semraft.sequence.scheduling.meter import PairBar
+from semraft.sequence.scheduling.parallel import pack_method, predict_at_once, spread_gpus
+from semraft.sequence.scheduling.recordings import (
+    Method,
+    Recording,
+    extent_of,
+    list_recordings,
+    predict_recording,
+)
+from semraft.sequence.scheduling.workers import choose_jobs
+from semraft.sequence.writers.overlay import Overlay
 from semraft.storage.atomic import write_text
 from semraft.storage.output_folder import OutputFolder
 

@@ -21,11 +21,11 @@ from semraft.models.network import reference_tensor
 from semraft.notices import warn
 from semraft.objects import AnyObjects, Instances, ObjectOptions, open_objects, to_instances
 from semraft.sample import Image
-from semraft.sequence.clock import Clock, to_stamp
 from semraft.sequence.options import Intrinsics, PathName, StreamOptions
-from semraft.sequence.steps import Steps, discover
-from semraft.sequence.tables import REPEATED, measured_travel
-from semraft.sequence.tasks import Task
+from semraft.sequence.pairs.clock import Clock, to_stamp
+from semraft.sequence.pairs.steps import Steps, discover
+from semraft.sequence.pairs.tasks import Task
+from semraft.sequence.writers.tables import REPEATED, measured_travel
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)

@@ -23,9 +23,9 @@ from semraft.data.files.pictures import read_ids, write_ids, write_mask
 from semraft.data.frames import FramePairs, frame_pairs
 from semraft.data.labels.class_table import COMMON
 from semraft.drive.calibration.camera_file import write_camera
-from semraft.sequence.clips import Clip
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.steps import Steps
+from semraft.sequence.jobs.clips import Clip
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.pairs.steps import Steps
 from semraft.storage.spreadsheet import format_csv
 from tests.unit.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
 

@@ -15,7 +15,7 @@ from semraft.geometry import types
 from semraft.geometry.derived import share, to_gray
 from semraft.geometry.sizes import resize, shrink
 from semraft.scene import matching
-from semraft.sequence import pinhole, steps
+from semraft.sequence.pairs import pinhole, steps
 from tests.unit.sequence.drives import SIZE, drive_pairs, turning_pairs
 
 

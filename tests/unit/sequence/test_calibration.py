@@ -13,9 +13,9 @@ from semraft.cli.main import run
 from semraft.data.frames import FramePair
 from semraft.drive.calibration.camera_file import read_camera
 from semraft.geometry.rectification import Rectifier
-from semraft.sequence import job
-from semraft.sequence.pinhole import Pinhole
-from semraft.sequence.publisher import Publisher
+from semraft.sequence.jobs import job
+from semraft.sequence.jobs.publisher import Publisher
+from semraft.sequence.pairs.pinhole import Pinhole
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.drive.test_speed import film, follow
 from tests.unit.objects.labeling.tiny_models import save_tiny_models

@@ -13,8 +13,8 @@ from semraft.data.describe.folder import describe
 from semraft.data.files.formats import write_flow
 from semraft.data.frames import Cut, frame_pairs, pictures_of, single_frames
 from semraft.data.frames.reading import pairs_at
-from semraft.sequence.clips import Clip, find_recordings, find_videos
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.clips import Clip, find_recordings, find_videos
+from semraft.sequence.jobs.job_options import JobOptions
 from semraft.storage.output_folder import OutputFolder
 from tests.unit.data.frames.clips import FLOW_PX, frame, number_of, write_clip
 from tests.unit.data.frames.test_times import FRAMES, REORDERED, assert_times, write_files

@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.sequence import steps
-from semraft.sequence.tables import TABLES
+from semraft.sequence.pairs import steps
+from semraft.sequence.writers.tables import TABLES
 from tests.unit.drive.test_speed import film
 from tests.unit.sequence.drives import drive_pairs
 from tests.unit.sequence.test_measures import facts_of

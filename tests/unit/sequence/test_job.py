@@ -21,11 +21,14 @@ from semraft.data.files.pictures import read_ids, read_image, write_ids, write_m
 from semraft.data.frames import Cut, pictures_of
 from semraft.notices import SemraftWarning
 from semraft.report.drive_index import read_summary
-from semraft.sequence import identity, outputs, overlay, predict_files, resume, steps, tables
-from semraft.sequence.clips import Clip
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence import predict_files
+from semraft.sequence.jobs import identity, resume
+from semraft.sequence.jobs.clips import Clip
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.publisher import Publisher
 from semraft.sequence.options import StreamOptions
-from semraft.sequence.publisher import Publisher
+from semraft.sequence.pairs import steps
+from semraft.sequence.writers import outputs, overlay, tables
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.records import read_table
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip

@@ -8,8 +8,8 @@ from semraft.drive.objects.motions import ObjectMotion
 from semraft.notices import SemraftWarning
 from semraft.report.drive_index import read_summary
 from semraft.report.drive_log import CAUSES, ROW
-from semraft.sequence import logbook
-from semraft.sequence.trajectory import Waypoint, extend_path
+from semraft.sequence.writers import logbook
+from semraft.sequence.writers.trajectory import Waypoint, extend_path
 from tests.unit.analysis.page import Page
 from tests.unit.data.frames.clips import write_clip
 from tests.unit.sequence.drives import drive_frames

@@ -20,15 +20,15 @@ from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.types import CameraMotion, Hints, Scene
 from semraft.notices import SemraftWarning
 from semraft.sample import Estimate
-from semraft.sequence import steps
 from semraft.sequence.calibration.stated import state_camera
-from semraft.sequence.captions import caption_pair, draw_captions
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.summary import list_outcomes
 from semraft.sequence.options import StreamOptions
-from semraft.sequence.outputs import PairOutput, write_files
-from semraft.sequence.summary import list_outcomes
-from semraft.sequence.tables import TABLES, PairFacts
-from semraft.sequence.trajectory import Waypoint, extend_path
+from semraft.sequence.pairs import steps
+from semraft.sequence.writers.captions import caption_pair, draw_captions
+from semraft.sequence.writers.outputs import PairOutput, write_files
+from semraft.sequence.writers.tables import TABLES, PairFacts
+from semraft.sequence.writers.trajectory import Waypoint, extend_path
 from semraft.storage.records import read_table
 from tests.unit.sequence.drives import drive_frames, turning_pairs, write_folder
 

@@ -21,8 +21,8 @@ from semraft.data.synthetic.world.driving_scene import scene
 from semraft.inference import carried_forward, estimate
 from semraft.models.weights import build_model
 from semraft.sample import Estimate
-from semraft.sequence.contact_sheet import contact_sheet, untrusted
-from semraft.sequence.outputs import undone_refinements
+from semraft.sequence.writers.contact_sheet import contact_sheet, untrusted
+from semraft.sequence.writers.outputs import undone_refinements
 from semraft.storage.output_folder import written_before
 
 

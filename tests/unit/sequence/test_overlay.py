@@ -15,7 +15,7 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_mask
 from semraft.data.frames import Cut, frame_pairs, spread_pairs
 from semraft.models.weights import build_model
-from semraft.sequence.overlay import Overlay
+from semraft.sequence.writers.overlay import Overlay
 
 FRAMES, RATE = 9, 12.0
 

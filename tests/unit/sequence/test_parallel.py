@@ -12,9 +12,9 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.notices import SemraftWarning
-from semraft.sequence import parallel, workers
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.meter import Journal, PairBar
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.scheduling import parallel, workers
+from semraft.sequence.scheduling.meter import Journal, PairBar
 from semraft.storage.output_folder import RECORD
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.sequence.test_job import Shift, contents

@@ -18,7 +18,7 @@ from semraft.data.files.pictures import write_image
 from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.taxonomy import VIPER_CLASSES
 from semraft.export.submission import write_archive
-from semraft.sequence.overlay import Overlay
+from semraft.sequence.writers.overlay import Overlay
 from semraft.storage import atomic
 from semraft.storage.atomic import append_line, atomic_write, write_bytes, write_text
 

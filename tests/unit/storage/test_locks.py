@@ -6,7 +6,7 @@ import pytest
 
 from semraft.notices import SemraftWarning
 from semraft.runs.lock import lock_run
-from semraft.sequence.resume import JobKey, Workspace
+from semraft.sequence.jobs.resume import JobKey, Workspace
 from semraft.storage import atomic, locks
 from semraft.storage.output_folder import RECORD, OutputFolder
 

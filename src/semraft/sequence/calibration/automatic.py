@@ -12,7 +12,7 @@ from semraft.sequence.calibration.footage import Footage
 from semraft.sequence.calibration.lens import Effort, measure_lens
 from semraft.sequence.calibration.scale import measure_cars
 from semraft.sequence.calibration.stated import state_camera
-from semraft.sequence.clips import Clip
+from semraft.sequence.jobs.clips import Clip
 from semraft.sequence.options import StreamOptions
 
 MIN_PAIRS = 10

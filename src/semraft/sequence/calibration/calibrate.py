@@ -21,8 +21,8 @@ from semraft.sequence.calibration.footage import Footage
 from semraft.sequence.calibration.lens import Effort, measure_lens
 from semraft.sequence.calibration.scale import fit_known_speed, measure_cars, measure_speed
 from semraft.sequence.calibration.stated import state_camera
-from semraft.sequence.clips import Clip, find_recordings
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.clips import Clip, find_recordings
+from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.options import Intrinsics, PathName
 
 EFFORT = Effort(scanned=20_000, turns=12)

@@ -9,7 +9,7 @@ from semraft.data.frames import Cut, FramePair, FramePairs
 from semraft.data.frames.reading import pairs_at
 from semraft.drive.camera.repeats import ASSUMED_STEP_S
 from semraft.sample import Image
-from semraft.sequence.clips import Clip
+from semraft.sequence.jobs.clips import Clip
 
 
 class Footage(NamedTuple):

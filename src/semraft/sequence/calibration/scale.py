@@ -15,7 +15,7 @@ from semraft.geometry.types import CameraMotion, Hints
 from semraft.objects import ObjectSource
 from semraft.sample import Mask
 from semraft.sequence.calibration.footage import Footage
-from semraft.sequence.pinhole import Pinhole
+from semraft.sequence.pairs.pinhole import Pinhole
 
 MAX_HEADING_STD = 0.012
 """The horizon is known if the heading has at most this standard deviation, in radians."""

@@ -10,7 +10,7 @@ from semraft.inference.settings import Settings, require_one_of
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
 from semraft.sequence.options import StreamOptions, require_positive
-from semraft.sequence.overlay import choose_codec
+from semraft.sequence.writers.overlay import choose_codec
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)

@@ -17,7 +17,7 @@ from semraft.data.files.pictures import decode, encode
 from semraft.objects import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
-from semraft.sequence.captions import LEGEND_PARTS, Caption, Captions, draw_captions
+from semraft.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, draw_captions
 from semraft.storage.atomic import atomic_path
 
 _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]

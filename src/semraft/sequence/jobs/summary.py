@@ -9,10 +9,10 @@ from semraft.data.frames import FramePairs
 from semraft.data.frames.reading import describe_scene_changes
 from semraft.inference.settings import Settings
 from semraft.notices import option
-from semraft.sequence.overlay import Overlay
-from semraft.sequence.resume import Progress
-from semraft.sequence.tables import PairFacts
-from semraft.sequence.trajectory import GUESSES
+from semraft.sequence.jobs.resume import Progress
+from semraft.sequence.writers.overlay import Overlay
+from semraft.sequence.writers.tables import PairFacts
+from semraft.sequence.writers.trajectory import GUESSES
 
 
 class JobResult(NamedTuple):

@@ -21,7 +21,7 @@ from semraft.notices import warn
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
 from semraft.sample import Estimate, Flow, Mask
-from semraft.sequence.contact_sheet import contact_sheet, untrusted
+from semraft.sequence.writers.contact_sheet import contact_sheet, untrusted
 from semraft.storage.atomic import atomic_write
 
 UNDONE_RESIDUAL = 1.05

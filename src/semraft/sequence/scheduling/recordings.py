@@ -19,13 +19,13 @@ from semraft.engine.worker import WorkerLost
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
-from semraft.sequence.clips import Clip, find_recordings
-from semraft.sequence.disk import Extent, require_space
-from semraft.sequence.identity import NetworkIdentity
-from semraft.sequence.job import Job
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.meter import Meter
-from semraft.sequence.summary import JobResult
+from semraft.sequence.jobs.clips import Clip, find_recordings
+from semraft.sequence.jobs.identity import NetworkIdentity
+from semraft.sequence.jobs.job import Job
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.summary import JobResult
+from semraft.sequence.scheduling.disk import Extent, require_space
+from semraft.sequence.scheduling.meter import Meter
 
 
 class Method(NamedTuple):

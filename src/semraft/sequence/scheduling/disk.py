@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS
 from semraft.notices import inform, option, warn
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.job_options import JobOptions
 from semraft.storage.output_folder import written_before
 
 OVERLAY_BYTES_PER_PIXEL = {".mp4": 0.05, ".webm": 0.05, ".avi": 0.2}

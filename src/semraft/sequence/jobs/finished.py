@@ -13,17 +13,17 @@ import torch
 from semraft.inference.settings import Settings
 from semraft.notices import option
 from semraft.objects import ObjectSource
-from semraft.sequence.clips import Clip
-from semraft.sequence.identity import Description, JobKey, NetworkIdentity, versions_of
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.older_keys import (
+from semraft.sequence.jobs.clips import Clip
+from semraft.sequence.jobs.identity import Description, JobKey, NetworkIdentity, versions_of
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.older_keys import (
     has_key_of_0_3,
     has_network_of_0_4,
     has_options_of_0_4,
     has_outputs_of_0_3,
 )
-from semraft.sequence.overlay import OverlayState
-from semraft.sequence.resume import PROGRESS, SETTINGS, Progress, Workspace
+from semraft.sequence.jobs.resume import PROGRESS, SETTINGS, Progress, Workspace
+from semraft.sequence.writers.overlay import OverlayState
 
 
 @dataclass(frozen=True)

@@ -18,25 +18,25 @@ from semraft.notices import inform, option, warn
 from semraft.objects import ObjectSource, open_objects
 from semraft.sequence.calibration.automatic import find_camera
 from semraft.sequence.calibration.stated import describe_assumed
-from semraft.sequence.clips import Clip
-from semraft.sequence.finished import find_finished
-from semraft.sequence.identity import JobKey, NetworkIdentity, describe_job, report_change
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.meter import Meter
-from semraft.sequence.outputs import PairOutput, undone_refinements, write_files
-from semraft.sequence.publisher import Publisher, Solved, create_overlay, name_tables
-from semraft.sequence.resume import (
+from semraft.sequence.jobs.clips import Clip
+from semraft.sequence.jobs.finished import find_finished
+from semraft.sequence.jobs.identity import JobKey, NetworkIdentity, describe_job, report_change
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.publisher import Publisher, Solved, create_overlay, name_tables
+from semraft.sequence.jobs.resume import (
     JobFolder,
     Progress,
     Workspace,
     find_lost,
     workspace_path,
 )
-from semraft.sequence.steps import Steps, discover
-from semraft.sequence.summary import JobResult, describe_settings
-from semraft.sequence.tables import measured_travel
-from semraft.sequence.tasks import Task
-from semraft.sequence.workers import choose_workers, map_in_order
+from semraft.sequence.jobs.summary import JobResult, describe_settings
+from semraft.sequence.pairs.steps import Steps, discover
+from semraft.sequence.pairs.tasks import Task
+from semraft.sequence.scheduling.meter import Meter
+from semraft.sequence.scheduling.workers import choose_workers, map_in_order
+from semraft.sequence.writers.outputs import PairOutput, undone_refinements, write_files
+from semraft.sequence.writers.tables import measured_travel
 
 
 class Job:

@@ -27,10 +27,12 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, option
 from semraft.plugins.loading import import_plugin
 from semraft.plugins.registry import active_plugins
-from semraft.sequence.identity import JobKey, NetworkIdentity
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.meter import Journal, PairBar
-from semraft.sequence.recordings import (
+from semraft.sequence.jobs.identity import JobKey, NetworkIdentity
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.resume import JOURNALS, Workspace
+from semraft.sequence.jobs.summary import JobResult
+from semraft.sequence.scheduling.meter import Journal, PairBar
+from semraft.sequence.scheduling.recordings import (
     Method,
     Recording,
     failed_result,
@@ -38,9 +40,7 @@ from semraft.sequence.recordings import (
     needs_traceback,
     predict_recording,
 )
-from semraft.sequence.resume import JOURNALS, Workspace
-from semraft.sequence.summary import JobResult
-from semraft.sequence.workers import CORES_PER_JOB
+from semraft.sequence.scheduling.workers import CORES_PER_JOB
 
 WATCH_S = 0.25
 """The journals are read this often."""

@@ -8,7 +8,7 @@ import cv2
 
 from semraft.drive.objects.motions import ObjectMotion
 from semraft.sample import Image
-from semraft.sequence.tables import PairFacts
+from semraft.sequence.writers.tables import PairFacts
 
 SHORT_TIME_S = 4.0
 """A longer time to collision is not shown."""

@@ -15,12 +15,12 @@ import numpy as np
 
 from semraft.notices import inform, option
 from semraft.report.drive_log import ROW
-from semraft.sequence.identity import Description, JobKey, from_array
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.logbook import LOG, Logbook
-from semraft.sequence.overlay import OverlayState, part_path
-from semraft.sequence.tasks import StepsState
-from semraft.sequence.trajectory import Waypoint
+from semraft.sequence.jobs.identity import Description, JobKey, from_array
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.pairs.tasks import StepsState
+from semraft.sequence.writers.logbook import LOG, Logbook
+from semraft.sequence.writers.overlay import OverlayState, part_path
+from semraft.sequence.writers.trajectory import Waypoint
 from semraft.storage.atomic import append_to, open_shared, write_bytes, write_text
 from semraft.storage.hashes import digest_files
 from semraft.storage.locks import NO_LOCKS, is_held, lock_file

@@ -16,7 +16,7 @@ from semraft.geometry.types import Scene
 from semraft.inference.settings import Settings
 from semraft.objects import FIRST_DISCOVERED_ID, Instances, Tracker
 from semraft.objects.traffic import KeyFrames
-from semraft.sequence.pinhole import Pinhole
+from semraft.sequence.pairs.pinhole import Pinhole
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,8 @@ from semraft.geometry.sizes import resize
 from semraft.report.drive_log import CAUSES, ROW, Encounter, printable
 from semraft.report.drive_page import write_drive_page
 from semraft.sample import Image
-from semraft.sequence.tables import PairFacts
-from semraft.sequence.trajectory import Waypoint
+from semraft.sequence.writers.tables import PairFacts
+from semraft.sequence.writers.trajectory import Waypoint
 
 LOG = "log"
 """The file of the rows in a job's workspace."""

@@ -21,8 +21,8 @@ from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, warn
 from semraft.objects import ObjectSource
 from semraft.objects.file_source import FileSource
-from semraft.sequence.clips import Clip
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.clips import Clip
+from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.options import StreamOptions
 from semraft.storage.hashes import digest_files
 

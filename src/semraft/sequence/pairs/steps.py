@@ -41,8 +41,8 @@ from semraft.sample import Estimate, Image, Mask, required
 from semraft.scene.bars import find_picture
 from semraft.sequence.calibration.stated import state_camera
 from semraft.sequence.options import StreamOptions
-from semraft.sequence.pinhole import Pinhole
-from semraft.sequence.tasks import Handover, Rectified, StepsState, Task
+from semraft.sequence.pairs.pinhole import Pinhole
+from semraft.sequence.pairs.tasks import Handover, Rectified, StepsState, Task
 
 LARGE_PIXELS = 4_000_000
 """Frames with more pixels get a notice that names the option for the working size."""

@@ -14,9 +14,9 @@ from typing import Any
 from semraft.inference.settings import Settings
 from semraft.objects import ObjectOptions, ObjectSource
 from semraft.objects.file_source import FileSource
-from semraft.sequence.clips import Clip
-from semraft.sequence.identity import Description, JobKey, NetworkIdentity, digest
-from semraft.sequence.job_options import JobOptions
+from semraft.sequence.jobs.clips import Clip
+from semraft.sequence.jobs.identity import Description, JobKey, NetworkIdentity, digest
+from semraft.sequence.jobs.job_options import JobOptions
 from semraft.storage.hashes import hash_file
 
 _BOTH_SOURCES = {

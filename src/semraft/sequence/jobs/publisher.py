@@ -16,24 +16,24 @@ from semraft.report.drive_log import ROW
 from semraft.sample import Estimate
 from semraft.sequence.calibration.automatic import is_calibrated
 from semraft.sequence.calibration.stated import describe_assumed
-from semraft.sequence.captions import Captions, caption_pair
-from semraft.sequence.clips import Clip
-from semraft.sequence.identity import Description
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
-from semraft.sequence.outputs import Undone
-from semraft.sequence.overlay import Overlay, OverlayParts, OverlayState
-from semraft.sequence.resume import (
+from semraft.sequence.jobs.clips import Clip
+from semraft.sequence.jobs.identity import Description
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.resume import (
     JobFolder,
     Progress,
     Workspace,
     write_description,
 )
-from semraft.sequence.steps import Steps
-from semraft.sequence.summary import describe_outcomes, list_outcomes
-from semraft.sequence.tables import TABLES, PairFacts
-from semraft.sequence.tasks import Task
-from semraft.sequence.trajectory import Waypoint, extend_path
+from semraft.sequence.jobs.summary import describe_outcomes, list_outcomes
+from semraft.sequence.pairs.steps import Steps
+from semraft.sequence.pairs.tasks import Task
+from semraft.sequence.writers.captions import Captions, caption_pair
+from semraft.sequence.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
+from semraft.sequence.writers.outputs import Undone
+from semraft.sequence.writers.overlay import Overlay, OverlayParts, OverlayState
+from semraft.sequence.writers.tables import TABLES, PairFacts
+from semraft.sequence.writers.trajectory import Waypoint, extend_path
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
 

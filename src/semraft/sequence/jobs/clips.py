@@ -23,8 +23,8 @@ from semraft.geometry.sizes import reduced_size, resize
 from semraft.notices import inform, option, warn
 from semraft.objects import InputFrames
 from semraft.scene.dense import opencv_flow
-from semraft.sequence.job_options import JobOptions
-from semraft.sequence.overlay import choose_scale, is_overlay
+from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.writers.overlay import choose_scale, is_overlay
 from semraft.storage.hashes import digest_files
 
 SCALE_PAIRS = 7

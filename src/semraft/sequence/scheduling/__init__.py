@@ -1,0 +1,1 @@
+"""The distribution of several jobs over cores, GPUs and disk space."""

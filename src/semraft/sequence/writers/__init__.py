@@ -1,0 +1,1 @@
+"""The files that a job writes: flow, images, videos, tables and trajectories."""
