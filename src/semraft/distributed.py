@@ -52,8 +52,6 @@ class Processes:
         """Whether this process writes the run's files."""
         return self.rank == 0
 
-    leads = is_main  # Name of release 0.1.0.
-
 
 def join_processes(device: torch.device) -> Processes:
     """Join the process group that torchrun has started, or run as a single process without torchrun.

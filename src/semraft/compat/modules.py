@@ -15,7 +15,7 @@ from pkgutil import resolve_name
 from types import CodeType, ModuleType
 from typing import Any, cast
 
-from semraft.compat.table import MOVED_MODULES, OLD_NAMES
+from semraft.compat.table import MOVED_MODULES, OLD_MEMBERS, OLD_NAMES
 
 
 def current_path(path: str) -> str:
@@ -30,7 +30,7 @@ def current_path(path: str) -> str:
 @cache
 def _old_names() -> dict[str, dict[str, str]]:
     """Return the old names by the current path of their module. A moved submodule is one of its package's."""
-    names: dict[str, dict[str, str]] = {}
+    names: dict[str, dict[str, str]] = {path: {} for path in OLD_MEMBERS}
     for path in MOVED_MODULES:
         package, _, name = path.rpartition(".")
         names.setdefault(current_path(package), {})[name] = path
@@ -69,6 +69,10 @@ class _OldNamesLoader(Loader):
         if self.loader is not None:
             cast(ModuleSpec, module.__spec__).loader = module.__loader__ = self.loader
             self.loader.exec_module(module)
+        for old, new in OLD_MEMBERS.get(module.__name__, {}).items():
+            class_name, member = old.split(".")
+            owner = getattr(module, class_name)
+            setattr(owner, member, getattr(owner, new))
         if "__all__" in vars(module):
             module.__all__.extend(_star_names(module))
         vars(module).setdefault("__getattr__", partial(_old_attribute, module))

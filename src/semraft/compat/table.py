@@ -80,7 +80,11 @@ MOVED_MODULES: dict[str, str] = {
 
 OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.analysis.conclusion": {"FEWEST_SEEDS": "MIN_SEEDS"},
-    "semraft.analysis.statistics": {"FEWEST_SCENES": "MIN_SCENES", "MOST_SEEDS": "MAX_SEEDS"},
+    "semraft.analysis.statistics": {
+        "FEWEST_SCENES": "MIN_SCENES",
+        "MOST_SEEDS": "MAX_SEEDS",
+        "Estimate": "IntervalEstimate",
+    },
     "semraft.cli": {
         "run": "semraft.cli.main:run",
         "COMMANDS": "semraft.cli.main:COMMANDS",
@@ -132,9 +136,10 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "CLEAR_RATIO": "semraft.compat.retired:CLEAR_RATIO",
     },
     "semraft.data.labels.taxonomy": {"SKY": "semraft.ops.classes:SKY"},
+    "semraft.data.synthetic.shapes.layered_scene": {"Scene": "LayeredScene"},
     "semraft.data.synthetic.shapes.palettes": {"lit": "apply_light"},
-    "semraft.data.synthetic.world.bodies": {"dimmed": "scale_color"},
-    "semraft.data.synthetic.world.geometry": {"View": "Projection"},
+    "semraft.data.synthetic.world.bodies": {"dimmed": "scale_color", "Scene": "SceneBuilder"},
+    "semraft.data.synthetic.world.geometry": {"View": "Projection", "Camera": "RenderCamera"},
     "semraft.data.synthetic.world.layout": {"after": "rescale_motion"},
     "semraft.diagnosis.evidence": {
         "around": "medians_around",
@@ -192,6 +197,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "quickest": "stack_unless_cpu",
         "in_turn": "iterate_flows",
     },
+    "semraft.losses.shares": {"measure_shares": "semraft.compat.training:measure_shares"},
     "semraft.models.correlation": {"averaged": "pool_pyramid"},
     "semraft.models.encoder": {"convolved": "conv_norm_relu"},
     "semraft.models.memory": {"recomputed": "maybe_checkpoint", "Again": "RecomputeMode"},
@@ -252,9 +258,26 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     },
     "semraft.training.session": {"MOST_IDLE_STEPS": "MAX_IDLE_STEPS"},
     "semraft.training.state": {"numbered": "checkpoint_name"},
+    "semraft.training.step": {
+        "backward": "semraft.compat.training:backward",
+        "measure_due_shares": "semraft.compat.training:measure_due_shares",
+        "NoShare": "semraft.training.gradient_sums:NoShare",
+        "clip": "semraft.training.gradient_sums:clip",
+        "zero_gradient_for_idle_heads": "semraft.training.gradient_sums:zero_gradient_for_idle_heads",
+    },
 }
 """Maps a module to its names in earlier releases, and each name to its replacement.
 
 A replacement is a name in the same module, `module:name`, or a module. Code without a replacement is kept in
-`compat.retired`. The key may be an old path of the module, or a path that exists only through this table.
+this package. The key may be an old path of the module, or a path that exists only through this table.
 """
+
+OLD_MEMBERS: dict[str, dict[str, str]] = {
+    "semraft.distributed": {"Processes.leads": "is_main"},
+    "semraft.models.raft": {"RAFT.head_parameters": "optional_parameters"},
+    "semraft.training.session": {
+        "Session.went_back": "roll_back_if_needed",
+        "Session.save_on_the_way_out": "save_on_exit",
+    },
+}
+"""Maps the current path of a module to the old methods and properties of its classes, with their new names."""

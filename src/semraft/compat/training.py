@@ -1,0 +1,48 @@
+"""The training functions of release 0.1.0, which take the losses of an undivided batch.
+
+Training does not call them. Its backward pass is in `training/gradient_sums.py`.
+"""
+
+from collections.abc import Sequence
+
+from torch import nn
+
+from semraft.config import LossConfig, RunConfig
+from semraft.losses.gradient_surgery import StepGradients
+from semraft.losses.objective import Objective, TermWeights
+from semraft.losses.shares import share_gradients, update_shares
+from semraft.training.gradient_sums import GradientSums
+from semraft.training.state import TrainingState
+
+
+def measure_shares(
+    weights: TermWeights,
+    losses: Objective,
+    parameters: Sequence[nn.Parameter],
+    config: LossConfig,
+    step: int,
+    loss_scale: float,
+) -> dict[str, float]:
+    """Measure the terms that are scheduled for `step` on an undivided batch. See `update_shares`."""
+    return update_shares(weights, share_gradients(losses, parameters, config, step, loss_scale), config, step)
+
+
+def measure_due_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
+    """Measure the gradient-norm ratios of the terms that are scheduled for this step."""
+    sums = GradientSums(state, config, weights={}, separate_terms=False)
+    sums.add_shares(losses)
+    return sums.finish_shares()
+
+
+def backward(
+    losses: Objective,
+    weights: dict[str, float],
+    state: TrainingState,
+    config: RunConfig,
+    separate_terms: bool,
+) -> StepGradients:
+    """Compute and clip the gradients of all trainable parameters, and return the per-loss components."""
+    sums = GradientSums(state, config, weights, separate_terms)
+    state.optimizer.zero_grad(set_to_none=True)
+    sums.backward(losses)
+    return sums.finish()
