@@ -12,6 +12,8 @@ import pytest
 
 import semraft
 from tests.helpers import PATIENCE_S
+from tests.releases.documented import stable_table, value_of
+from tests.releases.history import ROOT
 
 SOURCE = Path(semraft.__file__).parent
 MODULES = {
@@ -42,6 +44,8 @@ LAYERS = [
     ["cli"],
 ]
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
+UPWARD_IMPORTS = {("semraft.sequence.jobs.finished", "semraft.compat.job_keys")}
+"""The only exception: a job recognizes the results of old releases by the keys that `compat` computes."""
 READS_FILES_ONLY = {
     "analysis": {"analysis", "config", "metrics", "runs", "storage"},
     "report": {"report", "analysis", "diagnosis", "config", "data", "metrics", "ops", "runs", "storage"},
@@ -82,13 +86,39 @@ def imports_of(file: Path) -> set[str]:
     return {name for name in names if name.startswith("semraft.")}
 
 
-@pytest.mark.parametrize("module", [name for name in MODULES if name not in ("semraft", "semraft.__main__")])
-def test_imports_go_down(module: str) -> None:
-    package, imported = package_of(module), imports_of(MODULES[module])
+def forbidden_imports(module: str) -> set[str]:
+    """Return the imports of a module that do not go down, or that use the path of an earlier release."""
+    package = package_of(module)
     layer = next(index for index, packages in enumerate(LAYERS) if package in packages)
     below = {name for packages in LAYERS[:layer] for name in packages} | {package}
-    assert imported <= MODULES.keys()
-    assert {package_of(name) for name in imported} <= READS_FILES_ONLY.get(package, below) | {"notices"}
+    allowed = READS_FILES_ONLY.get(package, below) | {"notices"}
+    imported = imports_of(MODULES[module])
+    return {name for name in imported if name not in MODULES or package_of(name) not in allowed}
+
+
+def test_imports_go_down() -> None:
+    modules = MODULES.keys() - {"semraft", "semraft.__main__"}
+    found = {(module, name) for module in modules for name in forbidden_imports(module)}
+    assert found - UPWARD_IMPORTS == set()
+
+
+def test_no_internal_class_has_a_public_name() -> None:
+    public = {path.rpartition(".")[2]: value_of(path) for path in stable_table(ROOT)}
+    namesakes = [
+        f"{module}.{name}"
+        for module, file in MODULES.items()
+        for name in re.findall(r"(?m)^ *class (\w+)[(:]", file.read_text())
+        if name in public and getattr(public[name], "__module__", "") != module
+    ]
+    assert namesakes == []
+
+
+def test_type_checkers_see_every_public_name_and_no_other() -> None:
+    body = ast.parse(MODULES["semraft"].read_text()).body
+    blocks = {ast.unparse(node.test): node.body for node in body if isinstance(node, ast.If)}
+    exported = {alias.asname: node.module for node in blocks["TYPE_CHECKING"] for alias in node.names}
+    assert exported == semraft._HOMES | {"losses": "semraft", "metrics": "semraft"}
+    assert "__getattr__" not in [node.name for node in body if isinstance(node, ast.FunctionDef)]
 
 
 def nodes_outside(modules: tuple[str, ...], pattern: str) -> list[tuple[str, ast.AST]]:

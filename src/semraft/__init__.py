@@ -1,13 +1,52 @@
 """RAFT optical flow that knows the objects, for driving video."""
 
 from importlib import import_module
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from semraft.compat.modules import install_finder
 
+if TYPE_CHECKING:
+    from semraft import losses as losses
+    from semraft import metrics as metrics
+    from semraft.adaptation.adapt import adapt as adapt
+    from semraft.api import evaluate as evaluate
+    from semraft.api import open_dataset as open_dataset
+    from semraft.api import train as train
+    from semraft.config.label_models import ObjectOptions as ObjectOptions
+    from semraft.data.files.formats import read_flow as read_flow
+    from semraft.data.files.formats import write_flow as write_flow
+    from semraft.data.files.pictures import read_image as read_image
+    from semraft.data.lidar import lidar_flow as lidar_flow
+    from semraft.data.torch_data import Augment as Augment
+    from semraft.data.torch_data import collate as collate
+    from semraft.geometry.camera import Camera as Camera
+    from semraft.geometry.types import Scene as Scene
+    from semraft.geometry.types import SceneOptions as SceneOptions
+    from semraft.inference import estimate_scene as estimate_scene
+    from semraft.inference import load as load
+    from semraft.inference import predict as predict
+    from semraft.inference import refine_flow as refine_flow
+    from semraft.inference.label import label as label
+    from semraft.losses.auxiliary_term import Term as Term
+    from semraft.metrics import evaluate_flow as evaluate_flow
+    from semraft.models.raft import raft_large as raft_large
+    from semraft.models.raft import raft_small as raft_small
+    from semraft.models.raft import raft_tiny as raft_tiny
+    from semraft.notices import SemraftWarning as SemraftWarning
+    from semraft.objects import Instances as Instances
+    from semraft.ops.user_arrays import flow_to_image as flow_to_image
+    from semraft.ops.user_arrays import warp as warp
+    from semraft.sample import FlowDataset as FlowDataset
+    from semraft.sample import FlowSample as FlowSample
+    from semraft.sample import Pair as Pair
+    from semraft.sample import Prediction as Prediction
+    from semraft.sequence.calibration.calibrate import calibrate as calibrate
+    from semraft.sequence.predict_files import predict_files as predict_files
+    from semraft.sequence.stream import Stream as Stream
+
 install_finder()
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",
@@ -47,18 +86,18 @@ _HOMES = {
     "write_flow": "semraft.data.files.formats",
 }
 """The module of each public name. Names are imported on first use, because importing torch takes seconds and
-`semraft --help` must be fast."""
+`semraft --help` must be fast. The imports above give the same names to editors and type checkers."""
 
-__all__ = ["__version__", *_HOMES]
+# A type checker cannot evaluate this `__all__`, and would accept any name if it saw `__getattr__`.
+if not TYPE_CHECKING:
+    __all__ = ["__version__", *_HOMES]
 
+    def __getattr__(name: str) -> Any:
+        if name in ("losses", "metrics"):
+            return import_module(f"semraft.{name}")
+        if name not in _HOMES:
+            raise AttributeError(f"module 'semraft' has no attribute {name!r}")
+        return getattr(import_module(_HOMES[name]), name)
 
-def __getattr__(name: str) -> Any:
-    if name in ("losses", "metrics"):
-        return import_module(f"semraft.{name}")
-    if name not in _HOMES:
-        raise AttributeError(f"module 'semraft' has no attribute {name!r}")
-    return getattr(import_module(_HOMES[name]), name)
-
-
-def __dir__() -> list[str]:
-    return sorted([*__all__, "losses", "metrics"])
+    def __dir__() -> list[str]:
+        return sorted([*__all__, "losses", "metrics"])
