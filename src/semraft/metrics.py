@@ -51,21 +51,36 @@ METRICS: dict[str, Metric] = {
     "wauc": Metric("100 sum_i w_i mean(e <= i/20 px) / sum_i w_i, w_i = (101 - i)/100", "0..100", "higher"),
     "wauc_image_mean": Metric("mean over pairs of the pair's wauc", "0..100", "higher"),
     "flow_px": Metric("mean length of the predicted flow, where there is no ground truth", "px", "neither"),
-    "miou_pct": Metric(
-        "mean of iou_pct over the classes that are labeled or predicted", "per cent", "higher"
-    ),
+    "miou_pct": Metric("mean of iou_pct over the classes in the ground truth", "per cent", "higher"),
     "iou_pct": Metric(
-        "intersection over union of the predicted and the labeled class, in both frames",
+        "intersection over union of the predicted and the labeled class, in all labeled frames",
         "per cent",
         "higher",
     ),
     "temporal_consistency_pct": Metric(
-        "visible pixels with the same predicted class at their ground-truth target / visible pixels",
+        "visible pixels with the same predicted class at their match / visible pixels; the match follows "
+        "the ground-truth flow, or the predicted flow in a pair without ground truth",
+        "per cent",
+        "higher",
+    ),
+    "covered_precision_pct": Metric(
+        "mean over pairs of TP / (TP + FP) of covered pixels, on valid pixels that stay inside the frame",
+        "per cent",
+        "higher",
+    ),
+    "covered_recall_pct": Metric(
+        "mean over pairs of TP / (TP + FN) of covered pixels, on valid pixels that stay inside the frame",
+        "per cent",
+        "higher",
+    ),
+    "covered_f1_pct": Metric(
+        "mean over pairs of the F1 of covered pixels, on valid pixels that stay inside the frame",
         "per cent",
         "higher",
     ),
     "occlusion_f1_pct": Metric(
-        "2 TP / (2 TP + FP + FN) of predicted occlusion; for one kind, over that kind and visible pixels",
+        "2 TP / (2 TP + FP + FN) of predicted occlusion, including pixels that leave the frame; for one "
+        "kind, over that kind and visible pixels",
         "per cent",
         "higher",
     ),
@@ -74,7 +89,12 @@ METRICS: dict[str, Metric] = {
 }
 """The definition of each metric by its name without a stratum, in the order of the printed tables."""
 
-OF_HEADS = ("miou_pct", "temporal_consistency_pct", "occlusion_f1_pct")
+MIOU = "miou_pct"
+CONSISTENCY = "temporal_consistency_pct"
+COVERED_F1 = "covered_f1_pct"
+COVERED = ("covered_precision_pct", "covered_recall_pct", COVERED_F1)
+"""The main scores of an occlusion head. They exclude the pixels that leave the frame, which are easy."""
+OF_HEADS = (MIOU, CONSISTENCY, *COVERED, "occlusion_f1_pct")
 """The metrics that score a network's heads."""
 
 BY_LABELS = "occlusion_f1_pct_by_labels"
@@ -276,13 +296,16 @@ Ratio = tuple[float, float]
 
 
 def label_overlap(predicted: Labels, labels: Labels, class_names: Sequence[str]) -> dict[str, Ratio]:
-    """Compute `iou_pct` of each class as a ratio. Pixels with a label beyond `class_names` are ignored."""
+    """Compute `iou_pct` of each class as a ratio.
+
+    A pixel whose label is beyond `class_names` is ignored. A prediction beyond them counts as wrong.
+    """
     size = len(class_names)
     known = labels < size
-    pairs = np.bincount(labels[known].astype(np.intp) * size + predicted[known], minlength=size**2)
-    table = pairs.reshape(size, size)
+    cells = labels[known].astype(np.intp) * (size + 1) + np.minimum(predicted[known], size)
+    table = np.bincount(cells, minlength=size * (size + 1)).reshape(size, size + 1)
     both = table.diagonal()
-    either = table.sum(axis=0) + table.sum(axis=1) - both
+    either = table.sum(axis=0)[:size] + table.sum(axis=1) - both
     return {
         metric_name("iou_pct", name): (float(below), 100 * float(above))
         for name, below, above in zip(class_names, either, both, strict=True)
@@ -324,6 +347,19 @@ def occlusion_overlap(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mas
         wrong = float((predicted & ~occluded).sum() + (pixels & ~predicted).sum())
         found[metric_name("occlusion_f1_pct", kind)] = hits + wrong, 100 * hits
     return found
+
+
+def covered_scores(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mask) -> dict[str, Ratio]:
+    """Compute the scores in COVERED for one pair, as ratios that pool to the mean over pairs.
+
+    A score of 0 / 0 is left out, such as the recall of a pair without covered pixels.
+    """
+    inside = valid & ~leaves_frame(flow_gt)
+    marked = int((predicted & inside).sum())
+    covered = int((occluded & inside).sum())
+    hits = int((predicted & occluded & inside).sum())
+    totals = marked, covered, (marked + covered) / 2
+    return {name: (1.0, 100 * hits / total) for name, total in zip(COVERED, totals, strict=True) if total}
 
 
 def leaves_frame(flow: Flow) -> Mask:

@@ -22,6 +22,7 @@ from semraft.cli.options import (
     print_table,
     require_writable,
 )
+from semraft.config.data import Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 
 
@@ -30,7 +31,7 @@ def evaluate(
     /,
     dataset: DatasetName,
     root: str = "",
-    split: Literal["train", "val"] = "val",
+    split: Split = "val",
     pairs: int | None = None,
     num_updates: NumUpdates = None,
     start: Literal["as-validated", "zero", "coarse"] = "as-validated",
@@ -65,7 +66,7 @@ def evaluate(
         checkpoints: Weights (a name, a file, a run folder for its last checkpoint, or a plugin's pretrained
             network), or the baselines zero, constant, farneback and dis.
         root: The folder of the dataset.
-        split: The split to score.
+        split: The split to score. Only camvid has `test`.
         pairs: Score a fixed random subset of this many pairs. Default: all pairs.
         start: The initial flow. coarse starts from the flow of the frames at half their size. Default: the
             value stored with the weights.

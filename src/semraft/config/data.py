@@ -21,11 +21,15 @@ IdTable = Literal[
     "bdd100k",
     "bdd100k-panoptic",
     "common-ids",
+    "camvid",
 ]
 ID_TABLES: tuple[IdTable, ...] = get_args(IdTable)
 """Names of the public tables of label ids. `semraft.data.labels.taxonomy` holds their classes."""
 FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "relative", "grid-sample"]
 """Names of the encodings of flow files. `semraft.data.files.flow_units` converts them to pixels."""
+
+Split = Literal["train", "val", "test"]
+"""The splits of a dataset. Only CamVid has a `test` split with ground truth."""
 
 SAME_FOLDER = {
     "kitti-raw": "kitti-raw-moving",
@@ -90,11 +94,15 @@ class AugmentConfig:
     """Probability of filling one or two boxes in frame 2 with its mean color."""
     eraser_size_px: tuple[int, int] = (50, 100)
     """Minimum and maximum side of an erased box, in pixels."""
+    still_motion_px: float = 0.0
+    """Maximum motion of a simulated camera, in pixels, which gives each still image a second frame for the
+    temporal loss. It needs --model.freeze flow."""
 
     def __post_init__(self) -> None:
         often = [field.name for field in fields(self) if field.name.endswith("_probability")]
         require_range(self, "data.augment.", 0, 1, "hue_turns", *often)
         require_range(self, "data.augment.", 0, math.inf, "brightness", "contrast", "saturation")
+        require_range(self, "data.augment.", 0, math.inf, "still_motion_px")
         require_range(self, "data.augment.", 1, math.inf, "eraser_size_px")
         require_range(self, "data.augment.", -4, 4, "min_log2_scale", "max_log2_scale", "max_log2_stretch")
         for least, most in ((self.min_log2_scale, self.max_log2_scale), self.eraser_size_px):
@@ -166,9 +174,9 @@ class DataConfig:
     value applies to all training datasets, or per dataset: `kitti=0.2,viper=held-out.txt`."""
     label_table: str = ""
     """Label table of the label files: `label-ids` or `train-ids` (Cityscapes), `viper-ids`, `carla-0.9.13`,
-    `carla-0.9.14`, `synthia`, `synthia-seqs`, `bdd100k`, `bdd100k-panoptic` or `common-ids`. Give one table
-    for all datasets, or one per dataset (`kitti=train-ids`). By default each dataset uses its standard table,
-    and a run stops if the files clearly hold the ids of another table."""
+    `carla-0.9.14`, `synthia`, `synthia-seqs`, `bdd100k`, `bdd100k-panoptic`, `camvid` or `common-ids`. Give
+    one table for all datasets, or one per dataset (`kitti=train-ids`). By default each dataset uses its
+    standard table, and a run stops if the files clearly hold the ids of another table."""
     train_pairs: int | None = None
     """Train on only this many pairs of each dataset, chosen by `draw_seed`, for example to test
     overfitting."""

@@ -11,6 +11,7 @@ from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
 from semraft.data import torch_data as torch_data  # This import lets DataLoader collate samples.
 from semraft.data.datasets import (
+    camvid,
     flying_chairs,
     flying_things,
     flying_things_subset,
@@ -55,6 +56,7 @@ _ON_DISK: dict[str, Callable[..., FlowDataset]] = {
     "sintel-final": sintel.index_final,
     "hd1k": hd1k.index,
     "spring": spring.index,
+    "camvid": camvid.index,
     "files": own_files.index,
 }
 DATASETS: dict[str, Callable[..., FlowDataset]] = {
@@ -66,8 +68,10 @@ DATASETS: dict[str, Callable[..., FlowDataset]] = {
 configuration and the split. The first line of its docstring describes the dataset in listings."""
 
 
-WITH_IDS = ("viper", "kitti", "kitti-2012", "files")
+WITH_IDS = ("viper", "kitti", "kitti-2012", "camvid", "files")
 """The datasets whose label files hold ids that can follow one of several label tables."""
+WITH_TEST_SPLIT = ("camvid",)
+"""The datasets whose `test` split has public ground truth."""
 MADE = ("world", "shapes")
 """The synthetic datasets. They have no files, and render a scene when it is read."""
 
@@ -91,10 +95,11 @@ def open_dataset(
     label_table: IdTable | None = None,
     may_be_empty: bool = False,
 ) -> FlowDataset:
-    """Index the split `train` or `val` of a dataset. The files of the returned pairs exist and are not empty.
+    """Index a split of a dataset. The files of the returned pairs exist and are not empty.
 
     Args:
         root: The folder of the dataset. `world` and `shapes` need none.
+        split: `train` or `val`, or `test` for the datasets in WITH_TEST_SPLIT.
         world: The configuration of `world`.
         shapes: The configuration of `shapes`. Default: `ShapesConfig()`.
         label_table: The table of the ids in the label files, if it is not the dataset's usual one.
@@ -108,8 +113,9 @@ def open_dataset(
         return replace(dataset, name=name)
     if name not in DATASETS:
         raise ValueError(describe_missing("dataset", name, (), list(DATASETS)))
-    if split not in ("train", "val"):
-        raise ValueError(f"split: expected 'train' or 'val', got {split!r}")
+    splits = ("train", "val", "test") if name in WITH_TEST_SPLIT else ("train", "val")
+    if split not in splits:
+        raise ValueError(f"split: expected {' or '.join(map(repr, splits))}, got {split!r} for {name}")
     index = DATASETS[name]
     if name in MADE:
         return index(world if name == "world" else shapes or ShapesConfig(), split)

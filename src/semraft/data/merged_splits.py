@@ -15,6 +15,7 @@ def merge_splits(train: FlowDataset, val: FlowDataset) -> FlowDataset:
         return train
     ids = frozenset(pair.id for pair in added)
     changes: dict[str, Any] = {"problems": (*train.problems, *val.problems)}
+    changes["stills"] = train.stills and val.stills
     for name in ("read", "read_window", "origin"):
         functions = getattr(train, name), getattr(val, name)
         changes[name] = partial(_call_by_split, functions, ids) if all(functions) else None

@@ -16,21 +16,16 @@ import numpy as np
 import torch
 from tqdm import tqdm
 
-from semraft.data.labels.taxonomy import CLASSES
+from semraft.evaluation.head_scores import CLASS_NAMES, HeadScores, score_heads, with_mean_iou
 from semraft.evaluation.photometric import photometric_error
 from semraft.metrics import (
     ALL,
-    BY_LABELS,
+    COVERED,
     Ratio,
     Record,
     endpoint_error,
-    label_consistency,
-    label_overlap,
-    mean_over_classes,
     measure,
     metric_name,
-    occlusion_by_labels,
-    occlusion_overlap,
     pair_metrics,
     pixels_name,
     pool,
@@ -52,6 +47,7 @@ from semraft.sample import (
     Problem,
     WrongSize,
 )
+from semraft.sample.datasets import is_still
 from semraft.storage.atomic import json_ready, write_text
 from semraft.storage.spreadsheet import format_csv
 
@@ -62,7 +58,6 @@ optional. It returns an `Estimate` if the outputs of heads are to be scored too.
 BOUNDARY_PX = 5
 """The largest distance from a label boundary that belongs to the stratum `boundary`, in pixels."""
 
-_CLASS_NAMES = tuple(entry.name for entry in CLASSES)
 MAX_THREADS = 8
 """The limit on reader threads and on scorer threads. A 1080p pair with all maps takes about 100 MB."""
 
@@ -106,6 +101,13 @@ class Evaluation:
     """The settings that replaced the stored ones because several networks were compared, or else empty."""
     unrefined: tuple[str, ...] = ()
     """The ids of the pairs that the finish `rigid` left unchanged, because they show no rigid scene."""
+    max_side: int | None = None
+    """The limit on the longer side of the images that the network saw, in pixels, or None for no limit."""
+    stills: int = 0
+    """The number of rows in `per_sample` that are still images, which score only a decoder."""
+    substitutes: tuple[str, ...] = ()
+    """What replaced missing ground truth in the scores of the heads: `covered_from_flow` for occlusion masks
+    that were derived from the flow, and `consistency_along_prediction` for the predicted flow."""
 
     def to_json(self) -> dict[str, Any]:
         """Convert everything except the rows to JSON values. NaN and Inf become null; see `non_finite`."""
@@ -121,7 +123,15 @@ class Evaluation:
             "metrics": json_ready(self.metrics),
             "skipped": [{**problem._asdict(), "path": str(problem.path)} for problem in self.skipped],
             "derived": list(self.derived),
+            "max_side": self.max_side,
+            "stills": self.stills,
+            "substitutes": list(self.substitutes),
         }
+
+
+def pair_rows(evaluations: Mapping[str, Evaluation]) -> list[dict[str, Any]]:
+    """Return the rows of all pairs, each with the key of its evaluation as `split`."""
+    return [{"split": split, **row} for split, scored in evaluations.items() for row in scored.per_sample]
 
 
 def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
@@ -130,12 +140,13 @@ def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
     The columns are split, id, scene, the metrics over all pixels, the metrics of each stratum, and the pixel
     counts behind the scores of heads. A cell is empty if the pair has no pixel in that stratum.
     """
-    rows = [{"split": split, **row} for split, scored in evaluations.items() for row in scored.per_sample]
+    rows = pair_rows(evaluations)
     found = {name for row in rows for name in row}
     # The pooled metrics contain every name of the rows, in an order that does not depend on the pairs.
     ordered = dict.fromkeys(name for scored in evaluations.values() for name in scored.metrics)
     columns = ["split", "id", "scene", *(name for name in ordered if name in found)]
     columns += sorted(found.difference(columns))
+    columns.sort(key=lambda name: name.endswith(COVERED))  # The columns of earlier releases keep their place.
     cells = ([row.get(name, "") for name in columns] for row in rows)
     write_text(path, format_csv([columns, *cells], line_end="\r\n"))
 
@@ -220,7 +231,8 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         )
     valid_pixels = sum(score.record[ALL].valid for score in scores) or math.nan
     errors = [score.photometric_errors for score in scores if score.photometric_errors is not None]
-    of_flow, of_zero = (math.fsum(pair[at] for pair in errors) / len(scores) for at in (0, 1))
+    of_flow, of_zero = (math.fsum(pair[at] for pair in errors) / max(1, len(errors)) for at in (0, 1))
+    stills = sum(score.is_still for score in scores)
     return Evaluation(
         dataset=dataset.name,
         split=dataset.split,
@@ -229,7 +241,9 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         skipped=skipped,
         derived=("occluded", "visible") if any(score.occlusion_derived for score in scores) else (),
         zero_flow_epe=math.fsum(score.zero_flow_error_px for score in scores) / valid_pixels,
-        photometric_errors=(of_flow, of_zero) if len(errors) == len(scores) else None,
+        photometric_errors=(of_flow, of_zero) if errors and len(errors) + stills == len(scores) else None,
+        stills=stills,
+        substitutes=tuple(sorted({name for score in scores for name in score.heads.substitutes})),
     )
 
 
@@ -281,33 +295,8 @@ class _Score(NamedTuple):
     zero_flow_error_px: float
     photometric_errors: tuple[float, float] | None
     """The errors of the prediction and of zero flow, for a pair without ground truth."""
-
-
-def head_scores(sample: FlowSample, found: Estimate, masks: Mapping[str, Mask]) -> dict[str, Ratio]:
-    """Score the heads for which the sample has ground truth.
-
-    Without ground-truth occlusion or backward flow, the labels reveal part of the occlusion. An occlusion
-    head's score against this part has a name of its own.
-    """
-    scores: dict[str, Ratio] = {}
-    frames = ((found.labels1, sample.labels1), (found.labels2, sample.labels2))
-    if known := [(own, true) for own, true in frames if own is not None and true is not None]:
-        own, true = map(np.concatenate, zip(*known, strict=True))
-        scores |= label_overlap(own, true, _CLASS_NAMES)
-    occluded = masks.get("occluded")
-    has_heads = found.labels1 is not None or found.occluded1 is not None
-    if occluded is None and has_heads and sample.labels1 is not None and sample.labels2 is not None:
-        occluded = occlusion_by_labels(sample.labels1, sample.labels2, sample.flow)
-        if found.occluded1 is not None:
-            both = found.occluded1 & sample.valid, occluded & sample.valid
-            scores[BY_LABELS] = occlusion_overlap(*both, sample.flow, sample.valid)["occlusion_f1_pct"]
-    if found.labels1 is not None and found.labels2 is not None and occluded is not None:
-        scores["temporal_consistency_pct"] = label_consistency(
-            found.labels1, found.labels2, sample.flow, sample.valid & ~occluded
-        )
-    if found.occluded1 is not None and sample.occluded1 is not None:
-        scores |= occlusion_overlap(found.occluded1, sample.occluded1, sample.flow, sample.valid)
-    return scores
+    heads: HeadScores
+    is_still: bool
 
 
 def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
@@ -317,17 +306,17 @@ def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
         raise ValueError(
             f"{sample.id}: predicted flow has shape {sorted(shapes)}, expected {sample.flow.shape}"
         )
-    masks = sample_masks(sample)
+    masks = sample_masks(sample) if sample.valid.any() else {}
     record = measure(
-        flows[-1], sample.flow, sample.valid, masks=masks, labels=sample.labels1, class_names=_CLASS_NAMES
+        flows[-1], sample.flow, sample.valid, masks=masks, labels=sample.labels1, class_names=CLASS_NAMES
     )
     if sample.dataset == "kitti" and "moving" in record:  # The KITTI devkit's names for these strata.
         record |= {"foreground": record["moving"], "background": record["static"]}
     if sample.dataset == "viper":  # The original study scored invalid pixels too, against zero flow.
         record["invalid_as_zero"] = measure(flows[-1], sample.flow, np.ones_like(sample.valid))[ALL]
-    of_heads = head_scores(sample, found, masks)
-    means = {**of_heads}
-    if sample.labels1 is not None:
+    heads = score_heads(sample, found, masks.get("occluded"))
+    means = {**heads.ratios}
+    if sample.labels1 is not None and not is_still(sample):
         length = endpoint_error(flows[-1], np.zeros_like(sample.flow), np.isin(sample.labels1, SKY))
         means[metric_name("flow_px", "sky")] = len(length), float(length.sum())
     errors_px = found.errors_px
@@ -337,15 +326,17 @@ def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
         means[metric_name("epe", f"iter_{number:03d}")] = record[ALL].valid, total
     unpooled = {name: total / count for name, (count, total) in means.items() if count}
     row = {"id": sample.id, "scene": sample.scene, **pair_metrics(record)}
-    row |= unpooled | mean_over_classes(unpooled)
-    row |= {pixels_name(name): count for name, (count, _) in of_heads.items() if count}
+    row |= unpooled | with_mean_iou(unpooled, heads.labeled)
+    row |= {pixels_name(name): count for name, (count, _) in heads.ratios.items() if count}
     zero_flow, images = np.zeros_like(sample.flow), (sample.image1, sample.image2)
     zero_flow_error_px = float(endpoint_error(zero_flow, sample.flow, sample.valid).sum())
     photometric_errors = None
-    if not record[ALL].valid:
+    if not record[ALL].valid and not is_still(sample):
         photometric_errors = photometric_error(*images, flows[-1]), photometric_error(*images, zero_flow)
     occlusion_derived = "occluded" in masks and sample.occluded1 is None
-    return _Score(row, record, means, occlusion_derived, zero_flow_error_px, photometric_errors)
+    return _Score(
+        row, record, means, occlusion_derived, zero_flow_error_px, photometric_errors, heads, is_still(sample)
+    )
 
 
 def _pool(scores: Sequence[_Score]) -> dict[str, float]:
@@ -354,7 +345,7 @@ def _pool(scores: Sequence[_Score]) -> dict[str, float]:
         parts = [score.means[name] for score in scores if name in score.means]
         if count := sum(part_count for part_count, _ in parts):
             metrics[name] = math.fsum(total for _, total in parts) / count
-    return metrics | mean_over_classes(metrics)
+    return with_mean_iou(metrics, {name for score in scores for name in score.heads.labeled})
 
 
 def readable(

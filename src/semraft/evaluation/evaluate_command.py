@@ -1,4 +1,4 @@
-"""The implementation of `semraft evaluate` and `semraft.evaluate`, and the printed table."""
+"""The implementation of `semraft evaluate` and `semraft.evaluate`."""
 
 import inspect
 import json
@@ -11,7 +11,7 @@ from torch import nn
 
 from semraft import runtime
 from semraft.config import DataConfig, ShapesConfig, WorldConfig
-from semraft.config.data import IdTable
+from semraft.config.data import IdTable, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data import open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
@@ -22,12 +22,13 @@ from semraft.evaluation.comparison import equalize
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate, write_per_sample
 from semraft.evaluation.flow_files import flow_files
 from semraft.evaluation.geometry import open_sample_objects, score_other_method, score_with_finish
+from semraft.evaluation.score_table import table as table
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
 from semraft.inference.loading import load
+from semraft.inference.segmentation import require_decoder
 from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
-from semraft.metrics import METRICS, OF_HEADS
-from semraft.models.custom import as_network
+from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
 from semraft.runs.directory import CONFIG
@@ -35,18 +36,13 @@ from semraft.sample import FlowDataset
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 
-SHOWN = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc")
-"""The columns of the printed table. The other metrics are written only to files."""
-FEWER_FRAC = 0.98
-"""An earlier iteration is reported as better if its EPE is below this fraction of the final EPE."""
-
 
 def score(
     checkpoints: Sequence[str] | Mapping[str, str | nn.Module],
     dataset_name: str | FlowDataset,
     *,
     root: Path | None,
-    split: Literal["train", "val"],
+    split: Split,
     pairs: int | None,
     num_updates: int | None,
     device: str,
@@ -103,6 +99,8 @@ def score(
         if isinstance(method, str):
             method = load(method, arch if arch and Path(method).is_file() else None, device=where)
         networks[name] = network = as_network(method)
+        if dataset.stills and not isinstance(network, CustomNetwork):
+            require_decoder(network, f"scoring the still images of {dataset.name} {dataset.split}")
         require_labels(network.conditioning, [dataset])
         options, needs_geometry = (num_updates, precision, start, finish), option("objects") if source else ""
         own[name] = resolve_settings(
@@ -130,6 +128,7 @@ def score(
             num_updates=used.num_updates,
             start=str(used.start),
             fast=fast,
+            max_side=used.max_side,
             common_settings=common,
             unlike_validation=unlike_validation(
                 network, used.num_updates, used.precision, str(used.start), used.finish
@@ -186,84 +185,6 @@ def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, star
         f"scored with {num_updates} iterations{first}{last} in {precision}; its validation uses "
         f"{model.validation_updates} in {model.validation_precision} and gives different numbers"
     )
-
-
-PUBLISHED = {
-    "kitti": "RAFT 5.02 px, Fl 17.5 %; RAFT small 7.66 px, Fl 25.3 % (EPE as the mean over pairs)",
-    "sintel": "RAFT 1.44 px; RAFT small 2.12 px",
-    "sintel-final": "RAFT 2.79 px; RAFT small 3.28 px",
-}
-"""Published scores of RAFT weights that were trained on FlyingChairs and FlyingThings3D, on all pairs with
-ground truth. The source is torchvision's documentation of the weights C_T_V1."""
-
-
-def table(evaluations: dict[str, Evaluation]) -> str:
-    """Format the main metrics with one row per checkpoint, followed by the strata if there is only one."""
-    first = next(iter(evaluations.values()))
-    width = max(map(len, evaluations))
-    skipped = f", {len(first.skipped)} skipped" if first.skipped else ""
-    lines = [f"{first.dataset} {first.split}, {len(first.per_sample)} pairs{skipped}"]
-    lines.append(" " * width + "".join(f"{name:>15}" for name in (*SHOWN, "iterations", "precision")))
-    for name, of in evaluations.items():
-        row = "".join(f"{of.metrics[metric]:15.4f}" for metric in SHOWN)
-        lines.append(f"{name:{width}}{row}{of.num_updates or '-':>15}{of.precision or '-':>15}")
-    if common := next((of.common_settings for of in evaluations.values() if of.common_settings), ""):
-        lines.append(
-            f"! the weights store different settings, so all are scored with {common}; pass other values, or "
-            "evaluate each by itself"
-        )
-    for name, of in evaluations.items():
-        if of.training_overlap:
-            lines.append(f"! {name}: {of.training_overlap}")
-        if of.unlike_validation:
-            lines.append(f"! {name}: {of.unlike_validation}")
-        if missing := int(of.metrics["non_finite"]):
-            lines.append(
-                f"! {name}: {missing} valid pixels have no finite flow and count as an infinite error"
-            )
-    fused = [name for name, of in evaluations.items() if of.finish == "fused"]
-    if fused and len(evaluations) > 1:
-        lines.append(
-            f"! {' and '.join(fused)}: the network's flow is fused with a classical flow (DIS); "
-            "--start zero --finish none scores only the network"
-        )
-    lines += [_geometry_line(name, of) for name, of in evaluations.items() if of.finish == "rigid"]
-    if not first.metrics["valid"]:
-        lines.append("! no pair has ground-truth flow, so the flow cannot be scored")
-    if published := PUBLISHED.get(first.dataset):
-        lines.append(f"  published for all training pairs, trained on other data: {published}")
-    lines += [f"  {name}: {METRICS[name].formula}, {METRICS[name].unit}" for name in SHOWN]
-    for problem in first.skipped:
-        lines.append(f"  skipped {problem.pair_id}: {problem.path}: {problem.kind}, {problem.detail}")
-    for name, of in evaluations.items():
-        if scores := [f"{key} {score:.1f}" for key, score in of.metrics.items() if key.startswith(OF_HEADS)]:
-            lines += ["", f"heads of {name}: {', '.join(scores)}"]
-    if len(evaluations) == 1:
-        lines += ["", "by stratum" + " " * 14 + f"{'epe':>10}{'fl':>10}{'1px':>10}{'pixels':>12}"]
-        for stratum in [name.removeprefix("valid_") for name in first.metrics if name.startswith("valid_")]:
-            row = "".join(f"{first.metrics[f'{metric}_{stratum}']:10.4f}" for metric in ("epe", "fl", "1px"))
-            lines.append(f"  {stratum:22}{row}{first.metrics[f'valid_{stratum}']:12.0f}")
-        if steps := [value for name, value in first.metrics.items() if name.startswith("epe_iter_")]:
-            finish = {"fused": "fused", "rigid": "refined"}.get(first.finish or "")
-            last = f", the last one {finish}" if finish else ""
-            lines += ["", f"epe by iteration{last}: {' '.join(f'{epe:.3f}' for epe in steps)}"]
-            if min(steps) < FEWER_FRAC * steps[-1]:
-                count = steps.index(min(steps)) + 1
-                lines.append(
-                    f"! {len(steps)} iterations are worse than {count}: {steps[-1]:.3f} px after the last, "
-                    f"{min(steps):.3f} px with --num-updates {count}"
-                )
-    return "\n".join(lines)
-
-
-def _geometry_line(name: str, evaluation: Evaluation) -> str:
-    """Describe how the scene's geometry refined the flow, and with which objects."""
-    start = "DIS (--fast), " if evaluation.fast else ""
-    objects = evaluation.objects or "none"
-    line = f"! {name}: {start}refined with the scene's geometry (--finish rigid); objects: {objects}"
-    if count := len(evaluation.unrefined):
-        line += f"; {count} of {len(evaluation.per_sample)} pairs show no rigid scene and are not refined"
-    return line
 
 
 def write_files(evaluations: dict[str, Evaluation], json_path: str, per_sample_path: str) -> None:

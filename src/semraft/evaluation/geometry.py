@@ -16,6 +16,7 @@ from semraft.notices import option
 from semraft.objects import InputFrames, ObjectOptions, ObjectSource, open_objects
 from semraft.objects.sources import objects_of_sample
 from semraft.sample import Estimate, FlowDataset, FlowSample
+from semraft.sample.datasets import is_still
 from semraft.scene.matches import ObjectIds
 
 
@@ -71,7 +72,7 @@ def score_with_finish(
     def counted(sample: FlowSample) -> Estimate:
         found = predict(sample)
         assert isinstance(found, Estimate)
-        if finish == "rigid" and found.moving1 is None:
+        if finish == "rigid" and found.moving1 is None and not is_still(sample):
             unrefined.append(sample.id)
         return found
 

@@ -1,7 +1,7 @@
 """Validation of a network during training, on the run's fixed subsets of the validation sets."""
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,17 +11,20 @@ from torch import nn
 
 from semraft.config import Precision, RunConfig
 from semraft.distributed import Processes, all_gather_objects, by_all, process_count
-from semraft.evaluation.evaluate import Evaluation, Scores, pooled, score_pairs, write_per_sample
+from semraft.evaluation.evaluate import Evaluation, Scores, pair_rows, pooled, score_pairs, write_per_sample
 from semraft.evaluation.geometry import SampleObjects
 from semraft.inference.finishing import estimate_pair
-from semraft.inference.network import run_model, to_estimate
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, run_model, to_estimate
+from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
 from semraft.inference.settings import Finish, Settings, Start, TopPadding, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
-from semraft.runs.scores import EPE, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
-from semraft.sample import Estimate, FlowDataset, FlowSample
+from semraft.runs.pair_scores import write_pair_scores
+from semraft.runs.scores import EPE, FLOW_FROZEN, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
+from semraft.sample import Estimate, FlowDataset, FlowSample, Image, Labels
+from semraft.sample.datasets import is_still
 from semraft.storage.atomic import atomic_write
 
 PADDED_BELOW = ("kitti", "kitti-2012")
@@ -52,9 +55,22 @@ def predictor_with(
     """Wrap a network as a predictor that returns its flow, its error per iteration and its heads' outputs.
 
     Without post-processing, only the last flow is copied from the device, where the other errors are summed.
+    A decoder segments each frame alone, as `semraft predict` does. A still image gets zero flow.
     """
+    segment = _Segmenter(model, settings)
 
     def predict(sample: FlowSample) -> Estimate:
+        if not has_decoder(model):
+            return predict_pair(sample, HEAD_OUTPUTS)
+        if is_still(sample):
+            return Estimate(flows=[np.zeros_like(sample.flow)], labels1=segment(sample.image1))
+        images = sample.image1, sample.image2
+        if sample.valid.any() and all(is_segmented_unchanged(model, image, settings) for image in images):
+            return predict_pair(sample, HEAD_OUTPUTS)
+        found = predict_pair(sample, ("occlusion",))
+        return replace(found, labels1=segment(sample.image1), labels2=segment(sample.image2))
+
+    def predict_pair(sample: FlowSample, outputs: Collection[HeadOutput]) -> Estimate:
         padding: TopPadding = "none" if sample.dataset in PADDED_BELOW else "half"
         if settings.finish != "none" or settings.max_side is not None:
             return estimate_pair(
@@ -66,6 +82,7 @@ def predictor_with(
                 keep="last" if settings.fast else "all",
                 top_padding=padding,
                 labels=(sample.labels1, sample.labels2),
+                outputs=outputs,
             )
         prediction = run_model(
             model,
@@ -77,6 +94,7 @@ def predictor_with(
             labels1=sample.labels1,
             labels2=sample.labels2,
             start=settings.start,
+            outputs=outputs,
         )
         *before, last = prediction.flows
         flow_gt = torch.from_numpy(sample.flow).to(last.device).permute(2, 0, 1)[None]
@@ -85,6 +103,20 @@ def predictor_with(
         return replace(to_estimate(replace(prediction, flows=[last])), errors_px=errors_px)
 
     return predict
+
+
+class _Segmenter:
+    """Segments frames, and remembers the last one, with which the next pair of a video starts."""
+
+    def __init__(self, model: FlowNetwork, settings: Settings) -> None:
+        self._model = model
+        self._settings = settings
+        self._last: tuple[Image, Labels] | None = None
+
+    def __call__(self, image: Image) -> Labels:
+        if self._last is None or not np.array_equal(self._last[0], image):
+            self._last = image, segment_frame(self._model, image, self._settings)
+        return self._last[1]
 
 
 Validation = Mapping[str, tuple[FlowDataset, tuple[int, ...]]]
@@ -142,28 +174,37 @@ def validate(
 
 
 def write_validation(
-    evaluations: Mapping[str, Evaluation], run: Path, step: int, tracker: directory.Tracker
+    evaluations: Mapping[str, Evaluation],
+    run: Path,
+    step: int,
+    tracker: directory.Tracker,
+    flow_frozen: bool = False,
 ) -> float:
-    """Write the metrics and per_sample.csv, and return the error that selects best.pt (Inf without a set).
+    """Write the metrics and the scores of each pair, and return the error that selects best.pt.
 
-    Skipped pairs are counted in the metrics and listed in skipped.jsonl.
+    The error is infinite if nothing was measured. With `flow_frozen`, it is the error of a head. Skipped
+    pairs are counted in the metrics and listed in skipped.jsonl.
     """
+    if not evaluations:
+        return math.inf
+    write_pair_scores(run, step, pair_rows(evaluations))
     scores = []
     for split, evaluation in evaluations.items():
         counts = {"pairs": float(len(evaluation.per_sample)), "skipped": float(len(evaluation.skipped))}
         values = evaluation.metrics | counts | {zero_flow_name(EPE): evaluation.zero_flow_epe}
         if evaluation.photometric_errors is not None:
             values[PHOTOMETRIC], values[zero_flow_name(PHOTOMETRIC)] = evaluation.photometric_errors
+        values |= dict.fromkeys(evaluation.substitutes, 1.0)
+        if flow_frozen:
+            values[FLOW_FROZEN] = 1.0
         tracker.log(step, split, values)
         if score := score_of(step, split, values):
             scores.append(score)
         for problem in evaluation.skipped:
             line = {"step": step, "id": problem.pair_id, "path": str(problem.path), "reason": problem.detail}
             directory.append_line(run / directory.SKIPPED, line)
-    if not evaluations:
-        return math.inf
     write_per_sample(run / directory.PER_SAMPLE, evaluations)
-    return deciding_score(scores).error
+    return deciding_score(scores).error if scores else math.inf
 
 
 def share_of(indices: tuple[int, ...], rank: int, count: int, least: int) -> tuple[int, ...]:

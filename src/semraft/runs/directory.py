@@ -12,6 +12,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from semraft.config import changed, load_config, to_json
 from semraft.notices import option
+from semraft.runs.pair_scores import forget_pair_scores
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import write_text as write_text
@@ -52,6 +53,7 @@ def create_run(run: Path, config: str) -> None:
     records = (run / name for name in (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS))
     for old in (*records, *run.glob(CURVES), *(run / CHECKPOINTS).iterdir()):
         old.unlink(missing_ok=True)
+    forget_pair_scores(run)
     write_text(run / CONFIG, config)
 
 

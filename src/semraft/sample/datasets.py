@@ -25,6 +25,7 @@ LabelTable = Literal[
     "bdd100k",
     "bdd100k-panoptic",
     "common-ids",
+    "camvid",
 ]
 """The names of the tables that map the values in label files to classes (see `LABEL_TABLES`)."""
 
@@ -116,10 +117,20 @@ class Pair:
     indexed_sizes: dict[Path, int] = dataclasses.field(default_factory=dict, compare=False, repr=False)
     """The file sizes in bytes, cached during indexing to avoid a second `stat` call per file."""
 
+    @property
+    def is_still(self) -> bool:
+        """Whether this entry is a still image, which has a file for frame 1 and none for frame 2 or flow."""
+        return "image1" in self.files and self.files.keys().isdisjoint(("image2", "flow"))
+
     def sizes(self) -> dict[str, int]:
         """Return the size in bytes of the file of each role."""
         known = self.indexed_sizes
         return {role: known.get(path) or path.stat().st_size for role, path in self.files.items()}
+
+
+def is_still(sample: FlowSample) -> bool:
+    """Return whether a sample, as its dataset returns it, is a still image rather than two frames."""
+    return sample.image2 is sample.image1 and not sample.valid.any()
 
 
 @contextmanager
@@ -170,6 +181,9 @@ class FlowDataset:
     """The table that maps the values in the label files to classes, or None if there are no label files."""
     reading: str = ""
     """The classes and encodings that the user's tables specify, as text for the dataset's fingerprint."""
+    stills: bool = False
+    """Whether all samples are still images: `image2` is `image1`, no flow is valid, and only frame 1 has
+    labels. In a dataset that also has pairs, `Pair.is_still` identifies the still images."""
 
     def __len__(self) -> int:
         return len(self.pairs)

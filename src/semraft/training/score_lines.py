@@ -9,13 +9,24 @@ from semraft.diagnosis.commands import evaluate_command
 from semraft.plugins.records import plugin_options_of
 from semraft.runs.directory import CHECKPOINTS, VERDICT
 from semraft.runs.schema import TRAIN_SUFFIX, VerdictFile
-from semraft.runs.scores import EPE, ValidationScore, best_score, error_text, read_scores
+from semraft.runs.scores import (
+    EPE,
+    HEAD_TITLES,
+    PHOTOMETRIC,
+    ValidationScore,
+    best_score,
+    error_text,
+    head_texts,
+    read_scores,
+)
 from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
 
 
 def validation_line(scores: Mapping[int, Sequence[ValidationScore]], step: int) -> str:
     """Format the scores of all validation sets at a step, with their change since the first validation."""
+    if step not in scores:
+        return f"step {step}: not measured, because still images score only a decoder, on labeled pixels"
     first = {score.split: score for score in scores[min(scores)]}
     return f"step {step}: {' | '.join(_score_text(score, first.get(score.split)) for score in scores[step])}"
 
@@ -36,7 +47,12 @@ def summary_lines(run: Path, config: RunConfig) -> list[str]:
 
 
 def _score_text(score: ValidationScore, first: ValidationScore | None) -> str:
-    text = f"{score.split} {error_text(score.metric, score.error)}"
+    of_flow = [] if score.metric in HEAD_TITLES else [_flow_text(score, first)]
+    return f"{score.split} {'; '.join([*of_flow, *head_texts(score.heads)])}"
+
+
+def _flow_text(score: ValidationScore, first: ValidationScore | None) -> str:
+    text = error_text(score.metric, score.error)
     if first is not None and first.step < score.step and 0 < first.error < math.inf:
         text += f" ({score.error / first.error - 1:+.1%} since step {first.step})"
     if math.isfinite(score.fl_pct):
@@ -50,7 +66,7 @@ def _next_command(run: Path, config: RunConfig, best: ValidationScore | None) ->
     """Suggest `diagnose` for an unhealthy run, `evaluate` if there is ground truth, or else `predict`."""
     if (run / VERDICT).is_file() and read_json(run / VERDICT, VerdictFile)["state"] != "healthy":
         return shell_command("semraft", "diagnose", run)
-    if best is not None and best.metric == EPE and not best.split.endswith(TRAIN_SUFFIX):
+    if best is not None and best.metric != PHOTOMETRIC and not best.split.endswith(TRAIN_SUFFIX):
         return evaluate_command(config.data, best.split.removesuffix("-val"), "val", run)
     return shell_command(
         "semraft", "predict", "FRAMES", "--weights", run, "--out", "flow", *plugin_options_of(run)

@@ -117,7 +117,7 @@ def read_frames(
 ) -> Fields:
     """Read a window of a pair: both images, the flow, its validity, and further fields.
 
-    A pair without a flow file has no valid pixel.
+    A pair without a flow file has no valid pixel. For a still image, both images are the same array.
 
     Args:
         choose: A function that selects the window, given the size of the frame.
@@ -141,7 +141,7 @@ def read_frames(
         flow, valid = read_flow(pair.files["flow"], encoding, part)
     else:
         flow, valid = np.zeros((*image1.shape[:2], 2), np.float32), np.zeros(image1.shape[:2], bool)
-    image2 = read_image(pair.files["image2"], part, bits)
+    image2 = image1 if pair.is_still else read_image(pair.files["image2"], part, bits)
     others = {role: fields[role](path, part=part) for role, path in pair.files.items() if role in fields}
     return {"image1": image1, "image2": image2, "flow": flow, "valid": valid, **others}, part
 
@@ -200,6 +200,7 @@ def make_dataset(
         problems=tuple(problems),
         read_window=read_window,
         label_table=label_table if "labels1" in provides else None,
+        stills=bool(pairs) and all(pair.is_still for pair in pairs),
     )
 
 

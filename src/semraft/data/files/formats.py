@@ -18,6 +18,7 @@ from semraft.data.files import png
 from semraft.data.files.arrays import read_flow_array, read_mask_file, validity_key
 from semraft.data.files.pictures import chosen, encode, stored_pixels
 from semraft.extras import install_command
+from semraft.ops.color import UNKNOWN_FLOW_PX
 from semraft.sample import Choose, DamagedFile, FramePart
 from semraft.sample import require_size as require_same_size
 from semraft.storage.atomic import atomic_write, write_bytes
@@ -28,8 +29,6 @@ Encoding = Literal["kitti", "virtual-kitti"]
 ENCODINGS: tuple[Encoding, ...] = get_args(Encoding)
 """The encodings of flow in a 16-bit PNG file."""
 
-UNKNOWN_FLOW_PX = 1e9
-"""Middlebury's limit for .flo and .pfm files. A larger component, or NaN, marks the flow as unknown."""
 
 _VIPER = {"u": ("float", "H W"), "v": ("float", "H W")}
 _PFM_HEADER = re.compile(rb"(PF|Pf)\s+(\d{1,9})\s+(\d{1,9})\s+(-?)[\d.]\S*\s")

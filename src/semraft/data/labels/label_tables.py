@@ -21,9 +21,11 @@ from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Sou
 
 LOOKED_AT = 12
 """Number of label files, spread evenly over a dataset, that are read at the start of a run."""
-RECOGNIZABLE: tuple[IdTable, ...] = tuple(name for name in ID_TABLES if name not in ("bdd100k", "common-ids"))
-"""Tables that can be recognized from ids. `bdd100k` equals `train-ids`, and `common-ids` (0 to 11) looks too
-much like a custom table."""
+RECOGNIZABLE: tuple[IdTable, ...] = tuple(
+    name for name in ID_TABLES if name not in ("bdd100k", "common-ids", "camvid")
+)
+"""Tables that can be recognized from ids. `bdd100k` equals `train-ids`. `common-ids` and `camvid` (0 to 11)
+look too much like a custom table."""
 MAX_FOREIGN_FRAC = 0.001
 """Maximum fraction of the pixels whose ids a matching table may lack."""
 MAX_255_FRAC = 0.01

@@ -1,4 +1,4 @@
-"""Classes of Cityscapes, and of the datasets that follow its classes: CARLA, SYNTHIA and BDD100K.
+"""Classes of Cityscapes, CARLA, SYNTHIA, BDD100K and CamVid.
 
 Each entry holds the id, the name and the color of a class, and the id of its common class (255: ignored).
 """
@@ -133,3 +133,20 @@ BDD100K_PANOPTIC_CLASSES = (
 )
 """Category ids of BDD100K's panoptic bitmasks (`bdd100k/label/label.py`). The parking sign comes last because
 it shares its color with the person, and the first class of a color is the one that is read."""
+
+CAMVID_CLASSES = (
+    SourceClass(0, "sky", (128, 128, 128), 7),
+    SourceClass(1, "building", (128, 0, 0), 3),
+    SourceClass(2, "pole", (192, 192, 128), 5),
+    SourceClass(3, "road", (128, 64, 128), 0),
+    SourceClass(4, "sidewalk", (60, 40, 222), 1),
+    SourceClass(5, "tree", (128, 128, 0), 6),
+    SourceClass(6, "sign", (192, 128, 128), 5),
+    SourceClass(7, "fence", (64, 64, 128), 4),
+    SourceClass(8, "car", (64, 0, 128), 10),
+    SourceClass(9, "pedestrian", (64, 64, 0), 8),
+    SourceClass(10, "bicyclist", (0, 128, 192), 9),
+    SourceClass(11, "unlabeled", (0, 0, 0), 255),
+)
+"""The eleven classes of CamVid in SegNet's version. A bicyclist includes the bicycle, so it is a
+two-wheeler."""

@@ -103,6 +103,7 @@ _TABLES: dict[LabelTable, tuple[str, tuple[SourceClass, ...]]] = {
     "bdd100k": ("BDD100K semantic ids", CITYSCAPES_TRAIN_CLASSES),
     "bdd100k-panoptic": ("BDD100K panoptic ids", public_classes.BDD100K_PANOPTIC_CLASSES),
     "common-ids": ("common classes", COMMON_CLASSES),
+    "camvid": ("CamVid ids", public_classes.CAMVID_CLASSES),
 }
 LABEL_TABLES = {table: classes for table, (_, classes) in _TABLES.items()}
 TABLE_NAMES = {table: name for table, (name, _) in _TABLES.items()}

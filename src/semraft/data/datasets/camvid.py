@@ -1,0 +1,62 @@
+"""CamVid (Brostow, Fauqueur and Cipolla, 2009): real driving frames with labels, and without flow.
+
+This reads the version with eleven classes that SegNet introduced. The frames of `train` and `test` are a
+second apart, so they are still images. The frames of `val` are consecutive, at 15 per second.
+"""
+
+import re
+from functools import partial
+from itertools import zip_longest
+from pathlib import Path
+
+from semraft.data.datasets import pairs
+from semraft.data.labels.taxonomy import read_labels
+from semraft.sample import FlowDataset, LabelTable, Pair
+
+SUFFIXES = (".png", ".jpg", ".jpeg")
+"""The formats of frames. If a frame exists in several formats, the first one is read."""
+MAX_FRAME_GAP = 2
+"""The largest difference between the frame numbers of a pair. The videos have 30 frames per second."""
+_NAME = re.compile(r"(?P<video>.+)_f?(?P<number>\d+)")
+
+
+def index(root: Path, split: str, label_table: LabelTable = "camvid") -> FlowDataset:
+    """CamVid: real driving frames with labels and without flow, for the segmentation decoder.
+
+    Every frame is frame 1 of exactly one sample, and only frame 1 has labels, so each frame is scored once.
+    Outside `train`, a frame is paired with the frame that directly follows it. All others are still images.
+    Ids have the form `val/0016E5_07959`.
+
+    Args:
+        root: The folder that holds train/, trainannot/, val/ and valannot/, or the parent of CamVid/.
+        split: `train`, `val` or `test`.
+        label_table: The table of the ids in the label files.
+    """
+    images = pairs.find_folder("camvid", root / split, root / "CamVid" / split)
+    labels = pairs.find_folder("camvid", images.with_name(f"{split}annot"))
+    listing = pairs.new_listing()
+    frames = _files_by_stem(listing, images)
+    stems = sorted(frames.keys() | _files_by_stem(listing, labels).keys())
+    usable = {stem for stem, path in frames.items() if listing(images).get(path.name)}
+    candidates = []
+    for stem, following in zip_longest(stems, stems[1:], fillvalue=""):
+        files = {"image1": frames.get(stem, images / f"{stem}.png"), "labels1": labels / f"{stem}.png"}
+        if split != "train" and following in usable and _are_consecutive(stem, following):
+            files["image2"] = frames[following]
+        scene = f"camvid/{split}/{stem.partition('_')[0]}"
+        candidates.append(Pair(id=f"{split}/{stem}", scene=scene, files=files))
+    read = partial(pairs.read_frames, fields={"labels1": partial(read_labels, table=label_table)})
+    return pairs.make_dataset("camvid", split, candidates, listing, read, label_table=label_table)
+
+
+def _files_by_stem(listing: pairs.Listing, folder: Path) -> dict[str, Path]:
+    """Return the images of a folder by their names without the suffix. Hidden files are ignored."""
+    paths = [folder / name for name in listing(folder) if not name.startswith(".")]
+    return {path.stem: path for suffix in SUFFIXES[::-1] for path in paths if path.suffix.lower() == suffix}
+
+
+def _are_consecutive(stem1: str, stem2: str) -> bool:
+    first, second = _NAME.fullmatch(stem1), _NAME.fullmatch(stem2)
+    if first is None or second is None or first["video"] != second["video"]:
+        return False
+    return 0 < int(second["number"]) - int(first["number"]) <= MAX_FRAME_GAP

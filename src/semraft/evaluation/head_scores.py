@@ -1,0 +1,111 @@
+"""The scores of a segmentation decoder and an occlusion head, with whatever ground truth a sample has."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+import numpy as np
+import torch
+
+from semraft.metrics import (
+    BY_LABELS,
+    CONSISTENCY,
+    Ratio,
+    covered_scores,
+    label_consistency,
+    label_overlap,
+    mean_over_classes,
+    metric_name,
+    occlusion_by_labels,
+    occlusion_overlap,
+)
+from semraft.ops.classes import CLASSES
+from semraft.runs.scores import ALONG_PREDICTION, FROM_FLOW
+from semraft.sample import Estimate, FlowSample, Mask
+from semraft.sample.datasets import is_still
+
+CLASS_NAMES = tuple(entry.name for entry in CLASSES)
+
+
+@dataclass(slots=True)
+class HeadScores:
+    """The scores of the heads on one pair."""
+
+    ratios: dict[str, Ratio] = field(default_factory=dict)
+    labeled: set[str] = field(default_factory=set)
+    """The names of the classes that occur in the ground truth."""
+    substitutes: set[str] = field(default_factory=set)
+    """What replaced missing ground truth: FROM_FLOW, ALONG_PREDICTION, or neither."""
+
+
+def score_heads(sample: FlowSample, found: Estimate, occluded: Mask | None) -> HeadScores:
+    """Score the outputs of a network's heads. A score that cannot be measured is left out.
+
+    `occluded` is the dataset's mask, or the forward-backward check of its ground truth. If there is neither,
+    the labels of both frames reveal part of the occlusion.
+    """
+    scores = HeadScores()
+    if found.labels1 is None and found.occluded1 is None:
+        return scores
+    if occluded is None and sample.labels1 is not None and sample.labels2 is not None:
+        occluded = occlusion_by_labels(sample.labels1, sample.labels2, sample.flow)
+        if found.occluded1 is not None:
+            both = found.occluded1 & sample.valid, occluded & sample.valid
+            scores.ratios[BY_LABELS] = occlusion_overlap(*both, sample.flow, sample.valid)["occlusion_f1_pct"]
+    _add_classes(scores, sample, found)
+    _add_consistency(scores, sample, found, occluded)
+    if found.occluded1 is not None:
+        _add_occlusion(scores, sample, found.occluded1)
+    return scores
+
+
+def with_mean_iou(scores: Mapping[str, float], labeled: Collection[str]) -> dict[str, float]:
+    """Drop the IoU of the classes that are absent from the ground truth, and add the mean of the others.
+
+    A pixel that is predicted as an absent class still lowers the IoU of its true class.
+    """
+    absent = {metric_name("iou_pct", name) for name in CLASS_NAMES if name not in labeled}
+    kept = {name: value for name, value in scores.items() if name not in absent}
+    return kept | mean_over_classes(kept)
+
+
+def _add_classes(scores: HeadScores, sample: FlowSample, found: Estimate) -> None:
+    frames = ((found.labels1, sample.labels1), (found.labels2, sample.labels2))
+    if known := [(own, true) for own, true in frames if own is not None and true is not None]:
+        predicted, labels = map(np.concatenate, zip(*known, strict=True))
+        scores.ratios |= label_overlap(predicted, labels, CLASS_NAMES)
+        counts = np.bincount(labels.ravel(), minlength=len(CLASSES))
+        scores.labeled = {entry.name for entry in CLASSES if counts[entry.id]}
+
+
+def _add_consistency(scores: HeadScores, sample: FlowSample, found: Estimate, occluded: Mask | None) -> None:
+    if found.labels1 is None or found.labels2 is None or is_still(sample):
+        return
+    if sample.valid.any():
+        flow = sample.flow
+        visible = sample.valid if occluded is None else sample.valid & ~occluded
+    else:
+        flow = found.flows[-1]
+        visible = np.ones_like(sample.valid)
+        scores.substitutes.add(ALONG_PREDICTION)
+    scores.ratios[CONSISTENCY] = label_consistency(found.labels1, found.labels2, flow, visible)
+
+
+def _add_occlusion(scores: HeadScores, sample: FlowSample, predicted: Mask) -> None:
+    occluded = sample.occluded1
+    if occluded is not None:
+        scores.ratios |= occlusion_overlap(predicted, occluded, sample.flow, sample.valid)
+    elif sample.valid.any() and not sample.sparse:
+        occluded = _occlusion_from_flow(sample)
+        scores.substitutes.add(FROM_FLOW)
+    else:
+        return
+    scores.ratios |= covered_scores(predicted, occluded, sample.flow, sample.valid)
+
+
+def _occlusion_from_flow(sample: FlowSample) -> Mask:
+    from semraft.losses import occlusion_from_flow
+
+    arrays = sample.image1, sample.image2, sample.flow
+    image1, image2, flow = (torch.tensor(array).permute(2, 0, 1)[None].float() for array in arrays)
+    occluded: Mask = occlusion_from_flow(image1, image2, flow, torch.tensor(sample.valid)[None])[0].numpy()
+    return occluded

@@ -1,0 +1,140 @@
+"""The table that `semraft evaluate` prints."""
+
+from semraft.evaluation.evaluate import Evaluation
+from semraft.evaluation.head_scores import CLASS_NAMES
+from semraft.metrics import COVERED_F1, METRICS, MIOU, metric_name
+from semraft.runs.scores import head_texts
+
+SHOWN = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc")
+"""The columns of the printed table. The other metrics are written only to files."""
+FEWER_FRAC = 0.98
+"""An earlier iteration is reported as better if its EPE is below this fraction of the final EPE."""
+PUBLISHED = {
+    "kitti": "RAFT 5.02 px, Fl 17.5 %; RAFT small 7.66 px, Fl 25.3 % (EPE as the mean over pairs)",
+    "sintel": "RAFT 1.44 px; RAFT small 2.12 px",
+    "sintel-final": "RAFT 2.79 px; RAFT small 3.28 px",
+}
+"""Published scores of RAFT weights that were trained on FlyingChairs and FlyingThings3D, on all pairs with
+ground truth. The source is torchvision's documentation of the weights C_T_V1."""
+
+
+def table(evaluations: dict[str, Evaluation]) -> str:
+    """Format the scores of the flow and the heads, followed by the strata if there is only one checkpoint."""
+    first = next(iter(evaluations.values()))
+    has_flow = bool(first.metrics["valid"])
+    lines = [_title(first)]
+    if has_flow:
+        lines += _flow_rows(evaluations)
+    else:
+        lines.append("flow: not measured, because no pair has ground-truth flow")
+    lines += _warnings(evaluations)
+    if published := PUBLISHED.get(first.dataset):
+        lines.append(f"  published for all training pairs, trained on other data: {published}")
+    if has_flow:
+        lines += [f"  {name}: {METRICS[name].formula}, {METRICS[name].unit}" for name in SHOWN]
+    for problem in first.skipped:
+        lines.append(f"  skipped {problem.pair_id}: {problem.path}: {problem.kind}, {problem.detail}")
+    for name, of in evaluations.items():
+        if heads := _head_lines(of):
+            lines += ["", f"heads of {name}:", *heads]
+        elif not has_flow:
+            lines.append(f"! {name}: nothing was measured; the mIoU needs a decoder and labeled pixels")
+    if has_flow and len(evaluations) == 1:
+        lines += _strata_lines(first)
+    return "\n".join(lines)
+
+
+def _title(evaluation: Evaluation) -> str:
+    parts = [f"{evaluation.dataset} {evaluation.split}"]
+    if pairs := len(evaluation.per_sample) - evaluation.stills:
+        parts.append(f"{pairs} pairs")
+    if evaluation.stills:
+        parts.append(f"{evaluation.stills} still image{'s' if evaluation.stills > 1 else ''}")
+    if evaluation.skipped:
+        parts.append(f"{len(evaluation.skipped)} skipped")
+    return ", ".join(parts)
+
+
+def _flow_rows(evaluations: dict[str, Evaluation]) -> list[str]:
+    width = max(map(len, evaluations))
+    lines = [" " * width + "".join(f"{name:>15}" for name in (*SHOWN, "iterations", "precision"))]
+    for name, of in evaluations.items():
+        row = "".join(f"{of.metrics[metric]:15.4f}" for metric in SHOWN)
+        lines.append(f"{name:{width}}{row}{of.num_updates or '-':>15}{of.precision or '-':>15}")
+    return lines
+
+
+def _warnings(evaluations: dict[str, Evaluation]) -> list[str]:
+    """List the settings and circumstances that a reader must know to interpret the scores."""
+    lines = []
+    if common := next((of.common_settings for of in evaluations.values() if of.common_settings), ""):
+        lines.append(
+            f"! the weights store different settings, so all are scored with {common}; pass other values, or "
+            "evaluate each by itself"
+        )
+    for name, of in evaluations.items():
+        if of.training_overlap:
+            lines.append(f"! {name}: {of.training_overlap}")
+        if of.unlike_validation:
+            lines.append(f"! {name}: {of.unlike_validation}")
+        if of.max_side is not None:
+            lines.append(f"! {name}: predicted with --max-side {of.max_side}, and scored at the full size")
+        if missing := int(of.metrics["non_finite"]):
+            lines.append(
+                f"! {name}: {missing} valid pixels have no finite flow and count as an infinite error"
+            )
+    fused = [name for name, of in evaluations.items() if of.finish == "fused"]
+    if fused and len(evaluations) > 1:
+        lines.append(
+            f"! {' and '.join(fused)}: the network's flow is fused with a classical flow (DIS); "
+            "--start zero --finish none scores only the network"
+        )
+    lines += [_geometry_line(name, of) for name, of in evaluations.items() if of.finish == "rigid"]
+    return lines
+
+
+def _head_lines(evaluation: Evaluation) -> list[str]:
+    """Format the main scores of the heads, followed by their details."""
+    metrics = evaluation.metrics
+    lines = [f"  {text}" for text in head_texts(metrics | dict.fromkeys(evaluation.substitutes, 1.0))]
+    if COVERED_F1 in metrics:
+        lines.append("    These are means over pairs, on the valid pixels whose match lies inside frame 2.")
+    if pooled := [f"{key} {score:.1f}" for key, score in metrics.items() if key.startswith("occlusion_f1")]:
+        lines.append(f"    Pooled over all pixels, which may leave the frame: {', '.join(pooled)}")
+    if MIOU in metrics:
+        lines += ["", f"  {'class':16}{'IoU, %':>7}"]
+        for name in CLASS_NAMES:
+            iou = metrics.get(metric_name("iou_pct", name))
+            text = " not in the ground truth" if iou is None else f"{iou:7.1f}"
+            lines.append(f"  {name:16}{text}")
+    return lines
+
+
+def _strata_lines(evaluation: Evaluation) -> list[str]:
+    """Format the errors by stratum and by iteration."""
+    metrics = evaluation.metrics
+    lines = ["", "by stratum" + " " * 14 + f"{'epe':>10}{'fl':>10}{'1px':>10}{'pixels':>12}"]
+    for stratum in [name.removeprefix("valid_") for name in metrics if name.startswith("valid_")]:
+        row = "".join(f"{metrics[f'{metric}_{stratum}']:10.4f}" for metric in ("epe", "fl", "1px"))
+        lines.append(f"  {stratum:22}{row}{metrics[f'valid_{stratum}']:12.0f}")
+    if steps := [value for name, value in metrics.items() if name.startswith("epe_iter_")]:
+        finish = {"fused": "fused", "rigid": "refined"}.get(evaluation.finish or "")
+        last = f", the last one {finish}" if finish else ""
+        lines += ["", f"epe by iteration{last}: {' '.join(f'{epe:.3f}' for epe in steps)}"]
+        if min(steps) < FEWER_FRAC * steps[-1]:
+            count = steps.index(min(steps)) + 1
+            lines.append(
+                f"! {len(steps)} iterations are worse than {count}: {steps[-1]:.3f} px after the last, "
+                f"{min(steps):.3f} px with --num-updates {count}"
+            )
+    return lines
+
+
+def _geometry_line(name: str, evaluation: Evaluation) -> str:
+    """Describe how the scene's geometry refined the flow, and with which objects."""
+    start = "DIS (--fast), " if evaluation.fast else ""
+    objects = evaluation.objects or "none"
+    line = f"! {name}: {start}refined with the scene's geometry (--finish rigid); objects: {objects}"
+    if count := len(evaluation.unrefined):
+        line += f"; {count} of {len(evaluation.per_sample)} pairs show no rigid scene and are not refined"
+    return line
