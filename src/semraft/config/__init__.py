@@ -4,7 +4,9 @@ from semraft.config.data import AugmentConfig as AugmentConfig
 from semraft.config.data import DataConfig as DataConfig
 from semraft.config.data import ShapesConfig as ShapesConfig
 from semraft.config.data import WorldConfig as WorldConfig
+from semraft.config.run import DECODERS as DECODERS
 from semraft.config.run import HEADS as HEADS
+from semraft.config.run import OCCLUSION_HEADS as OCCLUSION_HEADS
 from semraft.config.run import Conditioning as Conditioning
 from semraft.config.run import CorrelationKind as CorrelationKind
 from semraft.config.run import Head as Head

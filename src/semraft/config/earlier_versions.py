@@ -34,9 +34,9 @@ OWN_OPTIONS: dict[str, str | int | float] = {
 ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False}
 """Fields that earlier versions did not write, with the values that describe their runs."""
 ADDED_TO_PARTS: dict[str, dict[str, Any]] = {
-    "data": {"augment_by_dataset": []},
-    "model": {"freeze": []},
-    "optim": {"micro_batch": 0},
+    "data": {"augment_by_dataset": [], "augment": {"still_motion_px": 0.0}},
+    "model": {"freeze": [], "backbone": ""},
+    "optim": {"micro_batch": 0, "head_lr": 0.0},
 }
 """The same for the fields of the configuration's parts."""
 
@@ -51,11 +51,20 @@ def read_upgraded(path: Path) -> dict[str, Any]:
         check_json_format(path.with_name("environment.json"), "run")
     try:
         config = ADDED | upgrade_config(read_json(path, dict))
-        return config | {
-            part: added | config[part] for part, added in ADDED_TO_PARTS.items() if part in config
-        }
+        return _with_added(config, ADDED_TO_PARTS)
     except (AttributeError, KeyError, TypeError) as error:
         raise DamagedFile(path, f"is not a run configuration: {error}") from error
+
+
+def _with_added(part: dict[str, Any], added: dict[str, Any]) -> dict[str, Any]:
+    """Add the missing fields to a part of a configuration, and to the nested parts that it has."""
+    result = part.copy()
+    for name, value in added.items():
+        if not isinstance(value, dict):
+            result.setdefault(name, value)
+        elif name in part:
+            result[name] = _with_added(part[name], value)
+    return result
 
 
 def upgrade_config(config: dict[str, Any]) -> dict[str, Any]:

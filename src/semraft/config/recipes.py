@@ -16,6 +16,7 @@ from semraft.config import (
     TermConfig,
     WorldConfig,
     changed,
+    head_recipes,
     pretraining,
     with_terms,
 )
@@ -35,7 +36,8 @@ class Recipe:
 
 
 V1 = TermConfig(name="semantic-v1", weight=0.5)
-"""The semantic smoothness loss of the original study, with that study's weight."""
+"""The semantic smoothness loss of the original study, at about half of its original strength. That study used
+the same weight, but averaged its flow loss over the two components."""
 MATCHING = TermConfig(name="matching", weight=0.5)
 """A loss that speeds up short runs from scratch: the EPE after 250 steps is 2.41 px with it and 2.82 px
 without it (one seed)."""
@@ -75,7 +77,10 @@ def _and_v1(name: str, about: str, config: RunConfig, suffix: str = "semantic-v1
     """Return a recipe, and the recipe that adds V1 to it. Its name has `suffix` in place of `base`."""
     v1_name = f"{name.removesuffix('-base').removesuffix('-baseline')}-{suffix}"
     with_v1 = changed(config, loss={"terms": (*config.loss.terms, V1)})
-    return {name: Recipe(about, config), v1_name: Recipe(f"{name} with semantic smoothness V1", with_v1)}
+    return {
+        name: Recipe(about, config),
+        v1_name: Recipe(f"{name} with semantic smoothness V1 at weight 0.5", with_v1),
+    }
 
 
 def _variant(base: RunConfig, *terms: str, **model: Any) -> RunConfig:
@@ -237,7 +242,7 @@ def _study_recipes() -> dict[str, Recipe]:
 
 
 def _next_step_recipes() -> dict[str, Recipe]:
-    """Build the recipes for what the original study wanted to try next, each a change of `viper-baseline`.
+    """Build the recipes for the original study's next steps with the plain heads.
 
     VIPER has no occlusion, so all masks come from the network. No weight has been tuned on VIPER. A term on
     an untrained decoder has a fixed weight, because its gradient norm at the start means nothing.
@@ -251,7 +256,7 @@ def _next_step_recipes() -> dict[str, Recipe]:
             "viper-baseline with 6 instead of 12 iterations in training", changed(viper, num_updates=6)
         ),
         "viper-decoder": Recipe(
-            "viper-baseline with a segmentation decoder for both frames",
+            "viper-baseline with the plain decoder; viper-segmentation learns far faster",
             _variant(viper, decoder, heads=("decoder",)),
         ),
         "viper-decoder-down": Recipe(
@@ -275,6 +280,15 @@ def _next_step_recipes() -> dict[str, Recipe]:
             _variant(viper, occlusion, f"{warp},mask=predicted", heads=("occlusion",)),
         ),
     }
+
+
+def _head_recipes() -> dict[str, Recipe]:
+    """Build the recipes with V1 at its original strength, the U-Net decoder and masks from the true flow."""
+    viper = changed(STUDY, data={"train": "viper"})
+    about = "viper-baseline with semantic smoothness V1 at the original study's strength"
+    recipes = {"viper-v1": Recipe(about, with_terms(viper, "semantic-v1:1,normalize=valid"))}
+    described = head_recipes.on_viper(viper) | head_recipes.ON_LABELS
+    return recipes | {name: Recipe(*entry) for name, entry in described.items()}
 
 
 def _files_recipes() -> dict[str, Recipe]:
@@ -416,7 +430,9 @@ RECIPES = assign_recipe_names(
         ),
         **_marked(_idea_recipes() | _movers_recipes() | _few_truths_recipes(), experiment=True),
         **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),
-        **_marked(_study_recipes() | _next_step_recipes() | _files_recipes(), fine_tunes=True),
+        **_marked(
+            _study_recipes() | _head_recipes() | _next_step_recipes() | _files_recipes(), fine_tunes=True
+        ),
         **{
             name: Recipe(pretraining.about(config), config)
             for chain in pretraining.CHAINS.values()

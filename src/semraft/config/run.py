@@ -30,10 +30,11 @@ CorrelationKind = Literal["all-pairs", "on-demand", "auto"]
 KernelChoice = Literal["auto", "plain"]
 """Implementation of the correlation lookup: the device's kernels if they work, or only PyTorch operations."""
 
-Head = Literal["occlusion", "decoder", "decoder-down"]
-"""The optional output heads: occlusion, and segmentation at 1/8 resolution or with two more downsampling
-stages."""
+Head = Literal["occlusion", "decoder", "decoder-down", "segmentation", "warp-occlusion"]
+"""The optional output heads (see `ModelConfig.heads`). A head's position determines its initial weights."""
 HEADS: tuple[Head, ...] = typing.get_args(Head)
+DECODERS: tuple[Head, ...] = ("segmentation", "decoder", "decoder-down")
+OCCLUSION_HEADS: tuple[Head, ...] = ("warp-occlusion", "occlusion")
 
 Encoder = Literal["features", "context"]
 """RAFT's feature encoder and its context encoder."""
@@ -59,8 +60,9 @@ class ModelConfig:
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
     """Whether batch norm statistics are updated. `auto` freezes them if `weights` are given, or if the
     context encoder, which holds RAFT's batch norm, is frozen."""
-    freeze: tuple[Encoder, ...] = ()
-    """The encoders whose weights are not trained. They need no backward pass, which saves time and memory."""
+    freeze: tuple[Literal[Encoder, "flow"], ...] = ()
+    """The parts whose weights are not trained: an encoder, or with `flow` everything except the heads. They
+    need no backward pass, which saves time and memory."""
     correlation: CorrelationKind = "auto"
     """Store the all-pairs correlation volume, or compute correlations on demand, which needs less memory for
     large frames."""
@@ -69,22 +71,41 @@ class ModelConfig:
     and the upsampling. On a CPU, `auto` is `ends`. On a GPU, it is the first of `nothing`, `ends` and
     `everything` that fits in the free memory."""
     heads: tuple[Head, ...] = ()
-    """Additional output heads. `occlusion` predicts an occlusion mask, `decoder` segments both frames from
-    the features at 1/8 resolution, and `decoder-down` does so with two more downsampling stages. Heads do not
-    change the rest of the network."""
+    """Additional output heads. `segmentation` is a U-Net that segments both frames, and `warp-occlusion`
+    finds occluded pixels from the flow and its warping error. The plain heads `decoder`, `decoder-down` and
+    `occlusion` read only RAFT's features or hidden state, and learn far more slowly."""
     conditioning: Conditioning = "none"
     """Feed the labels of both frames to the context. `truth` uses ground-truth labels, which inference then
     needs too, and `decoder` uses predicted labels. At initialization the labels have no effect."""
+    backbone: str = ""
+    """A frozen, pretrained image model as an additional input of the head `segmentation`: its name on Hugging
+    Face, such as facebook/dinov2-small, or a folder. Checkpoints include it."""
+
+    @property
+    def has_frozen_flow(self) -> bool:
+        """Whether only the heads are trained."""
+        return "flow" in self.freeze
+
+    def is_frozen(self, encoder: Encoder) -> bool:
+        """Return whether an encoder is frozen, by itself or as a part of the flow network."""
+        return encoder in self.freeze or self.has_frozen_flow
 
     def __post_init__(self) -> None:
         if self.arch == "auto" and not self.weights:
             object.__setattr__(self, "arch", "large")
-        both = {"decoder", "decoder-down"} <= set(self.heads) or len(set(self.heads)) < len(self.heads)
-        require(not both, "model.heads", " ".join(self.heads), "distinct heads, with at most one decoder")
-        decodes = self.conditioning != "decoder" or bool({"decoder", "decoder-down"} & set(self.heads))
-        require(decodes, "model.conditioning", self.conditioning, f"a decoder among {option('model.heads')}")
-        is_contradictory = "context" in self.freeze and self.batch_norm == "train"
-        expected = f"auto or freeze with {option('model.freeze', 'context')}"
+        for kind in (DECODERS, OCCLUSION_HEADS):
+            is_single = sum(head in kind for head in self.heads) <= 1
+            expected = "distinct heads, with at most one decoder and one occlusion head"
+            require(is_single, "model.heads", " ".join(self.heads), expected)
+        if self.conditioning == "decoder":
+            decodes = any(head in DECODERS for head in self.heads)
+            require(decodes, "model.conditioning", "decoder", f"a decoder among {option('model.heads')}")
+            expected = "only encoders, because the flow of this network depends on its decoder"
+            require(not self.has_frozen_flow, "model.freeze", "flow", expected)
+        has_reader = not self.backbone or "segmentation" in self.heads
+        require(has_reader, "model.backbone", self.backbone, f"{option('model.heads', 'segmentation')} too")
+        is_contradictory = self.is_frozen("context") and self.batch_norm == "train"
+        expected = f"auto or freeze with {option('model.freeze', 'context')} or flow"
         require(not is_contradictory, "model.batch-norm", self.batch_norm, expected)
 
 
@@ -158,10 +179,13 @@ class OptimConfig:
     """Decay of an exponential moving average of the weights, for example 0.999. 0 disables it. The decay is
     lower in the first steps of a run from scratch. Validation and checkpoints use the averaged weights, which
     in a short fine-tuning run retain more of the initial weights."""
+    head_lr: float = 0.0
+    """Peak learning rate of the heads, which follows the same schedule. New heads need a higher rate than a
+    pretrained network. 0 gives them --optim.learning-rate."""
 
     def __post_init__(self) -> None:
         require_range(self, "optim.", 1, math.inf, "steps", "batch")
-        require_range(self, "optim.", 0, math.inf, "micro_batch")
+        require_range(self, "optim.", 0, math.inf, "micro_batch", "head_lr")
         require_range(self, "optim.", 0, math.inf, "learning_rate", "weight_decay", "epsilon", "clip_norm")
         require_range(self, "optim.", 0, 1, "warm_up_frac")
         require(self.learning_rate > 0, "optim.learning-rate", self.learning_rate, "above 0")

@@ -69,6 +69,11 @@ def load(
             model = _default_network() if plugins and source == "" and not arch else load_model(source, arch)
     if isinstance(model, RAFT):
         model.correlation = correlation
+    for head in model.untrained_heads:
+        warn(
+            f"the head {head} of {model.source} is untrained, so its output is meaningless: use a checkpoint "
+            "that was trained with the head's loss"
+        )
     model.has_default_device = where is None
     return (model if where is None else model.to(where)).eval()
 

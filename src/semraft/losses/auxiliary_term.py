@@ -122,7 +122,8 @@ class Term:
             needs += [name.replace("labels", "instances") for name in self.needs if name.startswith("labels")]
         if config.where not in ("all", "unsupervised"):
             needs.append("labels1")
-        needs += {"exact": ["occluded1"], "same-label": ["labels1", "labels2"]}.get(self.mask_of(config), [])
+        of_mask = {"exact": ["occluded1"], "flow": ["occluded_by_flow"], "same-label": ["labels1", "labels2"]}
+        needs += of_mask.get(self.mask_of(config), [])
         if config.labels == "decoder":
             needs = [name for name in needs if not name.startswith("labels")]
         return tuple(dict.fromkeys(needs))
@@ -143,7 +144,13 @@ class Term:
     def trains_only_features(self, config: TermConfig) -> bool:
         """Return whether the term's gradient reaches only the feature encoder and the decoder behind it."""
         is_of_decoder = self.heads == DECODED and self.acts_on == "heads"
-        return self.acts_on == "features" or is_of_decoder or config.options.get("gradient") == "segmentation"
+        spares_flow = config.options.get("gradient") == "segmentation" or not self.reads_flow(config)
+        return self.acts_on == "features" or is_of_decoder or spares_flow
+
+    def reads_flow(self, config: TermConfig) -> bool:
+        """Return whether the term needs more of the network than its decoder."""
+        ignores_flow = self.acts_on == "heads" or config.options.get("along") == "truth"
+        return not (ignores_flow and self.needed_heads(config) == DECODED)
 
     def taught_heads(self, config: TermConfig) -> tuple[str, ...]:
         """Return the prediction fields whose heads receive gradients from the term with these options."""

@@ -107,7 +107,12 @@ def supervised_pixels(batch: FlowBatch, config: LossConfig) -> Bool[Tensor, "B H
 
 
 def objective(
-    prediction: Prediction, batch: FlowBatch, config: LossConfig, weights: Mapping[str, float] | None = None
+    prediction: Prediction,
+    batch: FlowBatch,
+    config: LossConfig,
+    weights: Mapping[str, float] | None = None,
+    *,
+    with_flow_loss: bool = True,
 ) -> Objective:
     """Compute the flow loss plus the weighted terms, each summed over iterations with the gamma weights.
 
@@ -115,14 +120,17 @@ def objective(
 
     Args:
         weights: The weight of each term in this step (`TermWeights.at`). Default: the configured weights.
+        with_flow_loss: If False, compute only the terms, as a run with frozen flow does.
     """
     trusted = batch.trusted(config.max_flow_px)
     flows = stack_unless_cpu(prediction.flows)
-    with record_function("flow loss"):
-        supervised = supervised_pixels(batch, config)
-        flow_values = sequence_values(flows, batch.flow, supervised, config.normalize)
-        total = refinement_sum(flow_values, config.gamma)
-    values = {"flow_loss": flow_values}
+    total = batch.flow.new_zeros(())
+    values = {}
+    if with_flow_loss:
+        with record_function("flow loss"):
+            supervised = supervised_pixels(batch, config)
+            values["flow_loss"] = sequence_values(flows, batch.flow, supervised, config.normalize)
+            total = refinement_sum(values["flow_loss"], config.gamma)
     for chosen in config.terms:
         term = TERMS[chosen.name]
         weight = chosen.weight if weights is None else weights[chosen.name]

@@ -17,6 +17,8 @@ from semraft.sample import IGNORE_LABEL, required
 
 SMALLEST_SHARE = 1e-12
 """The lower bound on class probabilities in `temporal_consistency`."""
+RARE_FRAC = 0.005
+"""This is added to the frequency of each class, so that a few stray pixels cannot get a large weight."""
 
 ConsistencyGradient = Literal["both", "segmentation", "flow"]
 
@@ -27,20 +29,52 @@ def segmentation(
     logits2: Float[Tensor, "B K H W"],
     labels1: Int64[Tensor, "B H W"],
     labels2: Int64[Tensor, "B H W"],
+    balance: float = 0.0,
+    dice: float = 0.0,
 ) -> Float[Tensor, ""]:
     """Compute the cross-entropy of class logits (B, K, H, W) over both frames, in nats.
 
     Pixels with the label 255 are ignored.
+
+    Args:
+        balance: A pixel's weight is the frequency of its class in its frame to the power of -`balance`. With
+            0 all pixels count equally, and with 1 all classes do. A frame's mean weight is 1.
+        dice: The weight of an added soft Dice loss (Milletari et al., 3DV 2016), which is averaged over the
+            classes that each frame contains. Like the IoU, it penalizes false positives of rare classes.
 
     Examples:
         >>> logits, labels = torch.zeros(1, 12, 4, 6), torch.zeros(1, 4, 6, dtype=torch.int64)
         >>> round(semraft.losses.segmentation(logits, logits, labels, labels).item(), 3)  # log(12)
         2.485
     """
-    logits, labels = at_least_float32(torch.cat([logits1, logits2])), torch.cat([labels1, labels2])
+    return _frame_loss(torch.cat([logits1, logits2]), torch.cat([labels1, labels2]), balance, dice)
+
+
+def _frame_loss(
+    logits: Float[Tensor, "N K H W"], labels: Int64[Tensor, "N H W"], balance: float, dice: float
+) -> Float[Tensor, ""]:
+    """Compute `segmentation` for any frames. Classes are counted per frame, so micro-batches add up."""
+    logits = at_least_float32(logits)
     known = labels != IGNORE_LABEL
-    entropy = F.cross_entropy(logits, torch.where(known, labels, 0), reduction="none")
-    return masked_mean(entropy, known)
+    targets = torch.where(known, labels, 0)
+    if not balance and not dice:
+        return masked_mean(F.cross_entropy(logits, targets, reduction="none"), known)
+    known = known.flatten(1)
+    targets = targets.flatten(1)
+    log_probabilities = logits.flatten(2).log_softmax(dim=1)
+    of_target = log_probabilities.gather(1, targets[:, None])[:, 0]
+    is_known = known.to(logits.dtype)
+    zeros = logits.new_zeros(logits.shape[:2])
+    counts = zeros.scatter_add(1, targets, is_known)
+    frequencies = counts / counts.sum(dim=1, keepdim=True).clamp(min=1)
+    weights = (frequencies + RARE_FRAC) ** -balance
+    weights = weights / (weights * frequencies).sum(dim=1, keepdim=True).clamp(min=SMALLEST_SHARE)
+    loss = masked_mean(-weights.gather(1, targets) * of_target, known)
+    if not dice:
+        return loss
+    overlaps = zeros.scatter_add(1, targets, of_target.exp() * is_known)
+    predicted = (log_probabilities.exp() @ is_known[..., None])[..., 0]
+    return loss + dice * masked_mean(1 - 2 * overlaps / (predicted + counts).clamp(min=1), counts > 0)
 
 
 @checked_loss
@@ -86,22 +120,36 @@ def temporal_consistency(
     return over_refinements(pixel_loss, flows, gamma)
 
 
-def _segmentation(inputs: TermInputs) -> Float[Tensor, " 1"]:
-    logits1, logits2 = required(inputs.prediction.segmentation1), required(inputs.prediction.segmentation2)
-    return segmentation(logits1, logits2, inputs.labels1, inputs.labels2)[None]
+def _segmentation(inputs: TermInputs, *, balance: float = 0.0, dice: float = 0.0) -> Float[Tensor, " 1"]:
+    logits = required(inputs.prediction.segmentation1)
+    labels = inputs.labels1
+    if inputs.batch.labels2 is not None:
+        logits = torch.cat([logits, required(inputs.prediction.segmentation2)])
+        labels = torch.cat([labels, inputs.labels2])
+    return _frame_loss(logits, labels, balance, dice)[None]
 
 
-def _temporal_consistency(inputs: TermInputs, *, gradient: ConsistencyGradient = "both") -> Loss:
+def _temporal_consistency(
+    inputs: TermInputs,
+    *,
+    gradient: ConsistencyGradient = "both",
+    along: Literal["prediction", "truth"] = "prediction",
+) -> Loss:
     logits1, logits2 = required(inputs.prediction.segmentation1), required(inputs.prediction.segmentation2)
-    return temporal_consistency(inputs.flows, logits1, logits2, inputs.acting, gradient, gamma=None)
+    flows = inputs.flows
+    mask = inputs.acting
+    if along == "truth":
+        flows = inputs.batch.flow
+        mask = mask & inputs.trusted
+    return temporal_consistency(flows, logits1, logits2, mask, gradient, gamma=None)
 
 
 SEGMENTATION = Term(
     values=_segmentation,
     scalar="segmentation_loss",
-    about="cross-entropy of the segmentation decoder on both frames",
+    about="cross-entropy of the segmentation decoder on each frame that has labels",
     source="the original study",
-    needs=("labels1", "labels2"),
+    needs=("labels1",),
     heads=DECODED,
     acts_on="heads",
     has_fixed_mask=True,

@@ -21,18 +21,6 @@ class NoGradient(ValueError):
     """A `share` cannot be measured because the term or the flow loss has no gradient."""
 
 
-def measure_shares(
-    weights: TermWeights,
-    losses: Objective,
-    parameters: Sequence[nn.Parameter],
-    config: LossConfig,
-    step: int,
-    loss_scale: float,
-) -> dict[str, float]:
-    """Measure the terms that are scheduled for `step` on an undivided batch. See `update_shares`."""
-    return update_shares(weights, share_gradients(losses, parameters, config, step, loss_scale), config, step)
-
-
 def share_gradients(
     losses: Objective, parameters: Sequence[nn.Parameter], config: LossConfig, step: int, loss_scale: float
 ) -> dict[str, Gradients]:

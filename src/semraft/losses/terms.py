@@ -65,7 +65,7 @@ def check_terms(
         for dataset, given in provides.items():
             missing = [need for need in term.needed_fields(chosen) if need not in given]
             if missing:
-                way_out = "choose mask=forward-backward, " if "occluded1" in missing else ""
+                way_out = "choose mask=flow or mask=forward-backward, " if "occluded1" in missing else ""
                 raise ValueError(
                     f"loss term {chosen.name!r} needs {' and '.join(missing)}, which dataset {dataset!r} "
                     f"does not have: remove the term, {way_out}or train on other data"

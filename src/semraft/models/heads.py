@@ -1,9 +1,10 @@
 """Optional heads of RAFT: occlusion in frame 1, and segmentation of both frames.
 
+This module defines the plain heads, and creates and recognizes all heads by their names.
 Their losses are in `losses.occlusion_head` and `losses.segmentation`, and their scores are in `metrics`.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 import numpy as np
 import torch
@@ -11,16 +12,22 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.config import HEADS, Head
+from semraft.config import DECODERS, HEADS, Head
 from semraft.kernels.conv2d import Convolution
 from semraft.models import conditioning
+from semraft.models.backbone import Backbone
+from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE, ResidualBlock
+from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.ops.classes import CLASSES
 
 MAX_WIDTH = 128
 """Maximum number of channels of a head. A head is never wider than its input."""
 FURTHER_STAGES = 2
 """Number of stages of `decoder-down` below 1/8 resolution."""
+HEAD_PREFIXES = ("occlusion_head.", "decoder.")
+BACKBONE_DESCRIPTION = "decoder.backbone.description"
+INTEGER_TENSORS = (BACKBONE_DESCRIPTION, "decoder.frame_height")
 
 
 class OcclusionHead(nn.Module):
@@ -69,32 +76,48 @@ class SegmentationDecoder(nn.Module):
         return F.interpolate(self.classify(x), scale_factor=STRIDE, mode="bilinear", align_corners=False)
 
 
-def make_head(head: Head, hidden_channels: int, feature_channels: int, seed: int) -> nn.Module:
+def make_head(
+    head: Head, hidden_channels: int, feature_channels: int, seed: int, backbone: Backbone | None = None
+) -> nn.Module:
     """Create a head whose initial weights depend only on its name and on `seed`."""
     own = np.random.SeedSequence((seed, HEADS.index(head))).generate_state(1)
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(int(own[0]))
         if head == "occlusion":
             return OcclusionHead(hidden_channels)
+        if head == "warp-occlusion":
+            return WarpOcclusionHead()
+        if head == "segmentation":
+            return UNetDecoder(feature_channels, backbone)
         return SegmentationDecoder(feature_channels, FURTHER_STAGES if head == "decoder-down" else 0)
 
 
 def is_of_head(name: str) -> bool:
     """Check whether a tensor name belongs to a head or to the class conditioning."""
-    return name.startswith(("occlusion_head.", "decoder.", conditioning.PREFIX))
+    return name.startswith((*HEAD_PREFIXES, conditioning.PREFIX))
 
 
 def given_by(heads: Iterable[Head]) -> frozenset[str]:
     """Return the optional fields of a prediction that these heads fill."""
-    segmentation = {"segmentation1", "segmentation2"}
-    fields = {"occlusion": {"occlusion"}, "decoder": segmentation, "decoder-down": segmentation}
-    return frozenset(field for head in heads for field in fields[head])
+    decoded = ("segmentation1", "segmentation2")
+    return frozenset(field for head in heads for field in (decoded if head in DECODERS else ("occlusion",)))
 
 
 def heads_of(names: Iterable[str]) -> tuple[Head, ...]:
     """Determine the heads of a network from the names of its tensors."""
     parts = {tuple(name.split(".")[:2]) for name in names if is_of_head(name)}
-    heads: list[Head] = ["occlusion"] if ("occlusion_head", "layers") in parts else []
-    if any(part[0] == "decoder" for part in parts):
+    heads: list[Head] = []
+    if any(part[0] == "occlusion_head" for part in parts):
+        heads.append("occlusion" if ("occlusion_head", "layers") in parts else "warp-occlusion")
+    if ("decoder", "detail") in parts:
+        heads.append("segmentation")
+    elif any(part[0] == "decoder" for part in parts):
         heads.append("decoder-down" if ("decoder", "down") in parts else "decoder")
     return tuple(heads)
+
+
+def backbone_of(state: Mapping[str, Tensor]) -> str:
+    """Return the description of the backbone in a state dict, or "" if it has none."""
+    if BACKBONE_DESCRIPTION not in state:
+        return ""
+    return bytes(state[BACKBONE_DESCRIPTION].flatten().byte().tolist()).decode(errors="replace")

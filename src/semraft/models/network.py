@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from itertools import chain
-from typing import Literal
+from typing import Any, Literal
 
 import torch
 from jaxtyping import Float, Int64
@@ -30,9 +30,14 @@ class FlowNetwork(nn.Module):
         validation_finish: Post-processing that the weights were validated with (`inference.Finish`).
         source: The name or the file of the weights, or "" if semraft did not load them.
         has_default_device: Whether `load` left the network on the CPU because no device was named.
+        untrained_heads: The heads that a run has added but has not trained, whose output is meaningless.
+        initial_settings: In a run with frozen flow, the inference settings of the initial weights. Its
+            checkpoints keep them, so that they predict the same flow by default.
     """
 
     source, has_default_device = "", False
+    untrained_heads: tuple[Head, ...] = ()
+    initial_settings: dict[str, Any] | None = None
 
     def __init__(self, arch: str) -> None:
         super().__init__()

@@ -9,14 +9,17 @@ from jaxtyping import Float, Int64
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.config import Conditioning, CorrelationKind, Head, Recompute
+from semraft.config import DECODERS, Conditioning, CorrelationKind, Head, Recompute
 from semraft.kernels.conv2d import in_fast_format, prepare_all
+from semraft.models.backbone import Backbone
 from semraft.models.conditioning import LabelConditioning, classes_of_labels, classes_of_logits
 from semraft.models.correlation import in_full_precision, make_lookup
+from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock, pad_to_multiple
 from semraft.models.heads import OcclusionHead, SegmentationDecoder, heads_of, make_head
 from semraft.models.memory import RecomputeMode, choose_recompute, maybe_checkpoint
 from semraft.models.network import FlowNetwork, check_call
+from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.models.update import (
     Kernels,
     MaskHead,
@@ -67,8 +70,8 @@ class RAFT(FlowNetwork):
         self.context_encoder = context_encoder
         self.update_block = update_block
         self.mask_head = mask_head
-        self.occlusion_head: OcclusionHead | None = None
-        self.decoder: SegmentationDecoder | None = None
+        self.occlusion_head: OcclusionHead | WarpOcclusionHead | None = None
+        self.decoder: SegmentationDecoder | UNetDecoder | None = None
         self.label_conditioning: LabelConditioning | None = None
         self.levels = levels
         self.radius = radius
@@ -86,6 +89,10 @@ class RAFT(FlowNetwork):
         labels1: Int64[Tensor, "B H W"] | None = None,
         labels2: Int64[Tensor, "B H W"] | None = None,
         keep: Literal["all", "last"] | int = "all",
+        *,
+        with_heads: bool = True,
+        with_decoder: bool = True,
+        with_flow: bool = True,
     ) -> Prediction:
         """Predict the flow from image1 to image2 after each of `num_updates` iterations.
 
@@ -98,6 +105,9 @@ class RAFT(FlowNetwork):
             labels2: Class labels of frame 2.
             keep: The iterations to upsample and return: "all", or "last", which is faster. A number, counted
                 from 1, returns that iteration and the last one.
+            with_heads: If False, skip the heads that the flow does not depend on.
+            with_decoder: If False, skip only the decoder in that way.
+            with_flow: If False, only segment the frames. The only flow of the result is then zero.
 
         Raises:
             ValueError: The sizes differ or are too small, `num_updates` is below 1, or required labels are
@@ -105,7 +115,13 @@ class RAFT(FlowNetwork):
         """
         check_inputs(image1, image2, num_updates, flow_init)
         self._check_range(image1)
+        if not with_flow:
+            logits1 = self.segment(image1)
+            logits2 = logits1 if image2 is image1 else self.segment(image2)
+            zero = torch.zeros_like(image1[:, :2])
+            return Prediction(flows=[zero], segmentation1=logits1, segmentation2=logits2)
         height, width = image1.shape[-2:]
+        frames = image1, image2
         image1, image2 = _prepared(image1), _prepared(image2)
         recompute = choose_recompute(self.recompute, self.arch, image1, num_updates)
         checkpoint_ends = partial(maybe_checkpoint, self, recompute != "nothing")
@@ -117,17 +133,37 @@ class RAFT(FlowNetwork):
         else:
             features1, features2 = checkpoint_ends(self.features, torch.cat([image1, image2])).chunk(2)
         prediction = Prediction(flows=[], features1=features1, features2=features2)
-        if self.decoder is not None:
-            logits = self.decoder(torch.cat([features1, features2]))[..., :height, :width]
-            prediction.segmentation1, prediction.segmentation2 = logits.chunk(2)
+        if self.decoder is not None and ((with_heads and with_decoder) or self.conditioning == "decoder"):
+            logits = self._decode(torch.cat([features1, features2]), torch.cat([image1, image2]))
+            prediction.segmentation1, prediction.segmentation2 = logits[..., :height, :width].chunk(2)
         classes = self.classes(prediction, labels1, labels2)
         for pixels in self.refinements(
             image1, features1, features2, classes, num_updates, flow_init, keep, recompute
         ):
             prediction.flows.append(pixels[:, :2, :height, :width])
-        if self.occlusion_head is not None:
+        if with_heads and isinstance(self.occlusion_head, WarpOcclusionHead):
+            prediction.occlusion = self.occlusion_head(*frames, prediction.flow.detach())
+        elif with_heads and self.occlusion_head is not None:
             prediction.occlusion = pixels[:, 2, :height, :width]
         return prediction
+
+    def segment(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B K H W"]:
+        """Predict the class logits of RGB images in 0..255, without any flow.
+
+        Raises:
+            ValueError: The network has no decoder, or the images are too small.
+        """
+        if self.decoder is None:
+            raise ValueError("the network has no decoder: add one with `semraft train files-segmentation`")
+        check_inputs(images, images, 1, None)
+        height, width = images.shape[-2:]
+        padded = _prepared(images)
+        return self._decode(self.features(padded), padded)[..., :height, :width]
+
+    def _decode(self, features: Float[Tensor, "B C h w"], images: Float[Tensor, "B 3 P Q"]) -> Tensor:
+        inputs = (features, images) if isinstance(self.decoder, UNetDecoder) else (features,)
+        logits: Tensor = required(self.decoder)(*inputs)
+        return logits
 
     def _check_range(self, image: Tensor) -> None:
         """Reject images in -1..1, and warn on the first call about images in 0..1, which may be merely dark.
@@ -157,7 +193,7 @@ class RAFT(FlowNetwork):
     ) -> Iterator[Float[Tensor, "B D P Q"]]:
         """Yield the flow of the padded frames after each kept iteration.
 
-        With an occlusion head, the last result has the occlusion logits as a third channel.
+        With the head `occlusion`, the last result has the occlusion logits as a third channel.
         """
         lookup = make_lookup(features1, features2, self.levels, self.radius, num_updates, self.correlation)
         checkpoint_ends = partial(maybe_checkpoint, self, again != "nothing")
@@ -180,7 +216,7 @@ class RAFT(FlowNetwork):
             hidden, flow = checkpoint_update(refine, hidden, flow.detach())
             if keep in ("all", num_updates - updates_left) or updates_left == 0:
                 values = STRIDE * flow
-                if updates_left == 0 and self.occlusion_head is not None:
+                if updates_left == 0 and isinstance(self.occlusion_head, OcclusionHead):
                     values = torch.cat([values, self.occlusion_head(hidden).to(flow.dtype)], dim=1)
                 yield checkpoint_ends(self.upsample, values, hidden, mask_kernels)
 
@@ -251,14 +287,28 @@ class RAFT(FlowNetwork):
         """The names of the network's heads."""
         return heads_of(name for name, _ in self.named_parameters())
 
-    def add_heads(self, heads: Sequence[Head], seed: int) -> "RAFT":
+    def add_heads(self, heads: Sequence[Head], seed: int, backbone: Backbone | None = None) -> "RAFT":
         """Add the given heads if they are missing, with initial weights determined by `seed`."""
         widths = self.update_block.channels[0], self.feature_encoder.project.out_channels
         for head in heads:
             if head not in self.heads:
-                part = "occlusion_head" if head == "occlusion" else "decoder"
-                setattr(self, part, make_head(head, *widths, seed))
+                part = "decoder" if head in DECODERS else "occlusion_head"
+                setattr(self, part, make_head(head, *widths, seed, backbone))
         return self
+
+    def drop_heads(self) -> "RAFT":
+        """Remove the heads. Raise a ValueError if the flow depends on one of them."""
+        if self.conditioning == "decoder":
+            raise ValueError("the decoder cannot be dropped, because the flow is conditioned on its classes")
+        self.decoder = None
+        self.occlusion_head = None
+        self.untrained_heads = ()
+        return self
+
+    @property
+    def backbone(self) -> Backbone | None:
+        """The decoder's pretrained backbone, if it has one."""
+        return self.decoder.backbone if isinstance(self.decoder, UNetDecoder) else None
 
     @property
     def conditioning(self) -> Conditioning:
@@ -280,15 +330,14 @@ class RAFT(FlowNetwork):
         for head, gives in ((self.occlusion_head, "occlusion"), (self.decoder, "segmentation1")):
             if head is not None:
                 head.requires_grad_(gives in fields)
+        if self.backbone is not None:
+            self.backbone.requires_grad_(False)
 
     def optional_parameters(self) -> list[nn.Parameter]:
         """Return the trainable parameters of the heads and of the class conditioning."""
         added = (self.occlusion_head, self.decoder, self.label_conditioning)
         parameters = (parameter for part in added if part is not None for parameter in part.parameters())
         return [parameter for parameter in parameters if parameter.requires_grad]
-
-    # Names of release 0.1.0.
-    head_parameters = optional_parameters
 
 
 def _prepared(image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:

@@ -18,10 +18,11 @@ import torch
 from torch import Tensor
 
 from semraft.config import Conditioning, Head, ModelConfig, Precision
+from semraft.models.backbone import Backbone, load_backbone
 from semraft.models.conditioning import conditioning_of
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.custom_weights import build_custom, load_custom, reject_raft_options
-from semraft.models.heads import heads_of
+from semraft.models.heads import INTEGER_TENSORS, backbone_of, given_by, heads_of
 from semraft.models.network import FlowNetwork
 from semraft.models.raft import ARCHITECTURES, RAFT
 from semraft.models.state_dicts import shorten, unwrap_state_dict
@@ -47,6 +48,7 @@ class Checkpoint(TypedDict, total=False):
     precision: Precision
     start: Literal["zero", "coarse"]
     plugins: list[PluginRecord]
+    untrained_heads: list[Head]
 
 
 C = TypeVar("C")
@@ -57,6 +59,8 @@ class Extras(NamedTuple):
 
     heads: tuple[Head, ...] = ()
     conditioning: Conditioning = "none"
+    backbone: str = ""
+    """The description of the decoder's backbone (see `Backbone`)."""
 
 
 PLAIN = Extras()
@@ -108,16 +112,23 @@ CANDIDATES: tuple[tuple[Layout, str], ...] = (
 
 def settle_batch_norm(config: ModelConfig) -> ModelConfig:
     """Resolve `batch_norm="auto"`: statistics are frozen with given weights or a frozen context."""
-    is_frozen = config.weights or "context" in config.freeze
+    is_frozen = config.weights or config.is_frozen("context")
     resolved: Literal["train", "freeze"] = "freeze" if is_frozen else "train"
     return replace(config, batch_norm=resolved) if config.batch_norm == "auto" else config
 
 
 def resolve_arch(config: ModelConfig) -> ModelConfig:
-    """Replace `arch="auto"` with the architecture of the configuration's weights."""
+    """Replace `arch="auto"` with the architecture of the configuration's weights.
+
+    A run with frozen flow also keeps their head of another kind than it trains.
+    """
     if config.arch != "auto":
         return config
-    return replace(config, arch=load_model(config.weights).arch)
+    model = load_model(config.weights)
+    if config.has_frozen_flow:
+        others = [head for head in model.heads if not given_by([head]) & given_by(config.heads)]
+        config = replace(config, heads=(*config.heads, *others))
+    return replace(config, arch=model.arch)
 
 
 def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
@@ -129,12 +140,15 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
     """
     if config.weights:
         model = load_model(config.weights, arch=None if config.arch == "auto" else config.arch)
+        if config.has_frozen_flow:
+            model.initial_settings = inference_settings(model)
         # Every run is validated with RAFT's protocol, regardless of its initial weights.
         model.validation_start, model.validation_finish = "zero", "none"
         if unnamed := [head for head in model.heads if head not in config.heads]:
             raise ValueError(
                 f"{config.weights} has the head {' and '.join(unnamed)}, which {option('model.heads')} "
-                f"({' '.join(config.heads) or 'empty'}) does not list: add it, or use other weights"
+                f"({' '.join(config.heads) or 'empty'}) does not list: add it, or remove it from the weights "
+                "with `semraft convert --drop-heads`"
             )
         if model.conditioning not in ("none", config.conditioning):
             raise ValueError(
@@ -149,13 +163,42 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
             )
     if isinstance(model, RAFT):
         # Heads are made last, so that one seed gives networks with and without heads the same other weights.
-        model.add_heads(config.heads, seed).condition_on(config.conditioning)
+        model.untrained_heads += tuple(head for head in config.heads if head not in model.heads)
+        model.add_heads(config.heads, seed, _new_backbone(model, config)).condition_on(config.conditioning)
         model.correlation, model.recompute = config.correlation, config.recompute
         model.feature_encoder.requires_grad_("features" not in config.freeze)
         model.context_encoder.requires_grad_("context" not in config.freeze)
+        if config.has_frozen_flow:
+            model.requires_grad_(False).train_heads(given_by(config.heads))
     else:
         reject_raft_options(config)
     return model.freeze_batch_norm() if settle_batch_norm(config).batch_norm == "freeze" else model
+
+
+def _new_backbone(model: RAFT, config: ModelConfig) -> Backbone | None:
+    """Load the backbone for a new decoder. An existing decoder keeps the inputs that it was trained with."""
+    if not config.backbone:
+        return None
+    if model.decoder is None:
+        return load_backbone(config.backbone)
+    if model.backbone is None or model.backbone.name != config.backbone:
+        raise ValueError(
+            f"the decoder of {config.weights} was not built with {option('model.backbone', config.backbone)}"
+            ": to train a new decoder, remove it with `semraft convert --drop-heads`"
+        )
+    return None
+
+
+def inference_settings(model: FlowNetwork) -> dict[str, Any]:
+    """Return the entries of a checkpoint that determine how its network runs by default."""
+    settings: dict[str, Any] = {
+        "precision": model.validation_precision,
+        "start": model.validation_start,
+        "finish": model.validation_finish,
+    }
+    if model.has_validation_updates:
+        settings["validation_updates"] = model.validation_updates
+    return settings
 
 
 def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) -> FlowNetwork:
@@ -221,6 +264,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
         model.validation_updates = tensors.get("validation_updates", model.validation_updates)
         model.has_validation_updates = "validation_updates" in tensors
         model.validation_precision = tensors.get("precision", model.validation_precision)
+        model.untrained_heads = tuple(tensors.get("untrained_heads", ()))
         model.validation_start = tensors.get("start", "zero")
         model.validation_finish = tensors["finish"] if tensors.get("finish") in ("fused", "rigid") else "none"
     return model
@@ -228,12 +272,13 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
 
 def build_empty_model(arch: str, extras: Extras) -> RAFT:
     """Build a network with the given optional parts, ready for its weights to be loaded."""
-    return ARCHITECTURES[arch]().add_heads(extras.heads, seed=0).condition_on(extras.conditioning)
+    backbone = Backbone(extras.backbone) if extras.backbone else None
+    return ARCHITECTURES[arch]().add_heads(extras.heads, 0, backbone).condition_on(extras.conditioning)
 
 
 def extras_of(state: Mapping[str, Any]) -> Extras:
     """Determine the optional parts of a network from its state dict in semraft's layout."""
-    return Extras(heads_of(state), conditioning_of(state))
+    return Extras(heads_of(state), conditioning_of(state), backbone_of(state))
 
 
 def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
@@ -346,7 +391,7 @@ def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
 
 
 def _is_plain(name: str, tensor: Tensor) -> bool:
-    """Check that a tensor holds dense real values: integers for batch counters, and floats otherwise."""
-    is_count = name.endswith("num_batches_tracked")
+    """Check that a tensor holds dense real values: integers for counts and indices, and floats otherwise."""
+    is_count = name.endswith(("num_batches_tracked", "position_index", *INTEGER_TENSORS))
     has_values = tensor.layout == torch.strided and tensor.device.type != "meta" and not tensor.is_quantized
     return has_values and not tensor.is_complex() and tensor.is_floating_point() != is_count

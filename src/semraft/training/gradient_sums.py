@@ -61,7 +61,7 @@ class GradientSums:
         found = share_gradients(losses, self.trained, self.config.loss, step, self.state.scaler.get_scale())
         _add_by_name(self.of_shares, found)
 
-    def add(self, losses: Objective) -> None:
+    def backward(self, losses: Objective) -> None:
         """Run the backward passes of a micro-batch."""
         config = self.config.loss
         scale = self.state.scaler.scale

@@ -23,7 +23,7 @@ from semraft.extras import install_command
 from semraft.losses.shares import never_acting
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
-from semraft.models.heads import is_of_head
+from semraft.models.heads import given_by, is_of_head
 from semraft.models.raft import RAFT
 from semraft.notices import inform, option, warn
 from semraft.plugins.records import recorded_plugins, require_parts
@@ -35,13 +35,14 @@ from semraft.storage.records import read_json
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
 from semraft.training.gradient_sums import NoShare
+from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.micro_batches import warn_of_batch_norm
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.plugin_checks import record_plugin_changes, try_plugin_parts
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
-from semraft.training.state import TrainingState, initial_state, resolve_config
+from semraft.training.state import TrainingState, initial_state, resolve_config, resumed_model
 
 
 @contextmanager
@@ -127,10 +128,11 @@ def _prepare(
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
     workers = usable_workers(training, data, config.optim.batch // processes.count)
     data = replace(data, workers=workers)
-    # A resumed run loads its checkpoint, and the weights that it started from may be gone. Its optimizer has
-    # the parameters of all terms, including terms that a rollback has dropped.
-    model = replace(config.model, weights="") if resume else config.model
+    model = resumed_model(config.model, run) if resume else config.model
+    # A resumed run's optimizer has the parameters of all terms, including terms that a rollback has dropped.
     state = initial_state(replace(config, model=model, loss=asked.loss), device)
+    if not resume:
+        record_frame_height([state.model, state.scored], config, training)
     record = None
     if resume:
         state.restore(run, device, leads=False)
@@ -257,6 +259,7 @@ def _add_setup(
         measured = f"its share is measured first, and the run has {config.optim.steps} steps"
         warn(f"{' and '.join(idle)} never acts: {measured}")
     record["warnings"] += _weights_warnings(config, validation) + _freeze_warnings(config)
+    record["warnings"] += head_warnings(config, state.model)
     if isinstance(state.model, CustomNetwork):
         record["warnings"].append(
             f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max "
@@ -297,7 +300,13 @@ def _freeze_warnings(config: RunConfig) -> list[str]:
     warnings = []
     if frozen and not config.model.weights:
         warnings.append(f"{option('model.freeze')} keeps random weights: give {option('model.weights')}")
-    if "features" in frozen:
+    if config.model.has_frozen_flow:
+        warnings += [
+            f"loss term {chosen.name!r} has no effect, because it trains no head and the flow is frozen"
+            for chosen in config.loss.terms
+            if given_by(config.model.heads).isdisjoint(TERMS[chosen.name].taught_heads(chosen))
+        ]
+    elif "features" in frozen:
         warnings += [
             f"loss term {chosen.name!r} has no effect, because the features are frozen: to save its time, "
             f"set {option('loss.terms')} without it"

@@ -7,6 +7,7 @@ import torch
 from torch import nn
 
 from semraft.config import OptimConfig
+from semraft.models.heads import HEAD_PREFIXES
 
 
 def make_optimizer(
@@ -16,10 +17,19 @@ def make_optimizer(
 
     On a GPU the optimizer is fused: one kernel updates all weights, and the step counters are on the device.
     """
-    trained = [parameter for parameter in model.parameters() if parameter.requires_grad]
-    fused = trained[0].device.type != "cpu"
+    shared: list[nn.Parameter] = []
+    heads: list[nn.Parameter] = []
+    for name, parameter in model.named_parameters():
+        if parameter.requires_grad:
+            has_own_rate = config.head_lr and name.startswith(HEAD_PREFIXES)
+            (heads if has_own_rate else shared).append(parameter)
+    fused = (shared or heads)[0].device.type != "cpu"
+    # The first group always has the configured rate, which the monitor checks. It is empty with frozen flow.
+    groups: list[dict[str, Any]] = [{"params": shared}]
+    if heads:
+        groups.append({"params": heads, "rate_factor": config.head_lr / config.learning_rate})
     optimizer = torch.optim.AdamW(
-        trained,
+        groups,
         lr=config.rate_at(0),
         weight_decay=config.weight_decay,
         eps=config.epsilon,

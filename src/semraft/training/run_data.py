@@ -36,6 +36,7 @@ from semraft.models.heads import given_by
 from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
 from semraft.sample import DamagedFile, FlowDataset, Pair, required
+from semraft.training.head_training import check_head_training
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
 """Validation sets whose pairs are all scored, instead of a random subset."""
@@ -110,6 +111,7 @@ def checked_training_data(config: RunConfig) -> tuple[list[FlowDataset], list[fl
     heads = HEADS if config.model.arch in CUSTOM_ARCHITECTURES else config.model.heads
     check_terms(config.loss, provides, given_by(heads) | {"features1", "features2"})
     require_labels(config.model.conditioning, training)
+    check_head_training(config, training)
     return training, weights
 
 

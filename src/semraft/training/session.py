@@ -24,6 +24,7 @@ from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.quoting import shell_command
 from semraft.storage.user_code import PluginError, plugin_options
 from semraft.training.clearml_tracker import ClearMLSession
+from semraft.training.head_training import head_error, supervised_heads
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.score_lines import validation_line
@@ -138,7 +139,7 @@ class Session:
             values = window_metrics(self.state, result, batch, config)
             if self.tracker is not None:
                 self.tracker.log(step, "train", values)
-                epe = "" if math.isnan(values["epe"]) else f", train EPE={values['epe']:.2f}"
+                epe = "" if math.isnan(values.get("epe", math.nan)) else f", train EPE={values['epe']:.2f}"
                 self.progress.set_postfix_str(f"train loss={values['total_loss']:.3f}{epe}")
 
     def _count_idle(self) -> None:
@@ -147,12 +148,17 @@ class Session:
         if float(self.state.window["gradient_norm"]) != 0:
             self.idle_steps = 0
         if self.idle_steps >= min(MAX_IDLE_STEPS, self.config.optim.steps):
-            raise TrainingFailed(
-                f"there is no training signal: the gradient of {self.idle_steps} steps up to step "
-                f"{self.state.step} is 0. No pixel has ground-truth flow shorter than "
+            cause = (
+                "No pixel has ground-truth flow shorter than "
                 f"{option('loss.max_flow_px')} {self.config.loss.max_flow_px:g} (`semraft data check` counts "
                 "them), and no loss term has a gradient. For frames without ground truth, use files-frames "
                 "or files-unsupervised"
+            )
+            if self.config.model.has_frozen_flow:
+                cause = "No pixel has a target for the heads (`semraft data check` counts the usable labels)"
+            raise TrainingFailed(
+                f"there is no training signal: the gradient of {self.idle_steps} steps up to step "
+                f"{self.state.step} is 0. {cause}"
             )
 
     def validate_and_save(self) -> None:
@@ -181,6 +187,10 @@ class Session:
         with by_all(self.processes):
             if self.tracker is not None:
                 score = write_validation(scored, self.run, state.step, self.tracker)
+                if config.model.has_frozen_flow:
+                    score = head_error(config, {split: found.metrics for split, found in scored.items()})
+                if supervised_heads(config).intersection(state.model.untrained_heads):
+                    score = math.inf  # A checkpoint with a random head must not be the best one.
                 improved, state.best = score < state.best, min(score, state.best)
                 path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
                 state.save(path, config)
@@ -243,10 +253,6 @@ class Session:
         """Format the message of a stopped run: the last step, the reason and the command to resume."""
         resume = shell_command("semraft", "train", "--resume", self.run, *plugin_options(self.state.plugins))
         return f"stopped after step {self.state.step}{why}: resume with `{resume}`"
-
-    # Names of release 0.1.0.
-    went_back = roll_back_if_needed
-    save_on_the_way_out = save_on_exit
 
 
 def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | None:

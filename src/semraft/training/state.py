@@ -14,7 +14,7 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from semraft import runtime
-from semraft.config import RunConfig
+from semraft.config import ModelConfig, RunConfig
 from semraft.distributed import process_count
 from semraft.losses.objective import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
@@ -84,7 +84,7 @@ class TrainingState:
     statistics: list[dict[str, Tensor]] = field(default_factory=list)
     """Statistics of the steps since the last line of pulse.jsonl."""
     best: float = float("inf")
-    """The lowest validation EPE so far, in pixels."""
+    """The lowest validation error so far: the EPE in pixels, or `head_error` with frozen flow."""
     whole: "TrainingState | None" = None
     """A snapshot after the last completed step, with copies of the values that an unfinished step changes."""
     buffers: tuple[Tensor, ...] = ()
@@ -133,11 +133,11 @@ class TrainingState:
         The key "model" holds the weights to use, which are the moving average if there is one. In that case
         "unaveraged" holds the optimizer's weights, which a resumed run also needs.
         """
+        validated = {"validation_updates": config.validation_updates, "precision": config.precision}
         saved = {
             "semraft": CHECKPOINT_VERSION,
             "arch": self.model.arch,
-            "validation_updates": config.validation_updates,
-            "precision": config.precision,
+            **(self.model.initial_settings or validated),
             "step": self.step,
             "model": self.scored.state_dict(),
             "optimizer": self.optimizer.state_dict(),
@@ -149,6 +149,8 @@ class TrainingState:
             "pulses": self.statistics,
             "best": self.best,
         }
+        if self.model.untrained_heads:
+            saved["untrained_heads"] = list(self.model.untrained_heads)
         if self.plugins:
             saved["plugins"] = self.plugins
         if self.average is not None:
@@ -186,6 +188,7 @@ class TrainingState:
         if self.average is not None:
             self.average.load_state_dict(saved["model"])
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
+        self.model.untrained_heads = tuple(saved.get("untrained_heads", ()))
         # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.
         self.optimizer.load_state_dict(saved["optimizer"])
         for weight, moments in self.optimizer.state.items():  # torch does not check them.
@@ -237,6 +240,15 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
         has_auxiliary_passes=bool(needed_passes(config.loss)),
         scaler=torch.amp.GradScaler(device.type, enabled=config.precision == "float16"),
     )
+
+
+def resumed_model(config: ModelConfig, run: Path) -> ModelConfig:
+    """Return the settings that build a resumed run's network. Its initial weights may be gone."""
+    if not config.has_frozen_flow and "segmentation" not in config.heads:
+        return replace(config, weights="")
+    # Only the checkpoint describes a backbone and the settings of the initial weights.
+    load_last_checkpoint(run)  # Its error explains how to recover from a corrupt file.
+    return replace(config, weights=str(run / directory.CHECKPOINTS / "last.pt"))
 
 
 def load_checkpoint(path: Path) -> TrainingCheckpoint:

@@ -22,9 +22,7 @@ from semraft.models.memory import FrozenRunningStats
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.training.auxiliary_passes import add_passes
 from semraft.training.gradient_sums import GradientSums
-from semraft.training.gradient_sums import NoShare as NoShare
-from semraft.training.gradient_sums import clip as clip
-from semraft.training.gradient_sums import zero_gradient_for_idle_heads as zero_gradient_for_idle_heads
+from semraft.training.head_training import needs_flow, needs_frame2, supervised_heads
 from semraft.training.micro_batches import (
     LossFunction,
     add_losses,
@@ -68,7 +66,8 @@ def training_step(
     # Only a plugin may draw from the global generators. Seeding them makes its dropout resume exactly.
     seeded = seeded_step(config.seed, state.step, device) if state.plugins else nullcontext()
     with explaining_full_memory(config, device), seeded:
-        prediction, losses = _run_micro_batches(sums, batch, loss_function or objective)
+        usual = partial(objective, with_flow_loss=False) if config.model.has_frozen_flow else objective
+        prediction, losses = _run_micro_batches(sums, batch, loss_function or usual)
     with exact_float32(device):
         measured = sums.finish_shares()
         gradients = sums.finish()
@@ -105,7 +104,7 @@ def _run_micro_batches(
             losses = part_of_losses(losses_of, len(part.ids) / len(batch.ids), totals)
             with exact_float32(part.image1.device):
                 sums.add_shares(losses)
-                sums.add(losses)
+                sums.backward(losses)
         return prediction.detached(), losses.detached()
 
     state.optimizer.zero_grad(set_to_none=True)
@@ -154,9 +153,18 @@ def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Predic
     assert config.precision != "auto"
     precise = autocast(batch.image1.device, config.precision)
     with record_function("network forward"), precise:
-        prediction: Prediction = state.network(
-            batch.image1, batch.image2, config.num_updates, labels1=batch.labels1, labels2=batch.labels2
-        )
+        if needs_flow(config):
+            prediction: Prediction = state.network(
+                batch.image1,
+                batch.image2,
+                config.num_updates,
+                labels1=batch.labels1,
+                labels2=batch.labels2,
+                keep="last" if config.model.has_frozen_flow else "all",
+            )
+        else:
+            image2 = batch.image2 if needs_frame2(config, batch) else batch.image1
+            prediction = state.network(batch.image1, image2, with_flow=False)
     if state.has_auxiliary_passes:
         add_passes(prediction, state.model, batch, config, state.step + 1)
     return prediction
@@ -167,13 +175,16 @@ def move_weights(state: TrainingState, result: StepResult, config: RunConfig) ->
     state.term_weights.learn(result.losses, result.weights, config.loss)
     with record_function("optimiser"):
         for group in state.optimizer.param_groups:
-            group["lr"] = config.optim.rate_at(state.step)
+            group["lr"] = config.optim.rate_at(state.step) * group.get("rate_factor", 1)
         state.step += 1  # From here on, `go_back` cannot restore the previous step.
         state.scaler.step(state.optimizer)
         state.scaler.update()
         if state.average is not None:
             decay = average_decay(state.step, config.optim, given=bool(config.model.weights))
             move_average(state.average, state.model, decay)
+    if untrained := state.model.untrained_heads:
+        trained = supervised_heads(config, result.weights)
+        state.model.untrained_heads = tuple(head for head in untrained if head not in trained)
 
 
 def is_finite(losses: Objective, gradients: StepGradients, state: TrainingState) -> Bool[Tensor, ""]:
@@ -189,25 +200,3 @@ def agreed_ending(own: StopReason, finite: Bool[Tensor, ""]) -> StopReason:
     """
     gravest = torch.where(finite, float(own), float(StopReason.NOT_FINITE))
     return StopReason(int(largest_over_processes(gravest)))
-
-
-# Functions of release 0.1.0, which take the losses of an undivided batch.
-def measure_due_shares(losses: Objective, state: TrainingState, config: RunConfig) -> dict[str, float]:
-    """Measure the gradient-norm ratios of the terms that are scheduled for this step."""
-    sums = GradientSums(state, config, weights={}, separate_terms=False)
-    sums.add_shares(losses)
-    return sums.finish_shares()
-
-
-def backward(
-    losses: Objective,
-    weights: dict[str, float],
-    state: TrainingState,
-    config: RunConfig,
-    separate_terms: bool,
-) -> StepGradients:
-    """Compute and clip the gradients of all trainable parameters, and return the per-loss components."""
-    sums = GradientSums(state, config, weights, separate_terms)
-    state.optimizer.zero_grad(set_to_none=True)
-    sums.add(losses)
-    return sums.finish()

@@ -64,9 +64,14 @@ def window_metrics(
     state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
 ) -> dict[str, float]:
     """Compute the metrics of the window that ends with this step. All processes must call this together."""
-    values = window_means(state.window, config.loss.gamma) | batch_metrics(result.prediction, batch)
+    values = window_means(state.window, config.loss.gamma)
+    if not config.model.has_frozen_flow:
+        values |= batch_metrics(result.prediction, batch)
     values |= motion_by_class(result.prediction, batch, config.loss)
     values |= {"learning_rate": state.optimizer.param_groups[0]["lr"]}
+    for group in state.optimizer.param_groups:
+        if "rate_factor" in group:
+            values["head_learning_rate"] = group["lr"]
     return values | changing_weights(config.loss, result.weights)
 
 

@@ -49,12 +49,14 @@ PLACES = ("boundary", "interior", "static", "moving")
 
 
 def has_statistics(config: RunConfig, step: int) -> bool:
-    """Return whether a step writes a line of health.jsonl. The first step always does."""
-    return step == 1 or separates_terms(config, step)
+    """Return whether a step writes a line of health.jsonl. Its statistics describe the flow network."""
+    return (step == 1 and not config.model.has_frozen_flow) or separates_terms(config, step)
 
 
 def separates_terms(config: RunConfig, step: int) -> bool:
     """Return whether a step computes the gradient of each loss term separately."""
+    if config.model.has_frozen_flow:
+        return False
     return step % (config.health_every or STEPS_PER_TERM * max(1, len(config.loss.terms))) == 0
 
 

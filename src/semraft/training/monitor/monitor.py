@@ -24,6 +24,7 @@ from semraft.training.monitor.step_stats import (
     flow_statistics,
     line_every,
     line_of,
+    loss_statistics,
     update_statistics,
 )
 from semraft.training.step_result import StepResult
@@ -79,7 +80,11 @@ class Monitor:
         """Record the statistics of the step that has just finished, and periodically update the verdict."""
         started = time.perf_counter()
         is_done, ranges = result.ending is not StopReason.NOT_FINITE, self.ranges.take()
-        values = ranges | batch_statistics(batch, self.config) | flow_statistics(result, batch, self.config)
+        values = ranges | batch_statistics(batch, self.config)
+        if self.config.model.has_frozen_flow:
+            values |= loss_statistics(result)
+        else:
+            values |= flow_statistics(result, batch, self.config)
         if is_done:
             norm = result.gradients.norm
             values |= update_statistics(self.model, self.optimizer, norm, self.config, result.step)
@@ -119,7 +124,8 @@ class Monitor:
         for rollback in read_rollbacks(self.run):
             warn(f"{self.run} {rollback.text()}")
         part = f"{self.share_pct:.1f} % of the time"
-        inform(f"monitoring took {part}: {self.run / directory.HEALTH}")
+        written = directory.PULSE if self.config.model.has_frozen_flow else directory.HEALTH
+        inform(f"monitoring took {part}: {self.run / written}")
 
     def close(self) -> None:
         """Remove the monitor's hooks from the model."""

@@ -86,7 +86,14 @@ def flow_statistics(result: StepResult, batch: FlowBatch, config: RunConfig) -> 
     distance = torch.where(supervised, off.abs().sum(dim=1), 0)
     counted = torch.ones_like(supervised) if config.loss.normalize == "all" else supervised
     found["l1_px"] = masked_mean(distance, counted)
-    found |= {"total_loss": losses.total, "flow_loss": losses.values["flow_loss"][-1]}
+    found["flow_loss"] = losses.values["flow_loss"][-1]
+    return found | loss_statistics(result)
+
+
+def loss_statistics(result: StepResult) -> StepStatistics:
+    """Return the total loss, and each term's weight and its value at the last iteration."""
+    losses = result.losses
+    found = {"total_loss": losses.total}
     for name, weight in result.weights.items():
         found[f"value_{name}"] = losses.values[TERMS[name].scalar][-1]
         found[f"weight_{name}"] = torch.tensor(weight)

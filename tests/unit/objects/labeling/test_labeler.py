@@ -135,7 +135,7 @@ def test_a_model_that_cannot_be_used_gets_one_line(case, models, tmp_path, monke
         "no classes": (models / "sam", "mask model"),
     }[case]
     if case == "no extra":
-        monkeypatch.setattr(pretrained, "find_spec", lambda name: None)
+        monkeypatch.setattr("semraft.models.hub.find_spec", lambda name: None)
     assert run(["label", str(tmp_path / "a.png"), "--out", str(tmp_path / "out"), "--model", str(model)]) == 2
     (line,) = capsys.readouterr().err.splitlines()
     assert named in line

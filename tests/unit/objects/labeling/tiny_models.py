@@ -6,7 +6,7 @@ import re
 import torch
 from safetensors.torch import load_file, save_file
 
-from semraft.objects.labeling import pretrained
+from semraft.models import hub
 
 NAMES = {0: "Road", 1: "car, automobile", 2: "spaceship"}
 SIZE = {"height": 64, "width": 96}
@@ -15,7 +15,7 @@ SIZE = {"height": 64, "width": 96}
 def save_tiny_models(folder):
     """Save a model of each kind. Biases make each predict cars, whatever its other weights are."""
     torch.manual_seed(0)
-    with pretrained._without_broken_torchvision():
+    with hub._without_broken_torchvision():
         import transformers as hf
 
         names = {"id2label": NAMES, "label2id": {name: key for key, name in NAMES.items()}}
@@ -73,7 +73,7 @@ def save_tiny_models(folder):
 def save_published_families(folder):
     """Save tiny models of more families, with the flaws that their published files have."""
     torch.manual_seed(0)
-    with pretrained._without_broken_torchvision():
+    with hub._without_broken_torchvision():
         import transformers as hf
 
         names = {"id2label": {0: "Pickup Truck", 1: "Lamp"}, "label2id": {"Pickup Truck": 0, "Lamp": 1}}

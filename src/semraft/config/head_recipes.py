@@ -1,0 +1,116 @@
+"""The configurations that train the heads `segmentation` and `warp-occlusion` (docs/heads.md)."""
+
+from semraft.config.data import AugmentConfig, DataConfig
+from semraft.config.run import Head, ModelConfig, OptimConfig, RunConfig, changed, with_terms
+
+Described = dict[str, tuple[str, RunConfig]]
+"""The description and the configuration of each recipe, by name."""
+
+HEAD_LR = 3e-3
+SEGMENTATION = "segmentation:1,balance=0.5,dice=2"
+OCCLUSION = "occlusion:1,mask=exact"
+TEMPORAL = "temporal-consistency:10,along=truth"
+"""Along the true flow, the loss cannot bend the flow to fit wrong classes, and it needs no iterations."""
+LABEL_WARP = "label-warp:share=0.4,where=things,ramp=1000"
+
+CAMVID = with_terms(
+    RunConfig(
+        data=DataConfig(
+            train="camvid",
+            validation=("camvid",),
+            crop=(320, 384),
+            small_frames="enlarge",
+            # Color and the upright position are evidence of a class, so they change less than for the flow.
+            augment=AugmentConfig(
+                min_log2_scale=-0.15,
+                max_log2_scale=0.3,
+                max_log2_stretch=0.1,
+                vertical_flip_probability=0.0,
+                brightness=0.25,
+                contrast=0.2,
+                saturation=0.2,
+                hue_turns=0.01,
+                asymmetric_probability=0.0,
+                eraser_probability=0.0,
+            ),
+        ),
+        model=ModelConfig(weights="small", heads=("segmentation",), freeze=("flow",)),
+        optim=OptimConfig(steps=1600, batch=2, head_lr=HEAD_LR, weight_decay=0.05),
+        validation_updates=8,
+        validate_start=False,
+        validate_every=800,
+        checkpoint_every=100,
+        log_every=50,
+    ),
+    SEGMENTATION,
+)
+
+ON_LABELS: Described = {
+    "camvid": (
+        "add a segmentation decoder to a RAFT and train it on CamVid; the flow stays the same",
+        CAMVID,
+    ),
+    "camvid-backbone": (
+        "camvid with the features of DINOv2, which are more accurate and slower",
+        changed(CAMVID, model={"backbone": "facebook/dinov2-small"}, optim={"steps": 500}),
+    ),
+    "camvid-temporal": (
+        "reduce a decoder's flicker with the temporal loss; needs a checkpoint of camvid as --weights",
+        changed(
+            with_terms(CAMVID, f"{TEMPORAL},mask=none,ramp=30"),
+            data={"augment": {"still_motion_px": 16.0}},
+            optim={"steps": 300, "head_lr": 5e-4},
+        ),
+    ),
+    "files-segmentation": (
+        "add a segmentation decoder to a RAFT and train it on your labeled images; the flow stays the same",
+        changed(CAMVID, data={"train": "files", "validation": ("files",)}),
+    ),
+}
+
+
+def on_viper(base: RunConfig) -> Described:
+    """Return the original study's next steps, each as a change of the configuration `base`."""
+
+    def with_heads(heads: tuple[Head, ...], *terms: str) -> RunConfig:
+        return changed(with_terms(base, *terms), model={"heads": heads}, optim={"head_lr": HEAD_LR})
+
+    # A decoder that has not learned its classes would satisfy this loss with a single class.
+    temporal = f"{TEMPORAL},mask=exact,ramp=2000"
+    return {
+        "viper-segmentation": (
+            "viper-baseline with a segmentation decoder for both frames",
+            with_heads(("segmentation",), SEGMENTATION),
+        ),
+        "viper-temporal": (
+            "viper-segmentation with a temporal consistency loss on the visible pixels",
+            with_heads(("segmentation",), SEGMENTATION, temporal),
+        ),
+        "viper-heads": (
+            "viper-temporal with an occlusion head",
+            with_heads(("segmentation", "warp-occlusion"), SEGMENTATION, temporal, OCCLUSION),
+        ),
+        "viper-warp-flow": (
+            "viper-baseline with label warping, masked by the occlusion of the ground-truth flow",
+            with_terms(base, f"{LABEL_WARP},mask=exact"),
+        ),
+        "viper-warp-backward": (
+            "viper-baseline with label warping, masked by the network's backward flow",
+            with_terms(base, f"{LABEL_WARP},mask=forward-backward"),
+        ),
+        "viper-warp-predicted": (
+            "viper-baseline with label warping, masked by an occlusion head",
+            with_heads(("warp-occlusion",), OCCLUSION, f"{LABEL_WARP},mask=predicted"),
+        ),
+        "viper-occlusion-head": (
+            "add an occlusion head to a RAFT and train it on VIPER; the flow stays the same",
+            changed(
+                with_heads(("warp-occlusion",), OCCLUSION),
+                data={"validation": ("viper",)},
+                model={"freeze": ("flow",)},
+                optim={"steps": 2000, "batch": 2},
+                validate_start=False,
+                validate_every=1000,
+            ),
+        ),
+    }

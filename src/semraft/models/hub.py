@@ -1,0 +1,175 @@
+"""Loading of `transformers` models from the Hugging Face Hub or from a folder, with errors of one line."""
+
+import logging
+import pickle
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from importlib import import_module
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, TypeVar
+
+import torch
+from safetensors import SafetensorError
+
+from semraft.extras import install_command
+from semraft.notices import inform
+
+Loaded = TypeVar("Loaded")
+
+
+@contextmanager
+def imported_transformers(purpose: str) -> Iterator[Any]:
+    """Import `transformers`, or raise a ValueError that says that `purpose` needs it."""
+    if find_spec("transformers") is None or find_spec("PIL") is None:
+        raise ValueError(f"{purpose} needs the extra `labels`: {install_command('labels')}")
+    with _without_broken_torchvision(), _quiet_transformers() as transformers:
+        yield transformers
+
+
+def load_from_hub(name: str, purpose: str, load: Callable[[Any, str], Loaded]) -> Loaded:
+    """Call `load` with the library and the place of a model: its folder, the cache, or its name on the Hub.
+
+    Raises:
+        ValueError: The extra `labels` is not installed, or the model cannot be found, downloaded or read.
+    """
+    if Path(name).is_file():
+        raise ValueError(
+            f"the model {name} is a file: pass the folder that holds its config.json and weights"
+        )
+    with imported_transformers(purpose) as transformers:
+        try:
+            if Path(name).is_dir():
+                return load(transformers, name)
+            if cached := _cached_folder(name):
+                with suppress(OSError):  # The download may have been interrupted.
+                    return load(transformers, cached)
+            _announce_download(name)
+            return load(transformers, name)
+        except ImportError as error:
+            raise ValueError(f"the model {name} needs another package: {_first_sentence(error)}") from error
+        except (SafetensorError, pickle.UnpicklingError) as error:
+            raise ValueError(
+                f"the weights of the model {name} are corrupt: download them again ({_first_sentence(error)})"
+            ) from error
+        except OSError as error:
+            advice = (
+                "the folder must hold config.json, preprocessor_config.json and the weights"
+                if Path(name).is_dir()
+                else f"check the name and the network, or download https://huggingface.co/{name} on "
+                "another machine and pass that folder; HF_HUB_OFFLINE=1 forbids downloads"
+            )
+            raise ValueError(f"cannot load the model {name}: {advice} ({_first_sentence(error)})") from error
+
+
+def read_settings(transformers: Any, place: str) -> dict[str, Any]:
+    """Read a model's config.json."""
+    settings, _ = transformers.PreTrainedConfig.get_config_dict(place)
+    if not settings:
+        raise OSError("there is no config.json")
+    return dict(settings)
+
+
+def load_weights(
+    model_class: Any, name: str, place: str, config: Any, keys: dict[str, str] | None, optional: str
+) -> Any:
+    """Build a model with its weights, renamed by `keys`. Only names that contain `optional` may be absent."""
+    model, report = model_class.from_pretrained(
+        place,
+        config=config,
+        key_mapping=keys,
+        dtype=torch.float32,
+        output_loading_info=True,
+        ignore_mismatched_sizes=True,
+    )
+    # Missing weights would stay random.
+    if missing := sorted(key for key in report["missing_keys"] if optional not in key):
+        raise ValueError(f"the model {name} lacks {len(missing)} weights, such as {missing[0]}")
+    if mismatched := sorted(key for key, *_ in report["mismatched_keys"]):
+        raise ValueError(f"the config.json of the model {name} does not fit its weight {mismatched[0]}")
+    return model
+
+
+def timm_resnet_keys(prefix: str) -> dict[str, str]:
+    """Map the weight names of timm's ResNet, which follow `prefix`, to the names in `transformers`."""
+    start = re.escape(prefix) or "^"
+    layers = {r"downsample\.0": "shortcut.convolution", r"downsample\.1": "shortcut.normalization"}
+    for layer in range(3):
+        layers[f"conv{layer + 1}"] = f"layer.{layer}.convolution"
+        layers[f"bn{layer + 1}"] = f"layer.{layer}.normalization"
+    return {
+        rf"{start}conv1\.": f"{prefix}embedder.embedder.convolution.",
+        rf"{start}bn1\.": f"{prefix}embedder.embedder.normalization.",
+        **{
+            rf"layer{stage + 1}\.(\d+)\.{old}\.": rf"encoder.stages.{stage}.layers.\1.{new}."
+            for stage in range(4)
+            for old, new in layers.items()
+        },
+    }
+
+
+def _cached_folder(name: str) -> str | None:
+    """Return the folder of a model in the Hub's cache. Given the name, the library would ask the server."""
+    with suppress(ValueError):  # The name is not valid.
+        file = import_module("huggingface_hub").try_to_load_from_cache(name, "config.json")
+        return str(Path(file).parent) if isinstance(file, str) else None
+    return None
+
+
+def _announce_download(name: str) -> None:
+    """Ask the Hub for the model once, because the library silently retries each file for minutes."""
+    hub = import_module("huggingface_hub")
+    try:
+        address = hub.hf_hub_url(name, "config.json")
+        inform(f"downloading the model {name} from Hugging Face; later runs take it from the cache")
+        hub.get_hf_file_metadata(address, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT)
+    except Exception as error:  # The client's errors share no base class.
+        raise OSError(str(error) or type(error).__name__) from error
+
+
+def _first_sentence(error: Exception) -> str:
+    return " ".join(str(error).split()).split(". ")[0].removesuffix(".")
+
+
+@contextmanager
+def _without_broken_torchvision() -> Iterator[None]:
+    """Hide torchvision if it is installed but cannot be imported.
+
+    That is the case when it was built for another torch, for example beside torch's CPU build. transformers
+    works without torchvision, but fails on a broken one.
+    """
+    try:
+        import_module("torchvision")
+    except (RuntimeError, AttributeError, OSError):
+        modules: dict[str, Any] = sys.modules
+        modules["torchvision"] = None
+    except ImportError:
+        pass
+    try:
+        yield
+    finally:
+        if sys.modules.get("torchvision") is None:
+            sys.modules.pop("torchvision", None)
+
+
+@contextmanager
+def _quiet_transformers() -> Iterator[Any]:
+    """Import transformers and silence its loading reports and retries. Errors are reported in one line."""
+    transformers = import_module("transformers")
+    levels = {logger: logger.level for logger in map(logging.getLogger, ("transformers", "huggingface_hub"))}
+    for logger in levels:
+        logger.setLevel(logging.ERROR)
+    # Hide the progress bar for loading the weights, which would only flicker. Download bars stay visible.
+    bars = transformers.logging.is_progress_bar_enabled()
+    transformers.logging.disable_progress_bar()
+    if bars:
+        import_module("huggingface_hub.utils").enable_progress_bars()
+    try:
+        yield transformers
+    finally:
+        if bars:
+            transformers.logging.enable_progress_bar()
+        for logger, level in levels.items():
+            logger.setLevel(level)

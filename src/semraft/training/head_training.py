@@ -1,0 +1,114 @@
+"""What a run needs to know about its heads: which are supervised, and what a step must compute for them."""
+
+import math
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from statistics import fmean, median_high
+
+from semraft.config import DECODERS, Head, RunConfig
+from semraft.losses.terms import TERMS
+from semraft.models.decoder import UNetDecoder
+from semraft.models.heads import given_by
+from semraft.models.network import FlowNetwork
+from semraft.notices import option
+from semraft.runs.schema import TRAIN_SUFFIX
+from semraft.sample import DamagedFile, FlowBatch, FlowDataset, spread
+
+MEASURED_FRAMES = 5
+"""Number of frames per dataset whose height is read."""
+
+
+def supervised_heads(config: RunConfig, weights: Mapping[str, float] | None = None) -> set[Head]:
+    """Return the heads that a loss term supervises, during the run or with the weights of one step.
+
+    Temporal consistency does not count, because a constant output satisfies it.
+    """
+    fields: set[str] = set()
+    for chosen in config.loss.terms:
+        weight = chosen.weight if weights is None else weights[chosen.name]
+        if weight != 0 and chosen.name != "temporal-consistency":
+            fields.update(TERMS[chosen.name].taught_heads(chosen))
+    return {head for head in config.model.heads if given_by([head]) & fields}
+
+
+def needs_flow(config: RunConfig) -> bool:
+    """Return whether a training step must run the flow iterations."""
+    is_read = any(TERMS[chosen.name].reads_flow(chosen) for chosen in config.loss.terms)
+    return is_read or not config.model.has_frozen_flow
+
+
+def needs_frame2(config: RunConfig, batch: FlowBatch) -> bool:
+    """Return whether a step without flow must segment the second frames too."""
+    return batch.labels2 is not None or any(chosen.name != "segmentation" for chosen in config.loss.terms)
+
+
+def check_head_training(config: RunConfig, datasets: Sequence[FlowDataset]) -> None:
+    """Raise a ValueError if a run would train nothing, or would change the flow without any motion."""
+    frozen = option("model.freeze", "flow")
+    stills = [dataset.name for dataset in datasets if dataset.stills]
+    is_moved = any(config.data.augment_of(name).still_motion_px for name in stills)
+    has_only_stills = len(stills) == len(datasets)
+    if not config.model.has_frozen_flow:
+        if has_only_stills or is_moved:
+            raise ValueError(
+                f"{stills[0]} has still images, which cannot train the flow: pass {frozen} with a decoder, "
+                "as the recipes camvid and files-segmentation do"
+            )
+        return
+    if not supervised_heads(config):
+        raise ValueError(
+            f"{frozen} leaves nothing to train: add a head and its loss, such as "
+            f"{option('model.heads', 'segmentation')} with {option('loss.terms', 'segmentation:1')}"
+        )
+    is_relative = any(one.share is not None or one.schedule == "flow-loss" for one in config.loss.terms)
+    if is_relative or config.loss.has_surgery:
+        raise ValueError(
+            f"with {frozen} there is no flow loss to compare a term with: give each term a fixed weight, "
+            f"and remove {option('loss.combine')} and {option('loss.share_cap')}"
+        )
+    is_temporal = any(chosen.name == "temporal-consistency" for chosen in config.loss.terms)
+    if is_temporal and has_only_stills and not is_moved:
+        raise ValueError(
+            f"loss term 'temporal-consistency' needs motion, but {stills[0]} has still images: pass "
+            f"{option('data.augment.still_motion_px', 16)}, as the recipe camvid-temporal does"
+        )
+
+
+def head_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
+    """Warn of each new head that the run leaves untrained."""
+    return [
+        f"the head {head} keeps its random weights, because no loss term supervises it: add "
+        f"{'occlusion' if 'occlusion' in given_by([head]) else 'segmentation'}:1 to {option('loss.terms')}"
+        for head in model.untrained_heads
+        if head not in supervised_heads(config)
+    ]
+
+
+def head_error(config: RunConfig, metrics: Mapping[str, Mapping[str, float]]) -> float:
+    """Return the error that selects best.pt with frozen flow, or Inf if no validation set measures it.
+
+    It is 100 minus the mIoU if the run trains a decoder, and otherwise 100 minus the F1 of covered pixels.
+
+    Args:
+        metrics: The metrics of each validation set. The score is their mean, without the training pairs.
+    """
+    name = "miou_pct" if supervised_heads(config).intersection(DECODERS) else "covered_f1_pct"
+    held_out = [values for split, values in metrics.items() if not split.endswith(TRAIN_SUFFIX)]
+    scores = [values[name] for values in held_out if math.isfinite(values.get(name, math.nan))]
+    return 100 - fmean(scores) if scores else math.inf
+
+
+def record_frame_height(
+    models: Sequence[FlowNetwork], config: RunConfig, datasets: Sequence[FlowDataset]
+) -> None:
+    """Store the height of the training frames in a decoder, because it expects objects at that scale."""
+    if "segmentation" not in supervised_heads(config):
+        return
+    heights = []
+    for dataset in datasets:
+        for index in spread(range(len(dataset)), MEASURED_FRAMES):
+            with suppress(DamagedFile):  # The loader reports or skips it.
+                heights.append(len(dataset[index].image1))
+    for model in models:
+        if heights and isinstance(model.decoder, UNetDecoder):
+            model.decoder.frame_height.fill_(max(median_high(heights), config.data.crop[0]))
