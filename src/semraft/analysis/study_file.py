@@ -19,6 +19,9 @@ WITHIN_STUDY = 5
 
 DEFAULT_METRIC = "epe"
 
+MICRO_BATCH = "optim.micro_batch"
+WITHOUT_BATCH_NORM = ("small", "tiny")
+
 VARIANT = r"[A-Za-z0-9][\w.+-]*"
 """The pattern for the name of a study or variant, which must be a valid file name."""
 
@@ -33,6 +36,7 @@ class StudyFile(TypedDict):
     name: str
     about: NotRequired[str]
     question: NotRequired[str]
+    note: NotRequired[str]
     metric: NotRequired[str]
     base: str
     against: NotRequired[dict[str, str]]
@@ -58,6 +62,16 @@ def read_study(folder: Path) -> dict[str, Any]:
 def selected_variants(study: Mapping[str, Any]) -> list[str]:
     """Return the variants of a study.json, except for those that `--only` has always left out."""
     return [name for name in study["variants"] if name not in study.get("skipped", ())]
+
+
+def machine_fields(config: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return MICRO_BATCH if it affects only the memory of a run, because no batch norm is trained."""
+    mode = config.get("model.batch_norm")
+    freezes_by_default = config.get("model.weights") or {"context", "flow"} & {
+        *config.get("model.freeze", ())
+    }
+    is_frozen = mode == "freeze" or (mode == "auto" and freezes_by_default)
+    return (MICRO_BATCH,) if is_frozen or config.get("model.arch") in WITHOUT_BATCH_NORM else ()
 
 
 def start_of(config: Mapping[str, Any]) -> tuple[Any, ...]:

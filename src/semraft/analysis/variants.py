@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 
 from semraft.analysis.runs import Run
+from semraft.analysis.study_file import MICRO_BATCH, machine_fields
 from semraft.config import TermConfig, term_text
 from semraft.metrics import METRICS, Metric, split_metric_name
 
@@ -32,11 +33,12 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     """
     groups: dict[str, list[Run]] = {}
     starts = {run.config.get("model.weights") for run in runs}
+    micro_batches = {run.config.get(MICRO_BATCH) for run in runs}
     for run in runs:
         # A field that is not set equals a field that the run's version did not have.
-        key = {
-            f: value for f, value in run.config.items() if f not in SAME_VARIANT_FIELDS and value is not None
-        }
+        key = {field: run.config[field] for field in _variant_fields(run) if run.config[field] is not None}
+        if len(micro_batches) > 1:  # A study may compare variants that differ in nothing else.
+            key["folder"] = _folder_name(run)
         if len(starts) > 1:  # Each run may start from an earlier run with the same seed.
             key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
         groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
@@ -66,7 +68,7 @@ def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
 
 def differences(runs: Sequence[Run]) -> dict[str, list[Any]]:
     """Return the configuration fields that differ between the runs' variants, with the value of each run."""
-    fields = dict.fromkeys(field for run in runs for field in run.config if field not in SAME_VARIANT_FIELDS)
+    fields = dict.fromkeys(field for run in runs for field in _variant_fields(run))
     table = {field: [run.config.get(field) for run in runs] for field in fields}
     return {field: values for field, values in table.items() if any(value != values[0] for value in values)}
 
@@ -117,6 +119,12 @@ def format_value(metric: str, value: float, signed: bool = False) -> str:
     known = definition(metric)
     decimals = DECIMALS[known.unit] if known else 4
     return f"{value:+.{decimals}f}".replace("-", "\N{MINUS SIGN}") if signed else f"{value:.{decimals}f}"
+
+
+def _variant_fields(run: Run) -> list[str]:
+    """Return the configuration fields that define a run's variant."""
+    ignored = SAME_VARIANT_FIELDS.union(machine_fields(run.config))
+    return [field for field in run.config if field not in ignored]
 
 
 def _folder_name(run: Run) -> str:

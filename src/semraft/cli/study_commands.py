@@ -14,7 +14,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.analysis.study_file import STUDY, read_study
-from semraft.cli.listings import print_groups
+from semraft.cli.listings import All, original_first, print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.config import RunConfig
@@ -39,8 +39,9 @@ class RunOptions:
     """Output folder of the study. Default: studies/NAME."""
     jobs: int | None = None
     """Number of runs to train in parallel. Default: one per GPU, or as many as the CPU cores allow."""
-    only: Annotated[str, tyro.conf.arg(metavar="NAMES")] = "*"
-    """Comma-separated names or patterns of the variants to run, such as `base,semantic-*`."""
+    only: Annotated[str, tyro.conf.arg(metavar="NAMES")] = ""
+    """Comma-separated names or patterns of the variants to run, such as `base,semantic-*`. Default: all
+    variants that are not optional."""
     first_seed: bool = False
     """Run the first seed of each variant and write a report before running the other seeds."""
     ray: Annotated[str, tyro.conf.arg(metavar="ADDRESS")] = ""
@@ -71,6 +72,8 @@ def run(arguments: Sequence[str]) -> int:
     with use_plugins(found.plugins):  # An option may name an architecture that a plugin defines.
         study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
     failed = _run(resolve_plugins(study, folder), folder, options)
+    if study.next_command and not failed:
+        print(f"next: {study.next_command}")
     return 1 if failed else 0
 
 
@@ -79,7 +82,9 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
     from semraft.studies import runner
 
     study = override(study, _with_architecture)
-    wanted = {name: fnmatch.filter(study.variants, name) for name in options.only.split(",")}
+    usual = [name for name in study.variants if name not in study.optional]
+    patterns = options.only.split(",") if options.only else usual
+    wanted = {name: fnmatch.filter(study.variants, name) for name in patterns}
     if unknown := [name for name, found in wanted.items() if not found]:
         raise ValueError(f"--only {unknown[0]}: the variants are {', '.join(study.variants)}")
     if study.start:
@@ -146,10 +151,11 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
             print(f"  {name:{width}}  {row['state']:8} {steps}  {row['said']}".rstrip())
 
 
-def shipped(json: Json = False) -> None:
+def shipped(json: Json = False, all: All = False) -> None:
     """List the built-in studies, grouped by purpose."""
     from semraft.analysis.conclusion import counted
     from semraft.experiments.catalog import SMOKE, STUDIES
+    from semraft.experiments.original import ORIGINAL_STUDIES
 
     rows = {
         name: {
@@ -160,19 +166,21 @@ def shipped(json: Json = False) -> None:
             "base": study.base,
             "variants": list(study.variants),
             "seeds": list(study.seeds),
-            "runs": len(study.variants) * len(study.seeds),
+            "runs": (len(study.variants) - len(study.optional)) * len(study.seeds),
             "steps": max(config.optim.steps for config in study.variants.values()),
+            "optional": list(study.optional),
         }
         for name, study in STUDIES.items()
     }
     described = {
         name: (
             purpose_of(study.variants[study.base], study.experiment),
-            f"{study.about} ({len(study.variants)} variants x {counted(len(study.seeds), 'seed')})",
+            f"{study.about} ({len(study.variants) - len(study.optional)} variants x "
+            f"{counted(len(study.seeds), 'seed')})",
         )
         for name, study in STUDIES.items()
     }
     if json:
         print_table(rows, json)
     else:
-        print_groups(described)
+        print_groups(original_first(described, [study.name for study in ORIGINAL_STUDIES]), all)

@@ -8,6 +8,7 @@ from semraft.config.run import RunConfig
 class Purpose(Enum):
     """What a recipe or study is for. Each value is the heading of a group, in the order of the listings."""
 
+    ORIGINAL = "The original study and its next steps"
     START = "Get started on synthetic driving scenes (no download)"
     OWN_DATA = "Train on your own data"
     PUBLIC_DATA = "Train on public datasets"

@@ -7,6 +7,7 @@ from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import CENSUS_AUGMENT, RECIPES
 from semraft.experiments.answer import ANSWER, LATE, REAL, RECOMMENDED, STATIC
 from semraft.experiments.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
+from semraft.experiments.original import ORIGINAL_STUDIES, SEEDS
 from semraft.experiments.real_drives import REAL_DRIVES
 from semraft.studies.study import START, Study
 
@@ -85,7 +86,6 @@ def _demo(*terms: str) -> RunConfig:
 _WITHOUT_TRUTH = "where=unsupervised,mask=none"
 """The demo's terms have no occlusion mask: the exact one is ground truth, and an estimate did not help."""
 _FIVE = (0, 1, 2, 3, 4)
-_ORIGINAL_SEEDS = (0, 42, 1234)
 _IDEAS = (
     "semantic-v1",
     "v1-instance",
@@ -110,6 +110,7 @@ _NEXT_STEPS = (
 STUDIES = {
     study.name: study
     for study in (
+        *ORIGINAL_STUDIES,
         _study(
             name=SMOKE,
             about="check the installation: base and V1 for 20 steps; under three minutes on two cores",
@@ -119,8 +120,8 @@ STUDIES = {
         ),
         _study(
             name="demo",
-            about="the study of `make demo`: adapt the included weights to darker and faster scenes without "
-            "their ground truth, with V1, census, and census with labels",
+            about="adapt the included weights to darker and faster scenes without their ground truth, with "
+            "V1, census, and census with labels",
             question="Can RAFT adapt to darker, faster scenes without ground truth, and do labels help?",
             variants={
                 "base": _demo(),
@@ -216,8 +217,8 @@ STUDIES = {
         ),
         _study(
             name="origin",
-            about="the original study's base and V1 on VIPER, and the same settings on Virtual KITTI and on "
-            "a mixture of both; about 24 GPU hours per run; needs --data.root and --model.weights",
+            about="base against V1 at about half its original strength, on VIPER, Virtual KITTI and a "
+            "mixture of both; about 24 GPU hours per run; needs --data.root and --model.weights",
             question="Does semantic smoothness V1 improve RAFT when fine-tuning on synthetic driving data?",
             variants={
                 f"{data}-{variant}": _recipe(f"{data}-{recipe}")
@@ -225,7 +226,7 @@ STUDIES = {
                 for variant, recipe in (("base", "baseline"), ("semantic-v1", "semantic-v1"))
             },
             base="viper-base",
-            seeds=_ORIGINAL_SEEDS,
+            seeds=SEEDS,
             may_differ=("loss", "data.train", "data.validation"),
             against={
                 f"{data}-semantic-v1": f"{data}-base" for data in ("virtual-kitti", "viper+virtual-kitti")
@@ -233,14 +234,14 @@ STUDIES = {
         ),
         _study(
             name="origin-next",
-            about="the original study's next steps on VIPER: iterations, decoders, label warping and "
-            "occlusion; needs --data.root and --model.weights",
+            about="like viper-next, but with the plain heads, which learn slowly, and only with masks from "
+            "the network; needs --data.root and --model.weights",
             question="Which of the original study's next steps improve RAFT on VIPER?",
             variants={
                 "base": _recipe("viper-baseline"),
                 **{name: _recipe(f"viper-{name}") for name in _NEXT_STEPS},
             },
-            seeds=_ORIGINAL_SEEDS,
+            seeds=SEEDS,
             may_differ=("loss", "model.heads", "num_updates"),
         ),
         _study(
@@ -249,7 +250,7 @@ STUDIES = {
             question="Does the number of iterations in training change the accuracy with V1?",
             variants={f"iterations-{n}": _recipe("viper-semantic-v1", num_updates=n) for n in (12, 6, 18)},
             base="iterations-12",
-            seeds=_ORIGINAL_SEEDS,
+            seeds=SEEDS,
             may_differ=("num_updates",),
         ),
         _study(
@@ -261,13 +262,13 @@ STUDIES = {
                 variant: _recipe(f"viper-then-virtual-kitti-{recipe}", model={"weights": START})
                 for variant, recipe in (("base", "baseline"), ("semantic-v1", "semantic-v1"))
             },
-            seeds=_ORIGINAL_SEEDS,
+            seeds=SEEDS,
             start=_study(
                 name="origin-sequential-start",
                 about="the first stage of origin-sequential: base on VIPER",
                 variants={"viper-base": _recipe("viper-baseline")},
                 base="viper-base",
-                seeds=_ORIGINAL_SEEDS,
+                seeds=SEEDS,
             ),
         ),
     )

@@ -48,6 +48,8 @@ class Job:
     """The checkpoint with the initial weights, if the study has a `start`."""
     plugins: tuple[str, ...] = ()
     """The values of `--plugin` for the training command."""
+    micro_batch: int = 0
+    """The micro-batch size to resume with. With 0, a run keeps the size that it has recorded."""
 
     @property
     def name(self) -> str:
@@ -133,7 +135,8 @@ def training_command(job: Job) -> list[str]:
     semraft = [sys.executable, "-m", "semraft", "train"]
     plugins = [word for name in job.plugins for word in ("--plugin", name)]
     if job.last_checkpoint.exists():
-        return [*semraft, "--resume", str(job.run), *plugins]
+        machine = ["--optim.micro-batch", str(job.micro_batch)] if job.micro_batch else []
+        return [*semraft, "--resume", str(job.run), *machine, *plugins]
     weights = ["--model.weights", str(job.start)] if job.start else []
     mode = [] if job.steps else ["--validate-only"]
     return [*semraft, "--from", str(job.config), "--output", str(job.run), *weights, *plugins, *mode]

@@ -20,7 +20,7 @@ from semraft.config import load_config
 from semraft.notices import option
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.studies.job import Job
-from semraft.studies.study import differing_fields, settings_of
+from semraft.studies.study import protocol_changes, settings_of
 
 SETTLED = ("precision", "model.batch_norm")
 """The fields whose value `auto` is resolved by each run, depending on its machine and weights."""
@@ -85,7 +85,7 @@ def _same_protocol(job: Job, wanted: Mapping[str, Any]) -> None:
     started = (
         job.start and job.start.parts[-WITHIN_STUDY:] == Path(found["model.weights"]).parts[-WITHIN_STUDY:]
     )
-    for field in differing_fields(wanted, found):
+    for field in protocol_changes(wanted, found):
         settled = field in SETTLED and wanted[field] == "auto"
         if not (settled or (field == "model.weights" and started)):
             raise ValueError(

@@ -54,6 +54,7 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
             steps=config.optim.steps,
             start=starts.get(seed),
             plugins=tuple(map(str, study.plugins)),
+            micro_batch=config.optim.micro_batch,
         )
         for seed in study.seeds
         for variant, config in study.variants.items()

@@ -9,7 +9,7 @@ from itertools import combinations, product
 from pathlib import Path
 from typing import Any
 
-from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY, VARIANT, read_study
+from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY, VARIANT, machine_fields, read_study
 from semraft.config import RunConfig, changed, flat, load_config, to_json
 from semraft.notices import option
 from semraft.plugins.loading import as_sources, import_plugin
@@ -65,6 +65,12 @@ class Study:
     plugins: Sequence[str | Path] = ()
     """Files or modules that every run imports (`--plugin`). A relative path starts at the study's file. Parts
     that the study's file itself defines need no entry."""
+    optional: tuple[str, ...] = ()
+    """The variants that are run only if `--only` selects them."""
+    note: str = ""
+    """A remark that is shown below the answer, such as a limit of the study."""
+    next_command: str = ""
+    """A command that `semraft study run` suggests after the result."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))
@@ -81,6 +87,8 @@ class Study:
             raise ValueError(f"study {self.name}: base {self.base!r} is not among {', '.join(self.variants)}")
         if unknown := [name for pair in self.against.items() for name in pair if name not in self.variants]:
             raise ValueError(f"study {self.name}: `against` names {unknown[0]!r}, which is not a variant")
+        if wrong := [name for name in self.optional if name not in self.variants or name == self.base]:
+            raise ValueError(f"study {self.name}: `optional` names {wrong[0]!r}: it is unknown or the base")
         if self.start:
             has_seeds = len(self.start.seeds) == 1 or set(self.seeds) <= set(self.start.seeds)
             if len(self.start.variants) > 1 or not has_seeds:
@@ -113,6 +121,8 @@ class Study:
         """Return the contents of study.json: the shared protocol and the fields in which variants differ."""
         tables = {variant: settings_of(config) for variant, config in self.variants.items()}
         left_out = (*NAMES, *PLACES, *(["model.weights"] if self.start else []))
+        if all(map(machine_fields, tables.values())):
+            left_out += machine_fields(tables[self.base])
         of_base = {name: value for name, value in tables[self.base].items() if name not in left_out}
         protocol = {
             name: value for name, value in of_base.items() if all(t[name] == value for t in tables.values())
@@ -122,6 +132,7 @@ class Study:
             "name": self.name,
             "about": self.about,
             "question": self.question,
+            **({"note": self.note} if self.note else {}),
             "metric": self.metric,
             "base": self.base,
             "against": dict(self.against),
@@ -147,6 +158,11 @@ def differing_fields(one: Mapping[str, Any], two: Mapping[str, Any]) -> list[str
     if "auto" in (one.get("model.arch"), two.get("model.arch")):  # The weights determine it.
         ignored = (*ignored, "model.arch")
     return [name for name in one if name not in ignored and one[name] != two[name]]
+
+
+def protocol_changes(was: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
+    """Return the `differing_fields` of two configurations of one run that would change its result."""
+    return [name for name in differing_fields(was, now) if name not in machine_fields(now)]
 
 
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
@@ -228,7 +244,7 @@ def settle(folder: Path, study: Study, only: Collection[str] | None = None) -> N
                 continue
             # Load the stored configuration, so that fields added in later versions get their defaults.
             was, now = settings_of(load_config(job)), settings_of(study.variants[variant])
-            for field in differing_fields(was, now):
+            for field in protocol_changes(was, now):
                 raise ValueError(
                     f"{folder} holds runs with a different protocol ({variant} had {field} {was[field]}, now "
                     f"{now[field]}): choose another {option('out')}"

@@ -1,6 +1,6 @@
 """Recipes for altered training runs, which inject a fault or reproduce the bugs of the original study."""
 
-from semraft.config import changed, with_terms
+from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import RECIPES, WORLD, Recipe, assign_recipe_names
 from semraft.experiments.faults.fault_config import FAULTS, FaultConfig
 
@@ -30,13 +30,16 @@ def _fault_recipes() -> dict[str, Recipe]:
     return recipes
 
 
+def with_original_bugs(config: RunConfig) -> tuple[RunConfig, RunConfig]:
+    """Return a run without and with V1, with the resizing, masks and means of the original study's code."""
+    base = changed(config, altered=(*config.altered, "as-zero"), loss={"gamma": 0.85, "normalize": "all"})
+    v1 = with_terms(base, "semantic-v1:1")
+    return base, changed(v1, altered=(*base.altered, "v1-mean-all", "v1-broadcast-mask"))
+
+
 def _as_it_was_recipes() -> dict[str, Recipe]:
     """Build the divergence recipes with the bugs that the original code had when its runs got worse."""
-    base = RECIPES["world-divergence-base"].config
-    base = changed(base, altered=("fixed-draws", "as-zero"), loss={"gamma": 0.85, "normalize": "all"})
-    v1 = changed(
-        with_terms(base, "semantic-v1:1"), altered=(*base.altered, "v1-mean-all", "v1-broadcast-mask")
-    )
+    base, v1 = with_original_bugs(changed(RECIPES["world-divergence-base"].config, altered=("fixed-draws",)))
     what = "with the bugs of the original study's code; --seed has no effect"
     return {
         "world-as-it-was-base": Recipe(f"world-divergence-base {what}", base),

@@ -93,8 +93,11 @@ def v1_values(
         ]
         roughness = (sizes[0] + sizes[1])[(slice(None), *(None,) * (counted.ndim - 3))]
         values.append(torch.where(counted, roughness, 0).flatten(1).sum(dim=1))
-    divisor = counted.numel() if "v1-mean-all" in altered else counted.sum().clamp(min=1)
-    return torch.cat(values) / divisor
+    if "v1-mean-all" in altered:
+        return torch.cat(values) / counted.numel()
+    if chosen.options.get("normalize") == "valid":  # The broadcast has counted every sample B times.
+        return torch.cat(values) / (len(trusted) * trusted.sum()).clamp(min=1)
+    return torch.cat(values) / counted.sum().clamp(min=1)
 
 
 def _blended(
