@@ -24,7 +24,7 @@ def usable_cores() -> int:
 def usable_memory() -> float:
     """Return the least of the machine's, the control groups' and the SLURM job's memory, in bytes.
 
-    The tasks of a SLURM job on one node share that memory equally.
+    The tasks that `srun` starts on one node share that memory equally. A batch script gets all of it.
     """
     limits = [math.inf]
     with suppress(AttributeError, ValueError):  # Windows does not report its memory in this way.
@@ -41,9 +41,9 @@ def usable_memory() -> float:
 
 
 def _tasks_on_node() -> int:
-    """Count the tasks of this SLURM step or job on this node. SLURM lists three nodes as in `4(x2),3`."""
-    names = "SLURM_STEP_TASKS_PER_NODE", "SLURM_TASKS_PER_NODE", "SLURM_NTASKS_PER_NODE"
-    listed = next(filter(None, map(os.environ.get, names)), "")
+    """Count the tasks of this SLURM step on this node. SLURM lists three nodes as in `4(x2),3`."""
+    # SLURM_TASKS_PER_NODE would count the tasks that could run, although a batch script runs only once.
+    listed = os.environ.get("SLURM_STEP_TASKS_PER_NODE", "")
     counts = []
     for tasks, nodes in re.findall(r"([1-9]\d*)(?:\(x(\d+)\))?", listed):
         counts += [int(tasks)] * int(nodes or 1)

@@ -77,15 +77,16 @@ def test_too_many_workers_are_started_with_a_notice(monkeypatch):
 @pytest.mark.parametrize(
     ("variables", "gigabytes"),
     [
-        ({"NTASKS_PER_NODE": "4"}, 4),
-        ({"TASKS_PER_NODE": "4(x2),2", "NODEID": "1"}, 4),
-        ({"TASKS_PER_NODE": "4(x2),2", "NODEID": "2"}, 8),
+        ({"NTASKS_PER_NODE": "4"}, 16),
+        ({"TASKS_PER_NODE": "32", "NODEID": "0"}, 16),
+        ({"STEP_TASKS_PER_NODE": "4(x2),2", "NODEID": "1"}, 4),
+        ({"STEP_TASKS_PER_NODE": "4(x2),2", "NODEID": "2"}, 8),
         ({"TASKS_PER_NODE": "4", "STEP_TASKS_PER_NODE": "1", "NODEID": "0"}, 16),
-        ({"TASKS_PER_NODE": "4", "MEM_PER_NODE": "", "MEM_PER_CPU": "1024", "CPUS_ON_NODE": "8"}, 2),
-        ({"TASKS_PER_NODE": "4", "MEM_PER_NODE": "0"}, 64),
+        ({"STEP_TASKS_PER_NODE": "4", "MEM_PER_NODE": "", "MEM_PER_CPU": "1024", "CPUS_ON_NODE": "8"}, 2),
+        ({"STEP_TASKS_PER_NODE": "4", "MEM_PER_NODE": "0"}, 64),
     ],
 )
-def test_the_tasks_on_a_node_share_its_memory(variables, gigabytes, monkeypatch):
+def test_only_the_tasks_of_a_step_share_the_memory(variables, gigabytes, monkeypatch):
     for name, value in ({"MEM_PER_NODE": "16384"} | variables).items():
         monkeypatch.setenv(f"SLURM_{name}", value)
     assert limits.usable_memory() == gigabytes * GB
