@@ -2,6 +2,7 @@
 
 import csv
 import os
+import pickle
 
 import cv2
 import numpy as np
@@ -11,7 +12,7 @@ import semraft
 from semraft.data.describe.description import as_text
 from semraft.data.describe.folder import describe
 from semraft.data.files.formats import write_flow
-from semraft.data.frames import Cut, frame_pairs, pictures_of, single_frames
+from semraft.data.frames import Cut, FramePair, frame_pairs, pictures_of, single_frames
 from semraft.data.frames.reading import pairs_at
 from semraft.sequence.jobs.clips import Clip, find_recordings, find_videos
 from semraft.sequence.jobs.job_options import JobOptions
@@ -33,6 +34,16 @@ def test_thumbnails_are_not_frames(tmp_path, style):
     videos = [write_clip(tmp_path / f"rec_{number:03}.mp4", FRAMES[:2]) for number in (1, 2, 3)]
     assert list(find_videos([tmp_path])) == videos
     assert not pictures_of(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "names", ["a/thumb b/thumb", "a/event b/event", "T_7 T_8", "THM/7 THM/8 THM/9", "Photo/7 Photo/8 Photo/9"]
+)
+def test_similar_images_on_a_card_do_not_displace_its_videos(tmp_path, names):
+    for name, image in zip(names.split(), FRAMES, strict=False):
+        write_image(tmp_path / f"{name}.png", image)
+    videos = [write_clip(tmp_path / f"{name}.mp4", FRAMES[:2]) for name in ("back", "front")]
+    assert list(find_videos([tmp_path])) == videos
 
 
 def test_photos_beside_videos_are_not_frames(tmp_path):
@@ -167,6 +178,30 @@ def test_the_recordings_in_a_folder_are_told_by_their_names(tmp_path):
     assert len(find_recordings([tmp_path], chapters=False)) == 8
     assert list(find_recordings(sorted(paths[0]), chapters=True)) == paths[:1]
     assert list(find_recordings(paths[2][::-1], chapters=True)) == [paths[2][::-1]]
+
+
+def test_clips_are_joined_by_their_times_and_durations(tmp_path):
+    names = ["NO20240501_080000", "EV20240501_080001", "NO20240501_080002", "NO20240503_173000"]
+    paths = tuple(write_clip(tmp_path / f"{name}.mp4", FRAMES[:10]) for name in names)
+    unfinished = tmp_path / "NO20240503_173001.mp4"
+    unfinished.touch()
+    assert list(find_recordings([tmp_path], chapters=True)) == [paths[:3], paths[3:], (unfinished,)]
+    with pytest.warns(UserWarning, match="173000.mp4 seems to start another trip"):
+        assert list(find_recordings(sorted(paths), chapters=True)) == [paths]
+
+
+def test_a_warning_reports_that_nothing_was_joined(tmp_path):
+    for name in ("there", "back"):
+        (tmp_path / f"{name}.mp4").touch()
+    with pytest.warns(UserWarning, match="joined nothing"):
+        assert len(find_recordings([tmp_path], chapters=True)) == 2
+
+
+def test_a_pair_that_was_pickled_with_fewer_fields_gets_their_defaults(monkeypatch):
+    pair = FramePair("a", FRAMES[0], FRAMES[1], "b", 3, 0.3, 0.1)
+    state_of_0_4 = pair.__getstate__()[:7]
+    monkeypatch.setattr(FramePair, "__getstate__", lambda self: state_of_0_4)
+    assert repr(pickle.loads(pickle.dumps(pair))) == repr(pair)
 
 
 @pytest.mark.extended

@@ -62,8 +62,8 @@ class _SequenceTimes(NamedTuple):
     source: str
 
 
-def doubt_about_rate(frames_per_s: float) -> str:
-    """Return the reason to doubt a frame rate, or an empty string if it is plausible."""
+def describe_unusual_rate(frames_per_s: float) -> str:
+    """Return a notice about a frame rate, or an empty string if it is plausible."""
     if MIN_FRAMES_PER_S <= round(frames_per_s, 1) <= MAX_FRAMES_PER_S:
         return ""
     return (
@@ -202,5 +202,5 @@ def _unit_s(first: NumberedFrame, step: int) -> float | None:
         if 1 / MAX_FRAMES_PER_S <= step * unit_s <= MAX_PAIR_S * 2:
             return unit_s
     # On a clock with another start, only one of these units can give the rate of a camera.
-    fitting = (unit for unit in (1e-6, 1e-9) if not doubt_about_rate(1 / (step * unit)))
+    fitting = (unit for unit in (1e-6, 1e-9) if not describe_unusual_rate(1 / (step * unit)))
     return next(fitting, None) if first.number + step >= MIN_TIME_STAMP else None

@@ -7,18 +7,19 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from functools import cached_property
-from itertools import accumulate, islice, pairwise
+from itertools import accumulate, chain, islice, pairwise
 from pathlib import Path
 
 import numpy as np
 
 from semraft.config.formats import FORMATS
 from semraft.data.describe.names import in_order
-from semraft.data.frames import VIDEOS, FramePair, files_below
+from semraft.data.frames import VIDEOS, WHOLE, FramePair, files_below
+from semraft.data.frames.chapters import group_chapters
+from semraft.data.frames.clip_names import parse_clip_name
 from semraft.data.frames.reading import is_video, open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.data.frames.sequences import series_of
-from semraft.data.frames.times import doubt_about_rate
+from semraft.data.frames.times import describe_unusual_rate
 from semraft.geometry.sizes import reduced_size, resize
 from semraft.notices import inform, option, warn
 from semraft.objects import InputFrames
@@ -31,6 +32,10 @@ SCALE_PAIRS = 7
 """The overlay's scale is chosen from this many pairs, which are spread over the input."""
 SCALE_PIXELS = 130_000
 """These pairs are reduced to this size."""
+STILL_WORDS = re.compile(
+    r"thumb|preview|poster|(?<![a-z])(thm|thmbnl|cover|photo|snap|snapshot)s?(?![a-z])", re.IGNORECASE
+)
+"""Words in the path of an image beside videos that mark a thumbnail or a photo."""
 
 
 class Clip:
@@ -85,8 +90,8 @@ class Clip:
         rate, source = self.found.timing
         path = self.inputs[0]
         has_untimed_files = any(file not in self.found.times_s for file in self._pairs)
-        if rate and (doubt := doubt_about_rate(rate)):
-            self.found.notices.append(f"{path}: {doubt}")
+        if rate and (notice := describe_unusual_rate(rate)):
+            self.found.notices.append(f"{path}: {notice}")
         elif rate and self.found.count > 1:
             inform(f"times of {self.name}: from {source}, usually {rate:.5g} frames/s")
         if (has_untimed_files and writes_seconds) or (self.found.video and not rate):
@@ -168,7 +173,7 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
     if len(inputs) == 1 and inputs[0].is_dir():
         below = (inputs[0] / path for path in files_below(inputs[0]) if path.suffix.lower() in VIDEOS)
         videos = [path for path in below if not is_overlay(path)]
-        if videos and _has_pairs(inputs[0]):
+        if videos and _has_frames(inputs[0], len(videos)):
             warn(f"{inputs[0]} holds frames, so its videos are not used: pass {videos[0]} to predict a video")
             return {}
     elif len(inputs) > 1 and all(map(is_video, inputs)):
@@ -183,31 +188,58 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
 
 
-def find_recordings(inputs: Sequence[Path], chapters: bool) -> dict[tuple[Path, ...], str]:
+def find_recordings(
+    inputs: Sequence[Path], chapters: bool, track: int | None = None, frames_per_s: float | None = None
+) -> dict[tuple[Path, ...], str]:
     """Return the files and the name of each recording among the videos of `find_videos`.
 
-    With `chapters`, the named videos are one recording. In a folder, the videos whose names differ only in
-    their numbers are one, except that the last number in GoPro's names identifies the recording.
+    With `chapters`, the named videos are one recording, and `group_chapters` groups the videos of a folder.
     """
     videos = find_videos(inputs)
-    groups: dict[object, list[Path]] = {}
-    # A shell sorts `10` before `2`. Any other order is the user's.
-    is_sorted = chapters and list(videos) == sorted(videos)
-    for path in sorted(videos, key=in_order) if is_sorted else videos:
-        recording: object = path
-        if chapters and len(inputs) > 1:
-            recording = "all"
-        elif chapters:
-            gopro = re.fullmatch(r"G(?:OPR|[HXP]\d\d)(\d{4})", path.stem)
-            recording = path.parent, gopro[1] if gopro else series_of(path.stem), path.suffix
-        groups.setdefault(recording, []).append(path)
-    return {tuple(paths): videos[paths[0]] for paths in groups.values()}
+    if not (chapters and videos):
+        return {(path,): name for path, name in videos.items()}
+    if len(inputs) > 1:
+        groups = [_order_named(list(videos), track, frames_per_s)]
+    else:
+        groups = group_chapters(sorted(videos, key=in_order), track, frames_per_s)
+        if len(groups) == len(videos):
+            warn(
+                f"{option('chapters')} joined nothing in {inputs[0]}, because no video continues another by "
+                "the time or the number in its name: to join videos anyway, pass their files in order"
+            )
+        else:
+            drives = "one drive" if len(groups) == 1 else f"{len(groups)} drives"
+            inform(f"joined the {len(videos)} videos of {inputs[0]} into {drives}")
+    return {tuple(paths): videos[paths[0]] for paths in groups}
 
 
-def _has_pairs(folder: Path) -> bool:
-    """Return whether a folder has consecutive frames, as opposed to the photos on a camera's card."""
+def _order_named(videos: list[Path], track: int | None, frames_per_s: float | None) -> list[Path]:
+    """Order the chapters that the user has named, and warn if their times show several recordings."""
+    starts_s = {path: name.start_s for path in videos if (name := parse_clip_name(path))}
+    has_times = len(starts_s) == len(videos)
+    # A shell sorts `10` before `2`, and `EVT` before `REC`. Any other order is the user's.
+    if videos == sorted(videos):
+        videos = sorted(videos, key=lambda path: (starts_s[path] if has_times else 0, in_order(path)))
+    if has_times and len(groups := group_chapters(videos, track, frames_per_s)) > 1:
+        warn(
+            f"the named videos are joined into one drive, although {groups[1][0]} seems to start another "
+            "trip or camera: pass their folder to separate them"
+        )
+    return videos
+
+
+def _has_frames(folder: Path, videos: int) -> bool:
+    """Return whether a folder with videos has consecutive frames, as opposed to thumbnails and photos."""
     try:
-        pairs = islice(open_pairs([folder]).pairs, 5)
-        return any(not is_scene_change(one.image1, one.image2) for one in pairs)
+        found = open_pairs([folder])
     except ValueError:
         return False
+    numbered = {
+        at: files
+        for at, files in enumerate(found.files)
+        if all(re.search(r"\d", file.stem) and not STILL_WORDS.search(found.names[file]) for file in files)
+    }
+    if len(set(chain(*numbered.values()))) <= videos:  # Each video may have a thumbnail with any name.
+        return False
+    pairs = (pair for at in numbered for pair in pairs_at(found, WHOLE, at))
+    return any(not is_scene_change(one.image1, one.image2) for one in islice(pairs, 5))

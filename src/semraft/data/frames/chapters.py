@@ -1,0 +1,127 @@
+"""Group the videos of a camera's memory card into recordings."""
+
+import re
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.data.frames.clip_names import DATE, ClipName, parse_clip_name
+from semraft.data.frames.lengths import read_length
+from semraft.data.frames.sequences import series_of
+
+GOPRO = re.compile(r"G(?:OPR|[HXP]\d\d)(\d{4})")
+"""GoPro's names, whose last number identifies the recording."""
+SEGMENT_FOLDER = re.compile(r"(.*--[^/]+)(?:--|/)(\d+)")
+"""openpilot's folders, which are named by a route and the number of a segment."""
+MIN_SEAM_S = 2.0
+MAX_SEAM_S = 6.0
+SEAM_FRAC = 0.1
+"""The pause or overlap after a clip may be this fraction of its duration, within the two limits above. Names
+hold whole seconds, and cameras repeat or lose a few seconds when they start a file."""
+
+
+class _TimedClip(NamedTuple):
+    path: Path
+    name: ClipName
+    end_s: float
+
+
+def group_chapters(
+    videos: Sequence[Path], track: int | None = None, frames_per_s: float | None = None
+) -> list[list[Path]]:
+    """Return the files of each recording, in the order in which they were recorded.
+
+    A camera's clips with times in their names are joined where one starts as the other ends. Other videos are
+    joined by their numbers.
+
+    Args:
+        videos: The files, sorted by their names and numbers.
+        frames_per_s: The frame rate, if it replaces the times in the files.
+    """
+    cameras: dict[object, list[_TimedClip]] = defaultdict(list)
+    routes: dict[object, list[tuple[int, Path]]] = defaultdict(list)
+    series: dict[object, list[Path]] = defaultdict(list)
+    recordings = []
+    for path in videos:
+        segment = SEGMENT_FOLDER.fullmatch(path.absolute().parent.as_posix())
+        if segment and path.stem.isalpha():
+            routes[segment[1], path.name].append((int(segment[2]), path))
+        elif (name := parse_clip_name(path)) is None:
+            series[_series_key(path)].append(path)
+        elif (length := read_length(path, track)) is None:
+            recordings.append([path])  # Its job reports why it cannot be read.
+        else:
+            duration_s = length.frames / frames_per_s if frames_per_s else length.duration_s
+            cameras[name.camera, length.size].append(_TimedClip(path, name, name.start_s + duration_s))
+    recordings += series.values()
+    for segments in routes.values():
+        recordings += _join_segments(segments)
+    for clips in cameras.values():
+        recordings += _join_by_time(sorted(clips, key=lambda clip: clip.name.start_s))
+    positions = {path: at for at, path in enumerate(videos)}
+    return sorted(recordings, key=lambda paths: positions[paths[0]])
+
+
+def _series_key(path: Path) -> object:
+    """Return what the chapters of a recording share if their names hold no time."""
+    gopro = GOPRO.fullmatch(path.stem)
+    return path.parent, gopro[1] if gopro else series_of(path.stem), *DATE.findall(path.stem), path.suffix
+
+
+def _join_segments(segments: list[tuple[int, Path]]) -> list[list[Path]]:
+    """Join the numbered segments of a route, except across a missing segment."""
+    recordings: list[list[Path]] = []
+    expected = None
+    for number, path in sorted(segments):
+        if number != expected:
+            recordings.append([])
+        recordings[-1].append(path)
+        expected = number + 1
+    return recordings
+
+
+def _join_by_time(clips: Sequence[_TimedClip]) -> list[list[Path]]:
+    """Join the clips of one camera, which are sorted by their start.
+
+    The best seams are closed first, so that the copy of an event does not displace the next regular clip.
+    """
+    following: dict[Path, Path] = {}
+    continuations = set()
+    for before, after in sorted(_find_seams(clips), key=lambda seam: _rank_seam(*seam)):
+        if before.path not in following and after.path not in continuations:
+            following[before.path] = after.path
+            continuations.add(after.path)
+    recordings: dict[object, list[Path]] = defaultdict(list)
+    for clip in clips:
+        if clip.path in continuations:
+            continue
+        paths = [clip.path]
+        while paths[-1] in following:
+            paths.append(following[paths[-1]])
+        # Some cameras name all chapters by the start of the recording, and number them.
+        key = clip.path if len(paths) > 1 else (clip.name.start_s, _series_key(clip.path))
+        recordings[key] += paths
+    return list(recordings.values())
+
+
+def _find_seams(clips: Sequence[_TimedClip]) -> Iterator[tuple[_TimedClip, _TimedClip]]:
+    """Yield each two clips of which the second starts about when the first ends."""
+    starts_s = [clip.name.start_s for clip in clips]
+    for before in clips:
+        seam_s = min(max(SEAM_FRAC * (before.end_s - before.name.start_s), MIN_SEAM_S), MAX_SEAM_S)
+        first = bisect_left(starts_s, before.end_s - seam_s)
+        stop = bisect_right(starts_s, before.end_s + seam_s)
+        for after in clips[first:stop]:
+            if after.name.start_s > before.name.start_s and after.end_s > before.end_s:
+                yield before, after
+
+
+def _rank_seam(before: _TimedClip, after: _TimedClip) -> tuple[bool, float, bool]:
+    """Prefer equal numbers, which may be a camera's, then the smallest pause, and then the same mode."""
+    return (
+        before.name.numbers != after.name.numbers,
+        abs(after.name.start_s - before.end_s),
+        _series_key(before.path) != _series_key(after.path),
+    )
