@@ -12,7 +12,7 @@ from queue import SimpleQueue
 from typing import Any
 
 from semraft.config.data import CORES
-from semraft.engine.tasks import Slot, Submit, Task
+from semraft.engine.tasks import NoSlotLeft, Slot, SlotFailed, Submit, Task
 from semraft.engine.worker import Worker, WorkerLost
 from semraft.notices import inform
 
@@ -30,6 +30,9 @@ def local_engine(
 ) -> Iterator[Submit]:
     """Run tasks as processes on this machine. On exit, stop the running tasks and wait until they have saved.
 
+    A slot is retired if its task raises `SlotFailed`, or keeps losing its process on one of `gpus`. Otherwise
+    it would fail one waiting task after the other. Without any slot, the tasks raise `NoSlotLeft`.
+
     Args:
         jobs: Number of concurrent tasks.
         gpus: The GPUs to distribute over the tasks, as values of CUDA_VISIBLE_DEVICES.
@@ -39,7 +42,8 @@ def local_engine(
     """
     stop = threading.Event()
     workers = [Worker() for _ in range(jobs)]
-    free: SimpleQueue[Slot] = SimpleQueue()
+    retired: list[Slot] = []
+    free: SimpleQueue[Slot | None] = SimpleQueue()
     for number, worker in enumerate(workers):
         gpu = {"CUDA_VISIBLE_DEVICES": gpus[number % len(gpus)]} if gpus else {}
         free.put(
@@ -53,19 +57,29 @@ def local_engine(
             )
         )
 
+    def retire(slot: Slot) -> None:
+        assert slot.worker is not None
+        slot.worker.interrupt()
+        slot.worker.join()  # This frees its memory on the GPU for the other slots.
+        retired.append(slot)
+        if len(retired) == jobs:
+            free.put(None)
+
     def run(task: Task) -> Any:
         slot = free.get()
+        has_failed = False
         try:
-            for _ in range(RETRIES):
-                try:
-                    return task.execute(slot)
-                except WorkerLost as error:
-                    if stop.is_set():
-                        raise
-                    inform(f"resuming a task, because {error}")
-            return task.execute(slot)
+            if slot is None:
+                raise NoSlotLeft("the devices of all processes have failed")
+            return _execute_with_retries(task, slot)
+        except (SlotFailed, WorkerLost) as error:
+            has_failed = isinstance(error, SlotFailed) or bool(gpus)
+            raise
         finally:
-            free.put(slot)
+            if has_failed and slot is not None:
+                retire(slot)
+            else:
+                free.put(slot)
 
     with ThreadPoolExecutor(jobs) as pool:
         try:
@@ -76,6 +90,17 @@ def local_engine(
                 worker.interrupt()
             for worker in workers:
                 worker.join()
+
+
+def _execute_with_retries(task: Task, slot: Slot) -> Any:
+    for _ in range(RETRIES):
+        try:
+            return task.execute(slot)
+        except WorkerLost as error:
+            if slot.is_stopped():
+                raise
+            inform(f"resuming a task, because {error}")
+    return task.execute(slot)
 
 
 def share_cores(cores: int, jobs: int) -> dict[str, str]:

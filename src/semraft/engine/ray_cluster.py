@@ -26,7 +26,7 @@ Ray's workers expect at most one ping per minute."""
 
 @contextmanager
 def ray_engine(
-    address: str, cores: int, gpu: bool, shared: object = None, tasks: int = 0
+    address: str, cores: int, gpu: bool, shared: object = None, tasks: int = 0, memory_bytes: int = 0
 ) -> Iterator[Submit]:
     """Run tasks on a Ray cluster. On exit, stop the running tasks and wait until they have saved.
 
@@ -39,6 +39,7 @@ def ray_engine(
         gpu: Whether to reserve one GPU per task, if the cluster has any.
         shared: The value of `Slot.shared`.
         tasks: The number of tasks, if they work as well with fewer cores. They then share the cluster.
+        memory_bytes: The memory to reserve per task. It is reduced if no node has that much.
 
     Raises:
         ValueError: If Ray is not installed or no cluster responds at the address.
@@ -51,13 +52,16 @@ def ray_engine(
         nodes = [node["Resources"] for node in ray.nodes() if node["Alive"]]
         if tasks:
             at_once = min(tasks, resources["GPU"]) if gpus else tasks
+            if memory_bytes:
+                by_memory = sum(node.get("memory", 0) // memory_bytes for node in nodes)
+                at_once = min(at_once, by_memory or 1)
             share = int(resources.get("CPU", 0) // at_once)
             cores = max(min(cores, share, _most_cores(gpus, nodes)), 1)
         cores = available_cores(cores, gpus, nodes)
-        # By default, Ray would start a new process for each task that uses a GPU.
-        remote = ray.remote(num_cpus=cores, num_gpus=gpus, max_retries=RETRIES, max_calls=0)(
-            _run_interruptible
-        )
+        memory = _available_memory(memory_bytes, cores, gpus, nodes)
+        # Ray starts a new process for each task with a GPU. A reused process would keep its first GPU.
+        configure = ray.remote(num_cpus=cores, num_gpus=gpus, memory=memory or None, max_retries=RETRIES)
+        remote = configure(_run_interruptible)
         environment = {"OMP_NUM_THREADS": str(cores), CORES: str(cores)}
         stored = None if shared is None else ray.put(shared)
 
@@ -97,6 +101,16 @@ def available_cores(wanted: int, gpus: int, nodes: Sequence[Mapping[str, float]]
         return wanted
     unit = "GPU" if gpus else "node"
     warn(f"Ray has at most {most} cores per {unit}: each task gets {most}, not {wanted}")
+    return most
+
+
+def _available_memory(wanted: int, cores: int, gpus: int, nodes: Sequence[Mapping[str, float]]) -> int:
+    """Limit the memory of a task to the largest node that has its cores and its GPU."""
+    usable = [node for node in nodes if node.get("GPU", 0) >= gpus and node.get("CPU", 0) >= cores]
+    most = int(max((node.get("memory", 0) for node in usable), default=0))
+    if not 0 < most < wanted:
+        return wanted
+    warn(f"Ray has at most {most / 1e6:.0f} MB of memory per node, but a task may need {wanted / 1e6:.0f} MB")
     return most
 
 

@@ -12,6 +12,14 @@ from semraft.engine.worker import Worker, call_here
 Result = TypeVar("Result")
 
 
+class SlotFailed(RuntimeError):
+    """The device of a task's slot has failed, so the task may succeed in another slot."""
+
+
+class NoSlotLeft(RuntimeError):
+    """A task was not started, because the engine has retired all of its slots."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Slot:
     """The share of a machine that runs one task at a time."""

@@ -5,21 +5,25 @@ import os
 import signal
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import torch
 
 import semraft
 from semraft.cli.main import run
+from semraft.engine import ray_cluster
 from semraft.notices import SemraftWarning
 from semraft.sequence.jobs.job_options import JobOptions
-from semraft.sequence.scheduling import parallel, workers
+from semraft.sequence.scheduling import dispatch, parallel, workers
 from semraft.sequence.scheduling.meter import Journal, PairBar
+from semraft.sequence.scheduling.recordings import Method, Recording
 from semraft.storage.output_folder import RECORD
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.sequence.test_job import Shift, contents
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
+FULL_HD = Recording((), pairs=1200, pixels=2_000_000)
 
 
 @pytest.fixture
@@ -130,7 +134,26 @@ def test_videos_spread_over_the_gpus_unless_one_is_chosen(monkeypatch, tmp_path,
 
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "2,5")
     monkeypatch.setattr(parallel, "reference_tensor", lambda network: OnGpu())
-    assert parallel.spread_gpus(semraft.raft_tiny(), JobOptions(out=tmp_path, device=device)) == gpus
+    monkeypatch.setattr(workers, "own_cores", lambda: 32)
+    monkeypatch.setattr(workers, "usable_memory", lambda: 256e9)
+    method = Method(semraft.raft_tiny(), None, JobOptions(out=tmp_path, device=device, jobs="auto"), None)
+    assert parallel.spread_gpus(method.network, method.options) == gpus
+    assert dispatch.count_jobs(method, 40 * [FULL_HD]) == (8 if gpus else 4)
+
+
+@pytest.mark.filterwarnings("ignore:Ray has at most")
+@pytest.mark.parametrize(("node_gb", "gpus", "task_gb"), [(32, 0, 4), (32, 2, 4), (3, 0, 3)])
+def test_a_video_on_ray_reserves_its_memory(monkeypatch, tmp_path, node_gb, gpus, task_gb):
+    node = {"CPU": 32.0, "GPU": gpus, "memory": node_gb * 1e9}
+    ray = Mock(cluster_resources=lambda: node, nodes=lambda: [{"Resources": node, "Alive": True}])
+    monkeypatch.setattr(ray_cluster, "_connect", lambda address: ray)
+    options = JobOptions(out=tmp_path, device="auto", ray="auto", objects="detect")
+    method = Method(semraft.raft_tiny(), None, options, None)
+    packed = parallel.PackedMethod(b"", None, options, (), False, False)
+    with parallel._choose_engine(method, packed, 100 * [FULL_HD], 1)[0]:
+        request = ray.remote.call_args.kwargs
+    assert "max_calls" not in request
+    assert (request["memory"], request["num_cpus"], request["num_gpus"]) == (task_gb * 1e9, 4, min(gpus, 1))
 
 
 def test_a_journal_carries_progress_and_skips_what_a_killed_job_left(tmp_path, caplog):

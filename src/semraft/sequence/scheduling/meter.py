@@ -22,7 +22,7 @@ REPORT_EVERY_S = 0.5
 
 @runtime_checkable
 class Meter(Protocol):
-    """What a job tells its progress to."""
+    """The receiver of a job's progress."""
 
     def record(self, name: str, done: int, count: int) -> None:
         """Note that an input has this many pairs, of which the first `done` are finished."""
@@ -131,5 +131,5 @@ class Journal(logging.Handler):
                 meter.record(*content)
                 continue
             is_named = not name or re.search(rf"(?<![^\s/]){re.escape(name)}[:_.]", content)
-            say = warn if kind == "warn" else inform
-            say(content if is_named else f"{name}: {content}")
+            report = warn if kind == "warn" else inform
+            report(content if is_named else f"{name}: {content}")

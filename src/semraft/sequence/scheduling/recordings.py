@@ -3,29 +3,38 @@
 import errno
 import math
 import os
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple, TypeGuard
 
-import av
+import numpy as np
+import torch
 
-from semraft.config.formats import DEFAULT_FORMATS, formats_that_need
+from semraft.config.formats import formats_that_need
 from semraft.data.frames import Cut, FramePairs
+from semraft.data.frames.lengths import read_length
 from semraft.data.frames.reading import pairs_at
-from semraft.data.frames.video import index_video, open_video
+from semraft.engine.tasks import SlotFailed
 from semraft.engine.worker import WorkerLost
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
+from semraft.sequence.jobs.against import Against
 from semraft.sequence.jobs.clips import Clip, find_recordings
 from semraft.sequence.jobs.identity import NetworkIdentity
 from semraft.sequence.jobs.job import Job
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.jobs.summary import JobResult
-from semraft.sequence.scheduling.disk import Extent, require_space
+from semraft.sequence.scheduling.disk import Extent, has_space, require_space
 from semraft.sequence.scheduling.meter import Meter
+
+DEVICE_ERROR = re.compile(r"\b(CUDA|cuDNN|CUDNN_|CUBLAS_|HIP error|MPS backend out of memory)")
+"""The words by which a RuntimeError of torch names an accelerator or its libraries."""
+SAMPLED_PAIRS = 20
+"""Before a folder is rejected for lack of space, the size of its frames is read from this many pairs."""
 
 
 class Method(NamedTuple):
@@ -35,6 +44,7 @@ class Method(NamedTuple):
     identity: NetworkIdentity
     options: JobOptions
     settings: Settings
+    against: Against | None = None
 
 
 class Recording(NamedTuple):
@@ -46,7 +56,7 @@ class Recording(NamedTuple):
     heading: str = ""
     """The line that announces it."""
     pairs: int = 0
-    """The number of pairs according to the headers of the videos, or 0 if it is not known."""
+    """The number of pairs, which may be an estimate, or 0 if it is not known."""
     pixels: int = 0
     """The number of pixels of a frame, or 0 if it is not known."""
     refusal: str = ""
@@ -55,7 +65,7 @@ class Recording(NamedTuple):
 
 def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recording]:
     """Return the videos if the inputs are several or a folder of them, and else the one input."""
-    videos = find_recordings(inputs, options.chapters)
+    videos = find_recordings(inputs, options.chapters, options.track, options.frames_per_s)
     recordings = []
     for number, (paths, name) in enumerate(videos.items(), 1):
         overlay = options.overlay
@@ -69,18 +79,23 @@ def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recordi
     return recordings or [Recording(tuple(inputs), overlay=options.overlay)]
 
 
-def _read_extent(paths: Sequence[Path], options: JobOptions) -> tuple[int, int]:
-    """Return a recording's pairs and pixels by its headers, because indexing hours of video takes minutes."""
+def require_space_for_videos(recordings: Sequence[Recording], options: JobOptions) -> None:
+    """Call `require_space` for several videos. If they seem not to fit, their frames are counted first."""
+    videos = [one for one in recordings if one.name and not one.refusal]
+    if not has_space([extent_of(one, options.cut) for one in videos], options):
+        inform("counting the frames of the videos, because the disk may be too small")
+        videos = [one._replace(pairs=_read_extent(one.paths, options, exact=True)[0]) for one in videos]
+    require_space([extent_of(one, options.cut) for one in videos], options)
+
+
+def _read_extent(paths: Sequence[Path], options: JobOptions, exact: bool = False) -> tuple[int, int]:
+    """Return the number of a recording's selected pairs, and the pixels of a frame."""
     frames = 0
-    try:
-        for path in paths:
-            with open_video(path, options.track) as (container, stream):
-                pixels = stream.codec_context.height * stream.codec_context.width
-                duration_s = (container.duration or 0) / av.time_base
-                stated = stream.frames or round(duration_s * (stream.guessed_rate or 0))
-            frames += stated or index_video(path, options.track).frames
-    except (ValueError, OSError, av.FFmpegError):  # The job reports it.
-        return 0, 0
+    for path in paths:
+        if (length := read_length(path, options.track, exact)) is None:  # The job reports it.
+            return 0, 0
+        frames += length.frames
+        pixels = math.prod(length.size)
     first, last, every = options.cut
     selected = range(first, frames if last is None else min(last + 1, frames), max(every, 1))
     return max(len(selected) - 1, 0), pixels
@@ -92,26 +107,32 @@ def extent_of(recording: Recording, cut: Cut) -> Extent:
     return Extent(recording.name, recording.pairs, recording.pixels, names, recording.overlay)
 
 
-def _extent_of_clip(clip: Clip, overlay: Path | None) -> Extent:
+def _extent_of_clip(clip: Clip, overlay: Path | None, samples: int = 1) -> Extent:
+    """Return how much of an input is to be predicted. A folder counts with its smallest sampled frame."""
     found = clip.found
     if found.video is not None:
         return extent_of(
             Recording((), clip.name, overlay, pairs=found.count, pixels=math.prod(found.video.size)), clip.cut
         )
-    first = next(pairs_at(found, clip.cut, 0, found.count), None)
-    pixels = 0 if first is None else math.prod(first.image1.shape[:2])
+    places = np.unique(np.linspace(0, found.count - 1, samples).astype(int)).tolist()
+    pairs = (pair for at in places for pair in pairs_at(found, clip.cut, at))
+    pixels = min((math.prod(pair.image1.shape[:2]) for pair in pairs), default=0)
     return Extent(clip.name, found.count, pixels, (found.names[file] for file, _ in found.files), overlay)
 
 
-def predict_recording(method: Method, recording: Recording, meter: Meter) -> JobResult:
-    """Predict one input. The result of one that has a name reports its failure, unless the disk is full."""
+def predict_recording(method: Method, recording: Recording, meter: Meter, in_slot: bool = False) -> JobResult:
+    """Predict one input. The result of an input with a name reports its failure, unless the disk is full.
+
+    Args:
+        in_slot: The call runs in a slot of an engine, so a failure of the device is raised too.
+    """
     if not recording.name:
         return _predict(method, recording, meter)
     inform(recording.heading)
     try:
         return _predict(method, recording, meter)
     except Exception as error:  # Whatever one video causes must not cost the hours of the others.
-        if is_disk_full(error) or needs_traceback(error):
+        if is_disk_full(error) or needs_traceback(error) or (in_slot and is_device_failure(error)):
             raise
         return failed_result(recording, error)
 
@@ -119,6 +140,15 @@ def predict_recording(method: Method, recording: Recording, meter: Meter) -> Job
 def is_disk_full(error: Exception) -> TypeGuard[OSError]:
     """Return whether an error is a full disk or quota, which would fail every other video too."""
     return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
+
+
+def is_device_failure(error: BaseException) -> bool:
+    """Return whether an error or its cause is a full or broken accelerator, rather than a faulty input."""
+    if isinstance(error, torch.OutOfMemoryError | SlotFailed):
+        return True
+    if isinstance(error, RuntimeError) and DEVICE_ERROR.search(str(error)):
+        return True
+    return error.__cause__ is not None and is_device_failure(error.__cause__)
 
 
 def needs_traceback(error: Exception) -> bool:
@@ -135,11 +165,11 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
         clip.found.left_out.append(f"{recording.paths[0]} has fewer than two frames")
     if clip.found.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
         raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
-    formats = options.formats or (*DEFAULT_FORMATS, *(["sheet"] if clip.found.count == 1 else []))
-    options = replace(options, formats=formats if options.out else ())
+    options = replace(options, formats=options.choose_formats(clip.found.count))
     if not recording.name and clip.found.count > 1:
-        require_space([_extent_of_clip(clip, recording.overlay)], options)
-    return Job(method.network, clip, options, method.settings, method.identity, meter).run()
+        samples = 1 if has_space([_extent_of_clip(clip, recording.overlay)], options) else SAMPLED_PAIRS
+        require_space([_extent_of_clip(clip, recording.overlay, samples)], options)
+    return Job(method.network, clip, options, method.settings, method.identity, meter, method.against).run()
 
 
 def failed_result(recording: Recording, error: BaseException) -> JobResult:

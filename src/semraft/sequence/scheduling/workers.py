@@ -13,7 +13,7 @@ import cv2
 import torch
 from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
-from semraft.inference.finishing import is_reentrant
+from semraft.inference.network import is_reentrant
 from semraft.limits import usable_memory
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import option, warn
@@ -53,10 +53,15 @@ def choose_jobs(pairs: Sequence[int], pixels: int, gpus: int, detects: bool) -> 
         by_cores = gpus * min(max(own_cores() // (CORES_PER_JOB * gpus), 1), MAX_JOBS_PER_GPU)
     memory = usable_memory()
     worker_bytes = BYTES_PER_PIXEL * max(pixels, 1)
-    job_bytes = BASE_BYTES + worker_bytes + (DETECTOR_BYTES if detects else 0)
+    job_bytes = estimate_job_bytes(pixels, detects)
     by_memory = min(memory / 2 / worker_bytes, (memory - BASE_BYTES) / job_bytes)
     by_work = sum(pairs) / MIN_PAIRS_PER_JOB
     return int(max(min(len(pairs), by_cores, by_memory, by_work), 1))
+
+
+def estimate_job_bytes(pixels: int, detects: bool, workers: int = 1) -> int:
+    """Return the memory to plan for the job of one video."""
+    return BASE_BYTES + workers * BYTES_PER_PIXEL * pixels + (DETECTOR_BYTES if detects else 0)
 
 
 def choose_workers(network: FlowNetwork, pixels: int, asked: int | None = None, jobs: int = 1) -> int:
