@@ -56,7 +56,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.sequence.identity": "semraft.sequence.jobs.identity",
     "semraft.sequence.resume": "semraft.sequence.jobs.resume",
     "semraft.sequence.finished": "semraft.sequence.jobs.finished",
-    "semraft.sequence.older_keys": "semraft.sequence.jobs.older_keys",
+    "semraft.sequence.older_keys": "semraft.compat.job_keys",
     "semraft.sequence.publisher": "semraft.sequence.jobs.publisher",
     "semraft.sequence.summary": "semraft.sequence.jobs.summary",
     "semraft.sequence.parallel": "semraft.sequence.scheduling.parallel",
@@ -280,4 +280,4 @@ OLD_MEMBERS: dict[str, dict[str, str]] = {
         "Session.save_on_the_way_out": "save_on_exit",
     },
 }
-"""Maps the current path of a module to the old methods and properties of its classes, with their new names."""
+"""Maps the current path of a module to the old methods and properties of its classes, and their new names."""

@@ -8,20 +8,15 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
-import torch
 
+from semraft.compat.job_keys import match_older_job
+from semraft.inference.loading import fingerprint_of, load
 from semraft.inference.settings import Settings
 from semraft.notices import option
 from semraft.objects import ObjectSource
 from semraft.sequence.jobs.clips import Clip
 from semraft.sequence.jobs.identity import Description, JobKey, NetworkIdentity, versions_of
 from semraft.sequence.jobs.job_options import JobOptions
-from semraft.sequence.jobs.older_keys import (
-    has_key_of_0_3,
-    has_network_of_0_4,
-    has_options_of_0_4,
-    has_outputs_of_0_3,
-)
 from semraft.sequence.jobs.resume import PROGRESS, SETTINGS, Progress, Workspace
 from semraft.sequence.writers.overlay import OverlayState
 
@@ -51,15 +46,15 @@ class FinishedJob(NamedTuple):
     maker: str
     """The version that has made it."""
     is_certain: bool
-    """False if its settings could not all be compared."""
+    """False if its weights and settings could not all be compared."""
 
     def describe(self, name: str) -> str:
         """Return the notice that its results are kept."""
-        doubt = (
-            "" if self.is_certain else ", whose settings cannot be checked with this installation of torch"
-        )
+        caveat = ""
+        if not self.is_certain:
+            caveat = ", perhaps with other weights or settings, which cannot be checked with a new torch"
         return (
-            f"{name}: keeping the {self.progress.done} pairs that {self.maker} has finished{doubt}: "
+            f"{name}: keeping the {self.progress.done} pairs that {self.maker} has finished{caveat}: "
             f"{option('restart')} would predict them again with the present method"
         )
 
@@ -73,7 +68,13 @@ def find_finished(
     settings: Settings,
     source: ObjectSource | None,
 ) -> FinishedJob | None:
-    """Return the finished job that differs from the described one only in its version, if there is one."""
+    """Return the finished job that differs from the described one only in its version, if there is one.
+
+    Raises:
+        ValueError: The call has other weights than the included ones, and they cannot be compared with the
+            weights of a finished job.
+    """
+    uncertain = None
     for folder, progress, stored in _finished_jobs(workspace):
         key = JobKey(*folder.name.split("-"))
         if "request" in stored:
@@ -82,23 +83,20 @@ def find_finished(
                 maker = "semraft {} (method {}, torch {})".format(*versions_of(stored))
                 return FinishedJob(key, progress, maker, is_certain=True)
             continue
-        # The digest of the network includes files of torch, which a new installation may have changed.
         finished_s = (folder / PROGRESS).stat().st_mtime
-        has_new_torch = Path(torch.__file__).stat().st_ctime > finished_s
-        if stored:
-            values = stored.get("settings", {})
-            is_certain = has_network_of_0_4(values, identity)
-            is_same = stored.get("outputs") == now["outputs"] and has_options_of_0_4(
-                values, now, options, source
-            )
-            if is_same and (is_certain or has_new_torch):
-                return FinishedJob(key, progress, "semraft 0.4.0", is_certain)
-        elif has_outputs_of_0_3(key, clip, options):
-            is_certain = has_key_of_0_3(key, now, identity, clip, options, settings, source)
-            is_unchanged = all(file.stat().st_mtime < finished_s for file in clip.files if file.exists())
-            if is_certain or (has_new_torch and is_unchanged):
-                return FinishedJob(key, progress, "semraft 0.3.0", is_certain)
-    return None
+        if older := match_older_job(key, stored, finished_s, now, identity, clip, options, settings, source):
+            job = FinishedJob(key, progress, f"semraft {older.version}", older.is_certain)
+            if job.is_certain:
+                return job
+            uncertain = job
+    if uncertain is not None and identity.weights != fingerprint_of(load()):
+        workspace.remove()
+        raise ValueError(
+            f"{options.home} holds the results of {uncertain.maker} for {clip.name}, whose weights cannot be "
+            f"compared with the given weights since torch was installed again: pass {option('restart')} to "
+            f"replace the results, or choose another {option('out')}"
+        )
+    return uncertain
 
 
 def _finished_jobs(workspace: Workspace) -> Iterator[tuple[Path, Progress, Description]]:

@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from dataclasses import asdict, make_dataclass
 from itertools import chain, permutations, product
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
+
+import torch
 
 from semraft.inference.settings import Settings
 from semraft.objects import ObjectOptions, ObjectSource
@@ -65,6 +67,47 @@ _RESOLVED = ("num_updates", "precision", "start", "finish", "fast", "max_side", 
 _STATED = ("start", "fast", "max_side", "independent", "mask", "intrinsics")
 """The options that the key of 0.3.0 holds as they were stated."""
 _CAMERA = ("frames_per_s", "field_of_view", "camera_height")
+
+
+class OlderJob(NamedTuple):
+    """A job of an earlier release that matches the present call."""
+
+    version: str
+    is_certain: bool
+    """False if its weights, and for 0.3.0 its settings, could not be compared."""
+
+
+def match_older_job(
+    key: JobKey,
+    stored: Description,
+    finished_s: float,
+    now: Description,
+    identity: NetworkIdentity,
+    clip: Clip,
+    options: JobOptions,
+    settings: Settings,
+    source: ObjectSource | None,
+) -> OlderJob | None:
+    """Compare a finished job with the present call, and return None if they differ.
+
+    Args:
+        key: The key of the finished job.
+        stored: Its description, which is empty for 0.3.0.
+        finished_s: The Unix time at which it ended.
+    """
+    # The digest of the network includes files of torch, which a new installation may have changed.
+    has_new_torch = Path(torch.__file__).stat().st_ctime > finished_s
+    if stored:
+        values = stored.get("settings", {})
+        if stored.get("outputs") != now["outputs"] or not has_options_of_0_4(values, now, options, source):
+            return None
+        is_certain = has_network_of_0_4(values, identity)
+        return OlderJob("0.4.0", is_certain) if is_certain or has_new_torch else None
+    if not has_outputs_of_0_3(key, clip, options):
+        return None
+    is_certain = has_key_of_0_3(key, now, identity, clip, options, settings, source)
+    is_unchanged = all(file.stat().st_mtime < finished_s for file in clip.files if file.exists())
+    return OlderJob("0.3.0", is_certain) if is_certain or (has_new_torch and is_unchanged) else None
 
 
 def has_key_of_0_3(
