@@ -3,6 +3,9 @@
 import numpy as np
 from jaxtyping import Bool, Float, UInt8
 
+UNKNOWN_FLOW_PX = 1e9
+"""In Middlebury's format, a larger component marks the flow of a pixel as unknown."""
+
 # The six colors of the wheel and the steps between them, chosen for perceptual uniformity. From Baker et al.,
 # "A Database and Evaluation Methodology for Optical Flow" (2007).
 _WHEEL_COLORS = ((1, 0, 0), (1, 1, 0), (0, 1, 0), (0, 1, 1), (0, 0, 1), (1, 0, 1), (1, 0, 0))
@@ -24,13 +27,15 @@ def flow_to_color(
 
     Right is red, down is yellow, left is light blue and up is violet. Zero flow is white, a magnitude of
     `max_px` is fully saturated, and larger magnitudes are darkened by a quarter. `max_px` defaults to the
-    largest valid magnitude; set it to make images comparable. Invalid and non-finite pixels are black.
+    largest valid magnitude; set it to make images comparable. Invalid and non-finite pixels are black, and
+    so are the pixels with Middlebury's mark for unknown flow.
 
     The wheel is continuous. In the published code, the 55 shades span 54/55 of a turn and jump at the right.
     """
     if max_px is not None and not max_px > 0:
         raise ValueError(f"max_px must be positive, got {max_px}")
-    seen = np.isfinite(flow[..., 0]) & np.isfinite(flow[..., 1])
+    limit_px = np.float32(UNKNOWN_FLOW_PX)  # A Python float would overflow beside float16.
+    seen = (np.abs(flow[..., 0]) <= limit_px) & (np.abs(flow[..., 1]) <= limit_px)
     if valid is not None:
         seen &= valid
     u, v = (np.where(seen, flow[..., axis], 0).astype(np.float32, copy=False) for axis in range(2))

@@ -20,7 +20,8 @@ def flow_to_image(
 
     Args:
         flow: An array (H, W, 2), or a tensor (2, H, W) or (B, 2, H, W), in pixels.
-        valid: A mask (H, W) or (B, H, W). Invalid and non-finite pixels are black.
+        valid: A mask (H, W) or (B, H, W). Invalid and non-finite pixels are black, and so are pixels with
+            a component above 1e9, which is Middlebury's mark for unknown flow.
         max_px: The length that gets full saturation. Default: the largest length in the whole batch.
 
     Returns:
@@ -81,7 +82,9 @@ def warp(
     if mode not in (None, "bilinear", "nearest"):
         raise ValueError(f"mode is {mode!r}: expected bilinear or nearest")
     flows, axes = _to_batch("flow", flow, channels=2), getattr(image, "ndim", 0)
-    is_map = axes == 2 or (isinstance(image, Tensor) and (axes, flow.ndim) == (3, 4) and len(flows) > 1)
+    has_batch_axis = isinstance(image, Tensor) and (axes, flow.ndim) == (3, 4)
+    # With a batch of one flow, a tensor of several planes is one image (C, H, W).
+    is_map = axes == 2 or (has_batch_axis and (len(flows) > 1 or len(image) == 1))
     planes = image if not is_map else image.unsqueeze(-3) if isinstance(image, Tensor) else image[..., None]
     images = _to_batch("image", planes)
     if (len(images), *images.shape[2:]) != (len(flows), *flows.shape[2:]):
