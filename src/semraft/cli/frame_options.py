@@ -16,16 +16,17 @@ MAX_LINES = 10
 """The number of left-out frames that are listed. The others are counted."""
 
 FrameRange = Annotated[
-    tuple[int, int] | None, arg(help="For a video: the numbers of the first and last frame, counted from 0.")
+    tuple[int, int] | None,
+    arg(help="For a video: the numbers of the first and last frame, counted from 0.", metavar="FIRST LAST"),
 ]
 Every = Annotated[int, arg(help="For a video or a folder: use only every Nth frame.", metavar="N")]
 Objects = Annotated[
     str,
     arg(
         help="The objects that may move, as a file or a folder: masks, class or instance images, YOLO, COCO, "
-        "MOT, KITTI or labelme files. `detect` finds them with a pretrained model. "
-        "Implies --finish rigid. Default: none.",
-        metavar="PATH|detect",
+        "MOT, KITTI or labelme files. `detect` finds them with a pretrained model, and `decoder` with the "
+        "network's own decoder. Implies --finish rigid. Default: none.",
+        metavar="PATH|detect|decoder",
     ),
 ]
 Fast = Annotated[

@@ -66,10 +66,9 @@ Formats = Annotated[
     tuple[Format, ...] | None,
     arg(
         metavar="NAME ...",
-        help="The files to write. "
-        + "".join(f"{name}: {kind.about}. " for name, kind in FORMATS.items())
-        + f"The formats {', '.join(sorted(formats_that_need('backward')))} double the time. "
-        + f"Default: {', '.join(DEFAULT_FORMATS)}; for a single pair also sheet.",
+        help="The files to write, from the list below. "
+        f"The formats {', '.join(sorted(formats_that_need('backward')))} double the time. "
+        f"Default: {', '.join(DEFAULT_FORMATS)}; for a single pair also sheet.",
     ),
 ]
 
@@ -77,7 +76,7 @@ Formats = Annotated[
 def predict(
     inputs: Positional[tuple[Path, ...]],
     /,
-    out: Path | None = None,
+    out: Annotated[Path | None, arg(metavar="DIR")] = None,
     weights: Weights = "",
     num_updates: NumUpdates = None,
     formats: Formats = None,
@@ -113,6 +112,8 @@ def predict(
     kernels: Kernels = "auto",
     jobs: Annotated[int | None, arg(metavar="N")] = None,
     ray: Annotated[str, arg(metavar="ADDRESS")] = "",
+    against: Annotated[str, arg(metavar="WEIGHTS")] = "",
+    average_classes: bool = True,
 ) -> int:
     """Predict the flow of two images, a folder of frames, or videos.
 
@@ -125,20 +126,26 @@ def predict(
             file names give the order of the frames. A weights file or a run folder may come first.
         out: The folder to write to. It is optional with --overlay.
         overlay: Write a video (.mp4, .webm or .avi) that shows the flow over the frames and outlines moving
-            objects. With several videos, the name of each is added to the file's name.
+            objects. The outputs of heads get their own panels. With several videos, the name of each is added
+            to the file's name.
         start: The initial flow. coarse starts from the flow of the frames at half their size, which helps
             with fast motion. previous starts from the preceding pair (RAFT's warm start). Default: the value
             stored with the weights.
-        independent: Solve each pair alone. By default the fixed parts and the road are learned from the
-            sequence, and each pair uses the pair before it.
+        independent: Solve each pair independently. By default the fixed parts and the road are learned from
+            the sequence, and each pair uses the pair before it.
         overlay_scale: The flow that has the overlay's full color. Default: chosen from some of the pairs.
-        chapters: Treat the videos as the consecutive files of one recording, and predict them as one drive.
+        chapters: Join consecutive videos into drives. A folder is split into trips by the times in the file
+            names, and named files are one drive.
         workers: The number of pairs to predict at once. The results are the same. Default: one per core.
         restart: Predict all pairs again instead of resuming.
         jobs: The number of videos to predict at once, each in its own process. Default: one per core, or a
             few per GPU, as far as the memory allows.
         ray: The address of a Ray cluster that sees the same files, or `auto` for this machine's cluster. Each
             video is a task.
+        against: Also predict with these weights, and show both flows and their difference in the overlay and
+            in NAME_comparison.png. Each network uses its stored settings, unless an option sets them.
+        average_classes: A decoder's class probabilities are averaged along the flow, which reduces flicker.
+            --no-average-classes segments each frame independently.
     """
     with start_early(0 if ray else _guess_jobs(inputs, jobs), "semraft.sequence.scheduling.parallel"):
         with fast_imports():
@@ -157,6 +164,7 @@ def predict(
             cut=video_cut(frames, every),
             object_options=of_objects,
             jobs="auto" if jobs is None and not ray else jobs,
+            compares=bool(against),
         )
         # The overlay may lie in the output folder, which the job creates.
         if overlay is not None and (
@@ -167,7 +175,11 @@ def predict(
             require_output_folder(out)
         network = choose_network(weights, arch, device)
         inform(f"network: {describe_network(network)}")
-        with use_kernels(kernels), closing(run_jobs(network, inputs, options)) as results:
+        other = None
+        if against:
+            other = choose_network(against, arch if Path(against).is_file() else "", device)
+            inform(f"against: {describe_network(other)}")
+        with use_kernels(kernels), closing(run_jobs(network, inputs, options, other)) as results:
             return _report_all(results, out)
 
 
@@ -223,6 +235,9 @@ def _report(result: "JobResult", out: Path | None) -> None:
         print(f"table: {table}")
     if result.page is not None:
         print(f"report: {result.page}")
+    if result.difference_px is not None:
+        files = f" ({out}/*{FORMATS['comparison'].ending})" if "comparison" in result.formats else ""
+        print(f"comparison: the two flows differ by {result.difference_px:.3g} px on average{files}")
     print_left_out(found.left_out, [found.gaps, *found.notices])
     if counts["refined"] or counts["rejected"] or counts["repeated"]:
         repeated = f", {counts['repeated']} repeated" if counts["repeated"] else ""
@@ -231,7 +246,8 @@ def _report(result: "JobResult", out: Path | None) -> None:
             no_speed += " (the frame rate is not known: --frames-per-s)"
         print(
             f"pairs: {counts['refined']} refined ({counts['no road']} with no road, "
-            f"{counts['standing']} with a standing camera), {counts['rejected']} rejected{repeated}{no_speed}"
+            f"{counts['standing']} with a stationary camera), "
+            f"{counts['rejected']} rejected{repeated}{no_speed}"
         )
     left_out = f", {len(found.left_out)} left out" if found.left_out else ""
     scenes = f" in {found.sequences} sequences" if found.sequences > 1 else ""

@@ -1,7 +1,8 @@
 """The files that `semraft predict` can write.
 
 The choices and the help of `--formats`, and the images that are never read as frames, follow from `FORMATS`.
-A new format needs a row here and an entry in `sequence/writers/outputs.py`, or in `sequence/writers/tables.py` for a table.
+A new format needs a row here and an entry in `sequence/writers/outputs.py`, or for a table in
+`sequence/writers/tables.py`.
 """
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
@@ -15,8 +16,8 @@ class FileFormat(NamedTuple):
     ending: str
     """The end of the file's name. It follows the name of the pair, or of the input for a table."""
     about: str
-    needs: Literal["", "backward", "geometry", "drive", "decoder", "occlusion"] = ""
-    """What it needs besides the flow: the backward flow, the refinement, a sequence, or a network's head."""
+    needs: Literal["", "backward", "geometry", "drive", "decoder", "occlusion", "against"] = ""
+    """What it needs: the backward flow, the refinement, a sequence, a head, or a second network."""
     bytes_per_pixel: float = 0.01
     """The size of a pair's file. For an image it is usual for driving by day, and the default is a mask's."""
 
@@ -32,7 +33,7 @@ class FileFormat(NamedTuple):
 
     @property
     def endings(self) -> list[str]:
-        """All ends of its names. COLMAP's masks keep the extension of their frame, for which .jpg stands."""
+        """All ends of its names. COLMAP's masks keep the extension of their frame, in place of .jpg."""
         suffixes = [*IMAGES, *map(str.upper, IMAGES)] if self.ending.startswith(".jpg") else [".jpg"]
         return [self.ending.replace(".jpg", suffix) for suffix in suffixes]
 
@@ -53,14 +54,16 @@ FORMATS = {
     "report": FileFormat(
         "_report.html", "a page with the speed, the path and the closest encounters", "drive"
     ),
-    "sheet": FileFormat("_sheet.png", "the frames, objects, flow and unreliable pixels", "backward", 5),
+    "sheet": FileFormat("_sheet.png", "the frames and their results in one image", "backward", 5),
     "backward": FileFormat("_backward.flo", "the backward flow", "backward", 8),
     "untrusted": FileFormat("_untrusted.png", "a mask of the unreliable pixels", "backward"),
     "labels": FileFormat("_labels.png", "the classes from the network's decoder", "decoder"),
     "occlusion": FileFormat("_occlusion.png", "the mask from the network's occlusion head", "occlusion"),
+    "comparison": FileFormat("_comparison.png", "two networks' flows and their difference", "against", 3),
+    "against": FileFormat("_against.flo", "the flow of the second network", "against", 8),
 }
 DEFAULT_FORMATS = ("flo", "kitti", "color")
-"""A single pair also gets `sheet`."""
+"""A single pair also gets `sheet`, and a second network adds `comparison`."""
 HEAD_FORMATS = ("labels", "occlusion")
 """The formats that are always written if the network predicts them."""
 

@@ -1,6 +1,6 @@
 """Inference: load a network, predict the flow of two images, and post-process it."""
 
-from semraft.inference.api import estimate, estimate_scene, predict, refine_flow
+from semraft.inference.api import estimate, estimate_scene, predict, refine_flow, segment
 from semraft.inference.conversions import FlowArray
 from semraft.inference.loading import load
 from semraft.inference.network import EARLY_UPDATES, carried_forward
@@ -20,4 +20,5 @@ __all__ = [
     "precision_of",
     "predict",
     "refine_flow",
+    "segment",
 ]

@@ -1,6 +1,6 @@
-"""Predict the flow of two images, and refine the flow of any method."""
+"""Predict the flow of two images and the classes of one, and refine the flow of any method."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Literal
 
 import numpy as np
@@ -13,12 +13,15 @@ from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.conversions import (
     AnyImage,
     FlowArray,
-    require_image_array,
     to_flow_arrays,
     to_image_pairs,
+    to_images,
     to_tensor_like,
 )
+from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import Keep, estimate_pair
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
+from semraft.inference.segmentation import require_decoder, segment_frame
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.raft import MIN_SIZE_PX
@@ -62,7 +65,8 @@ def predict(
         finish: "rigid" refines the flow with the geometry of the scene (see `refine_flow`), "fused" takes a
             classical flow where that matches the images better, and "none" returns the network's flow.
             Default: the value stored with the weights, which is "rigid" for the included weights.
-        objects: The objects of image1, as for `refine_flow`. They imply the finish "rigid".
+        objects: The objects of image1, as for `refine_flow`, or "decoder" for the people and vehicles that
+            the network's decoder finds. They imply the finish "rigid".
         fast: Refine the flow of OpenCV's DIS instead of the network's. The network runs only if the scene is
             not rigid. This implies the finish "rigid".
         max_side: Reduce larger images to this longer side, in pixels. The flow is scaled back to their size.
@@ -89,7 +93,9 @@ def predict(
     starts: Sequence[Start] = (
         [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
     )
-    per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs])
+    per_pair: Sequence[AnyObjects] = [objects] * len(pairs)
+    if not _is_decoder(objects):
+        per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs])
     flows = [
         estimate(
             network,
@@ -103,10 +109,56 @@ def predict(
             objects=ids,
             fast=fast,
             max_side=max_side,
+            outputs=(),
         ).flows[0]
         for images, initial, ids in zip(pairs, starts, per_pair, strict=True)
     ]
     return to_tensor_like(flows, image1) if isinstance(image1, torch.Tensor) else flows[0].view(FlowArray)
+
+
+def _is_decoder(objects: AnyObjects) -> bool:
+    return isinstance(objects, str) and objects == "decoder"
+
+
+def segment(
+    model: nn.Module, image: AnyImage, *, precision: Precision | None = None, max_side: int | None = None
+) -> Any:
+    """Predict the class of each pixel with the network's segmentation decoder. No flow is computed.
+
+    An image that is much taller than the decoder's training frames is segmented at their height. For a video,
+    `Stream` gives more stable classes.
+
+    Args:
+        model: A network from `load` that has a decoder.
+        image: An image or a batch of images, as for `predict`.
+        precision: The precision of the network, as for `predict`.
+        max_side: Reduce a larger image to this longer side, in pixels. The result has the image's size.
+
+    Returns:
+        The ids of the common classes as a uint8 array (H, W), with 255 on the black bars of a letterboxed
+        image. If the image is a tensor, an int64 tensor (H, W) or (B, H, W) on its device.
+
+    Raises:
+        ValueError: The network has no decoder, or the image has a wrong type or is smaller than 64 x 64
+            pixels.
+
+    Examples:
+        >>> model = semraft.raft_tiny().add_heads(["segmentation"], seed=0)
+        >>> semraft.segment(model, np.zeros((64, 96, 3), np.uint8)).shape
+        (64, 96)
+    """
+    network = as_network(model)
+    require_decoder(network, "segment")
+    if precision is not None:
+        require_one_of("precision", precision, Precision)
+    settings = resolve_settings(network, precision=precision or "as-validated", max_side=max_side)
+    images = to_images("image", image)
+    _require_pair(images[0], images[0])
+    labels = [segment_frame(network, one, settings) for one in images]
+    if not isinstance(image, torch.Tensor):
+        return labels[0]
+    batch = torch.from_numpy(np.stack(labels)).to(image.device).long()
+    return batch if image.ndim == 4 else batch[0]
 
 
 def refine_flow(
@@ -190,11 +242,7 @@ def estimate_scene(
         >>> scene.status, scene.confidence.shape
         ('driving', (160, 320))
     """
-    pairs = to_image_pairs(image1, image2)
-    if len(pairs) > 1:
-        raise ValueError(f"image1: expected one image, got a batch of {len(pairs)}: pass one pair at a time")
-    first, second = pairs[0]
-    _require_pair(first, second)
+    first, second = _to_one_pair(image1, image2)
     given = None if flow is None else np.array(to_flow_arrays("flow", flow, 1)[0].clip(-1e9, 1e9), np.float32)
     if given is not None and (size := given.shape[:2]) != first.shape[:2]:
         raise ValueError(f"flow has height and width {size}, but the images have {first.shape[:2]}")
@@ -231,9 +279,9 @@ def _warn_if_rejected(scene: Scene | None) -> None:
 
 def estimate(
     model: nn.Module,
-    image1: Image,
-    image2: Image,
-    num_updates: int | None,
+    image1: AnyImage,
+    image2: AnyImage,
+    num_updates: int | None = None,
     *,
     precision: Precision | Literal["as-validated"] = "float32",
     keep: Keep = "all",
@@ -244,26 +292,62 @@ def estimate(
     objects: AnyObjects = None,
     fast: bool = False,
     max_side: int | None = None,
+    outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
 ) -> Estimate:
-    """Predict one pair of uint8 RGB arrays, and return the flow together with the other outputs.
+    """Predict one pair of images, and return the flow together with the classes and the occlusion.
 
-    These are the flows of all iterations (unless `keep` is "last"), the backward flow if `backward` is set,
-    the outputs of the network's heads, and the `Scene` of the finish "rigid". Only the last flow and the
-    backward flow are post-processed. The other arguments are as for `predict`.
+    `keep="last"` returns only the last iteration's flow, and `backward` adds the flow from image2 to image1.
+    A head that `outputs` does not name may be skipped, which saves time. The other arguments are as for
+    `predict`, except that the default precision is float32.
+
+    Returns:
+        An object with NumPy arrays. `flows` holds the flow of each iteration, of which the last is
+        post-processed. `labels1` and `labels2` are the classes of both images as in `segment`, and
+        `occluded1` marks the pixels of image1 that image2 does not show. Each is None if the network lacks
+        that head. `scene` is the `Scene` of the finish "rigid", and `backward_flow` is post-processed too.
+
+    Raises:
+        ValueError: An argument is invalid, as for `predict`, or the images are a batch.
+
+    Examples:
+        >>> model = semraft.raft_tiny().add_heads(["segmentation"], seed=0)
+        >>> image = np.zeros((64, 96, 3), np.uint8)
+        >>> found = semraft.estimate(model, image, image, num_updates=2)
+        >>> found.flows[-1].shape, found.labels1.shape, found.occluded1
+        ((64, 96, 2), (64, 96), None)
     """
+    for name in outputs:
+        require_one_of("outputs", name, HeadOutput)
     network = as_network(model)
     implying = "" if objects is None else "objects"
     settings = resolve_settings(
         network, num_updates, precision, start, finish, fast=fast, needs_geometry=implying, max_side=max_side
     )
-    image1, image2 = require_image_array("image1", image1), require_image_array("image2", image2)
-    _require_pair(image1, image2)
-    ids = None if objects is None else to_instances(objects, image1.shape).ids
+    first, second = _to_one_pair(image1, image2)
+    if _is_decoder(objects):
+        objects = DecoderSource(network, settings).find_objects(first)
+    ids = None if objects is None else to_instances(objects, first.shape).ids
     found = estimate_pair(
-        network, image1, image2, settings, objects=ids, keep=keep, backward=backward, top_padding=top_padding
+        network,
+        first,
+        second,
+        settings,
+        objects=ids,
+        keep=keep,
+        backward=backward,
+        top_padding=top_padding,
+        outputs=outputs,
     )
     _warn_if_rejected(found.scene)
     return found
+
+
+def _to_one_pair(image1: AnyImage, image2: AnyImage) -> tuple[Image, Image]:
+    pairs = to_image_pairs(image1, image2)
+    if len(pairs) > 1:
+        raise ValueError(f"image1: expected one image, got a batch of {len(pairs)}: pass one pair at a time")
+    _require_pair(*pairs[0])
+    return pairs[0]
 
 
 def _require_pair(image1: np.ndarray, image2: np.ndarray) -> None:

@@ -1,7 +1,6 @@
 """The prediction of one pair with resolved settings: the network, and then the post-processing."""
 
-import threading
-from contextlib import nullcontext
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Any, Literal
 
@@ -10,10 +9,23 @@ import numpy as np
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, shrink
 from semraft.geometry.types import Hints, Scene
 from semraft.inference.classical import fuse_with_classical
-from semraft.inference.network import EARLY_UPDATES, run_model, to_estimate
-from semraft.inference.settings import Finish, Settings, TopPadding
-from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.models.raft import RAFT
+from semraft.inference.network import (
+    EARLY_UPDATES,
+    HEAD_OUTPUTS,
+    HeadOutput,
+    network_turn,
+    run_model,
+    to_estimate,
+)
+from semraft.inference.network import is_reentrant as is_reentrant
+from semraft.inference.segmentation import (
+    has_decoder,
+    has_occlusion_head,
+    is_segmented_unchanged,
+    segment_frame,
+)
+from semraft.inference.settings import Finish, Settings, TopPadding, working_size
+from semraft.models.network import FlowNetwork
 from semraft.sample import Estimate, Flow, Image, Labels
 from semraft.scene.bars import find_picture
 from semraft.scene.matches import ObjectIds
@@ -21,15 +33,6 @@ from semraft.scene.pipeline import refine_scene
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""
-_NETWORK_TURN = threading.RLock()
-
-
-def is_reentrant(network: FlowNetwork) -> bool:
-    """Return whether several threads may run a network at once.
-
-    A custom network may keep the state of a pair in its modules, and a GPU has memory for only one pair.
-    """
-    return type(network) is RAFT and reference_tensor(network).device.type == "cpu"
 
 
 def estimate_pair(
@@ -44,12 +47,17 @@ def estimate_pair(
     top_padding: TopPadding = "half",
     labels: tuple[Labels | None, Labels | None] = (None, None),
     stays_reduced: bool = False,
+    outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
 ) -> Estimate:
     """Predict one pair without checking the arguments and without warnings. See `estimate` for both.
 
     `labels` are the classes of both images, for a network that is conditioned on them. With
     `stays_reduced`, the result has at most the working size, and the caller passes it to `to_full_size`.
+    The heads whose `outputs` are not needed may be skipped.
     """
+    segments_apart = "labels" in outputs and _needs_own_pass(network, image1, image2, settings)
+    if segments_apart:
+        outputs = [name for name in outputs if name != "labels"]
     size, working = image1.shape[:2], working_size(image1.shape, settings)
     first, second = shrink(image1, working), shrink(image2, working)
     ids = None if objects is None else resize_mask(objects, working)
@@ -60,19 +68,28 @@ def estimate_pair(
             back = _refine_backward(first, second, None, small_hints) if backward else None
             found = with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
     if found is None:
-        with nullcontext() if is_reentrant(network) else _NETWORK_TURN:
-            found = run_network(network, first, second, settings, keep, backward, top_padding, labels)
+        found = run_network(network, first, second, settings, keep, backward, top_padding, labels, outputs)
         early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
         found = replace(found, flows=found.flows[-1:]) if keep == "last" else found
         found = apply_finish(first, second, found, early, settings.finish, ids, small_hints)
+    elif "occlusion" in outputs and has_occlusion_head(network):
+        of_network = run_network(
+            network, first, second, settings, "last", False, top_padding, labels, outputs
+        )
+        found = replace(found, occluded1=of_network.occluded1)
+    if segments_apart:
+        labels1, labels2 = (segment_frame(network, image, settings) for image in (image1, image2))
+        found = replace(found, labels1=labels1, labels2=labels2)
     return found if stays_reduced else to_full_size(found, size, hints)
 
 
-def working_size(size: tuple[int, ...], settings: Settings) -> tuple[int, ...]:
-    """Return the height and width at which images of this size are processed."""
-    if settings.max_side is None:
-        return size[:2]
-    return reduced_size(size, min(size[:2]) * settings.max_side**2 // max(size[:2]))
+def _needs_own_pass(network: FlowNetwork, image1: Image, image2: Image, settings: Settings) -> bool:
+    """Return whether the network has a decoder that needs other images than the flow is predicted from."""
+    if not has_decoder(network):
+        return False
+    if settings.fast or settings.network_pixels is not None:
+        return True
+    return not all(is_segmented_unchanged(network, image, settings) for image in (image1, image2))
 
 
 def to_full_size(found: Estimate, size: tuple[int, ...], hints: Hints) -> Estimate:
@@ -93,8 +110,9 @@ def run_network(
     backward: bool = False,
     top_padding: TopPadding = "half",
     labels: tuple[Labels | None, Labels | None] = (None, None),
+    outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
 ) -> Estimate:
-    """Run the network, if the settings say so on the reduced picture between the black bars."""
+    """Run the network. With `network_pixels`, it gets reduced images without their black bars."""
     size, start = image1.shape[:2], settings.start
     box, small = (slice(0, size[0]), slice(0, size[1])), size
     if settings.network_pixels is not None:
@@ -104,21 +122,24 @@ def run_network(
     if isinstance(start, np.ndarray) and small != size:  # A start may have any resolution.
         start = resize_flow(resize(np.ascontiguousarray(start, np.float32), size)[box], small)
     labels1, labels2 = (None if one is None else resize_mask(one[box], small) for one in labels)
-    prediction = run_model(
-        network,
-        resize(image1[box], small),
-        resize(image2[box], small),
-        settings.num_updates,
-        precision=settings.precision,
-        keep=EARLY_UPDATES if keep == "last" and settings.finish == "fused" else keep,
-        top_padding=top_padding,
-        backward=backward,
-        labels1=labels1,
-        labels2=labels2,
-        start=start,
-    )
+    with network_turn(network):
+        prediction = run_model(
+            network,
+            resize(image1[box], small),
+            resize(image2[box], small),
+            settings.num_updates,
+            precision=settings.precision,
+            keep=EARLY_UPDATES if keep == "last" and settings.finish == "fused" else keep,
+            top_padding=top_padding,
+            backward=backward,
+            labels1=labels1,
+            labels2=labels2,
+            start=start,
+            outputs=outputs,
+        )
+        found = to_estimate(prediction)
     margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
-    return _resized(to_estimate(prediction), picture, margins if picture != size else None)
+    return _resized(found, picture, margins if picture != size else None)
 
 
 def _resized(

@@ -1,5 +1,8 @@
 """Run a network on one image pair: padding, the initial flow, and the conversion to NumPy arrays."""
 
+import threading
+from collections.abc import Collection
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import Any, Literal
 
@@ -14,7 +17,7 @@ from semraft.inference.settings import Start, TopPadding, resolve_start
 from semraft.kernels.conv2d import autocast
 from semraft.models.encoder import STRIDE
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
-from semraft.models.raft import MIN_SIZE_PX
+from semraft.models.raft import MIN_SIZE_PX, RAFT
 from semraft.notices import warn
 from semraft.ops.bounds import in_frame
 from semraft.ops.occlusion import occlusion_mask
@@ -26,6 +29,29 @@ EARLY_UPDATES = 6
 Both steps amplify small differences in a flow that has nearly converged. Fixing them at this iteration keeps
 further iterations from raising the error on real pairs.
 """
+HeadOutput = Literal["labels", "occlusion"]
+HEAD_OUTPUTS: tuple[HeadOutput, ...] = ("labels", "occlusion")
+_NETWORK_TURN = threading.RLock()
+
+
+def is_reentrant(network: FlowNetwork) -> bool:
+    """Return whether several threads may run a network at once.
+
+    A custom network may keep the state of a pair in its modules, and a GPU has memory for only one pair.
+    """
+    return type(network) is RAFT and reference_tensor(network).device.type == "cpu"
+
+
+def network_turn(network: FlowNetwork) -> AbstractContextManager[object]:
+    """Return the context in which a thread may run a network."""
+    return nullcontext() if is_reentrant(network) else _NETWORK_TURN
+
+
+def padding_of(height: int, width: int, top_padding: TopPadding = "half") -> tuple[int, int, int, int]:
+    """Return the left, right, top and bottom padding of an image, as in RAFT's evaluation."""
+    rows, columns = -height % STRIDE, -width % STRIDE
+    top = rows // 2 if top_padding == "half" else 0
+    return columns // 2, columns - columns // 2, top, rows - top
 
 
 @torch.inference_mode()
@@ -42,12 +68,13 @@ def run_model(
     labels1: Labels | None = None,
     labels2: Labels | None = None,
     start: Start = "as-validated",
+    outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
 ) -> Prediction:
     """Run the network on one pair, and return its prediction on the network's device.
 
     The images are padded as in RAFT's evaluation, so that published figures can be reproduced. With
     `backward`, the last flow from image2 to image1 is predicted too. The labels are only used by a network
-    that is conditioned on ground-truth labels.
+    that is conditioned on ground-truth labels. A head whose output is not in `outputs` may be skipped.
 
     Raises:
         ValueError: Such a network gets no labels.
@@ -57,12 +84,11 @@ def run_model(
         model.has_default_device = False
         warn('the network runs on the CPU, although there is a GPU: pass device="auto" or "cpu" to `load`')
     height, width = image1.shape[:2]
-    padding_height, padding_width = -height % STRIDE, -width % STRIDE
-    left, top = padding_width // 2, padding_height // 2 if top_padding == "half" else 0
+    left, _, top, _ = padding = padding_of(height, width, top_padding)
 
     def padded(values: Shaped[torch.Tensor, "*B H W"]) -> Float[torch.Tensor, "*B h w"]:
         here = values.to(parameter.device).to(parameter.dtype)
-        return F.pad(here, (left, padding_width - left, top, padding_height - top), mode="replicate")
+        return F.pad(here, padding, mode="replicate")
 
     def on_cells(flow: Float[torch.Tensor, "1 2 _ _"]) -> Float[torch.Tensor, "1 2 _ _"]:
         """Convert a flow in pixels of the images, at any resolution, to the grid of the feature maps."""
@@ -86,6 +112,7 @@ def run_model(
             top_padding=top_padding,
             backward=backward,
             start="coarse",
+            outputs=(),
         )
         growth = coarse.flow.new_tensor([width / half[1], height / half[0]]).view(1, 2, 1, 1)
         first = on_cells(coarse.flow * growth)
@@ -98,9 +125,18 @@ def run_model(
         padded(torch.tensor(labels)[None]).long() if is_conditioned and labels is not None else None
         for labels in (labels1, labels2)
     ]
+    skipping = {}
+    if "labels" not in outputs and model.heads:
+        skipping = {"with_decoder": False} if outputs else {"with_heads": False}
     with evaluation_mode(model), autocast(parameter.device, precision):
         prediction: Prediction = model(
-            *images, num_updates, flow_init=first, labels1=classes[0], labels2=classes[1], keep=keep
+            *images,
+            num_updates,
+            flow_init=first,
+            labels1=classes[0],
+            labels2=classes[1],
+            keep=keep,
+            **skipping,
         )
         if backward:
             prediction.backward_flow = model.backward_flow(

@@ -8,6 +8,7 @@ from jaxtyping import Float32
 
 from semraft import runtime
 from semraft.config import Precision
+from semraft.geometry.sizes import reduced_size
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.raft import MIN_SIZE_PX
 from semraft.notices import option
@@ -89,6 +90,13 @@ def resolve_settings(
         max_side=max_side,
         network_pixels=NETWORK_PIXELS if chosen == model.validation_finish == "rigid" else None,
     )
+
+
+def working_size(size: tuple[int, ...], settings: Settings) -> tuple[int, ...]:
+    """Return the height and width at which images of this size are processed."""
+    if settings.max_side is None:
+        return size[:2]
+    return reduced_size(size, min(size[:2]) * settings.max_side**2 // max(size[:2]))
 
 
 def resolve_start(model: FlowNetwork, start: Start) -> Start:

@@ -54,7 +54,7 @@ class Detection(NamedTuple):
 
 
 def make_box(left: float, top: float, right: float, bottom: float) -> Box:
-    """Return a box, or raise a ValueError that says what is wrong with it."""
+    """Return a box, or raise a ValueError that states what is wrong with it."""
     if not abs(left) + abs(top) + abs(right) + abs(bottom) < MAX_COORDINATE:
         raise ValueError("a coordinate is far beyond any frame, or is not a number")
     return left, top, right, bottom

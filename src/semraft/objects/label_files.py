@@ -10,7 +10,7 @@ from semraft.data.describe.names import FrameNames, numbers, words
 class LabelFiles:
     """Finds the label image of a frame, by the same name or else by the numbers in the names.
 
-    Wrong objects make the flow worse without any sign, so a doubtful match is an error.
+    Wrong objects make the flow worse without any sign, so an ambiguous match is an error.
 
     Args:
         files: The paths of the label images, relative to their folder.

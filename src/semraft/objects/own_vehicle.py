@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from semraft.objects.instances import Size
+from semraft.objects.instances import Instances, Size
 from semraft.objects.labeling.class_names import VEHICLES, common_class
 from semraft.sample import Mask
 
@@ -18,6 +18,13 @@ HOOD_FRAC = 0.5
 """A hood or a dashboard spans this fraction of the frame's width."""
 HOOD_TOP_FRAC = 0.6
 """It begins below this fraction of the frame's height. A vehicle that is as near reaches higher."""
+
+
+def without_own_vehicle(objects: Instances, fixed: Mask | None) -> Instances:
+    """Remove the camera's own vehicle from objects that have classes."""
+    named = zip(objects.boxes.tolist(), objects.classes or (), strict=True)
+    is_own = [is_own_vehicle(tuple(box), name, objects.ids.shape, fixed) for box, name in named]
+    return objects.select(~np.array(is_own, bool))
 
 
 def is_own_vehicle(box: Sequence[float], name: str, size: Size, fixed: Mask | None = None) -> bool:

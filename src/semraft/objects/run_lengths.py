@@ -13,7 +13,7 @@ from semraft.sample import Mask
 from semraft.storage.npz import MAX_PIXELS
 
 _COMPRESSED = re.compile(r"(?:[P-o]{0,5}+[0-O])++")
-"""Each number has digits of five bits, the lowest first. A sixth bit says that another digit follows."""
+"""Each number has digits of five bits, the lowest first. A sixth bit marks that another digit follows."""
 
 
 def run_length_detection(height: int, width: int, counts: str | list[int]) -> Detection:

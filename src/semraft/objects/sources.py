@@ -16,7 +16,7 @@ from semraft.objects.instances import Instances, number_values
 from semraft.objects.labeling.fovea import place_fovea
 from semraft.objects.labeling.labeler import instances_of_classes, shared_labeler, without_overlaps
 from semraft.objects.matching import FrameKey, InputFrames
-from semraft.objects.own_vehicle import is_own_vehicle
+from semraft.objects.own_vehicle import is_own_vehicle, without_own_vehicle
 from semraft.runtime import choose_precision
 from semraft.sample import FlowSample, Image, Mask
 
@@ -82,10 +82,7 @@ class ModelSource:
             boxes = _of_others(self.labeler.detect(image, self._max_side), image, fixed)
             found = self.labeler.outline(boxes, image, self._max_side)
         else:
-            found = self.labeler.run(image, self._max_side)[0].select()
-            objects = zip(found.boxes.tolist(), found.classes or (), strict=True)
-            is_other = [not is_own_vehicle(tuple(box), name, image.shape, fixed) for box, name in objects]
-            found = found.select(np.array(is_other, bool))
+            found = without_own_vehicle(self.labeler.run(image, self._max_side)[0].select(), fixed)
         self.record(found)
         return found
 
@@ -149,9 +146,11 @@ def open_objects(
     if objects == "detect":
         return ModelSource(options, torch.device(device), in_drive)
     if frames is None or not Path(objects).exists():
-        hint = (
-            "`dataset` is only for `semraft evaluate`" if objects == "dataset" else "no such file or folder"
-        )
+        hints = {
+            "dataset": "`dataset` is only for `semraft evaluate`",
+            "decoder": "`decoder` is only for `semraft predict`, `evaluate` and `submit`",
+        }
+        hint = hints.get(os.fspath(objects), "no such file or folder")
         raise ValueError(f"{option('objects')} {objects}: {hint}; pass masks, detections, or `detect`")
     return FileSource(Path(objects), frames, options)
 

@@ -55,7 +55,7 @@ _ROUNDING_S = 1e-3
 
 
 class Outlook(NamedTuple):
-    """What the camera tells about a frame, and about the pair that it starts."""
+    """The camera's state at a frame, and its motion in the pair that the frame starts."""
 
     duration_s: float
     focus: tuple[float, float] | None = None
@@ -66,7 +66,7 @@ class Outlook(NamedTuple):
 
 
 class Outline(NamedTuple):
-    """How the outline of a carried object came about."""
+    """The origin and the age of a carried object's outline."""
 
     side_px: float
     """The geometric mean of the sides of its box when it was made."""
@@ -89,7 +89,7 @@ class KeyFrames:
     turn_px: float = 0.0
     """The sum of the turns since the last key frame."""
     focus: tuple[float, float] | None = None
-    """The latest known focus, which still holds while the camera stands."""
+    """The latest known focus, which still holds while the camera is stationary."""
     outlines: dict[int, Outline] = field(default_factory=dict)
     """The outline of each track id."""
     votes: dict[int, int] = field(default_factory=dict)

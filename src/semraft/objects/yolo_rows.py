@@ -1,6 +1,6 @@
 """The rows of YOLO's text files: a class, a box, polygon or pose, and optionally a score and a track id.
 
-Nothing in a row says which of these it holds, so a sample of all files decides.
+Nothing in a row indicates which of these it holds, so a sample of all files decides.
 """
 
 from collections import Counter

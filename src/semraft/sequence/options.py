@@ -16,6 +16,7 @@ from semraft.drive.calibration.camera_file import read_camera
 from semraft.geometry.camera import Camera
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import Matrix, resize_mask
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
@@ -52,6 +53,7 @@ class StreamOptions:
     camera_height: float | None = None
     camera: Camera | None = None
     fisheye: bool = False
+    average_classes: bool = True
 
     @classmethod
     def from_arguments(cls: type[Options], arguments: Mapping[str, Any], **replaced: Any) -> Options:
@@ -74,6 +76,11 @@ class StreamOptions:
             lenses.append("fisheye")
         if len(lenses) > 1:
             raise ValueError(f"{option(lenses[0])} and {option(lenses[1])} both describe the lens: omit one")
+
+    @property
+    def head_outputs(self) -> tuple[HeadOutput, ...]:
+        """The outputs of heads to compute. The occlusion needs the network's flow, which `fast` avoids."""
+        return ("labels",) if self.fast else HEAD_OUTPUTS
 
     def mask_for(self, size: tuple[int, ...]) -> Mask | None:
         """Scale the mask to a height and width, or raise a ValueError if it has other proportions."""

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Generator, Sequence
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -14,29 +13,25 @@ from semraft.config.data import IdTable
 from semraft.config.formats import FORMATS, Format
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePairs
-from semraft.engine.worker import keep_early
 from semraft.geometry.camera import Camera
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
 from semraft.report.drive_index import INDEX, find_drives, render_index
+from semraft.sequence.jobs.against import prepare_against
 from semraft.sequence.jobs.identity import identify_network
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.jobs.resume import remove_ended_journals, remove_workspace
 from semraft.sequence.jobs.summary import JobResult
 from semraft.sequence.options import Intrinsics, PathName
-from semraft.sequence.scheduling.disk import require_space
+from semraft.sequence.scheduling.dispatch import predict_all
 from semraft.sequence.scheduling.meter import PairBar
-from semraft.sequence.scheduling.parallel import pack_method, predict_at_once, spread_gpus
 from semraft.sequence.scheduling.recordings import (
     Method,
-    Recording,
-    extent_of,
     list_recordings,
-    predict_recording,
+    require_space_for_videos,
 )
-from semraft.sequence.scheduling.workers import choose_jobs
 from semraft.sequence.writers.overlay import Overlay
 from semraft.storage.atomic import write_text
 from semraft.storage.output_folder import OutputFolder
@@ -91,6 +86,8 @@ def predict_files(
     ray: str = "",
     camera: PathName | Camera | None = None,
     fisheye: bool = False,
+    average_classes: bool = True,
+    against: nn.Module | None = None,
 ) -> PredictedFiles:
     """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
 
@@ -109,13 +106,13 @@ def predict_files(
         start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
         finish: The post-processing, as for `predict`.
         fast: Use the fast pipeline, as for `predict`.
-        objects: "detect", or a file or folder with the objects of the frames.
+        objects: "detect", "decoder", or a file or folder with the objects of the frames.
         label_table: The table of the class ids in the label images. By default it is recognized.
         label_model: The model of "detect": a name on the Hugging Face Hub, or a folder.
         mask_model: The model that turns a detector's boxes into masks, or None to use the boxes.
         object_options: All options of `objects`, in place of the last three arguments.
         max_side: The working size, as for `predict`.
-        independent: Solve each pair alone, as `predict` does.
+        independent: Solve each pair independently, as `predict` does.
         mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
         intrinsics: The lens, as for `Stream`.
         field_of_view: The lens, as for `Stream`.
@@ -123,7 +120,8 @@ def predict_files(
         frames_per_s: The frame rate of the input. Default: the video's.
         overlay_scale: The flow in pixels that has the overlay's full color. Default: chosen from the input.
         track: The video track, counted from 0. Default: the main track.
-        chapters: Treat the videos as the consecutive files of one recording, and predict them as one drive.
+        chapters: Join consecutive videos into drives. A folder is split into trips by the times in the file
+            names, and named files are one drive.
         workers: The number of pairs that are predicted at once. Default: one per core.
         restart: Predict all pairs again instead of resuming.
         jobs: The number of videos that are predicted at once, each in a process on the model's device, or
@@ -133,6 +131,9 @@ def predict_files(
         camera: A camera file, or the result of `calibrate`. Without a stated lens, each drive measures its
             lens in its turns, and writes the file NAME_camera.yaml.
         fisheye: The lens, as for `Stream`.
+        average_classes: Average the decoder's class probabilities along the flow, as for `Stream`.
+        against: A second network. The overlay and the format "comparison" then show both flows and their
+            difference.
 
     Raises:
         ValueError: The input or an option is invalid, or a file that semraft did not write would be
@@ -150,9 +151,10 @@ def predict_files(
     """
     if object_options is None:
         object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
-    options = JobOptions.from_arguments(locals())
+    options = JobOptions.from_arguments(locals(), compares=against is not None)
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
-    first, *others = sorted(run_jobs(as_network(model), paths, options), key=lambda result: result.number)
+    results = run_jobs(as_network(model), paths, options, None if against is None else as_network(against))
+    first, *others = sorted(results, key=lambda result: result.number)
     found = first.found
     last = (first, *others)[-1]
     for other in others:
@@ -165,7 +167,7 @@ def predict_files(
 
 
 def run_jobs(
-    network: FlowNetwork, inputs: Sequence[Path], options: JobOptions
+    network: FlowNetwork, inputs: Sequence[Path], options: JobOptions, against: FlowNetwork | None = None
 ) -> Generator[JobResult, None, None]:
     """Check the options, and yield the result of each input as it ends.
 
@@ -180,8 +182,10 @@ def run_jobs(
                 f"{option('overlay')} {options.overlay} is the video itself: give it another name"
             )
     method = Method(network, identify_network(network), options, settings)
+    if against is not None:
+        method = method._replace(against=prepare_against(network, against, options))
     recordings = list_recordings(inputs, options)
-    require_space([extent_of(one, options.cut) for one in recordings if one.name], options)
+    require_space_for_videos(recordings, options)
     is_one_pair = len(inputs) == 2 and not recordings[0].name
     is_drive = settings.finish == "rigid" and not (options.independent or is_one_pair)
     shows_traffic = options.overlay is not None or not TRAFFIC_FORMATS.isdisjoint(options.formats)
@@ -194,7 +198,7 @@ def run_jobs(
     problems = []
     with (
         PairBar({one.name: one.pairs for one in recordings}) as bar,
-        closing(_predict_all(method, recordings, bar)) as results,
+        closing(predict_all(method, recordings, bar)) as results,
     ):
         for result in results:
             if len(recordings) > 1:
@@ -224,36 +228,3 @@ def _write_index(out: Path, problems: Sequence[str], is_needed: bool) -> None:
         return
     write_text(folder.claim(INDEX), render_index(drives, problems))
     inform(f"index: {out / INDEX}")
-
-
-def _predict_all(
-    method: Method, recordings: Sequence[Recording], bar: PairBar
-) -> Generator[JobResult, None, None]:
-    """Predict the recordings in other processes if that is asked for and helps, and else one by one."""
-    options = method.options
-    jobs = 1
-    if options.jobs == "auto":
-        gpus = len(spread_gpus(method.network, options))
-        jobs = choose_jobs(
-            [one.pairs for one in recordings],
-            max(one.pixels for one in recordings),
-            gpus,
-            options.objects == "detect",
-        )
-    elif options.jobs is not None:
-        jobs = min(options.jobs, len(recordings))
-    packed = None
-    if jobs > 1 or options.ray:
-        try:
-            packed = pack_method(method)
-        except ValueError as error:
-            if options.jobs != "auto":
-                raise
-            inform(f"predicting one video after the other, because {error}")
-    keep_early(0 if packed is None else jobs)
-    if packed is not None:
-        yield from predict_at_once(method, packed, recordings, jobs, bar)
-        return
-    alone = method._replace(options=replace(options, jobs=None))
-    for recording in recordings:
-        yield predict_recording(alone, recording, bar)

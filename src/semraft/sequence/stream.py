@@ -15,11 +15,11 @@ from semraft.drive.objects.motions import ObjectMotion
 from semraft.geometry.camera import Camera
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
+from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
-from semraft.models.network import reference_tensor
 from semraft.notices import warn
-from semraft.objects import AnyObjects, Instances, ObjectOptions, open_objects, to_instances
+from semraft.objects import AnyObjects, Instances, ObjectOptions, to_instances
 from semraft.sample import Image
 from semraft.sequence.options import Intrinsics, PathName, StreamOptions
 from semraft.sequence.pairs.clock import Clock, to_stamp
@@ -50,9 +50,16 @@ class StreamResult:
     speed_m_s: float | None = None
     """The camera's speed, or None if it or the time between the frames is not known."""
     speed_std_m_s: float | None = None
-    """The standard deviation of the speed, which includes the doubt about an assumed lens or height."""
+    """The standard deviation of the speed, which includes the uncertainty of an assumed lens or height."""
     distance_m: float | None = None
     """The distance that the camera has moved between the frames, or None if it is not known."""
+    labels1: np.ndarray | None = None
+    """The classes (H, W) of the earlier frame as in `segment`, or None if the network has no decoder."""
+    labels2: np.ndarray | None = None
+    """The classes of the later frame, on its own grid. They are the `labels1` of the next result."""
+    occluded1: np.ndarray | None = None
+    """The occlusion head's mask (H, W) of the pixels that the later frame does not show. It is None if the
+    network has no such head, and with `fast`."""
 
     @cached_property
     def depth_m(self) -> np.ndarray | None:
@@ -74,8 +81,8 @@ class Stream:
 
     Args:
         model: A network, as for `predict`.
-        objects: "detect" to label the frames with a pretrained model, or a function that takes a frame and
-            returns its objects in any form that `push` takes.
+        objects: "detect" to label the frames with a pretrained model, "decoder" to use the network's
+            decoder, or a function that takes a frame and returns its objects in any form that `push` takes.
         fast: Use the fast pipeline, as for `predict`.
         frames_per_s: The camera's frame rate, for speeds and times in seconds if `push` gets no `time_s`.
             OpenCV's 0 and -1 mean that it is not known. A repeated frame then takes no time, so a file
@@ -85,16 +92,18 @@ class Stream:
         field_of_view: The horizontal field of view in degrees, in place of `intrinsics`. Default: 80.
         camera_height: The camera's height above the road in meters. Speeds and distances are proportional
             to it. Default: 1.3.
-        independent: Solve each pair alone, as `predict` does.
+        independent: Solve each pair independently, as `predict` does.
         max_side: The working size, as for `predict`.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
         precision: The precision of the network. Default: the value stored with the weights.
         start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
         finish: The post-processing, as for `predict`. Default: "rigid", which the scene and objects need.
-        object_options: The options of "detect".
+        object_options: The options of "detect" and "decoder".
         camera: A camera file or the result of `calibrate`, in place of the lens's other options. A stream
             does not calibrate itself, so without a lens its speeds are uncertain by a third.
         fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
+        average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
+            The average starts again at a cut, and `independent` turns it off.
 
     Raises:
         ValueError: An option is invalid.
@@ -111,7 +120,7 @@ class Stream:
     def __init__(
         self,
         model: nn.Module,
-        objects: Literal["detect"] | Callable[[Image], Any] | None = None,
+        objects: Literal["detect", "decoder"] | Callable[[Image], Any] | None = None,
         *,
         fast: bool = False,
         frames_per_s: float | None = None,
@@ -128,21 +137,23 @@ class Stream:
         object_options: ObjectOptions = ObjectOptions(),
         camera: PathName | Camera | None = None,
         fisheye: bool = False,
+        average_classes: bool = True,
     ) -> None:
         self._detect = objects if callable(objects) else None
-        uses_model = isinstance(objects, str) and objects == "detect"
+        uses_model = isinstance(objects, str) and objects in ("detect", "decoder")
         if objects is not None and self._detect is None and not uses_model:
             raise ValueError(
-                'objects: expected "detect" or a function. Pass detections to push(frame, objects)'
+                'objects: expected "detect", "decoder" or a function. Pass detections to push(frame, objects)'
             )
         if frames_per_s in (0, -1):
             frames_per_s = None
         options = StreamOptions.from_arguments(locals(), objects=None)
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
-        device = reference_tensor(network).device
-        source = open_objects("detect", None, object_options, device, not independent) if uses_model else None
-        self._steps = Steps(network, options, settings, source)
+        source = None
+        if isinstance(objects, str):
+            source = open_network_objects(network, settings, objects, None, object_options, not independent)
+        self._steps = Steps(network, options, settings, source, outputs=options.head_outputs)
         self._frames = 0
         self._clock = Clock(frames_per_s)
         self._latest: _Frame | None = None
@@ -221,6 +232,9 @@ class Stream:
             speed_m_s=travel.speed_m_s,
             speed_std_m_s=travel.speed_std_m_s,
             distance_m=travel.distance_m,
+            labels1=found.labels1,
+            labels2=found.labels2,
+            occluded1=found.occluded1,
         )
 
     def reset(self) -> None:

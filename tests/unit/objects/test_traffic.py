@@ -30,7 +30,7 @@ SMALL = Detection((100.0, 30.0, 112.0, 40.0), "car", 0.9)
 def follow(monkeypatch):
     """Follow still frames, whose key frames show the given detections in turn, and then the last again."""
 
-    def run(shown, frames, duration_s=0.1, turn_px=0.0):
+    def run(shown, frames, duration_s=0.1, turn_px=0.0, growth=1.0):
         outlook = Outlook(duration_s, turn_px=turn_px)
         log = SimpleNamespace(keys=[], masked=[], found=[])
 
@@ -54,6 +54,9 @@ def follow(monkeypatch):
         for _ in range(frames):
             found, keys = follow_traffic(source, tracker, keys, IMAGE, outlook)
             log.found.append(found)
+            if growth != 1:
+                step = cv2.getRotationMatrix2D((60, 45), 0, growth)
+                tracker.tracks = [track._replace(step=step) for track in tracker.tracks]
             keys = msgspec.msgpack.decode(msgspec.msgpack.encode(keys), type=KeyFrames)
         return log
 
@@ -67,6 +70,13 @@ def test_key_frames_follow_the_time_and_not_the_count(frames_per_s, keys, follow
 
 def test_a_turn_brings_key_frames_forward_within_the_budget(follow):
     assert follow([[]], 20, turn_px=50.0).keys == [0, 2, 4, 8, 12, 16]
+
+
+@pytest.mark.parametrize(
+    ("shown", "growth", "second_key"), [(CAR, 1.13, 3), (CAR, 1.02, 6), (SMALL, 1.13, 6)]
+)
+def test_a_large_object_that_grows_brings_a_key_frame_forward(shown, growth, second_key, follow):
+    assert follow([[shown]], 7, growth=growth).keys[1] == second_key
 
 
 def test_only_a_large_object_without_a_recent_mask_gets_one(follow):

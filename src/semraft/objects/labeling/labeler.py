@@ -30,7 +30,7 @@ MAX_COVERED_FRAC = 0.6
 VIEW_MARGINS_PX = -1.0, -1.5, 1.0, 1.5
 """In a view as small as a fovea's, DETR's boxes are this much tighter than in the whole frame."""
 MAX_INSIDE_FRAC = 0.8
-"""A vehicle with this fraction in the box of a better one is a part of it, unless it stands in front."""
+"""A vehicle with this fraction in the box of a better one is a part of it, unless it is in front."""
 NEARER_FRAC = 0.15
 """A vehicle is nearer than another if its foot is lower by this fraction of its height."""
 TOWERING_FRAC = 0.5

@@ -72,11 +72,13 @@ def describe_job(
     options: JobOptions,
     settings: Settings,
     source: ObjectSource | None,
+    against: str = "",
 ) -> tuple[JobKey, Description]:
-    """Return the key of a job, and all that the key stands for. Large values are given by their digests.
+    """Return the key of a job, and the values that it covers. Large values are given by their digests.
 
     The description has the `settings` with which this version predicts, and the `request`, which holds only
-    what the user has given and is therefore the same in every version.
+    what the user has given and is therefore the same in every version. `against` is the fingerprint of a
+    second network. It counts as an output, because it does not change the first network's flow.
     """
     given = _plain_options(options, source is not None)
     stated = stated_options(options, source is not None)
@@ -111,6 +113,8 @@ def describe_job(
         "overlay": None if options.overlay is None else options.overlay.name,
         "overlay_scale": options.overlay_scale,
     }
+    if against:
+        stated["against"] = outputs["against"] = against
     inputs = [path.resolve() for path in clip.inputs]
     whole = {
         "input": inputs,
@@ -155,7 +159,7 @@ def versions_of(description: Description) -> tuple[str, int, str]:
 
 
 def report_change(name: str, earlier: Description, now: Description) -> None:
-    """Say why a job does not continue an earlier job on its input, whose description may be empty."""
+    """Report why a job does not continue an earlier job on its input, whose description may be empty."""
     old, new = (one.get("settings", {}) | one.get("outputs", {}) for one in (earlier, now))
     changed = [key for key in new | old if old.get(key) != new.get(key)]
     if not old or {"semraft", "method_revision"} & set(changed):
@@ -178,6 +182,8 @@ def identify_network(network: FlowNetwork) -> NetworkIdentity:
     for module in network.modules():
         package = type(module).__module__.partition(".")[0]
         plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
+        if "_has_checked_range" in plain:  # The first prediction sets it, and the same model must resume.
+            plain["_has_checked_range"] = False
         attributes.append(repr(plain | {"training": False, "source": ""}))
         if package not in LIBRARIES:
             own_attributes.append(attributes[-1])

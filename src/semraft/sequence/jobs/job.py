@@ -8,16 +8,21 @@ from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
 
+import numpy as np
+
 from semraft.config.formats import formats_that_need
 from semraft.data.frames import FramePair
 from semraft.drive.camera.follower import WARM_UP_PAIRS
 from semraft.geometry.camera import Camera
+from semraft.inference.decoder_objects import open_network_objects
+from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
-from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.network import FlowNetwork, evaluation_mode
 from semraft.notices import inform, option, warn
-from semraft.objects import ObjectSource, open_objects
+from semraft.objects import ObjectSource
 from semraft.sequence.calibration.automatic import find_camera
 from semraft.sequence.calibration.stated import describe_assumed
+from semraft.sequence.jobs.against import Against
 from semraft.sequence.jobs.clips import Clip
 from semraft.sequence.jobs.finished import find_finished
 from semraft.sequence.jobs.identity import JobKey, NetworkIdentity, describe_job, report_change
@@ -36,6 +41,8 @@ from semraft.sequence.pairs.tasks import Task
 from semraft.sequence.scheduling.meter import Meter
 from semraft.sequence.scheduling.workers import choose_workers, map_in_order
 from semraft.sequence.writers.outputs import PairOutput, undone_refinements, write_files
+from semraft.sequence.writers.overlay_layout import Layout, Panel
+from semraft.sequence.writers.panels import Comparison
 from semraft.sequence.writers.tables import measured_travel
 
 
@@ -46,6 +53,7 @@ class Job:
         options: The options, with the formats and the overlay of this input.
         settings: The result of `options.resolve_outputs`.
         identity: The result of `identify_network`.
+        against: A second network, which gets the same camera and the same objects.
     """
 
     def __init__(
@@ -56,6 +64,7 @@ class Job:
         settings: Settings,
         identity: NetworkIdentity,
         meter: Meter,
+        against: Against | None = None,
     ) -> None:
         self.network = network
         self.clip = clip
@@ -63,6 +72,7 @@ class Job:
         self.settings = settings
         self.identity = identity
         self.meter = meter
+        self.against = against
         self._is_drive = settings.finish == "rigid" and not options.independent and clip.found.count > 1
         self.source: ObjectSource | None = None
 
@@ -74,14 +84,15 @@ class Job:
             return JobResult(clip.name, clip.found)
         self._size = first.image1.shape[:2]
         if options.objects:
-            device = reference_tensor(self.network).device
-            self.source = open_objects(
-                options.objects, clip.frames(self._size), options.object_options, device, self._is_drive
+            frames = clip.frames(self._size)
+            self.source = open_network_objects(
+                self.network, self.settings, options.objects, frames, options.object_options, self._is_drive
             )
             if clip.found.count > 1:
                 inform(f"objects of {clip.name}: {self.source.description}")
+        against = "" if self.against is None else self.against.fingerprint
         key, self._description = describe_job(
-            self.network, self.identity, clip, options, self.settings, self.source
+            self.network, self.identity, clip, options, self.settings, self.source, against
         )
         with Workspace(options.home, key) as workspace:
             progress = self._resume(workspace)
@@ -116,6 +127,8 @@ class Job:
             tables=tuple(self.options.home / file for file in tables),
             page=self.options.home / page if page in progress.table_bytes else None,
             workspace=workspace_path(self.options.home, self._key),
+            difference_px=None if progress.difference_px is None else progress.difference_px / progress.done,
+            formats=self.options.formats,
         )
 
     def _resume(self, workspace: Workspace) -> Progress:
@@ -162,10 +175,9 @@ class Job:
     def _predict(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
         options = self.options
         found = self.clip.found
-        workspace = publisher.workspace
         earlier = publisher.progress
         done = earlier.done
-        steps = Steps(self.network, options, self.settings, self.source, earlier.steps)
+        chains = self._open_steps(earlier)
         # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
         is_serial = found.count == 1 or options.start == "previous"
         jobs = options.jobs if isinstance(options.jobs, int) else 1
@@ -175,56 +187,100 @@ class Job:
         inform(describe_settings(self.settings, self._is_drive, workers))
         if options.overlay is not None:
             publisher.open_overlay(self._size)
-        backward = bool(formats_that_need("backward") & set(options.formats))
-        shows_objects = options.overlay is not None or not {"objects", "report"}.isdisjoint(options.formats)
 
-        def solve(numbered: tuple[int, Task]) -> Solved:
-            index, task = numbered
-            files: dict[str, Path] = {}
-            is_checked = index == 0 or "sheet" in options.formats
-            estimate = steps.solve(task, keeps_all=is_checked, backward=backward)
-            # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
-            is_checked &= estimate.moving1 is None
-            undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
-
-            def stage(file: str) -> Path:
-                return files.setdefault(file, workspace.path / f"{index}_{len(files)}{Path(file).suffix}")
-
-            if options.out is not None:
-                ids = None if task.objects is None else task.objects.ids
-                travel = measured_travel(task.step)
-                output = PairOutput(task.pair, estimate, ids, travel, task.step.hints.fixed)
-                write_files(output, options.formats, stage)
-            flow = estimate.flows[-1]
-            moving = None if task.step.is_cut else estimate.moving1
-            picture = b"" if publisher.parts is None else publisher.parts.draw(task.pair.image1, flow, moving)
-            regions = discover(task, estimate) if shows_objects else None
-            return Solved(task, estimate, files, picture, regions, undone)
+        def solve(numbered: tuple[int, list[Task]]) -> Solved:
+            index, tasks = numbered
+            try:
+                return self._solve(index, tasks, chains, publisher)
+            finally:
+                for task in tasks:
+                    task.release()
 
         # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
-        tasks = enumerate(self._prepare(islice(pairs, done, None), steps, earlier.sequence), done)
+        prepared = enumerate(self._prepare(islice(pairs, done, None), chains, earlier.sequence), done)
         self.meter.record(self.clip.name, done, found.count)
-        with closing(map_in_order(solve, tasks, workers, self.network)) as results:
+        with (
+            evaluation_mode(chains[-1].network),
+            closing(map_in_order(solve, prepared, workers, self.network)) as results,
+        ):
             for solved in results:
-                publisher.publish(solved, steps)
+                publisher.publish(solved, *chains)
                 self.meter.record(self.clip.name, publisher.progress.done, found.count)
         publisher.finish(self.source)
 
-    def _prepare(self, pairs: Iterator[FramePair], steps: Steps, current: int) -> Iterator[Task]:
-        """Yield the task of each pair. Before a new sequence, learn the mounting from its first pairs.
+    def _open_steps(self, earlier: Progress) -> list[Steps]:
+        """Return the steps of the network, followed by the steps of a second network if there is one."""
+        options = self.options
+        steps = Steps(self.network, options, self.settings, self.source, earlier.steps, options.head_outputs)
+        if self.against is None:
+            return [steps]
+        other = self.against.network
+        settings = options.resolve_flow(other)
+        return [steps, Steps(other, options, settings, self.source, earlier.against_steps, outputs=())]
 
-        `current` is the first pair of the sequence that `steps` already follows.
+    def _solve(self, index: int, tasks: list[Task], chains: list[Steps], publisher: Publisher) -> Solved:
+        """Predict one pair in a worker, write its files to the workspace, and draw it for the overlay."""
+        options = self.options
+        task = tasks[0]
+        is_checked = index == 0 or "sheet" in options.formats
+        backward = bool(formats_that_need("backward") & set(options.formats))
+        estimate = chains[0].solve(task, keeps_all=is_checked, backward=backward)
+        # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
+        is_checked &= estimate.moving1 is None
+        undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
+        shows_objects = options.overlay is not None or not {"objects", "report"}.isdisjoint(options.formats)
+        files: dict[str, Path] = {}
+        solved = Solved(
+            task, estimate, files, None, discover(task, estimate) if shows_objects else None, undone
+        )
+
+        comparison = None
+        if self.against is not None:
+            other = chains[1].solve(tasks[1])
+            difference_px = np.linalg.norm(estimate.flows[-1] - other.flows[-1], axis=2)
+            comparison = Comparison(other.flows[-1], difference_px, self.against.captions)
+            solved = solved._replace(against=(tasks[1], other), difference_px=float(difference_px.mean()))
+
+        def stage(file: str) -> Path:
+            staged = publisher.workspace.path / f"{index}_{len(files)}{Path(file).suffix}"
+            return files.setdefault(file, staged)
+
+        if options.out is not None:
+            ids = None if task.objects is None else task.objects.ids
+            travel = measured_travel(task.step)
+            output = PairOutput(task.pair, estimate, ids, travel, task.step.hints.fixed, comparison)
+            write_files(output, options.formats, stage)
+        if publisher.parts is None:
+            return solved
+        moving = None if task.step.is_cut else estimate.moving1
+        drawing = self._layout().draw(publisher.parts.overlay, task.pair.image1, estimate, moving, comparison)
+        return solved._replace(picture=drawing)
+
+    def _layout(self) -> Layout:
+        panels: list[Panel] = [] if self.against is None else ["against", "difference"]
+        if has_decoder(self.network):
+            panels.append("labels")
+        if has_occlusion_head(self.network) and "occlusion" in self.options.head_outputs:
+            panels.append("occlusion")
+        return Layout.of(panels, self._size)
+
+    def _prepare(self, pairs: Iterator[FramePair], chains: list[Steps], current: int) -> Iterator[list[Task]]:
+        """Yield each pair's task for each network. A new sequence first learns the camera's mounting.
+
+        `current` is the first pair of the sequence that the steps already follow.
         """
         clip = self.clip
         for pair in pairs:
             sequence = clip.sequence_of(pair)
             if sequence.start != current:
                 current = sequence.start
-                steps.use_camera(self._find_camera(pair))
-                if steps.uses_sequence:
-                    ahead = clip.consecutive(pair, WARM_UP_PAIRS) if len(sequence) > 1 else ()
-                    steps.warm_up(ahead, pair.image1)
-            yield steps.prepare(pair, is_alone=len(sequence) == 1)
+                camera = self._find_camera(pair)
+                for steps in chains:
+                    steps.use_camera(camera)
+                    if steps.uses_sequence:
+                        ahead = clip.consecutive(pair, WARM_UP_PAIRS) if len(sequence) > 1 else ()
+                        steps.warm_up(ahead, pair.image1)
+            yield [steps.prepare(pair, is_alone=len(sequence) == 1) for steps in chains]
 
     def _find_camera(self, first: FramePair) -> Camera:
         """Return the camera of a new sequence, and report what is assumed about the first."""

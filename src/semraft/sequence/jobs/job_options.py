@@ -4,8 +4,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from semraft.config.formats import Format, formats_that_need
+from semraft.config.formats import DEFAULT_FORMATS, Format, formats_that_need
 from semraft.data.frames import WHOLE, Cut
+from semraft.inference.decoder_objects import names_decoder
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
+from semraft.inference.segmentation import has_occlusion_head, require_decoder
 from semraft.inference.settings import Settings, require_one_of
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
@@ -30,6 +33,8 @@ class JobOptions(StreamOptions):
     ray: str = ""
     device: str | None = None
     """The device that the user of the command has named. By default all jobs use the network's device."""
+    compares: bool = False
+    """Whether a second network predicts the same pairs."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -45,6 +50,28 @@ class JobOptions(StreamOptions):
             )
         if self.overlay_scale and self.overlay is None:
             raise ValueError(f"{option('overlay_scale')} has no effect without {option('overlay')}")
+        if self.compares and self.fast:
+            raise ValueError(
+                f"{option('against')} compares two networks, but {option('fast')} replaces their flow with "
+                f"a classical one: omit {option('fast')}"
+            )
+        if not self.compares and (compared := formats_that_need("against") & set(self.formats)):
+            raise ValueError(
+                f"{option('formats')} {min(compared)} needs a second network: add {option('against')}"
+            )
+
+    def choose_formats(self, pairs: int) -> tuple[str, ...]:
+        """Return the formats to write for an input with this many pairs."""
+        if self.out is None:
+            return ()
+        formats = self.formats or (*DEFAULT_FORMATS, *(["sheet"] if pairs == 1 else []))
+        is_shown = self.overlay is not None or not formats_that_need("against").isdisjoint(formats)
+        return (*formats, "comparison") if self.compares and not (self.formats and is_shown) else formats
+
+    @property
+    def head_outputs(self) -> tuple[HeadOutput, ...]:
+        """The outputs of heads to compute. A format that shows the occlusion gets it even with `fast`."""
+        return HEAD_OUTPUTS if {"occlusion", "sheet"} & set(self.formats) else super().head_outputs
 
     @property
     def home(self) -> Path:
@@ -57,18 +84,22 @@ class JobOptions(StreamOptions):
             require_one_of(option("formats"), name, Format)
         if self.overlay is not None:
             choose_codec(self.overlay)
-        heads = {head.removesuffix("-down") for head in network.heads}
-        for head in ("decoder", "occlusion"):
-            for name in formats_that_need(head) & set(self.formats):
-                if self.fast or head not in heads:
-                    raise ValueError(
-                        f"{option('formats')} {name} needs a network that was trained with "
-                        f"{option('model.heads', head)}, and does not work with {option('fast')}"
-                        + (": use `semraft label` instead" if head == "decoder" else "")
-                    )
+        if "labels" in self.formats:
+            require_decoder(network, option("formats", "labels"))
+        if names_decoder(self.objects, network):
+            require_decoder(network, option("objects", "decoder"))
+        if "occlusion" in self.formats and not has_occlusion_head(network):
+            raise ValueError(
+                f"{option('formats')} occlusion needs a network that was trained with "
+                f"{option('model.heads', 'warp-occlusion')}: the format untrusted works with any network"
+            )
         if self.independent and (metric := formats_that_need("drive") & set(self.formats)):
             raise ValueError(
                 f"{option('formats')} {min(metric)} needs the whole drive: omit {option('independent')}"
             )
+        return self.resolve_flow(network)
+
+    def resolve_flow(self, network: FlowNetwork) -> Settings:
+        """Return the settings of each pair, with the post-processing that the formats imply."""
         geometric = sorted(formats_that_need("geometry", "drive") & set(self.formats))
         return self.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "")

@@ -1,4 +1,4 @@
-"""Publish the pairs of a job in their order: their files, their rows in the tables, and their pictures."""
+"""Publish the pairs of a job in their order: their files, their rows in the tables, and their overlay."""
 
 import shutil
 from collections.abc import Sequence
@@ -31,7 +31,7 @@ from semraft.sequence.pairs.tasks import Task
 from semraft.sequence.writers.captions import Captions, caption_pair
 from semraft.sequence.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
 from semraft.sequence.writers.outputs import Undone
-from semraft.sequence.writers.overlay import Overlay, OverlayParts, OverlayState
+from semraft.sequence.writers.overlay import Drawing, Overlay, OverlayParts, OverlayState
 from semraft.sequence.writers.tables import TABLES, PairFacts
 from semraft.sequence.writers.trajectory import Waypoint, extend_path
 from semraft.storage.atomic import errors_with_path
@@ -50,9 +50,12 @@ class Solved(NamedTuple):
     found: Estimate
     files: dict[str, Path]
     """The name of each file in the output folder, and its place in the workspace."""
-    picture: bytes
+    picture: Drawing | None
     regions: Instances | None
     undone: Undone | None
+    against: tuple[Task, Estimate] | None = None
+    """The task and the result of a second network."""
+    difference_px: float = 0.0
 
 
 class Publisher:
@@ -91,9 +94,9 @@ class Publisher:
         overlay = create_overlay(self.clip, options, size, state)
         self.parts = self.workspace.enter_context(OverlayParts(overlay, self.workspace.path, state))
 
-    def publish(self, solved: Solved, steps: Steps) -> None:
+    def publish(self, solved: Solved, steps: Steps, against_steps: Steps | None = None) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        task, found, files, picture, regions, undone = solved
+        task, found, files, picture, regions, undone, against, difference_px = solved
         progress = self.progress
         if undone:
             warn(
@@ -102,6 +105,8 @@ class Publisher:
                 f"gray levels): try {option('num_updates')} {undone.best}"
             )
         motions = steps.conclude(task, found, regions)
+        if against_steps is not None and against is not None:
+            against_steps.conclude(*against, None)
         outcomes = ["cut"] if task.step.is_cut else []
         rows: dict[str, bytes] = {}
         path = progress.path
@@ -121,9 +126,9 @@ class Publisher:
             self._save_camera(self._folder, task)
         if not progress.done:
             self.workspace.begin(self._description)
-        if self.parts is not None:
+        if self.parts is not None and picture is not None:
             if task.step.is_repeated and self.parts.state.latest is not None:
-                # A repeated frame has neither flow nor speed, so its own picture would flicker.
+                # A repeated frame has neither flow nor speed, so its own image would flicker.
                 picture, captions = self.parts.state.latest
             self.parts.append(picture, captions)
         counts = dict(progress.counts)
@@ -141,6 +146,8 @@ class Publisher:
             steps=steps.state,
             path=path,
             logbook=logbook,
+            against_steps=None if against_steps is None else against_steps.state,
+            difference_px=None if against is None else (progress.difference_px or 0) + difference_px,
         )
         if self.clip.found.count > 1:
             self.workspace.save(self.progress, only_if_due=True)
@@ -164,6 +171,7 @@ class Publisher:
         self.progress = replace(
             progress,
             steps=None,
+            against_steps=None,
             logbook=None,
             table_bytes=sizes,
             overlay=None if progress.overlay is None else OverlayState(progress.overlay.fastest_px),

@@ -68,6 +68,9 @@ class Progress:
     overlay_digest: str = ""
     path: Waypoint = field(default_factory=Waypoint)
     logbook: Logbook | None = None
+    against_steps: StepsState | None = None
+    difference_px: float | None = None
+    """The mean distance to the flow of a second network, summed over the pairs."""
 
 
 class Workspace(ExitStack):
@@ -167,7 +170,7 @@ def remove_ended_journals(home: Path) -> None:
 class JobFolder(OutputFolder):
     """An output folder whose record names the job that wrote each file.
 
-    Several jobs may write to it at once. One that would spoil the results of another raises a ValueError.
+    Several jobs may write to it at once. One that would overwrite the results of another raises a ValueError.
 
     Args:
         prefix: The start of the names of all files that the job may write. The lines of other inputs are

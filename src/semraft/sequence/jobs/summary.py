@@ -1,4 +1,4 @@
-"""What a job says about its settings, and about the pairs that it has predicted."""
+"""What a job reports about its settings, and about the pairs that it has predicted."""
 
 from collections import Counter
 from collections.abc import Collection
@@ -30,6 +30,9 @@ class JobResult(NamedTuple):
     workspace: Path | None = None
     number: int = 0
     """The position of the input among the call's inputs."""
+    difference_px: float | None = None
+    """The mean distance between the flows of two networks, if they were compared."""
+    formats: tuple[str, ...] = ()
 
 
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:

@@ -18,7 +18,7 @@ class Clock:
     """Measures the duration of each pair, and reports each kind of fault of the stamps once.
 
     Args:
-        frames_per_s: The rate that applies where the stamps tell nothing.
+        frames_per_s: The rate that applies where the time stamps are missing or unusable.
     """
 
     def __init__(self, frames_per_s: float | None) -> None:

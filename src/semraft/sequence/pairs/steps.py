@@ -4,7 +4,7 @@
 may run for several pairs at once, so `prepare` may be several pairs ahead of `conclude`.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from concurrent.futures import Future
 from dataclasses import replace
 from itertools import takewhile
@@ -29,9 +29,11 @@ from semraft.drive.objects.tracks import ObjectTracks, follow_objects
 from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Region, Scene
-from semraft.inference.finishing import Keep, estimate_pair, to_full_size, with_scene, working_size
-from semraft.inference.network import carried_forward
-from semraft.inference.settings import Settings
+from semraft.inference.decoder_objects import DecoderSource
+from semraft.inference.finishing import Keep, estimate_pair, to_full_size, with_scene
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
+from semraft.inference.segmentation import has_decoder
+from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.objects import Instances, ObjectSource, Tracker, moving_regions
@@ -41,6 +43,7 @@ from semraft.sample import Estimate, Image, Mask, required
 from semraft.scene.bars import find_picture
 from semraft.sequence.calibration.stated import state_camera
 from semraft.sequence.options import StreamOptions
+from semraft.sequence.pairs.classes import ClassFollower, ClassTask
 from semraft.sequence.pairs.pinhole import Pinhole
 from semraft.sequence.pairs.tasks import Handover, Rectified, StepsState, Task
 
@@ -55,6 +58,7 @@ class Steps:
         settings: The result of `options.resolve`.
         source: The source of each frame's objects.
         state: An earlier value of the attribute `state`, to continue from.
+        outputs: The outputs of the network's heads that are needed.
     """
 
     def __init__(
@@ -64,6 +68,7 @@ class Steps:
         settings: Settings,
         source: ObjectSource | None = None,
         state: StepsState | None = None,
+        outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
     ) -> None:
         self.network = network
         self.options = options
@@ -84,6 +89,12 @@ class Steps:
         self._is_warm = False
         self._has_reported_fault = False
         self._pinhole: Pinhole | None = None
+        self._pair_outputs = [name for name in outputs if name != "labels"]
+        self._classes = None
+        if "labels" in outputs and has_decoder(network):
+            averages = options.average_classes and not options.independent
+            gives_objects = isinstance(source, DecoderSource)
+            self._classes = ClassFollower(network, settings, averages, gives_objects, state.classes)
         if state.camera is not None:
             self.use_camera(state.camera)
 
@@ -149,7 +160,8 @@ class Steps:
         in_frames = facts._replace(
             travel=restored.travel, intrinsics=pinhole.camera.intrinsics, fixed=restored.hints.fixed
         )
-        objects = self._label(pair, objects, is_consecutive, in_frames.outlook)
+        classes = None if self._classes is None else self._classes.prepare(pair, is_consecutive, step.is_cut)
+        objects = self._label(pair, objects, is_consecutive, in_frames.outlook, classes)
         rectified = Rectified(
             pinhole, flat, step, None if objects is None else pinhole.rectify_objects(objects)
         )
@@ -195,6 +207,7 @@ class Steps:
             state,
             rectified,
             incomplete,
+            classes,
         )
 
     def _observe(
@@ -218,7 +231,12 @@ class Steps:
         return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
 
     def _label(
-        self, pair: FramePair, given: Instances | None, follows: bool, outlook: Outlook
+        self,
+        pair: FramePair,
+        given: Instances | None,
+        follows: bool,
+        outlook: Outlook,
+        classes: ClassTask | None,
     ) -> Instances | None:
         if not follows:
             self._labeled.reset()
@@ -226,6 +244,11 @@ class Steps:
             return self._labeled.update(pair.image1, given)
         if self.source is None:
             return None
+        if isinstance(self.source, DecoderSource):
+            # The average needs the preceding pair's flow, and waiting for it would serialize the workers.
+            probabilities = None if classes is None else classes.probabilities1
+            found = self.source.find_objects(pair.image1, outlook.fixed, probabilities)
+            return self._labeled.update(pair.image1, found)
         if self.options.independent:
             return self._labeled.update(pair.image1, self.source.instances(pair.source, pair.image1))
         if isinstance(self.source, ModelSource) and self.source.follows_traffic:
@@ -249,13 +272,17 @@ class Steps:
 
     def _find_incomplete(self, objects: Instances) -> frozenset[int]:
         """Return the objects that a model has outlined or the tracker has carried. A user's mask is exact."""
-        exact = () if isinstance(self.source, ModelSource) else self._labeled.outlined
+        exact = () if isinstance(self.source, ModelSource | DecoderSource) else self._labeled.outlined
         return frozenset(at for at, number in enumerate(objects.numbers, 1) if number not in exact)
 
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
-        found = self._solve_rectified(task, keeps_all, backward)
-        return task.rectified.pinhole.restore_estimate(found, task.pair)
+        try:
+            found = self._solve_rectified(task, keeps_all, backward)
+            found = task.rectified.pinhole.restore_estimate(found, task.pair)
+            return found if task.classes is None else required(self._classes).solve(task.classes, found)
+        finally:
+            task.release()
 
     def _solve_rectified(self, task: Task, keeps_all: bool, backward: bool) -> Estimate:
         _, pair, step, objects = task.rectified
@@ -267,24 +294,30 @@ class Steps:
         bodies = tuple(one.body for one in task.readings)
         hints = replace(step.hints, bodies=bodies, incomplete=task.incomplete)
         keep: Keep = "all" if keeps_all else "last"
-        try:
-            found = estimate_pair(
-                self.network, *images, task.settings, ids, hints, keep, backward, stays_reduced=True
-            )
-            before = Handover() if task.preceding is None else task.preceding.result()
-            if found.scene is None:
-                return to_full_size(found, size, hints)
-            scene = _mark_tracks(found.scene, task, working)
-            first, second = (shrink(image, working) for image in images)
-            fixed = _find_fixed_pixels(first, second, hints.fixed, scene.moving.shape)
-            if task.step.is_repeated:
-                handover = before
-            elif task.is_drive:
-                scene, depth = use_known_depth(before.depth, scene, first, second, fixed)
-                # The caller may change the arrays of the result.
-                handover = Handover(replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy()), depth)
-        finally:
-            task.handover.set_result(handover)  # The next task must not wait forever, also after an error.
+        found = estimate_pair(
+            self.network,
+            *images,
+            task.settings,
+            ids,
+            hints,
+            keep,
+            backward,
+            stays_reduced=True,
+            outputs=self._pair_outputs,
+        )
+        before = Handover() if task.preceding is None else task.preceding.result()
+        if found.scene is None:
+            return to_full_size(found, size, hints)
+        scene = _mark_tracks(found.scene, task, working)
+        first, second = (shrink(image, working) for image in images)
+        fixed = _find_fixed_pixels(first, second, hints.fixed, scene.moving.shape)
+        if task.step.is_repeated:
+            handover = before
+        elif task.is_drive:
+            scene, depth = use_known_depth(before.depth, scene, first, second, fixed)
+            # The caller may change the arrays of the result.
+            handover = Handover(replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy()), depth)
+        task.handover.set_result(handover)
         if task.is_drive and not task.step.is_repeated:
             if before.scene is not None:
                 scene = confirm_moving(before.scene, scene, ids)
@@ -318,6 +351,7 @@ class Steps:
             discovered_tracks=tracks,
             handover=task.handover.result(),
             start=start,
+            classes=None if task.classes is None else task.classes.second.result(),
         )
         return motions
 

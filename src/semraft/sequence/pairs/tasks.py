@@ -16,6 +16,7 @@ from semraft.geometry.types import Scene
 from semraft.inference.settings import Settings
 from semraft.objects import FIRST_DISCOVERED_ID, Instances, Tracker
 from semraft.objects.traffic import KeyFrames
+from semraft.sequence.pairs.classes import ClassTask, FrameClasses
 from semraft.sequence.pairs.pinhole import Pinhole
 
 
@@ -44,6 +45,7 @@ class StepsState:
     """The warm start of the next pair."""
     camera: Camera | None = None
     key_frames: KeyFrames = field(default_factory=KeyFrames)
+    classes: FrameClasses | None = None
 
 
 class Rectified(NamedTuple):
@@ -68,7 +70,7 @@ class Task:
     settings: Settings
     objects: Instances | None
     readings: list[Reading]
-    """What the tracks tell about `objects`. It is empty for a pair that is solved alone."""
+    """The tracks' estimates for `objects`. It is empty for a pair that is solved independently."""
     preceding: Future[Handover] | None
     handover: Future[Handover]
     """`solve` sets this to the `preceding` of the next task."""
@@ -78,8 +80,16 @@ class Task:
     """What the geometry works on. The other fields are in the pixels of the frames."""
     incomplete: frozenset[int]
     """The numbers in `objects` of those whose masks may lack parts."""
+    classes: ClassTask | None = None
 
     @property
     def camera(self) -> Camera:
         """The camera of the frames."""
         return self.rectified.pinhole.camera
+
+    def release(self) -> None:
+        """Let the next task continue, also if this task has failed. It would otherwise wait forever."""
+        if not self.handover.done():
+            self.handover.set_result(Handover())
+        if self.classes is not None and not self.classes.second.done():
+            self.classes.second.set_result(None)

@@ -1,4 +1,4 @@
-"""The contact sheet, an image that shows the frames, the flow, the objects and the unreliable pixels."""
+"""The sheets of a pair: the contact sheet with all its results, and the comparison of two networks."""
 
 import cv2
 import numpy as np
@@ -10,10 +10,23 @@ from semraft.ops.bounds import in_frame
 from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import match_positions
-from semraft.sample import Flow, Image, Mask
+from semraft.sample import Estimate, Flow, Mask
+from semraft.sequence.writers.panels import (
+    LINE_PX,
+    OCCLUDED_COLOR,
+    Comparison,
+    arrange,
+    draw_class_legend,
+    draw_classes,
+    draw_difference,
+    draw_title,
+    tint,
+)
 
 SHEET_WIDTH_PX = 960
-"""The largest width of one of the four images of a contact sheet."""
+"""The largest width of one panel of a sheet."""
+MIN_DIFFERENCE_PX = 0.5
+"""The smallest difference with the brightest color, so that rounding errors stay dark."""
 _RED = (225, 0, 0)
 _BLUE = (0, 90, 255)
 _ORANGE = (255, 140, 0)
@@ -41,40 +54,77 @@ def contact_sheet(
         objects: The objects of frame 1, which are outlined.
         moving: The independently moving pixels, which are tinted.
     """
-    # With a higher percentile, the nearest road would set the scale, and the rest would look white.
-    full_color_px = max(float(np.percentile(np.hypot(flow[..., 0], flow[..., 1]), 95)), 1.0)
     leaves = ~in_frame(*match_positions(flow))
     inconsistent = doubtful & ~leaves
     first = pair.image1
     first_caption = "frame 1"
     if moving is not None:
-        first = _tint(first, moving, _ORANGE)
+        first = tint(first, moving, _ORANGE)
         first_caption += "; orange: moving objects"
     if objects is not None:
         outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8))
         first = np.where(outlines[..., None] > 0, np.array(_CYAN, np.uint8), first)
         first_caption += "; outlined: objects"
-    doubts = _tint(_tint(pair.image1, inconsistent, _RED), leaves, _BLUE)
-    images = {
-        first_caption: first,
-        "frame 2": pair.image2,
-        f"flow, full color = {full_color_px:.1f} px": flow_to_color(flow, max_px=full_color_px),
-        f"red: doubtful ({inconsistent.mean():.0%}); blue: leaves the frame ({leaves.mean():.0%})": doubts,
-    }
-    height, width = flow.shape[:2]
+    unreliable = tint(tint(pair.image1, inconsistent, _RED), leaves, _BLUE)
+    shares = f"red: inconsistent ({inconsistent.mean():.0%}); blue: leaves the frame ({leaves.mean():.0%})"
+    tiles = [
+        _tile(first_caption, first),
+        _tile("frame 2", pair.image2),
+        _flow_tile("flow", flow, _full_color_px(flow)),
+        _tile(shares, unreliable),
+    ]
+    return arrange(tiles, 2)
+
+
+def draw_head_rows(pair: FramePair, found: Estimate) -> list[np.ndarray]:
+    """Draw the rows that the outputs of heads add below a contact sheet."""
+    rows = []
+    if found.labels1 is not None and found.labels2 is not None:
+        first = _tile("classes of frame 1", draw_classes(pair.image1, found.labels1))
+        second = _tile("classes of frame 2", draw_classes(pair.image2, found.labels2))
+        present = np.union1d(found.labels1, found.labels2).tolist()
+        rows += [np.hstack([first, second]), draw_class_legend(present, 2 * first.shape[1])]
+    if (occluded := found.occluded1) is not None:
+        caption = f"occlusion head; magenta: hidden in frame 2 ({occluded.mean():.1%})"
+        first = _tile(caption, tint(pair.image1, occluded, OCCLUDED_COLOR))
+        second = _tile("the same mask", cv2.cvtColor(occluded * np.uint8(255), cv2.COLOR_GRAY2RGB))
+        rows.append(np.hstack([first, second]))
+    return rows
+
+
+def draw_comparison(pair: FramePair, flow: Flow, other: Comparison) -> np.ndarray:
+    """Draw the flows of two networks with one color scale, their difference, and frame 1."""
+    full_color_px = max(_full_color_px(flow), _full_color_px(other.flow))
+    largest_px = max(_finite_percentile(other.difference_px, 99), MIN_DIFFERENCE_PX)
+    tiles = [
+        _flow_tile(other.captions[0], flow, full_color_px),
+        _flow_tile(other.captions[1], other.flow, full_color_px),
+        _tile(other.describe(largest_px), draw_difference(other.difference_px, largest_px)),
+        _tile("frame 1", pair.image1),
+    ]
+    return arrange(tiles, 2)
+
+
+def _full_color_px(flow: Flow) -> float:
+    # With a higher percentile, the nearest road would set the scale, and the rest would look white.
+    return max(_finite_percentile(np.hypot(flow[..., 0], flow[..., 1]), 95), 1.0)
+
+
+def _finite_percentile(values: np.ndarray, percent: float) -> float:
+    finite = values[np.isfinite(values)]
+    return float(np.percentile(finite, percent)) if finite.size else 0.0
+
+
+def _tile(caption: str, image: np.ndarray) -> np.ndarray:
+    height, width = image.shape[:2]
     if width > SHEET_WIDTH_PX:
         height, width = round(height * SHEET_WIDTH_PX / width), SHEET_WIDTH_PX
-    tiles = []
-    for caption, image in images.items():
-        bar = np.full((24, width, 3), 255, np.uint8)
-        cv2.putText(bar, caption, (6, 17), cv2.FONT_HERSHEY_SIMPLEX, 0.5, (0, 0, 0), 1, cv2.LINE_AA)
-        tiles.append(np.vstack([bar, cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA)]))
-    side = min(height, width) // 5
-    tiles[2][-side:, -side:] = color_wheel_legend(side)
-    return np.vstack([np.hstack(tiles[:2]), np.hstack(tiles[2:])])
+    reduced = cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA)
+    return np.vstack([draw_title(caption, width), reduced])
 
 
-def _tint(image: Image, mask: Mask, color: tuple[int, int, int]) -> Image:
-    tinted = image.copy()
-    tinted[mask] = tinted[mask] // 3 + np.array(color, np.uint8) // 3 * 2
-    return tinted
+def _flow_tile(name: str, flow: Flow, full_color_px: float) -> np.ndarray:
+    tile = _tile(f"{name}, full color = {full_color_px:.1f} px", flow_to_color(flow, max_px=full_color_px))
+    side = min(tile.shape[0] - LINE_PX, tile.shape[1]) // 5
+    tile[-side:, -side:] = color_wheel_legend(side)
+    return tile

@@ -21,7 +21,8 @@ from semraft.notices import warn
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
 from semraft.sample import Estimate, Flow, Mask
-from semraft.sequence.writers.contact_sheet import contact_sheet, untrusted
+from semraft.sequence.writers.contact_sheet import contact_sheet, draw_comparison, draw_head_rows, untrusted
+from semraft.sequence.writers.panels import Comparison
 from semraft.storage.atomic import atomic_write
 
 UNDONE_RESIDUAL = 1.05
@@ -53,6 +54,7 @@ class PairOutput:
     objects: np.ndarray | None = None
     travel: Travel = field(default_factory=Travel)
     fixed: Mask | None = None
+    against: Comparison | None = None
 
     @property
     def flow(self) -> Flow:
@@ -60,16 +62,22 @@ class PairOutput:
         return self.found.flows[-1]
 
     @cached_property
-    def doubtful(self) -> Mask | None:
+    def unreliable(self) -> Mask | None:
         """The pixels that leave the frame or contradict the backward flow."""
         return None if self.found.backward_flow is None else untrusted(self.flow, self.found.backward_flow)
 
     @property
     def sheet(self) -> np.ndarray | None:
         """The contact sheet."""
-        if self.doubtful is None:
+        if self.unreliable is None:
             return None
-        return contact_sheet(self.pair, self.flow, self.doubtful, self.objects, self.found.moving1)
+        sheet = contact_sheet(self.pair, self.flow, self.unreliable, self.objects, self.found.moving1)
+        return np.vstack([sheet, *draw_head_rows(self.pair, self.found)])
+
+    @property
+    def comparison(self) -> np.ndarray | None:
+        """The sheet with the flows of both networks."""
+        return None if self.against is None else draw_comparison(self.pair, self.flow, self.against)
 
     @property
     def confidence(self) -> np.ndarray | None:
@@ -125,9 +133,11 @@ _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], obj
     "depth": (lambda output: output.depth, _write_array),
     "sheet": (lambda output: output.sheet, write_image),
     "backward": (lambda output: output.found.backward_flow, write_flow),
-    "untrusted": (lambda output: output.doubtful, write_mask),
+    "untrusted": (lambda output: output.unreliable, write_mask),
     "labels": (lambda output: output.found.labels1, _write_labels),
     "occlusion": (lambda output: output.found.occluded1, write_mask),
+    "comparison": (lambda output: output.comparison, write_image),
+    "against": (lambda output: output.against and output.against.flow, write_flow),
 }
 """For each format of a pair: the content of its file, or None if there is none, and how that is written."""
 

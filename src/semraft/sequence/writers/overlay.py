@@ -7,17 +7,18 @@ from fractions import Fraction
 from functools import lru_cache
 from pathlib import Path
 from types import TracebackType
+from typing import NamedTuple
 
 import av
 import cv2
 import numpy as np
 from av.container import OutputContainer
 
-from semraft.data.files.pictures import decode, encode
+from semraft.data.files.pictures import decode
 from semraft.objects import moving_regions
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
-from semraft.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, draw_captions
+from semraft.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, Rectangle, draw_captions
 from semraft.storage.atomic import atomic_path
 
 _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
@@ -100,7 +101,7 @@ class Overlay:
         self.frames += 1
 
     def picture(self, frame: Image, flow: Flow, moving: Mask | None = None) -> Image:
-        """Tint the grayscale frame with the flow colors, outline what moves, and draw the legend."""
+        """Tint the grayscale frame with the flow colors, outline moving objects, and draw the legend."""
         gray = cv2.cvtColor(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
         # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
         x, y = cv2.split(flow)
@@ -150,6 +151,14 @@ class Overlay:
         self._open_files.__exit__(kind, error, trace)
 
 
+class Drawing(NamedTuple):
+    """One image of an overlay, before its captions are drawn."""
+
+    jpeg: bytes
+    flow_panel: Rectangle
+    """The part of the image to which the positions of the captions refer."""
+
+
 @dataclass(frozen=True)
 class OverlayState:
     """How far an `OverlayParts` has come."""
@@ -158,9 +167,9 @@ class OverlayState:
     size: tuple[int, int] | None = None
     parts: int = 0
     """The number of complete parts."""
-    pictures: tuple[tuple[bytes, Captions], ...] = ()
-    """The pictures of the incomplete part, as JPEG files, with their texts."""
-    latest: tuple[bytes, Captions] | None = None
+    pictures: tuple[tuple[Drawing, Captions], ...] = ()
+    """The images of the incomplete part, with their captions."""
+    latest: tuple[Drawing, Captions] | None = None
 
 
 class OverlayParts(ExitStack):
@@ -176,19 +185,16 @@ class OverlayParts(ExitStack):
         for picture, captions in state.pictures:
             self.append(picture, captions)
 
-    def draw(self, frame: Image, flow: Flow, moving: Mask | None) -> bytes:
-        """Return the argument of `append` for a frame. Any thread may call this."""
-        return encode(".jpg", cv2.cvtColor(self.overlay.picture(frame, flow, moving), cv2.COLOR_RGB2BGR))
-
-    def append(self, picture: bytes, captions: Captions = ()) -> None:
-        """Append a result of `draw`, with the texts that are known only once the pairs are in order."""
+    def append(self, picture: Drawing, captions: Captions = ()) -> None:
+        """Append an image, with the captions that are known only once the pairs are in order."""
         state, whole = self.state, self.overlay
         if not state.pictures:
             path = part_path(self.folder, state.parts, whole.path)
             self._part = self.enter_context(Overlay(path, whole.frames_per_s, 1.0, whole.pixel_aspect))
             self._part.size = state.size
-        image = cv2.cvtColor(decode(whole.path, picture, cv2.IMREAD_COLOR), cv2.COLOR_BGR2RGB)
-        draw_captions(image, captions)
+        image = cv2.cvtColor(decode(whole.path, picture.jpeg, cv2.IMREAD_COLOR), cv2.COLOR_BGR2RGB)
+        left, top, right, bottom = picture.flow_panel
+        draw_captions(image[top:bottom, left:right], captions)
         self._part.append(image)
         latest = picture, captions
         self.state = replace(state, size=self._part.size, pictures=(*state.pictures, latest), latest=latest)

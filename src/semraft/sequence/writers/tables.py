@@ -44,14 +44,14 @@ class PairFacts(NamedTuple):
 
     @property
     def camera(self) -> CameraMotion | None:
-        """The camera's motion according to the drive, or else to the pair, if either can tell it."""
+        """The ego-motion as estimated from the drive or else from the pair, or None if it is unknown."""
         if self.travel.camera is not None:
             return self.travel.camera
         return self.scene.camera if self.status in ("driving", "standing") else None
 
 
 def measured_travel(step: Step) -> Travel:
-    """Return the travel of a pair. A cut or a repeated frame says nothing about it."""
+    """Return the travel of a pair. It is unknown for a cut or a repeated frame."""
     return Travel() if step.is_cut or step.is_repeated else step.travel
 
 

@@ -1,0 +1,124 @@
+"""The people and vehicles in the classes of a network's decoder, as objects for the scene geometry."""
+
+from pathlib import Path
+
+import numpy as np
+
+from semraft.geometry.sizes import resize_mask
+from semraft.inference.segmentation import (
+    ClassScores,
+    class_probabilities,
+    has_decoder,
+    require_decoder,
+    to_labels,
+)
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.notices import option
+from semraft.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
+from semraft.objects.instances import split_into_parts
+from semraft.objects.labeling.class_names import VEHICLES, common_class
+from semraft.objects.matching import FrameKey
+from semraft.objects.own_vehicle import without_own_vehicle
+from semraft.ops.classes import CLASSES, THINGS
+from semraft.sample import Image, Mask
+
+MIN_AREA_FRAC = 0.0005
+"""A region that covers a smaller fraction of the frame is not an object."""
+MIN_SCORE = 0.6
+"""The default for the mean probability that a region needs."""
+_GROUPS = VEHICLES, tuple(label for label in THINGS if label not in VEHICLES)
+"""Classes whose adjacent regions form one object. A van is often part truck, and a cyclist part person."""
+
+
+class DecoderSource:
+    """The connected regions of people and vehicles that a decoder finds. Touching vehicles form one object.
+
+    Raises:
+        ValueError: The network has no decoder, or an option does not apply to it.
+    """
+
+    description = "model-labelled by the network's decoder"
+    fingerprint = "decoder"
+    every = 1
+    skipped = frozenset[FrameKey]()
+
+    def __init__(
+        self, network: FlowNetwork, settings: Settings, options: ObjectOptions = ObjectOptions()
+    ) -> None:
+        require_decoder(network, option("objects", "decoder"))
+        for name in ("objects_format", "objects_start", "objects_step", "detect_every"):
+            if getattr(options, name) != getattr(ObjectOptions(), name):
+                raise ValueError(f"{option(name)} has no effect with {option('objects', 'decoder')}: omit it")
+        self._network = network
+        self._settings = settings
+        self._min_score = MIN_SCORE if options.min_score is None else options.min_score
+        self._wanted = tuple(map(_parse_class, options.object_classes)) or THINGS
+
+    def instances(self, frame: FrameKey, image: Image) -> Instances:
+        """Return the objects of a frame."""
+        return self.find_objects(image)
+
+    def find_objects(
+        self, image: Image, fixed: Mask | None = None, probabilities: ClassScores | None = None
+    ) -> Instances:
+        """Return the objects of a frame, without the camera's own vehicle.
+
+        Args:
+            fixed: The pixels that are known to be fixed to the camera.
+            probabilities: The result of `class_probabilities`, if the frame has already been segmented.
+        """
+        if probabilities is None:
+            probabilities = class_probabilities(self._network, image, self._settings)
+        labels = to_labels(probabilities, probabilities.shape[1:])
+        groups = np.zeros_like(labels)
+        confidence = np.zeros(labels.shape, np.float32)
+        for number, members in enumerate(_GROUPS, 1):
+            is_member = np.isin(labels, members)
+            groups[is_member] = number
+            confidence[is_member] = sum(probabilities[label][is_member] for label in members)
+        ids, _ = split_into_parts(groups)
+
+        is_object = ids > 0
+        votes = np.zeros((ids.max(), len(CLASSES)), np.int64)
+        np.add.at(votes, (ids[is_object] - 1, labels[is_object]), 1)
+        areas = votes.sum(axis=1)
+        classes = votes.argmax(axis=1)
+        scores = np.bincount(ids[is_object] - 1, confidence[is_object]) / areas
+        is_reliable = (areas >= MIN_AREA_FRAC * ids.size) & (scores >= self._min_score)
+        names = tuple(CLASSES[label].name for label in classes)
+        found = Instances(resize_mask(ids, image.shape), names, scores)
+        found = found.select(is_reliable & np.isin(classes, self._wanted))
+        return without_own_vehicle(found, fixed)
+
+    def finish(self) -> None:
+        """Report nothing, because the classes are among the outputs."""
+
+
+def _parse_class(name: str) -> int:
+    label = int(name) if name.isdecimal() else common_class(name)
+    if label not in THINGS:
+        raise ValueError(
+            f"{option('object_classes')} {name}: the decoder has no such objects; choose from "
+            f"{', '.join(CLASSES[thing].name for thing in THINGS)}"
+        )
+    return label
+
+
+def names_decoder(objects: str, *networks: FlowNetwork) -> bool:
+    """Return whether a value of `--objects` means the decoder. Without one, it may name a folder."""
+    return objects == "decoder" and (any(map(has_decoder, networks)) or not Path(objects).exists())
+
+
+def open_network_objects(
+    network: FlowNetwork,
+    settings: Settings,
+    objects: str,
+    frames: InputFrames | None,
+    options: ObjectOptions,
+    in_drive: bool = False,
+) -> ObjectSource:
+    """Open "decoder", or any source of `open_objects` on the network's device."""
+    if names_decoder(objects, network):
+        return DecoderSource(network, settings, options)
+    return open_objects(objects, frames, options, reference_tensor(network).device, in_drive)

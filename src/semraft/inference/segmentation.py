@@ -1,0 +1,100 @@
+"""Segment single frames with a network's decoder, at the scale that the decoder was trained on."""
+
+import cv2
+import numpy as np
+import torch
+from jaxtyping import Float32
+from torch.nn import functional as F
+
+from semraft.geometry.sizes import interpolate, reduced_size, shrink
+from semraft.inference.network import network_turn, padding_of
+from semraft.inference.settings import Settings, working_size
+from semraft.kernels.conv2d import autocast
+from semraft.models.custom import unwrap_module
+from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.models.raft import RAFT
+from semraft.notices import option
+from semraft.ops.classes import CLASSES
+from semraft.sample import IGNORE_LABEL, Image, Labels
+from semraft.scene.bars import find_picture
+
+ClassScores = Float32[np.ndarray, "_ _ _"]
+"""One map (h, w) per class, and a last one for black bars. The maps span the frame at any resolution."""
+
+MAX_HEIGHT_RATIO = 1.25
+"""Frames that are taller than the decoder's training frames by more than this factor are reduced."""
+_IDS = (*(entry.id for entry in CLASSES), IGNORE_LABEL)
+
+
+def has_decoder(network: FlowNetwork) -> bool:
+    """Return whether a network can segment a single frame."""
+    return getattr(network, "decoder", None) is not None
+
+
+def has_occlusion_head(network: FlowNetwork) -> bool:
+    """Return whether a network has one of the built-in occlusion heads."""
+    return getattr(network, "occlusion_head", None) is not None
+
+
+def require_decoder(network: FlowNetwork, purpose: str) -> None:
+    """Raise a ValueError that starts with `purpose` if a network has no decoder."""
+    if not has_decoder(network):
+        raise ValueError(
+            f"{purpose} needs a segmentation decoder, which {network.source or 'the network'} does not have: "
+            f"train one with {option('model.heads', 'segmentation')}, or use `semraft label` instead"
+        )
+
+
+def decoder_size(network: FlowNetwork, size: tuple[int, ...], settings: Settings) -> tuple[int, ...]:
+    """Return the height and width at which frames of this size are segmented."""
+    height, width = working_size(size, settings)
+    training_height = getattr(network.decoder, "training_height", 0)
+    if training_height and height > MAX_HEIGHT_RATIO * training_height:
+        return reduced_size((height, width), training_height**2 * width / height)
+    return height, width
+
+
+def is_segmented_unchanged(network: FlowNetwork, image: Image, settings: Settings) -> bool:
+    """Return whether the decoder gets a frame as it is, neither reduced nor cropped."""
+    picture = image[find_picture(image, image)]
+    return decoder_size(network, image.shape, settings) == image.shape[:2] == picture.shape[:2]
+
+
+@torch.inference_mode()
+def class_probabilities(network: FlowNetwork, image: Image, settings: Settings) -> ClassScores:
+    """Run the decoder on one frame. Black bars are cropped, because they would shift its normalization."""
+    model = unwrap_module(network)
+    assert isinstance(model, RAFT)
+    parameter = reference_tensor(model)
+    small = shrink(image, decoder_size(model, image.shape, settings))
+    rows, columns = find_picture(small, small)
+    picture = torch.from_numpy(np.array(small[rows, columns], order="C"))
+    height, width = picture.shape[:2]
+    left, _, top, _ = padding = padding_of(height, width)
+    with network_turn(network), evaluation_mode(model), autocast(parameter.device, settings.precision):
+        images = picture.permute(2, 0, 1)[None].to(parameter.device).to(parameter.dtype)
+        logits = model.segment(F.pad(images, padding, mode="replicate"))
+        found = logits[0, :, top : top + height, left : left + width].float().softmax(dim=0).cpu()
+    probabilities = np.zeros((len(_IDS), *small.shape[:2]), np.float32)
+    probabilities[:-1, rows, columns] = found.numpy()
+    probabilities[-1] = 1
+    probabilities[-1, rows, columns] = 0
+    return probabilities
+
+
+def to_labels(scores: ClassScores, size: tuple[int, ...]) -> Labels:
+    """Return the best class of each pixel of a frame. Interpolating the scores keeps the outlines smooth."""
+    labels = np.full(size[:2], IGNORE_LABEL, np.uint8)
+    best = np.zeros(size[:2], np.float32)
+    highest = scores.max(axis=0)
+    for label, score in zip(_IDS, scores, strict=True):
+        if (score == highest).any():
+            enlarged = interpolate(score, size)
+            np.copyto(labels, label, where=enlarged > best)
+            cv2.max(best, enlarged, best)
+    return labels
+
+
+def segment_frame(network: FlowNetwork, image: Image, settings: Settings) -> Labels:
+    """Return the classes of one frame."""
+    return to_labels(class_probabilities(network, image, settings), image.shape)

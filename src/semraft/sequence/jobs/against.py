@@ -1,0 +1,56 @@
+"""The second network of `predict --against`, which predicts the same pairs for a comparison."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft import shipped
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork
+from semraft.notices import option, warn
+from semraft.sequence.jobs.identity import digest, identify_network
+from semraft.sequence.jobs.job_options import JobOptions
+
+
+class Against(NamedTuple):
+    """A second network, and how it is run and shown."""
+
+    network: FlowNetwork
+    fingerprint: str
+    """A digest of its weights and of the user's code in it."""
+    captions: tuple[str, str]
+    """The names of the first and the second network in the images."""
+
+
+def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> Against:
+    """Describe the second network, and warn if the two flows will differ by more than their weights.
+
+    Each network keeps its stored settings, so each flow is the one that its weights give without `--against`.
+    """
+    first, second = (_stored_settings(options.resolve_flow(one)) for one in (network, other))
+    differing = [name for name in first if first[name] != second[name]]
+    if differing:
+        values = ", ".join(f"{option(name)} {first[name]} against {second[name]}" for name in differing)
+        warn(f"the two weights store different settings ({values}): pass these options to use the same ones")
+    names = name_networks(network.source, other.source)
+    captions = [
+        f"{name} (finish {settings['finish']})" if "finish" in differing else name
+        for name, settings in zip(names, (first, second), strict=True)
+    ]
+    identity = identify_network(other)
+    fingerprint = digest(identity.weights, identity.own_code, second)
+    return Against(other, fingerprint, (f"A: {captions[0]}", f"B: {captions[1]}"))
+
+
+def _stored_settings(settings: Settings) -> dict[str, object]:
+    return {name: getattr(settings, name) for name in ("finish", "start", "num_updates", "precision")}
+
+
+def name_networks(*sources: str) -> list[str]:
+    """Return the shortest ends of the paths of weights that distinguish them."""
+    names = ["included weights" if source == shipped.DEFAULT else source or "network" for source in sources]
+    paths = [[part for part in Path(name).parts if part != "checkpoints"] for name in names]
+    for length in range(1, max(map(len, paths)) + 1):
+        ends = [str(Path(*parts[-length:])) for parts in paths]
+        if len(set(ends)) == len(set(names)):
+            return ends
+    return names

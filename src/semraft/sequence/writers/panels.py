@@ -1,0 +1,98 @@
+"""The panels that the sheets and the overlay share: classes, masks, the difference of flows, and legends."""
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.data.labels.taxonomy import PALETTE
+from semraft.geometry.derived import to_gray
+from semraft.ops.classes import CLASSES, Color
+from semraft.sample import Flow, Image, Labels, Mask
+
+CLASS_FRAC = 0.65
+"""The opacity of the classes' colors over the gray frame."""
+OCCLUDED_COLOR = (255, 0, 255)
+FONT = cv2.FONT_HERSHEY_SIMPLEX
+LINE_PX = 24
+"""The height of a line of text at `FONT_SCALE`."""
+FONT_SCALE = 0.5
+MIN_FONT_SCALE = 0.3
+
+
+class Comparison(NamedTuple):
+    """The flow of a second network for a pair."""
+
+    flow: Flow
+    difference_px: np.ndarray
+    """The distance (H, W) between the two flows."""
+    captions: tuple[str, str]
+    """The names of the first and the second network."""
+
+    def describe(self, largest_px: float) -> str:
+        """Return the title for the result of `draw_difference`."""
+        return f"difference, yellow = {largest_px:.1f} px; mean {self.difference_px.mean():.2f} px"
+
+
+def tint(image: Image, mask: Mask, color: Color) -> Image:
+    """Return a copy of an image with a color over the pixels of a mask."""
+    tinted = image.copy()
+    tinted[mask] = tinted[mask] // 3 + np.array(color, np.uint8) // 3 * 2
+    return tinted
+
+
+def draw_classes(image: Image, labels: Labels) -> Image:
+    """Draw the colors of the classes over the gray frame."""
+    colors = cv2.LUT(cv2.cvtColor(labels, cv2.COLOR_GRAY2RGB), PALETTE[None])
+    gray = cv2.cvtColor(to_gray(image), cv2.COLOR_GRAY2RGB)
+    return np.asarray(cv2.addWeighted(colors, CLASS_FRAC, gray, 1 - CLASS_FRAC, 0))
+
+
+def draw_class_legend(labels: Collection[int], width: int, line_px: int = LINE_PX) -> np.ndarray:
+    """Draw the colors and names of some classes on white, in as many lines as this width requires."""
+    scale = FONT_SCALE * line_px / LINE_PX
+    gap = line_px // 4
+    lines = [np.full((line_px, width, 3), 255, np.uint8)]
+    left = gap
+    for entry in (entry for entry in CLASSES if entry.id in labels):
+        name = entry.name.replace("_", " ")
+        extent = line_px + cv2.getTextSize(name, FONT, scale, 1)[0][0]
+        if left > gap and left + extent > width:
+            lines.append(np.full_like(lines[0], 255))
+            left = gap
+        # This is the class's color over a middle gray, as in the panel.
+        color = CLASS_FRAC * np.array(entry.color) + (1 - CLASS_FRAC) * 128
+        lines[-1][gap // 2 : -(gap // 2), left : left + line_px - gap] = color
+        cv2.putText(
+            lines[-1], name, (left + line_px, line_px - gap - 1), FONT, scale, (0, 0, 0), 1, cv2.LINE_AA
+        )
+        left += extent + 2 * gap
+    return np.vstack(lines)
+
+
+def draw_difference(difference_px: np.ndarray, largest_px: float) -> Image:
+    """Draw a distance from black at zero to yellow at `largest_px`, with a color bar in the corner."""
+    fractions = np.nan_to_num(difference_px / largest_px, nan=1.0).clip(0, 1)
+    height, width = fractions.shape
+    bar = fractions[-max(height // 30, 1) :, -max(width // 6, 1) :]
+    bar[:] = np.linspace(0, 1, bar.shape[1])
+    colors = cv2.applyColorMap(cv2.convertScaleAbs(fractions, alpha=255), cv2.COLORMAP_INFERNO)
+    return np.asarray(cv2.cvtColor(colors, cv2.COLOR_BGR2RGB))
+
+
+def draw_title(text: str, width: int, line_px: int = LINE_PX) -> np.ndarray:
+    """Draw one line of text on white, in a smaller font if it would not fit."""
+    text = text.encode("ascii", "replace").decode()  # OpenCV's font may have no other letters.
+    gap = line_px // 4
+    scale = FONT_SCALE * line_px / LINE_PX
+    while scale > MIN_FONT_SCALE and cv2.getTextSize(text, FONT, scale, 1)[0][0] > width - 2 * gap:
+        scale *= 0.95
+    bar = np.full((line_px, width, 3), 255, np.uint8)
+    cv2.putText(bar, text, (gap, line_px - gap - 1), FONT, scale, (0, 0, 0), 1, cv2.LINE_AA)
+    return bar
+
+
+def arrange(panels: Sequence[np.ndarray], columns: int) -> np.ndarray:
+    """Join panels of one size row by row."""
+    return np.vstack([np.hstack(panels[at : at + columns]) for at in range(0, len(panels), columns)])
