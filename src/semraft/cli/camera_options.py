@@ -17,8 +17,8 @@ CameraFile = Annotated[
     Path | None,
     arg(
         metavar="FILE",
-        help="A camera file: the result of `semraft calibrate`, ROS's camera_info YAML or OpenCV's YAML. "
-        "It is scaled to the frames.",
+        help="A camera file: the result of `semraft calibrate`, or a calibration by ROS, OpenCV or Kalibr. "
+        "It is scaled to the frames, which must not be rectified.",
     ),
 ]
 Fisheye = Annotated[

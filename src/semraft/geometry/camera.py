@@ -32,6 +32,8 @@ ASSUMED_FOCAL_LENGTH = Certainty("assumed", 0.3)
 ASSUMED_DISTORTION = Certainty("assumed", 0.15)
 ASSUMED_HEIGHT = Certainty("assumed", 0.15)
 """Two standard deviations span the windshields of sports cars and of vans."""
+WEAK_STD = 0.08
+"""A focal length or a height with a larger relative standard deviation is only weakly measured."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -127,7 +129,7 @@ class Camera:
         scale = (
             f"uncertain by {self.scale_std:.0%} because of the camera"
             if self.scale_std
-            else "no doubt from the camera"
+            else "the camera adds no uncertainty, because its lens and height are stated"
         )
         if self.measured_scale_std is not None:
             scale = f"scaled to a known speed, within {self.scale_std:.0%}"
@@ -139,5 +141,12 @@ class Camera:
         ]
 
 
+def describe_source(certainty: Certainty) -> str:
+    """Return "stated", "measured", "weakly measured" or "assumed" for a focal length or a height."""
+    is_weak = certainty.source == "measured" and certainty.std > WEAK_STD
+    return "weakly measured" if is_weak else certainty.source
+
+
 def _describe(certainty: Certainty) -> str:
-    return f"{certainty.source}, +-{certainty.std:.0%}" if certainty.std else certainty.source
+    source = describe_source(certainty)
+    return f"{source}, +-{certainty.std:.0%}" if certainty.std else source

@@ -8,6 +8,7 @@ import numpy as np
 from semraft.geometry.camera import ASSUMED_DISTORTION, ASSUMED_FOCAL_LENGTH, Camera
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG, centered_intrinsics
 from semraft.geometry.sizes import scaling
+from semraft.notices import warn
 from semraft.sample import Image
 from semraft.scene.bars import find_picture
 
@@ -16,7 +17,7 @@ PHONE_DEG = 68.0
 FISHEYE_DEG = 120.0
 """The field of view that is assumed for a fisheye."""
 ASPECT_TOLERANCE = 0.02
-MAX_OFF_CENTER_FRAC = 0.2
+MAX_OFF_CENTER_FRAC = 0.12
 """A principal point that is farther from the center, in widths, is probably meant for another size."""
 MIN_SIZE_RATIO = 1.15
 """So is a principal point whose two coordinates differ from the center's by the same factor, above this."""
@@ -83,7 +84,18 @@ def scale_camera(camera: Camera, shape: FrameShape) -> Camera | None:
     return None
 
 
-def suits_size(camera: Camera) -> bool:
+def check_principal_point(camera: Camera, name: str, remedy: str) -> None:
+    """Warn if a camera's matrix seems to be for another size. `name` is the option or file that states it."""
+    if camera.size is not None and not _suits_size(camera):
+        x, y = camera.intrinsics[:2, 2]
+        warn(
+            f"{name} has its principal point at ({x:g}, {y:g}), far from the center of frames of "
+            f"{camera.size[1]}x{camera.size[0]} pixels (width x height). Unless they were cropped on one "
+            f"side, speeds and distances will be wrong: {remedy}"
+        )
+
+
+def _suits_size(camera: Camera) -> bool:
     """Return whether the principal point is where a camera of this frame size has it."""
     assert camera.size is not None
     x, y = (camera.intrinsics[:2, 2] + 0.5) / camera.size[::-1]

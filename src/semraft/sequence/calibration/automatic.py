@@ -11,7 +11,7 @@ from semraft.objects import ObjectSource
 from semraft.sequence.calibration.footage import Footage
 from semraft.sequence.calibration.lens import Effort, measure_lens
 from semraft.sequence.calibration.scale import measure_cars
-from semraft.sequence.calibration.stated import state_camera
+from semraft.sequence.calibration.stated import describe_stated, state_camera
 from semraft.sequence.jobs.clips import Clip
 from semraft.sequence.options import StreamOptions
 
@@ -49,6 +49,8 @@ def find_camera(
     shape = FrameShape.of(first.image1, float(clip.pixel_aspect(first.image1.shape[:2])))
     camera = state_camera(options, shape, first.source if isinstance(first.source, Path) else None)
     sequence = clip.sequence_of(first)
+    if options.camera is not None and sequence == clip.sequences[0]:
+        inform(f"camera of {clip.name}: {describe_stated(options.camera, camera)}")
     if not is_calibrated(camera, sequence, options, is_drive):
         return camera
 

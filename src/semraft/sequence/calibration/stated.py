@@ -8,11 +8,11 @@ from semraft.drive.calibration.frames import (
     as_fisheye,
     assume_camera,
     camera_with_angle,
+    check_principal_point,
     scale_camera,
-    suits_size,
 )
 from semraft.drive.calibration.kitti import find_kitti_camera
-from semraft.geometry.camera import STATED, Camera
+from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_source
 from semraft.notices import inform, option, warn
 from semraft.sequence.options import StreamOptions
 
@@ -33,7 +33,7 @@ def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = 
         camera = _from_file(options.camera, shape)
     elif options.intrinsics is not None:
         camera = Camera(size=shape.size, intrinsics=options.intrinsics)
-        _check_size(camera, option("intrinsics"), "scale the values to this size")
+        check_principal_point(camera, option("intrinsics"), "scale the values to this size")
         if options.fisheye:
             camera = as_fisheye(camera)
     elif options.field_of_view is not None:
@@ -60,17 +60,8 @@ def _from_file(stated: Camera, shape: FrameShape) -> Camera:
             "video mode, or measure one with `semraft calibrate`"
         )
     if stated.size is None:
-        _check_size(camera, option("camera"), "add image_width and image_height to the file")
+        check_principal_point(camera, option("camera"), "add image_width and image_height to the file")
     return camera
-
-
-def _check_size(camera: Camera, name: str, remedy: str) -> None:
-    if camera.size is not None and not suits_size(camera):
-        x, y = camera.intrinsics[:2, 2]
-        warn(
-            f"{name} has its principal point at ({x:g}, {y:g}), far from the center of frames of "
-            f"{camera.size[1]}x{camera.size[0]} pixels (width x height): {remedy}"
-        )
 
 
 def _from_kitti(file: Path | None, shape: FrameShape) -> Camera | None:
@@ -99,6 +90,39 @@ def _with_height(camera: Camera, height_m: float) -> Camera:
         height_m=height_m,
         height_certainty=STATED,
         measured_scale_std=scale_std,
+    )
+
+
+def describe_stated(stated: Camera, scaled: Camera) -> str:
+    """Describe the camera of a file, as it is used after scaling it to the frames."""
+    assert scaled.size is not None
+    size = f"{scaled.size[1]}x{scaled.size[0]} pixels"
+    if stated.size is None:
+        size += " (the file states no size)"
+    elif stated.size != scaled.size:
+        size += f" (scaled from {stated.size[1]}x{stated.size[0]})"
+    focal, distortion, height, _ = scaled.describe()
+    x, y = scaled.intrinsics[:2, 2]
+    if not scaled.is_pinhole:
+        coefficients = " ".join(f"{value:.3g}" for value in scaled.distortion)
+        distortion += f" with the coefficients {coefficients}, so the frames must be raw, not rectified"
+    return f"{size}; {focal}; principal point: ({x:.1f}, {y:.1f}); {distortion}; {height}"
+
+
+def describe_uncertain_scale(camera: Camera) -> str:
+    """Return the warning for a drive's page if the lens or the height is assumed or weakly measured."""
+    values = {"lens": camera.focal_certainty, "camera's height": camera.height_certainty}
+    reasons = [
+        f"the {name} is {describe_source(certainty)}"
+        for name, certainty in values.items()
+        if certainty.source == "assumed" or certainty.std > WEAK_STD
+    ]
+    if not reasons or camera.measured_scale_std is not None:
+        return ""
+    return (
+        f"All speeds and distances may be far too low or too high, because {' and '.join(reasons)}. One "
+        "speedometer reading corrects them: run `semraft calibrate VIDEO --known-speed SECONDS KM_H`, and "
+        "pass the resulting file to `semraft predict` with `--camera`."
     )
 
 

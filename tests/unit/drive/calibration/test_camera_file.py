@@ -79,7 +79,7 @@ def test_the_files_of_ros_and_opencv_give_the_same_camera(tmp_path, text, encodi
         ("image_width: 640", "image_width: 0", "size"),
         ("camera_name: front", "camera_height_m: 135", "camera_height_m"),
         ("  rows: 3", "\trows: 3", "line 5"),
-        (ROS, "PK\x03\x04\0\0\0", "not text. A camera"),
+        (ROS, "\x03\x04\0\0\0", "not text. A camera"),
         (ROS, "- 1", "camera_matrix is missing"),
     ],
 )
@@ -117,6 +117,17 @@ def test_a_stated_height_keeps_the_scale_of_a_known_speed():
     assert 2.0 * higher.intrinsics[0, 0] == pytest.approx(camera.height_m * camera.intrinsics[0, 0])
 
 
+@pytest.mark.parametrize(
+    ("stated", "factors"),
+    [({"camera_height": 1.4}, (1.5, 1)), ({"field_of_view": 70}, (1, 1.5)), ({}, (1.5**0.8, 1.5**0.2))],
+)
+def test_a_known_speed_corrects_the_lens_and_the_height_by_their_variances(stated, factors):
+    before = camera_for((360, 640), **stated)
+    after = with_known_scale(before, 1.5, 0.04)
+    found = after.intrinsics[0, 0] / before.intrinsics[0, 0], after.height_m / before.height_m
+    assert found == pytest.approx(factors)
+
+
 def test_a_camera_is_scaled_to_the_frames_their_pixels_and_their_bars():
     camera = Camera(size=(360, 640), intrinsics=K)
     for (size, picture, aspect), expected in {
@@ -146,7 +157,7 @@ def test_an_angle_spans_the_picture_and_the_assumed_one_its_longer_side():
     ("options", "named"),
     [({"field_of_view": 120}, "fisheye"), ({"intrinsics": (300, 300, 213, 118)}, "scale the values")],
 )
-def test_a_doubtful_lens_gets_a_notice(options, named):
+def test_an_implausible_lens_gets_a_notice(options, named):
     with pytest.warns(SemraftWarning, match=named):
         camera_for((360, 640), **options)
 

@@ -1,0 +1,162 @@
+"""Find a camera's entries under the names that calibration tools use, and list those that are not read."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+
+SPELLINGS = {
+    "camera_matrix": r"cam(era)?(matrix|mat|mtx)|k|intrinsics?(matrix)?|cameraintrinsics?|mtx",
+    "distortion_coefficients": r"d|dist(ortion)?(coeff?(icient)?s?|params|parameters)?",
+    "distortion_model": r"dist(ortion)?(model|type)",
+    "camera_model": r"(camera|lens)?model(type)?|(camera|lens)type",
+    "fisheye_model": r"(is|use)?fisheye(model)?",
+    "image_width": r"(image|img|frame)?width",
+    "image_height": r"(image|img|frame)?height",
+    "image_size": r"(image|img|frame)size|(camera|image)?resolution|dim",
+    "projection_matrix": r"p|projection(matrix)?|newcamera(matrix|mtx)",
+    "roi": r"roi",
+    "binning_x": r"binningx",
+    "binning_y": r"binningy",
+    "camera_height_m": r"cameraheightm",
+    "semraft": r"semraft",
+}
+"""The keys of each entry, in lowercase and without punctuation."""
+MAX_NESTING = 4
+
+_LIKE_DISTORTION = re.compile(r"dist(?!ance)|coef|radial|tangential|fisheye|^(camera)?([kpd]\d|d|kc|xi)$")
+_LIKE_MATRIX = re.compile(
+    r"matrix|mtx|(?<!for)mat$|intrinsic|focal|principal|projection|^([fc][xy]|[kp]|m\d)$"
+)
+_LIKE_SIZE = re.compile(
+    r"size|resolution|width|height|shape|dim|crop|binning|^roi|roi$|^([wh]|res|rows|cols)$"
+)
+_UNRELATED = re.compile(
+    r"board|square|pattern|marker|grid|extrinsic|rotation|translation|rectification|std(dev)?$|err|^header$"
+)
+"""Matches the keys for the calibration target, the camera's pose and the residuals, which are not needed."""
+
+
+class Entries(NamedTuple):
+    """The content of a camera file."""
+
+    values: dict[str, Any]
+    """The entries by their names in `SPELLINGS`."""
+    unread: list[str]
+    """The other keys that look like a distortion, a matrix or a size."""
+
+
+def find_entries(document: Mapping[str, Any]) -> Entries:
+    """Sort the keys of a parsed file, or raise a ValueError if it describes several cameras."""
+    values: dict[str, Any] = {}
+    others = {}
+    # ROS's own spelling takes precedence, and otherwise the longer and more specific one.
+    items = sorted(_unwrap_camera(document), key=lambda item: (item[0] not in SPELLINGS, -len(item[0])))
+    for key, value in items:
+        name = _standard_name(key, value)
+        if name is None or not _is_equal(values.setdefault(name, value), value):
+            others[key] = value
+    if "image_size" in values and {"image_width", "image_height"} <= values.keys():
+        size = values.pop("image_size")
+        if not _is_equal(size, [values["image_width"], values["image_height"]]):
+            others |= {key: value for key, value in items if value is size}
+    return Entries(values, sorted(_list_unread(others, "distortion_coefficients" in values)))
+
+
+def read_numbers(entries: Mapping[str, Any], name: str, *counts: int) -> np.ndarray:
+    """Read a number, a list or a matrix with `data`, which has one of `counts` values if any are given."""
+    if name not in entries:
+        raise ValueError(f"{name} is missing")
+    values = _to_numbers(entries[name])
+    if values is None:
+        raise ValueError(f"{name} holds something that is not a number")
+    if not np.isfinite(values).all():
+        raise ValueError(f"{name} holds a number that is not finite")
+    if counts and len(values) not in counts:
+        raise ValueError(f"{name} has {len(values)} numbers, but needs {' or '.join(map(str, counts))}")
+    return values
+
+
+def normalize_name(name: object) -> str:
+    """Convert a key or the name of a model to lowercase letters and digits."""
+    return re.sub("[^a-z0-9]", "", str(name).lower())
+
+
+def _to_numbers(value: Any) -> np.ndarray | None:
+    try:
+        return np.array(value.get("data", "") if isinstance(value, dict) else value, np.float64).ravel()
+    except (ValueError, TypeError):
+        return None
+
+
+def _count_numbers(value: Any) -> int:
+    numbers = _to_numbers(value)
+    return 0 if numbers is None else len(numbers)
+
+
+def _is_equal(first: Any, second: Any) -> bool:
+    first_numbers, second_numbers = _to_numbers(first), _to_numbers(second)
+    if first == second or first_numbers is None or second_numbers is None:
+        return bool(first == second)
+    return np.array_equal(first_numbers, second_numbers)
+
+
+def _is_section(value: Any) -> bool:
+    return isinstance(value, dict) and "data" not in value
+
+
+def _standard_name(key: str, value: Any) -> str | None:
+    """Return the name of an entry, unless its value shows that the key has another meaning in this file."""
+    name = next((name for name, keys in SPELLINGS.items() if re.fullmatch(keys, normalize_name(key))), None)
+    match name:
+        case "camera_matrix" | "distortion_coefficients":
+            is_usable = key == name or (isinstance(value, list | dict) and not _is_section(value))
+        case "image_size":
+            is_usable = _count_numbers(value) == 2
+        case "projection_matrix":
+            is_usable = _count_numbers(value) in (9, 12)
+        case "roi":  # OpenCV's scripts store a list under this key: the valid part of an undistorted image.
+            is_usable = isinstance(value, dict) and "x_offset" in value
+        case "camera_model" | "fisheye_model":
+            is_usable = not isinstance(value, dict)
+        case _:
+            is_usable = True
+    return name if is_usable else None
+
+
+def _find_cameras(section: Mapping[str, Any], parents: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
+    """Yield the keys that lead to each section with a camera matrix."""
+    if any(_standard_name(key, value) == "camera_matrix" for key, value in section.items()):
+        yield parents
+    elif len(parents) < MAX_NESTING:
+        for key, value in section.items():
+            if _is_section(value):
+                yield from _find_cameras(value, (*parents, key))
+
+
+def _unwrap_camera(document: Mapping[str, Any]) -> list[tuple[str, Any]]:
+    """Return the entries of the camera's section, such as Kalibr's `cam0`, and then those around it."""
+    cameras = list(_find_cameras(document))
+    if len(cameras) > 1:
+        names = ", ".join(".".join(keys) for keys in cameras)
+        raise ValueError(f"the file describes several cameras ({names}): pass a copy with only one of them")
+    outer: list[tuple[str, Any]] = []
+    for parent in cameras[0] if cameras else ():
+        outer += [(key, value) for key, value in document.items() if key != parent]
+        document = document[parent]
+    return [*document.items(), *outer]
+
+
+def _list_unread(others: Mapping[str, Any], has_distortion: bool, depth: int = 0) -> Iterator[str]:
+    for key, value in others.items():
+        name = normalize_name(key.partition(" (")[0])
+        if _UNRELATED.search(name):
+            continue
+        may_be_distortion = not has_distortion and _count_numbers(value) in (4, 5, 8, 14)
+        if may_be_distortion or any(
+            like.search(name) for like in (_LIKE_DISTORTION, _LIKE_MATRIX, _LIKE_SIZE)
+        ):
+            yield key
+        elif _is_section(value) and depth < MAX_NESTING:
+            yield from (f"{key}.{inner}" for inner in _list_unread(value, has_distortion, depth + 1))

@@ -1,0 +1,134 @@
+"""Parse a camera file in YAML, JSON, OpenCV's XML or ROS's INI into nested dicts, lists and strings."""
+
+import json
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+from xml.etree import ElementTree
+
+import yaml
+
+from semraft.storage.spreadsheet import decode_text
+
+MAX_BYTES = 10_000_000
+BINARY_FORMATS = {
+    rb"PK\x03\x04": "a ZIP archive or NumPy's .npz",
+    rb"\x93NUMPY": "NumPy's .npy",
+    rb"\x80[\x02-\x05]": "a Python pickle",
+    rb"MATLAB \d": "MATLAB's .mat",
+    rb"\x89HDF": "HDF5",
+    rb"\x1f\x8b": "a gzip archive",
+    rb"#ROSBAG|\x89MCAP": "a ROS bag",
+}
+"""Unsupported formats, by their first bytes."""
+TEXT_FORMATS = {
+    r"^(P_rect_0\d|P[0-3]): +\d": "KITTI's calibration text",
+    r"^\d+ (SIMPLE_|FULL_)?(PINHOLE|RADIAL|OPENCV)\w* \d|^# Camera list": "COLMAP's cameras.txt",
+    r"^Camera1?\.fx *:": "ORB-SLAM's settings file",
+    r"^projection_parameters *:": "CamOdoCal's YAML",
+    r"^\[.+\]\s+[\w.]+ *=": "TOML or INI with `key = value` lines",
+}
+"""Unsupported formats, by a typical line."""
+
+
+def read_text(path: Path) -> str:
+    """Read a camera file in any common encoding, or raise a ValueError that names its binary format."""
+    if path.stat().st_size > MAX_BYTES:
+        raise ValueError("the file is too large")
+    content = path.read_bytes()
+    for pattern, name in BINARY_FORMATS.items():
+        if re.match(pattern, content):
+            raise _unsupported(name)
+    try:
+        return decode_text(content)[0]
+    except ValueError:
+        raise ValueError("the file is not text") from None
+
+
+def reject_unsupported_format(text: str) -> None:
+    """Raise a ValueError that names the format of a text, if it is one of `TEXT_FORMATS`."""
+    for pattern, name in TEXT_FORMATS.items():
+        if re.search(pattern, text, re.MULTILINE):
+            raise _unsupported(name)
+
+
+def _unsupported(name: str) -> ValueError:
+    return ValueError(f"the format is {name}, which is not supported")
+
+
+def parse_document(text: str) -> dict[str, Any]:
+    """Parse a text in the format that its content indicates."""
+    try:
+        if text.lstrip().startswith("<"):
+            document = _parse_xml(text)
+        elif re.search(r"(?m)^\s*camera matrix\s*$", text):
+            document = _parse_ini(text)
+        else:
+            document = _parse_yaml(text)
+    except RecursionError:
+        raise ValueError("the entries are nested too deeply") from None
+    return document if isinstance(document, dict) else {}
+
+
+def _to_dict(items: Iterable[tuple[str, Any]]) -> dict[str, Any]:
+    """Use the last value of a repeated key, and keep the earlier one so that it can be reported."""
+    entries: dict[str, Any] = {}
+    for key, value in items:
+        if entries.get(key, value) != value:
+            entries[f"{key} (its earlier value)"] = entries[key]
+        entries[key] = value
+    return entries
+
+
+class _Loader(yaml.BaseLoader):
+    """Reads all values as text, and thereby ignores OpenCV's tags."""
+
+    def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
+        return _to_dict((str(key.value), self.construct_object(value, deep)) for key, value in node.value)
+
+
+def _parse_yaml(text: str) -> Any:
+    with suppress(json.JSONDecodeError):  # JSON may be indented with tabs, which YAML forbids.
+        return json.loads(text, object_pairs_hook=_to_dict, parse_float=str, parse_int=str)
+    text = re.sub(r"\A\s*%YAML.*", "", text)  # OpenCV's directive is not valid YAML.
+    try:
+        return next(yaml.load_all(text, _Loader), None)
+    except yaml.YAMLError as error:
+        reject_unsupported_format(text)
+        mark = getattr(error, "problem_mark", None)
+        raise ValueError("the text is not YAML" + (f" at line {mark.line + 1}" if mark else "")) from None
+
+
+def _parse_xml(text: str) -> Any:
+    try:
+        root = ElementTree.fromstring(text.lstrip())
+    except ElementTree.ParseError as error:
+        raise ValueError(f"the XML is malformed at line {error.position[0]}") from None
+    if root.tag != "opencv_storage":
+        raise _unsupported(f"XML with the root <{root.tag}>")
+    return _convert_element(root)
+
+
+def _convert_element(element: ElementTree.Element) -> Any:
+    if len(element):
+        return _to_dict((child.tag, _convert_element(child)) for child in element)
+    words = (element.text or "").replace('"', "").split()
+    return words[0] if len(words) == 1 else words
+
+
+def _parse_ini(text: str) -> dict[str, Any]:
+    """Parse ROS's INI, in which each name is followed by lines of numbers. Each camera has a section."""
+    document: dict[str, Any] = {}
+    section = document
+    numbers: list[str] = []
+    for line in filter(None, (line.partition("#")[0].strip() for line in text.splitlines())):
+        if line.startswith("["):
+            section = document if line == "[image]" else document.setdefault(line, {})
+        elif line[0].isalpha():
+            name, *numbers = re.split(r"\s*[:=]\s*", line)
+            section[name] = numbers
+        else:
+            numbers.extend(line.split())
+    return document
