@@ -26,9 +26,9 @@ CAUSES = {
     "cut": "the video has a cut",
     "not rigid": "the scene is not rigid",
     "no texture": "the frames have too little texture",
-    "unknown": "the camera's motion cannot be told",
+    "unknown": "the camera's motion cannot be determined",
     "no road": "no road is found",
-    "no scale": "the road does not show the distance",
+    "no scale": "the road's motion cannot be measured",
     "mounting": "the camera is not mounted as expected",
     "missing": "frames are missing",
 }
@@ -37,7 +37,7 @@ CAUSES = {
 
 @dataclass(frozen=True)
 class Encounter:
-    """An object at its least distance."""
+    """An object at its smallest distance."""
 
     row: int
     """The index of the pair's row."""
@@ -47,6 +47,7 @@ class Encounter:
     class_name: str
     distance_m: float
     time_to_collision_s: float | None
+    """None unless the object is on a collision course."""
     is_moving: bool
     picture: bytes
     """A small JPEG file of the frame with the object's box."""

@@ -29,7 +29,7 @@ _CAUSE = {name: index for index, name in enumerate(CAUSES)}
 
 
 class Stretch(NamedTuple):
-    """A time without a speed."""
+    """An interval without a speed estimate."""
 
     start: float
     stop: float
@@ -44,14 +44,16 @@ def write_drive_page(
     camera: Sequence[str],
     notes: Sequence[str] = (),
     objects: str = "",
+    scale_warning: str = "",
 ) -> None:
     """Write the page of a drive atomically.
 
     Args:
         rows: At least one row of the type `ROW`.
         camera: The lines that describe the camera.
-        notes: What else the reader should know about the input.
+        notes: Further warnings about the input.
         objects: The description of the labels, if there are any.
+        scale_warning: Why the speeds and distances are unreliable, if they are. Backticks enclose commands.
     """
     is_timed = bool(rows["is_timed"].all())
     times = _continuous_times(rows)
@@ -74,13 +76,14 @@ def write_drive_page(
         "unlisted": len(stretches) - len(longest),
         "camera": [printable(line) for line in camera],
         "notes": [printable(line) for line in notes],
+        "scale_warning": scale_warning,
         "objects": printable(objects),
     }
     write_html(path, "drive.html.jinja", values, ["drive.css"])
 
 
 def _continuous_times(rows: np.ndarray) -> Float64[np.ndarray, " pairs"]:
-    """Return the start of each pair, with a clock that goes on where a folder's next sequence restarts it."""
+    """Return the start of each pair, on a clock that continues across the sequences of a folder."""
     times = rows["time"].astype(np.float64)
     ends = times + rows["duration"]
     restarts = np.where(times[1:] <= times[:-1], ends[:-1] - times[1:], 0)
@@ -88,7 +91,7 @@ def _continuous_times(rows: np.ndarray) -> Float64[np.ndarray, " pairs"]:
 
 
 def _find_stretches(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> list[Stretch]:
-    """Return the times without a speed, each with its most frequent cause. Repeated frames begin none."""
+    """Return the intervals without a speed, each with its most frequent cause. Ignore repeated frames."""
     ends = times + rows["duration"]
     kept = np.flatnonzero(rows["cause"] != _CAUSE["repeated"])
     if not kept.size:
@@ -133,7 +136,7 @@ def _speed_chart(
     shown = rows[is_shown]
     pairs = math.ceil(len(shown) / MAX_POINTS)
     speeds = _window_means(shown, "speed_m_s", pairs)
-    # The errors of neighboring pairs are alike, so their mean is no more certain than each of them.
+    # The errors of neighboring pairs are correlated, so their mean is no more certain than each of them.
     spread = np.nan_to_num(_window_means(shown, "speed_std_m_s", pairs))
     curve = Curve("km/h", 0, times[is_shown][::pairs], speeds.round(1), spread=spread.round(1))
     shaded = [(round(one.start, 2), round(one.stop, 2)) for one in stretches]

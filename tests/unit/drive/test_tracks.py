@@ -9,10 +9,12 @@ import pytest
 
 from semraft.drive.camera.travel import Travel
 from semraft.drive.objects.facts import CameraFacts
+from semraft.drive.objects.kinds import KINDS
 from semraft.drive.objects.labels import mark_moving, useful_labels
 from semraft.drive.objects.motions import describe_objects
-from semraft.drive.objects.track_filter import Lane
+from semraft.drive.objects.track_filter import Lane, Measurement, State, Track
 from semraft.drive.objects.tracks import LOST_S, follow_objects
+from semraft.drive.objects.verdict import decide_motion
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.objects import Instances
 from tests.unit.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
@@ -72,6 +74,18 @@ def test_distance_speed_and_time_follow_the_car_also_on_lower_ground(own_m_s, dr
     assert last.distance_m == pytest.approx(12, rel=0.08)
     assert last.speed_m_s == pytest.approx(abs(own_m_s), abs=1)
     assert last.time_to_collision_s == (pytest.approx(12 / (8 - own_m_s), rel=0.08) if own_m_s < 8 else None)
+
+
+def test_the_decision_between_moving_and_stationary_has_hysteresis():
+    def lowest_moving_m_s(moved_before):
+        track = Track(np.zeros(State.SIZE), np.zeros((State.SIZE, State.SIZE)), moves=moved_before)
+        for speed_m_s in np.arange(0, 8, 0.05):
+            at_rest = Measurement(np.array([0, 0, -speed_m_s]), np.eye(3, State.SIZE), np.eye(3))
+            if decide_motion(track, KINDS["car"], at_rest, np.zeros(3), np.array([0, 0, 12.0]), []).moves:
+                return speed_m_s
+        return np.inf
+
+    assert 0 < lowest_moving_m_s(True) < lowest_moving_m_s(None) < lowest_moving_m_s(False) < 8
 
 
 def test_an_outline_that_was_only_carried_does_not_measure_the_distance():

@@ -1,4 +1,4 @@
-"""Tests of cameras in jobs and streams: distorted lenses, self-calibration, doubt and mounting."""
+"""Tests of cameras in jobs and streams: distorted lenses, self-calibration, uncertainty and mounting."""
 
 import csv
 from functools import cache
@@ -10,8 +10,8 @@ from benchmarks.tools.footage import Footage, Motion, drive
 
 import semraft
 from semraft.cli.main import run
-from semraft.data.frames import FramePair
-from semraft.drive.calibration.camera_file import read_camera
+from semraft.data.frames import Cut, FramePair
+from semraft.drive.calibration.camera_file import read_camera, write_camera
 from semraft.geometry.rectification import Rectifier
 from semraft.sequence.jobs import job
 from semraft.sequence.jobs.publisher import Publisher
@@ -139,6 +139,15 @@ def test_a_straight_drive_leaves_the_lens_open_and_a_known_speed_gives_its_scale
     assert "--known-speed: 9 s is not in" in capsys.readouterr().err
 
 
+def test_predict_prints_the_camera_that_it_has_read(tmp_path, capsys):
+    folder = write_folder(tmp_path / "in", film("hill")[1][:2])
+    write_camera(tmp_path / "camera.yaml", fisheye((360, 640), 500))
+    assert run(f"predict {folder} --fast --camera {tmp_path}/camera.yaml --out {tmp_path}/out".split()) == 0
+    (line,) = (line for line in "".join(capsys.readouterr()).splitlines() if "focal length" in line)
+    for value in ("320x180", "640x360", "250 px", "(159.5, 89.5)", "equidistant", "raw"):
+        assert value in line
+
+
 def test_calibrate_replaces_only_its_own_file(tmp_path, capsys):
     folder = write_folder(tmp_path / "in", film("hill")[1][:2])
     file = tmp_path / "camera.yaml"
@@ -183,7 +192,7 @@ def test_calibrate_takes_the_option_that_it_advises_for_a_missing_mask_model(tmp
     assert run([*command, "--mask-model", "none"]) == 0
 
 
-def test_an_assumed_camera_widens_the_doubt_of_the_speed():
+def test_an_assumed_camera_increases_the_uncertainty_of_the_speed():
     def relative_std(**camera):
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10, **camera)
         result = [stream.push(frame) for frame in film("hill")[1][:5]][-1]
@@ -238,6 +247,14 @@ def test_a_stream_says_once_that_it_is_upside_down():
         results = [stream.push(frame[::-1, ::-1]) for frame in film("hill")[1][:8]]
     assert len(caught) == 1
     assert results[-1].speed_m_s is None
+
+
+@needs_real_data
+@pytest.mark.extended
+def test_a_real_gentle_bend_leaves_the_lens_assumed():
+    with pytest.warns(semraft.SemraftWarning, match="too gentle"):
+        camera = semraft.calibrate(REAL_DATA / "dashcams/gentle_bend.mp4", cut=Cut(0, 300), camera_height=1.7)
+    assert camera.has_assumed_lens
 
 
 @needs_real_data

@@ -1,10 +1,16 @@
 """What a job records for the page of a drive."""
 
+from dataclasses import replace
+from unittest.mock import Mock
+
 import numpy as np
 import pytest
 
 import semraft
+from semraft.data.frames import FramePairs
 from semraft.drive.objects.motions import ObjectMotion
+from semraft.geometry.camera import ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, STATED, Certainty
+from semraft.geometry.lens import centered_intrinsics
 from semraft.notices import SemraftWarning
 from semraft.report.drive_index import read_summary
 from semraft.report.drive_log import CAUSES, ROW
@@ -69,6 +75,44 @@ def test_a_row_has_the_step_and_the_turn_to_the_right():
     lost = facts_of(distance_m=None)
     (row,) = np.frombuffer(logbook.format_row(lost, 1, Waypoint(), after, ["bridged"]), ROW)
     assert (list(CAUSES)[row["cause"]], row["is_bridged"]) == ("no scale", True)
+
+
+def test_a_sideways_step_is_positive_to_the_right():
+    pose = np.eye(4)
+    pose[:3, 3] = 0.5, 0, 2
+    (row,) = np.frombuffer(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(pose=pose), []), ROW)
+    assert (row["right_m"], row["ahead_m"]) == pytest.approx((0.5, 2))
+
+
+@pytest.mark.parametrize(("collides", "expected_s"), [(True, 0.4), (False, None)])
+def test_only_an_object_on_a_collision_course_has_a_time_to_collision(collides, expected_s):
+    one = replace(car(1, 5.0), time_to_collision_s=0.4, is_on_collision_course=collides)
+    book = logbook.Logbook()
+    for number in range(logbook.MIN_SIGHTINGS):
+        book = logbook.log_pair(book, facts_of(number, objects=[one]))
+    assert book.encounters[0].time_to_collision_s == expected_s
+
+
+@pytest.mark.parametrize(
+    ("lens", "height", "scale_std", "named"),
+    [
+        (ASSUMED_FOCAL_LENGTH, STATED, None, "lens is assumed"),
+        (Certainty("measured", 0.12), STATED, None, "lens is weakly measured"),
+        (STATED, ASSUMED_HEIGHT, None, "height is assumed"),
+        (STATED, Certainty("measured", 0.12), None, "height is weakly measured"),
+        (Certainty("measured", 0.03), STATED, None, ""),
+        (ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, 0.04, ""),
+    ],
+)
+def test_the_header_of_the_page_warns_of_an_uncertain_scale(tmp_path, lens, height, scale_std, named):
+    camera = semraft.Camera(size=(40, 60), intrinsics=centered_intrinsics((40, 60)))
+    camera = replace(camera, focal_certainty=lens, height_certainty=height, measured_scale_std=scale_std)
+    book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts_of())
+    (tmp_path / "log").write_bytes(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(), []))
+    logbook.write_page(tmp_path / "page.html", "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
+    header = (tmp_path / "page.html").read_text().partition("</header>")[0]
+    assert named in header
+    assert ("--known-speed" in header) == bool(named)
 
 
 @pytest.mark.filterwarnings("ignore:.*no rigid scene")

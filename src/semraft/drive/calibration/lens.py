@@ -18,7 +18,9 @@ MAX_TURN_STD = 0.3
 """A turn that leaves the focal length more uncertain is not used."""
 MAX_STD = 0.2
 """A lens whose focal length is more uncertain is undetermined."""
-MIN_TURN_DEG = 10.0
+MIN_TURN_DEG = (10.0, 20.0)
+"""A turn must exceed half the field of view, clipped to this range. A gentler bend hardly constrains the
+focal length: the two halves of a real bend of 13 degrees give values that differ by 30 %."""
 MAX_MISS_PX = 1.0
 """A fit whose median corner is farther off shows no rigid scene."""
 K_RANGE = (-0.6, 0.25)
@@ -32,7 +34,8 @@ def is_usable(fit: LensFit, side_px: float) -> bool:
     """Return whether a turn has determined a lens that a camera can have."""
     focal = np.exp(fit.lens[0]) / side_px
     is_possible = FOCAL_RANGE[0] < focal < FOCAL_RANGE[1] and K_RANGE[0] < fit.lens[1] < K_RANGE[1]
-    is_determined = fit.turned_deg > MIN_TURN_DEG and _stds(fit)[0] < MAX_TURN_STD
+    min_turn_deg = np.clip(np.degrees(np.arctan(0.5 / focal)), *MIN_TURN_DEG)
+    is_determined = fit.turned_deg > min_turn_deg and _stds(fit)[0] < MAX_TURN_STD
     return bool(is_possible and is_determined and fit.miss_px < MAX_MISS_PX)
 
 

@@ -192,7 +192,8 @@ def _measure_lens(camera: Camera, opened: Sequence[_Input], options: JobOptions)
     reason = "its turns are too gentle or show too little that is static" if lens.turns else "it has no turn"
     warn(
         f"the lens is undetermined by this footage, because {reason}: add a video of the same camera with "
-        f"turns at junctions, by day and between buildings or trees, or state {option('field_of_view')}"
+        f"turns at junctions, by day and between buildings or trees, state {option('field_of_view')}, "
+        f"or correct the speeds with {option('known_speed')}"
     )
     return camera
 

@@ -15,6 +15,7 @@ from semraft.geometry.sizes import resize
 from semraft.report.drive_log import CAUSES, ROW, Encounter, printable
 from semraft.report.drive_page import write_drive_page
 from semraft.sample import Image
+from semraft.sequence.calibration.stated import describe_uncertain_scale
 from semraft.sequence.writers.tables import PairFacts
 from semraft.sequence.writers.trajectory import Waypoint
 
@@ -34,7 +35,7 @@ PICTURE_QUALITY = 75
 
 @dataclass(frozen=True)
 class Logbook:
-    """What the pairs so far leave for the next, besides their rows."""
+    """The state that is accumulated over the pairs, in addition to their rows."""
 
     rows: int = 0
     sightings: dict[int, int] = field(default_factory=dict)
@@ -43,7 +44,8 @@ class Logbook:
     """The closest so far, from the nearest."""
     cameras: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """The first different descriptions of the camera, each after the name of its first pair."""
-    has_assumed_lens: bool = False
+    scale_warning: str = ""
+    """The warning for the first camera whose lens or height is assumed or weakly measured."""
     faults: tuple[Fault, ...] = ()
 
 
@@ -76,7 +78,9 @@ def log_camera(book: Logbook, name: str, camera: Camera) -> Logbook:
     cameras = book.cameras
     if len(cameras) < MAX_CAMERAS and all(lines != known for _, known in cameras):
         cameras = (*cameras, (printable(name), lines))
-    return replace(book, cameras=cameras, has_assumed_lens=book.has_assumed_lens or camera.has_assumed_lens)
+    return replace(
+        book, cameras=cameras, scale_warning=book.scale_warning or describe_uncertain_scale(camera)
+    )
 
 
 def write_page(path: Path, name: str, log: Path, book: Logbook, found: FramePairs, objects: str) -> None:
@@ -87,11 +91,10 @@ def write_page(path: Path, name: str, log: Path, book: Logbook, found: FramePair
         for line in lines
     ]
     notes = [f"Some pairs have no speed, because {REMEDIES[fault]}." for fault in book.faults]
-    if book.has_assumed_lens:
-        notes.append("The lens is not known, so all speeds and distances may be wrong by a large factor.")
     if found.left_out:
         notes.append(f"Parts of the input were left out, such as {found.left_out[0]}")
-    write_drive_page(path, name, np.fromfile(log, ROW, book.rows), book.encounters, camera, notes, objects)
+    rows = np.fromfile(log, ROW, book.rows)
+    write_drive_page(path, name, rows, book.encounters, camera, notes, objects, book.scale_warning)
 
 
 def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
@@ -139,7 +142,7 @@ def _step_over_ground(facts: PairFacts, before: Waypoint, after: Waypoint) -> tu
 
 
 def _is_met(one: ObjectMotion, facts: PairFacts) -> bool:
-    """Return whether an object moves or stands in the way. Parked cars would hide all other encounters."""
+    """Return whether an object moves or is straight ahead. Parked cars would hide all other encounters."""
     focus = None if facts.camera is None else facts.camera.focus_of_expansion
     ahead_px = facts.pair.image1.shape[1] / 2 if focus is None else focus[0]
     return bool(one.is_moving or one.box[0] <= ahead_px < one.box[2])
@@ -154,13 +157,15 @@ def _add_encounter(book: Logbook, one: ObjectMotion, facts: PairFacts) -> tuple[
     to_beat = [*same, *others[MAX_ENCOUNTERS - 1 :]]
     if any(old.distance_m <= one.distance_m for old in to_beat):
         return book.encounters
+    # An object in another lane also reaches the camera's plane, but it does not collide.
+    time_s = one.time_to_collision_s if one.is_on_collision_course else None
     new = Encounter(
         row=book.rows,
         name=printable(facts.pair.name),
         object_id=int(one.id),
         class_name=printable(one.class_name),
         distance_m=float(one.distance_m),
-        time_to_collision_s=None if one.time_to_collision_s is None else float(one.time_to_collision_s),
+        time_to_collision_s=None if time_s is None else float(time_s),
         is_moving=bool(one.is_moving),
         picture=_draw(facts.pair.image1, one.box),
     )

@@ -65,12 +65,25 @@ def test_a_turn_whose_equations_are_singular_gives_no_lens(monkeypatch):
     assert fit_lens(observe(500, 0, 0.7), 640) is None
 
 
-def test_turns_that_disagree_widen_the_doubt():
+def test_turns_that_disagree_increase_the_uncertainty():
     def std(*focal_px):
         fits = [LensFit(np.array([np.log(one), 0]), 1e-6 * np.eye(2), 60, 0.2) for one in focal_px]
         return with_measured_lens(CAMERA, fits).focal_certainty.std
 
     assert std(500, 500, 500) < std(500) < std(430, 500, 580)
+
+
+def test_one_wrong_turn_hardly_changes_the_focal_length():
+    fits = [LensFit(np.array([np.log(one), 0]), 1e-6 * np.eye(2), 60, 0.2) for one in (495, 500, 505, 800)]
+    assert with_measured_lens(CAMERA, fits).intrinsics[0, 0] == pytest.approx(500, rel=0.01)
+
+
+@pytest.mark.parametrize(
+    ("focal_px", "turned_deg", "expected"), [(316, 13, False), (316, 25, True), (1900, 13, True)]
+)
+def test_a_gentle_bend_measures_only_a_narrow_lens(focal_px, turned_deg, expected):
+    fit = LensFit(np.array([np.log(focal_px), 0]), np.diag([0.04, 0.005]) ** 2, turned_deg, 0.4)
+    assert is_usable(fit, 640) is expected
 
 
 def test_turns_are_found_by_their_size_and_sway_is_none():
