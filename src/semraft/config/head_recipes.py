@@ -8,7 +8,7 @@ Described = dict[str, tuple[str, RunConfig]]
 
 HEAD_LR = 3e-3
 SEGMENTATION = "segmentation:1,balance=0.5,dice=2"
-OCCLUSION = "occlusion:1,mask=exact"
+OCCLUSION = "occlusion:1,mask=flow"
 TEMPORAL = "temporal-consistency:10,along=truth"
 """Along the true flow, the loss cannot bend the flow to fit wrong classes, and it needs no iterations."""
 LABEL_WARP = "label-warp:share=0.4,where=things,ramp=1000"
@@ -76,7 +76,7 @@ def on_viper(base: RunConfig) -> Described:
         return changed(with_terms(base, *terms), model={"heads": heads}, optim={"head_lr": HEAD_LR})
 
     # A decoder that has not learned its classes would satisfy this loss with a single class.
-    temporal = f"{TEMPORAL},mask=exact,ramp=2000"
+    temporal = f"{TEMPORAL},mask=flow,ramp=2000"
     return {
         "viper-segmentation": (
             "viper-baseline with a segmentation decoder for both frames",
@@ -92,7 +92,7 @@ def on_viper(base: RunConfig) -> Described:
         ),
         "viper-warp-flow": (
             "viper-baseline with label warping, masked by the occlusion of the ground-truth flow",
-            with_terms(base, f"{LABEL_WARP},mask=exact"),
+            with_terms(base, f"{LABEL_WARP},mask=flow"),
         ),
         "viper-warp-backward": (
             "viper-baseline with label warping, masked by the network's backward flow",

@@ -1,17 +1,15 @@
 """What a run needs to know about its heads: which are supervised, and what a step must compute for them."""
 
-import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from statistics import fmean, median_high
+from statistics import median_high
 
-from semraft.config import DECODERS, Head, RunConfig
+from semraft.config import Head, RunConfig
 from semraft.losses.terms import TERMS
 from semraft.models.decoder import UNetDecoder
 from semraft.models.heads import given_by
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
-from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.sample import DamagedFile, FlowBatch, FlowDataset, spread
 
 MEASURED_FRAMES = 5
@@ -45,9 +43,9 @@ def needs_frame2(config: RunConfig, batch: FlowBatch) -> bool:
 def check_head_training(config: RunConfig, datasets: Sequence[FlowDataset]) -> None:
     """Raise a ValueError if a run would train nothing, or would change the flow without any motion."""
     frozen = option("model.freeze", "flow")
-    stills = [dataset.name for dataset in datasets if dataset.stills]
+    stills = [dataset.name for dataset in datasets if any(pair.is_still for pair in dataset.pairs)]
     is_moved = any(config.data.augment_of(name).still_motion_px for name in stills)
-    has_only_stills = len(stills) == len(datasets)
+    has_only_stills = all(dataset.stills for dataset in datasets)
     if not config.model.has_frozen_flow:
         if has_only_stills or is_moved:
             raise ValueError(
@@ -82,20 +80,6 @@ def head_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
         for head in model.untrained_heads
         if head not in supervised_heads(config)
     ]
-
-
-def head_error(config: RunConfig, metrics: Mapping[str, Mapping[str, float]]) -> float:
-    """Return the error that selects best.pt with frozen flow, or Inf if no validation set measures it.
-
-    It is 100 minus the mIoU if the run trains a decoder, and otherwise 100 minus the F1 of covered pixels.
-
-    Args:
-        metrics: The metrics of each validation set. The score is their mean, without the training pairs.
-    """
-    name = "miou_pct" if supervised_heads(config).intersection(DECODERS) else "covered_f1_pct"
-    held_out = [values for split, values in metrics.items() if not split.endswith(TRAIN_SUFFIX)]
-    scores = [values[name] for values in held_out if math.isfinite(values.get(name, math.nan))]
-    return 100 - fmean(scores) if scores else math.inf
 
 
 def record_frame_height(

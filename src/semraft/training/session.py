@@ -24,7 +24,6 @@ from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.quoting import shell_command
 from semraft.storage.user_code import PluginError, plugin_options
 from semraft.training.clearml_tracker import ClearMLSession
-from semraft.training.head_training import head_error, supervised_heads
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.score_lines import validation_line
@@ -186,11 +185,8 @@ class Session:
         )
         with by_all(self.processes):
             if self.tracker is not None:
-                score = write_validation(scored, self.run, state.step, self.tracker)
-                if config.model.has_frozen_flow:
-                    score = head_error(config, {split: found.metrics for split, found in scored.items()})
-                if supervised_heads(config).intersection(state.model.untrained_heads):
-                    score = math.inf  # A checkpoint with a random head must not be the best one.
+                is_frozen = config.model.has_frozen_flow
+                score = write_validation(scored, self.run, state.step, self.tracker, is_frozen)
                 improved, state.best = score < state.best, min(score, state.best)
                 path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
                 state.save(path, config)

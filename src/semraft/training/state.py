@@ -30,6 +30,7 @@ from semraft.models.weights import (
 )
 from semraft.plugins.records import used_plugins
 from semraft.runs import directory
+from semraft.runs.pair_scores import forget_pair_scores
 from semraft.storage.atomic import atomic_write
 from semraft.storage.quoting import shell_command
 from semraft.storage.records import Count, DamagedFile
@@ -84,7 +85,7 @@ class TrainingState:
     statistics: list[dict[str, Tensor]] = field(default_factory=list)
     """Statistics of the steps since the last line of pulse.jsonl."""
     best: float = float("inf")
-    """The lowest validation error so far: the EPE in pixels, or `head_error` with frozen flow."""
+    """The lowest validation error so far: the EPE in pixels, or a head's error with frozen flow."""
     whole: "TrainingState | None" = None
     """A snapshot after the last completed step, with copies of the values that an unfinished step changes."""
     buffers: tuple[Tensor, ...] = ()
@@ -176,6 +177,7 @@ class TrainingState:
         """Remove the lines of later steps from the run's records, because those steps are repeated."""
         for name in RECORDS:
             directory.forget_after(run / name, self.step)
+        forget_pair_scores(run, self.step)
 
     def forget_terms(self, names: Iterable[str]) -> None:
         """Remove the restored state of loss terms that a rollback has dropped."""
