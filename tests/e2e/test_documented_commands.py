@@ -15,6 +15,7 @@ from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.models.weights import build_model
 from tests.test_docs import DOCS, commands_of
+from tests.unit.data.datasets.test_camvid import save_camvid
 from tests.unit.export.test_submission import FRAMES, make_frames
 
 LESS = shlex.split(
@@ -34,6 +35,7 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for layout, name in (("viper", "viper"), ("kitti", "kitti2015"), ("virtual-kitti", "vkitti2")):
         pairs = ["--train", "2", "--val", "1", "--size", "96", "160"]
         assert main.run(["data", "synthesize", str(folder / "data" / name), "--layout", layout, *pairs]) == 0
+    save_camvid(folder / "data" / "camvid")
     for benchmark in FRAMES:
         name = {"kitti": "kitti2015", "kitti-2012": "kitti2012"}.get(benchmark, benchmark)
         make_frames(folder / "data" / name, benchmark)

@@ -24,20 +24,16 @@ QUICKER = HERE | {
     "--model.weights small": "--model.weights start.pt",
     "--optim.steps 500 --validate-every 100": "--optim.steps 2 --validate-every 2 --optim.batch 2 "
     "--num-updates 2 --validation-updates 2",
-    "world-decoder --seed 0": "world-decoder --seed 0 --optim.steps 2 --validate-every 2 --data.crop 64 64 "
-    "--data.world.size 64 72 --data.world.scenes 2 --data.validation-pairs 1",
 }
 SLOWER = HERE | {
     "--optim.steps 500 --validate-every 100": "--optim.steps 20 --validate-every 10 --optim.batch 2 "
     "--num-updates 4 --validation-updates 6",
-    "world-decoder --seed 0": "world-decoder --seed 0 --optim.steps 20 --validate-every 20 "
-    "--data.world.scenes 40 --data.validation-pairs 4",
 }
 
 
 def follow(folder: Path, pairs: int, size: tuple[int, int], changed: dict[str, str], left_out: str) -> None:
-    """Create the folder `own`, and run the page's commands that do not contain `left_out`."""
-    for kind in ("own/frames", "own/motion", "own/what it is"):
+    """Create the folders `own` and `photos`, and run the page's commands that do not contain `left_out`."""
+    for kind in ("own/frames", "own/motion", "own/what it is", "photos"):
         (folder / kind).mkdir(parents=True)
     for number in range(pairs):
         sample = scene(7, number, size, "train")
@@ -49,6 +45,8 @@ def follow(folder: Path, pairs: int, size: tuple[int, int], changed: dict[str, s
         ):
             write_image(folder / "own/frames" / f"shot{number + 1:02d}{name}.png", image)
             write_ids(folder / "own/what it is" / f"shot{number + 1:02d}{name}.png", TRAIN_IDS[labels])
+        write_image(folder / "photos" / f"{number}.png", sample.image1[:, number:])
+        write_ids(folder / "photos" / f"{number}_labelTrainIds.png", TRAIN_IDS[sample.labels1[:, number:]])
         write_flow(folder / "own/motion" / f"shot{number + 1:02d}.flo", sample.flow, sample.valid)
     torch.save({"semraft": 1, "arch": "tiny", "model": raft_tiny().state_dict()}, folder / "start.pt")
     page = folder / "page.md"
@@ -69,6 +67,7 @@ def judge(folder: Path, pairs: int) -> None:
         assert np.isfinite(scored["epe"])
         *_, trained = [line for line in lines(run) if line["split"] == "train"]
         assert ("signed_distance_loss" in trained) == (recipe == "semantic")
+    assert lines(folder / "runs" / "files-segmentation-seed0")[-1]["miou_pct"] > 0
     assert (folder / "report.html").stat().st_size > 10_000
     rows = (folder / "own/pairs.csv").read_text().splitlines()[1:]
     assert len(rows) == pairs

@@ -5,6 +5,7 @@ import io
 import json
 import re
 import shlex
+import shutil
 from pathlib import Path
 
 import cv2
@@ -14,10 +15,14 @@ import torch
 
 import semraft
 from semraft.cli import main
-from semraft.config import WorldConfig
+from semraft.config import WorldConfig, load_config
 from semraft.data import open_dataset
+from semraft.distributed import OutOfTime
 from semraft.runs.directory import is_same_file
+from semraft.runs.pair_scores import read_pair_scores, scored_steps
 from semraft.runs.scores import best_score, read_scores
+from semraft.training.loop import train
+from semraft.training.state import link_checkpoint
 
 SMALL = [
     *("--data.crop", "64", "64", "--optim.batch", "1", "--num-updates", "2", "--validation-updates", "2"),
@@ -136,3 +141,20 @@ def test_supervised_recipes_name_the_unsupervised_ones(frames, tmp_path, recipe)
     options = ["--data.root", frames, *LABELS, "--model.arch", "tiny", "--optim.steps", 9]
     _, err = run_command("train", recipe, *SMALL, *options, "--output", tmp_path / "run", code=1)
     assert {"files-frames", "files-unsupervised"} <= set(err.splitlines()[-1].split())
+
+
+def test_every_validation_keeps_the_scores_of_its_pairs(trained):
+    run, _, _ = trained
+    assert scored_steps(run) == [2, 4]
+    for step, (score,) in read_scores(run).items():
+        rows = read_pair_scores(run, step).rows().values()
+        pooled = np.average([row["epe"] for row in rows], weights=[row["valid"] for row in rows])
+        assert pooled == pytest.approx(score.error)
+
+
+def test_returning_to_an_earlier_checkpoint_drops_the_later_scores(trained, tmp_path):
+    run = shutil.copytree(trained[0], tmp_path / "run")
+    link_checkpoint(run / "checkpoints" / "step-000002.pt", "last.pt")
+    with pytest.raises(OutOfTime):
+        train(load_config(run / "config.json"), run, resume=True, max_minutes=0.0)
+    assert scored_steps(run) == [2]

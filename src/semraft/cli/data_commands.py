@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Annotated, Literal
 
 import tyro
-from tyro.conf import Positional
+from tyro.conf import FlagCreatePairsOff, Positional
 
 from semraft.cli.options import DatasetName, Json, LabelTable, require_writable, require_writable_folder
 from semraft.config import WorldConfig
-from semraft.config.data import FlowEncoding, IdTable, require
+from semraft.config.data import FlowEncoding, IdTable, Split, require
 from semraft.notices import warn
 from semraft.storage.atomic import write_text
 
@@ -80,7 +80,7 @@ def check(
     /,
     *,
     dataset: DatasetName,
-    split: Literal["train", "val"] = "train",
+    split: Split = "train",
     pairs: int = 50,
     read: int | None = None,
     label_table: LabelTable = None,
@@ -139,6 +139,8 @@ def describe(
     encoding: FlowEncoding | None = None,
     flow_scale: Annotated[tuple[float, float], tyro.conf.arg(metavar="U V")] = (1.0, 1.0),
     bits: int | None = None,
+    stills: FlagCreatePairsOff[bool] = False,
+    consecutive: FlagCreatePairsOff[bool] = False,
 ) -> None:
     """Describe a folder of your own frames, and write pairs.csv and classes.csv for the `files` dataset.
 
@@ -163,6 +165,8 @@ def describe(
         encoding: The encoding of the flow files. Default: the encoding that explains the frames best.
         flow_scale: Factors that convert the stored u and v to pixels, with u to the right and v down.
         bits: The number of bits that 16-bit frames use. Default: inferred from their largest value.
+        stills: List each labeled image as a still image, which trains only the segmentation decoder.
+        consecutive: Pair labeled frames by their numbers, even if they look too different for flow.
     """
     from semraft.data.describe import description
     from semraft.data.describe import folder as described
@@ -172,6 +176,8 @@ def describe(
     is_usable = all(0 < abs(factor) < math.inf for factor in flow_scale)
     require(is_usable, "flow-scale", flow_scale, "two nonzero numbers")
     require(bits is None or 8 <= bits <= 16, "bits", bits, "8 to 16")
+    if stills and (consecutive or flow):
+        raise ValueError(f"--stills and --{'flow' if flow else 'consecutive'} exclude each other: omit one")
     stated = Stated(
         patterns={
             "frames": frames,
@@ -188,6 +194,7 @@ def describe(
         instance_channels=tuple(dict.fromkeys(instance_channels)),
         units=FlowUnits(encoding, flow_scale) if encoding or flow_scale != (1, 1) else None,
         bits=bits,
+        stills=stills if stills or consecutive else None,
     )
     where = out or folder
     if out is not None and folder.is_dir():
@@ -206,7 +213,7 @@ def pack(
     *,
     dataset: DatasetName,
     out: Path,
-    split: tuple[Literal["train", "val"], ...] = ("train", "val"),
+    split: tuple[Split, ...] = ("train", "val"),
     images: Literal["pixels", "files"] = "pixels",
     workers: int = 2,
     damaged: Literal["refuse", "skip"] = "refuse",

@@ -48,7 +48,7 @@ def evaluate(
     photographs: bool = False,
     flow: Path | None = None,
     *,
-    objects: Annotated[str, tyro.conf.arg(metavar="PATH|dataset|detect")] = "",
+    objects: Annotated[str, tyro.conf.arg(metavar="PATH|dataset|detect|decoder")] = "",
     fast: Fast = False,
     arch: Arch = "",
     max_side: MaxSide = None,
@@ -80,8 +80,8 @@ def evaluate(
         size: Height and width of the scenes of `world` or `shapes`.
         photographs: Render the scenes of `world` with the blur, noise and exposure of a camera.
         objects: The objects that may move: `dataset` for the dataset's labels, masks or detections as for
-            `semraft predict`, or `detect` to label the frames with a pretrained model. Implies --finish
-            rigid. By default no labels are used.
+            `semraft predict`, `detect` to label the frames with a pretrained model, or `decoder` for the
+            network's own classes. Implies --finish rigid. By default no labels are used.
     """
     with fast_imports():
         from semraft import runtime

@@ -21,10 +21,16 @@ from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.comparison import equalize
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate, write_per_sample
 from semraft.evaluation.flow_files import flow_files
-from semraft.evaluation.geometry import open_sample_objects, score_other_method, score_with_finish
+from semraft.evaluation.geometry import (
+    decoder_objects,
+    open_sample_objects,
+    score_other_method,
+    score_with_finish,
+)
 from semraft.evaluation.score_table import table as table
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
+from semraft.inference.decoder_objects import names_decoder
 from semraft.inference.loading import load
 from semraft.inference.segmentation import require_decoder
 from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
@@ -90,7 +96,6 @@ def score(
     reading = object_options or ObjectOptions(
         label_table=label_table, model=label_model, mask_model=mask_model
     )
-    source = open_sample_objects(objects, dataset, where, reading)
     of_files = None if flow is None else flow_files(flow, dataset, indices)
     networks, own = {}, {}
     for name, method in methods.items():
@@ -102,11 +107,23 @@ def score(
         if dataset.stills and not isinstance(network, CustomNetwork):
             require_decoder(network, f"scoring the still images of {dataset.name} {dataset.split}")
         require_labels(network.conditioning, [dataset])
-        options, needs_geometry = (num_updates, precision, start, finish), option("objects") if source else ""
+        options, needs_geometry = (
+            (num_updates, precision, start, finish),
+            option("objects") if objects else "",
+        )
         own[name] = resolve_settings(
             network, *options, fast=fast, needs_geometry=needs_geometry, max_side=max_side
         )
     settings, common = equalize(networks, own)
+    source, decoders = None, {}
+    if not names_decoder(objects, *networks.values()):
+        source = open_sample_objects(objects, dataset, where, reading)
+    elif flow is not None or len(networks) < len(methods):
+        raise ValueError(
+            f"{option('objects', 'decoder')}: baselines and flow files have no decoder; score them separately"
+        )
+    else:
+        decoders = {name: decoder_objects(networks[name], settings[name], reading) for name in networks}
 
     def scored(predict: Predict) -> Evaluation:
         found = evaluate(predict, dataset, indices, damaged=damaged, progress=progress)
@@ -119,7 +136,9 @@ def score(
             evaluations[name] = score_other_method(scored, predict, finish, source)
             continue
         network, used = networks[name], settings[name]
-        evaluation = score_with_finish(scored, predictor_with(network, used, source), used.finish, source)
+        its_objects = decoders.get(name, source)
+        predict = predictor_with(network, used, its_objects)
+        evaluation = score_with_finish(scored, predict, used.finish, its_objects)
         weights = method if isinstance(method, str) else network.source
         scenes = [row["scene"] for row in evaluation.per_sample]
         evaluations[name] = replace(

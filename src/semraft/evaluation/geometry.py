@@ -10,8 +10,10 @@ import numpy as np
 import torch
 
 from semraft.evaluation.evaluate import Evaluation, Predict
+from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import apply_finish
-from semraft.inference.settings import Finish, resolve_finish
+from semraft.inference.settings import Finish, Settings, resolve_finish
+from semraft.models.network import FlowNetwork
 from semraft.notices import option
 from semraft.objects import InputFrames, ObjectOptions, ObjectSource, open_objects
 from semraft.objects.sources import objects_of_sample
@@ -61,6 +63,16 @@ def open_sample_objects(
         return np.frombuffer(content, np.int32).reshape(sample.valid.shape)
 
     return SampleObjects(objects_of, source.description, source)
+
+
+def decoder_objects(network: FlowNetwork, settings: Settings, options: ObjectOptions) -> SampleObjects:
+    """Return the objects that a network's decoder finds.
+
+    Raises:
+        ValueError: The network has no decoder.
+    """
+    source = DecoderSource(network, settings, options)
+    return SampleObjects(lambda sample: source.find_objects(sample.image1).ids, source.description)
 
 
 def score_with_finish(

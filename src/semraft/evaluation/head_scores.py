@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 import numpy as np
 import torch
 
+from semraft.losses.masks import occlusion_from_flow
 from semraft.metrics import (
     BY_LABELS,
     CONSISTENCY,
@@ -94,18 +95,22 @@ def _add_occlusion(scores: HeadScores, sample: FlowSample, predicted: Mask) -> N
     occluded = sample.occluded1
     if occluded is not None:
         scores.ratios |= occlusion_overlap(predicted, occluded, sample.flow, sample.valid)
-    elif sample.valid.any() and not sample.sparse:
-        occluded = _occlusion_from_flow(sample)
+    elif (occluded := _occlusion_from_flow(sample)) is not None:
         scores.substitutes.add(FROM_FLOW)
     else:
         return
     scores.ratios |= covered_scores(predicted, occluded, sample.flow, sample.valid)
 
 
-def _occlusion_from_flow(sample: FlowSample) -> Mask:
-    from semraft.losses import occlusion_from_flow
-
+def _occlusion_from_flow(sample: FlowSample) -> Mask | None:
+    """Derive the occlusion from the ground-truth flow, or return None if that is missing or sparse."""
+    if sample.sparse or not sample.valid.any():
+        return None
     arrays = sample.image1, sample.image2, sample.flow
     image1, image2, flow = (torch.tensor(array).permute(2, 0, 1)[None].float() for array in arrays)
-    occluded: Mask = occlusion_from_flow(image1, image2, flow, torch.tensor(sample.valid)[None])[0].numpy()
+    try:
+        masks = occlusion_from_flow(image1, image2, flow, torch.tensor(sample.valid)[None])
+    except ValueError:  # The flow is sparse, although the dataset does not declare it.
+        return None
+    occluded: Mask = masks[0].numpy()
     return occluded

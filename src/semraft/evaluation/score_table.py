@@ -4,6 +4,7 @@ from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.head_scores import CLASS_NAMES
 from semraft.metrics import COVERED_F1, METRICS, MIOU, metric_name
 from semraft.runs.scores import head_texts
+from semraft.sample.datasets import count_text
 
 SHOWN = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc")
 """The columns of the printed table. The other metrics are written only to files."""
@@ -45,14 +46,9 @@ def table(evaluations: dict[str, Evaluation]) -> str:
 
 
 def _title(evaluation: Evaluation) -> str:
-    parts = [f"{evaluation.dataset} {evaluation.split}"]
-    if pairs := len(evaluation.per_sample) - evaluation.stills:
-        parts.append(f"{pairs} pairs")
-    if evaluation.stills:
-        parts.append(f"{evaluation.stills} still image{'s' if evaluation.stills > 1 else ''}")
-    if evaluation.skipped:
-        parts.append(f"{len(evaluation.skipped)} skipped")
-    return ", ".join(parts)
+    scored = count_text(len(evaluation.per_sample), evaluation.stills)
+    skipped = f", {len(evaluation.skipped)} skipped" if evaluation.skipped else ""
+    return f"{evaluation.dataset} {evaluation.split}, {scored}{skipped}"
 
 
 def _flow_rows(evaluations: dict[str, Evaluation]) -> list[str]:

@@ -22,7 +22,7 @@ from semraft.notices import option
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
 from semraft.runs.pair_scores import write_pair_scores
-from semraft.runs.scores import EPE, FLOW_FROZEN, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
+from semraft.runs.scores import EPE, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
 from semraft.sample import Estimate, FlowDataset, FlowSample, Image, Labels
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import atomic_write
@@ -178,12 +178,12 @@ def write_validation(
     run: Path,
     step: int,
     tracker: directory.Tracker,
-    flow_frozen: bool = False,
+    frozen: Collection[str] = (),
 ) -> float:
     """Write the metrics and the scores of each pair, and return the error that selects best.pt.
 
-    The error is infinite if nothing was measured. With `flow_frozen`, it is the error of a head. Skipped
-    pairs are counted in the metrics and listed in skipped.jsonl.
+    The error is infinite if nothing was measured. `frozen` holds the flags FLOW_FROZEN and DECODER_FROZEN of
+    `runs.scores`, if they apply. Skipped pairs are counted in the metrics and listed in skipped.jsonl.
     """
     if not evaluations:
         return math.inf
@@ -194,9 +194,7 @@ def write_validation(
         values = evaluation.metrics | counts | {zero_flow_name(EPE): evaluation.zero_flow_epe}
         if evaluation.photometric_errors is not None:
             values[PHOTOMETRIC], values[zero_flow_name(PHOTOMETRIC)] = evaluation.photometric_errors
-        values |= dict.fromkeys(evaluation.substitutes, 1.0)
-        if flow_frozen:
-            values[FLOW_FROZEN] = 1.0
+        values |= dict.fromkeys((*evaluation.substitutes, *frozen), 1.0)
         tracker.log(step, split, values)
         if score := score_of(step, split, values):
             scores.append(score)

@@ -18,6 +18,8 @@ HEAD_TITLES = {MIOU: "mIoU", COVERED_F1: "covered F1"}
 
 FLOW_FROZEN = "flow_frozen"
 """A flag in a validation's metrics: only the heads are trained, so their score is the main metric."""
+DECODER_FROZEN = "decoder_frozen"
+"""A flag beside FLOW_FROZEN: no decoder is trained either, so the occlusion head's score comes first."""
 FROM_FLOW = "covered_from_flow"
 """A flag: the dataset has no occlusion masks, so they were derived from its ground-truth flow."""
 ALONG_PREDICTION = "consistency_along_prediction"
@@ -77,7 +79,7 @@ def head_texts(values: Mapping[str, float]) -> list[str]:
 def score_of(step: int, split: str, values: Mapping[str, Any]) -> ValidationScore | None:
     """Extract the main score from the metrics of a validation set, or return None if there is none."""
     of_flow = EPE if values.get("valid", 1) else PHOTOMETRIC
-    preferred = (*HEAD_TITLES, of_flow) if values.get(FLOW_FROZEN) else (of_flow, *HEAD_TITLES)
+    preferred = (*_of_trained_heads(values), of_flow, *HEAD_TITLES)
     metric = next((name for name in preferred if name in values), None)
     if metric is None:
         return None
@@ -85,7 +87,7 @@ def score_of(step: int, split: str, values: Mapping[str, Any]) -> ValidationScor
         error = 100 - _number(values[metric], -math.inf)
     else:
         error = _number(values[metric], math.inf)
-    of_heads = (*OF_HEADS, FLOW_FROZEN, FROM_FLOW, ALONG_PREDICTION)
+    of_heads = (*OF_HEADS, FLOW_FROZEN, DECODER_FROZEN, FROM_FLOW, ALONG_PREDICTION)
     return ValidationScore(
         step=step,
         split=split,
@@ -111,7 +113,7 @@ def deciding_score(scores: Sequence[ValidationScore]) -> ValidationScore:
 
     If the flow is frozen, the ground truth of the heads counts instead of the ground-truth flow.
     """
-    preferred = tuple(HEAD_TITLES) if FLOW_FROZEN in scores[0].heads else (EPE,)
+    preferred = _of_trained_heads(scores[0].heads) or (EPE,)
     return next((score for metric in preferred for score in scores if score.metric == metric), scores[0])
 
 
@@ -119,6 +121,13 @@ def best_score(validations: Iterable[Sequence[ValidationScore]]) -> ValidationSc
     """Return the best finite score of several validations. In a tie, the earliest validation wins."""
     finite = (score for score in map(deciding_score, validations) if math.isfinite(score.error))
     return min(finite, key=lambda score: score.error, default=None)
+
+
+def _of_trained_heads(flags: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the scores of heads that take precedence over the flow's, which requires a frozen flow."""
+    if FLOW_FROZEN not in flags:
+        return ()
+    return (COVERED_F1,) if DECODER_FROZEN in flags else tuple(HEAD_TITLES)
 
 
 def _number(value: Any, default: float) -> float:

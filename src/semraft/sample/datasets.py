@@ -133,6 +133,14 @@ def is_still(sample: FlowSample) -> bool:
     return sample.image2 is sample.image1 and not sample.valid.any()
 
 
+def count_text(samples: int, stills: int) -> str:
+    """Format a number of samples of which some are still images, such as `100 pairs and 1 still image`."""
+    parts = [f"{samples - stills} pairs"] if samples > stills or not stills else []
+    if stills:
+        parts.append(f"{stills} still image{'s' if stills > 1 else ''}")
+    return " and ".join(parts)
+
+
 @contextmanager
 def unreadable_is_damaged(pair: Pair) -> Iterator[None]:
     """Convert an OSError from reading a pair to DamagedFile, so that the pair can be skipped.
@@ -191,6 +199,10 @@ class FlowDataset:
     def __getitem__(self, index: int) -> FlowSample:
         with unreadable_is_damaged(self.pairs[index]):
             return self.read(self.pairs[index])
+
+    def roles_of(self, pair: Pair) -> set[str]:
+        """Return the roles of a pair's files, or of its original files if the dataset is packed."""
+        return set(self.origin(pair).sizes if self.origin else pair.files)
 
     def read_part(self, pair: Pair, choose: Choose) -> tuple[FlowSample, tuple[int, int]]:
         """Read the window of a pair that `choose` selects. Also return the height and width of the frame.

@@ -13,17 +13,18 @@ import torch
 from tqdm import tqdm
 
 from semraft import distributed
-from semraft.config import RunConfig
+from semraft.config import DECODERS, RunConfig
 from semraft.data.loader import TrainingBatch
 from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.notices import inform, option, warn
 from semraft.runs import directory
-from semraft.runs.scores import read_scores
+from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.quoting import shell_command
 from semraft.storage.user_code import PluginError, plugin_options
 from semraft.training.clearml_tracker import ClearMLSession
+from semraft.training.head_training import supervised_heads
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.score_lines import validation_line
@@ -185,8 +186,7 @@ class Session:
         )
         with by_all(self.processes):
             if self.tracker is not None:
-                is_frozen = config.model.has_frozen_flow
-                score = write_validation(scored, self.run, state.step, self.tracker, is_frozen)
+                score = write_validation(scored, self.run, state.step, self.tracker, _frozen_parts(config))
                 improved, state.best = score < state.best, min(score, state.best)
                 path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
                 state.save(path, config)
@@ -249,6 +249,15 @@ class Session:
         """Format the message of a stopped run: the last step, the reason and the command to resume."""
         resume = shell_command("semraft", "train", "--resume", self.run, *plugin_options(self.state.plugins))
         return f"stopped after step {self.state.step}{why}: resume with `{resume}`"
+
+
+def _frozen_parts(config: RunConfig) -> tuple[str, ...]:
+    """Return the flags for the parts of the network whose scores are constant and cannot select best.pt."""
+    if not config.model.has_frozen_flow:
+        return ()
+    return (
+        (FLOW_FROZEN,) if supervised_heads(config).intersection(DECODERS) else (FLOW_FROZEN, DECODER_FROZEN)
+    )
 
 
 def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | None:

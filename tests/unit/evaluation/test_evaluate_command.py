@@ -232,3 +232,15 @@ def test_predict_refine_flow_evaluate_and_submit_give_one_flow(tmp_path):
     with zipfile.ZipFile(tmp_path / "a.zip") as archive:
         submitted = semraft.read_flow(archive.extract("flow/000000_10.png", tmp_path), "kitti")[0]
     np.testing.assert_allclose(submitted, flow, atol=1 / 64)
+
+
+def test_max_side_is_recorded() -> None:
+    scored = semraft.evaluate("small", "world", size=(128, 256), pairs=1, num_updates=1, max_side=128)
+    assert scored.to_json()["max_side"] == 128
+    assert "--max-side 128" in table({"small": scored})
+
+
+@pytest.mark.parametrize("method", ["small", "zero"])
+def test_objects_of_a_decoder_need_a_decoder(method: str) -> None:
+    with pytest.raises(ValueError, match=r"needs a segmentation decoder|have no decoder"):
+        semraft.evaluate(method, "world", pairs=1, objects="decoder")

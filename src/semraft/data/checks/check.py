@@ -21,7 +21,9 @@ from semraft.data.labels.class_table import COMMON
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.data.labels.taxonomy import CLASSES, classes_of, read_source_ids, table_name
 from semraft.limits import usable_cores
+from semraft.notices import option
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, WrongSize, spread
+from semraft.sample.datasets import count_text
 
 LABEL_FILES = 50
 """Number of evenly spaced label files that are read to identify the label table."""
@@ -73,6 +75,10 @@ class Report:
     scene_changes: tuple[str, ...] = ()
     """Ids of pairs without ground truth whose frames seem to show different scenes. They only cause a
     warning."""
+    stills: int = 0
+    """The number of still images among `pairs`."""
+    all_labels_ignored: bool = False
+    """Whether label files were read, and none of their pixels has a common class."""
 
     @property
     def sound(self) -> bool:
@@ -90,6 +96,11 @@ class Report:
             found.append("nothing found: no pair has all its files")
         elif self.flow is None and self.has_flow_files:
             found.append("no valid pixel: no readable pair has ground-truth flow")
+        if self.all_labels_ignored:
+            found.append(
+                "no label is usable, because every pixel is ignored: check the label files, and their "
+                f"classes in classes.csv or {option('label_table')}"
+            )
         return (*found, *(self.alignment.contradictions if self.alignment is not None else ()))
 
     @property
@@ -160,7 +171,7 @@ def check_dataset(
         problems += misfits
     table = dataset.label_table
     source_names = {entry.name: entry.id for entry in classes_of(table)} if table else {}
-    roles = (dataset.origin(pair).sizes if dataset.origin else pair.files for pair in dataset.pairs)
+    roles = (dataset.roles_of(pair) for pair in dataset.pairs)
     return Report(
         dataset=dataset.name,
         split=dataset.split,
@@ -176,6 +187,8 @@ def check_dataset(
         flow=_flow_statistics(sums, longest_px),
         alignment=alignment.judge(sums),
         scene_changes=tuple(scene_changes),
+        stills=sum(pair.is_still for pair in dataset.pairs),
+        all_labels_ignored=sums.get("usable_labels") == 0,
         # A synthetic pair has no files, but it always has flow.
         has_flow_files=not dataset.pairs or any("flow" in some or not some for some in roles),
     )
@@ -207,10 +220,12 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
     }
     if sample.labels1 is not None:
         sums["labels"] = np.bincount(sample.labels1.ravel(), minlength=256)
+    if roles := dataset.roles_of(pair) & {"labels1", "labels2"}:
+        sums["usable_labels"] = sum(int(np.sum(getattr(sample, role) != IGNORE_LABEL)) for role in roles)
     if dataset.label_table is not None and dataset.origin is None and "labels1" in pair.files:
         ids = read_source_ids(pair.files["labels1"], dataset.label_table)
         sums["source_ids"] = np.bincount(ids.ravel(), minlength=256)
-    if test_alignment:
+    if test_alignment and not pair.is_still:
         beside = {}
         for place, other in (("before", number - 1), ("after", number + 1)):
             if 0 <= other < len(dataset):
@@ -224,7 +239,7 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
             hashlib.blake2b(image.tobytes()).digest() for image in (sample.image1, sample.image2)
         )
     # With ground truth, the alignment test finds unrelated frames.
-    scene_change = not len(flow) and is_scene_change(sample.image1, sample.image2)
+    scene_change = not len(flow) and not pair.is_still and is_scene_change(sample.image1, sample.image2)
     return _Measured(f"{width}x{height}", magnitude_max_px, frames, sums, scene_change)
 
 
@@ -262,10 +277,13 @@ def as_text(report: Report) -> str:
 
 def _lines(report: Report) -> Iterator[str]:
     kinds = Counter(problem.kind for problem in report.problems)
-    yield f"{report.dataset} {report.split}: {report.pairs} pairs found, {report.pairs_read} read and valid"
+    found = count_text(report.pairs, report.stills)
+    yield f"{report.dataset} {report.split}: {found} found, {report.pairs_read} read and valid"
     nothing_else = "flow only" if report.has_flow_files else "frames only"
     yield f"provides: {', '.join(report.provides) or nothing_else}"
-    yield "sizes: " + (", ".join(f"{size} ({count})" for size, count in report.image_sizes.items()) or "none")
+    sizes = [f"{size} ({count})" for size, count in report.image_sizes.items()]
+    more = f" and {len(sizes) - MAX_NAMED} more" if len(sizes) > MAX_NAMED else ""
+    yield f"sizes: {', '.join(sizes[:MAX_NAMED]) or 'none'}{more}"
     yield f"problems: {', '.join(f'{count} {kind}' for kind, count in kinds.items()) or 'none'}"
     for problem in report.problems[:MAX_NAMED]:
         yield f"  {problem.kind:8} {problem.pair_id}: {problem.path}: {problem.detail}"

@@ -1,4 +1,4 @@
-"""The `files` dataset: pairs of frames that a table lists, with whatever ground truth each pair has.
+"""The `files` dataset: the pairs and still images that a table lists, with whatever ground truth they have.
 
 The table is `pairs.csv` or `pairs.jsonl` in the dataset's folder, and `classes.csv` beside it lists the
 classes of the label files. `semraft data describe` writes a first version of both. A pair without a flow file
@@ -15,7 +15,15 @@ import numpy as np
 from jaxtyping import Int32
 
 from semraft.data.datasets.pair_table import TABLES, Storage, read_pair_table
-from semraft.data.datasets.pairs import Fields, Readers, make_dataset, new_listing, read_frames
+from semraft.data.datasets.pairs import (
+    UNKNOWN,
+    Fields,
+    Readers,
+    make_dataset,
+    new_listing,
+    placeholders,
+    read_frames,
+)
 from semraft.data.files.arrays import read_mask_file, validity_key
 from semraft.data.files.channels import CHANNELS, Channels, alpha_holds_ids, join_channels, read_samples
 from semraft.data.files.pictures import holds_ids, read_ids
@@ -25,7 +33,6 @@ from semraft.data.labels.label_tables import LOOKED_AT
 from semraft.data.labels.taxonomy import classes_of, common_ids, read_source_ids
 from semraft.notices import option
 from semraft.sample import (
-    IGNORE_LABEL,
     AnyTable,
     Choose,
     DamagedFile,
@@ -39,8 +46,6 @@ from semraft.sample import (
 from semraft.storage.quoting import shell_command
 
 CLASSES_FILE = "classes.csv"
-UNKNOWN = {"labels1": IGNORE_LABEL, "labels2": IGNORE_LABEL, "instances1": 0, "instances2": 0}
-"""The fill value of each field, for a pair that lacks a file that other pairs have."""
 
 
 def index(root: Path, split: str, label_table: LabelTable | None = None) -> FlowDataset:
@@ -68,6 +73,8 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
     # Missing labels and instances have a neutral value. A missing occlusion mask has none.
     counts = Counter(role for row in rows.values() for role in row.paths)
     fields = frozenset(UNKNOWN.keys() & counts.keys())
+    if not any("image2" in row.paths for row in chosen.values()):
+        fields -= {"labels2", "instances2"}
     if counts["occluded1"] == len(rows):
         fields |= {"occluded1"}
     labels = [text for row in rows.values() if (text := row.paths.get("labels1") or row.paths.get("labels2"))]
@@ -140,9 +147,7 @@ def _read(
             arrays[labels] = common_ids(classes_of(table))[ids]
             if instances in files:
                 arrays[instances][np.isin(ids, stuff_of(table))] = 0
-    for field in fields & UNKNOWN.keys() - files.keys():
-        kind = np.uint8 if field.startswith("labels") else np.int32
-        arrays[field] = np.full(arrays["valid"].shape, UNKNOWN[field], kind)
+    arrays |= placeholders(fields - files.keys(), arrays["valid"].shape)
     return arrays | {"sparse": bool(storage.sparse)}, part
 
 

@@ -18,6 +18,8 @@ FILES = {
     "invalid": "invalid",
 }
 """The role of the file in each column that holds a path."""
+OF_PAIRS = ("image2", "flow", "valid", "invalid", "labels2", "instances2", "occlusion")
+"""The columns that the row of a still image leaves empty."""
 COLUMNS = (*FILES, "encoding", "scale_u", "scale_v", "sparse", "instance_channels", "bits", "scene", "split")
 SPLITS = {"train": "train", "training": "train", "val": "val", "validation": "val", "valid": "val"}
 SPLITS |= {"test": "test", "testing": "test"}
@@ -61,22 +63,25 @@ def read_pair_table(path: Path) -> dict[str, PairRow]:
 
     The id is the path of the first frame without its suffix. Pairs that share a first frame have the paths of
     both frames as their id. The scene defaults to the folder of the first frame, and the split to `train`.
+    A row with labels and without a second frame is a still image, which is by default a scene by itself.
 
     Raises:
         ValueError: If a row is invalid or repeats a pair. The message names the line.
     """
     locator, root = FileLocator(path.parent), str(path.parent)
     rows, seen, spellings = [], dict[tuple[str, ...], str](), dict[str, str]()
-    for row in read_rows(path, COLUMNS, ("image1", "image2")):
+    for row in read_rows(path, COLUMNS, ("image1",)):
         paths = {role: locator.locate(text) for column, role in FILES.items() if (text := row.get(column))}
-        if absent := [name for name in ("image1", "image2") if name not in paths]:
-            raise row.fault(f"has no {absent[0]}, which every row needs")
-        pair = paths["image1"], paths["image2"]
+        if "image1" not in paths:
+            raise row.fault("has no image1, which every row needs")
+        if "image2" not in paths:
+            _require_still(row)
+        pair = _frames(paths)
         files = tuple(os.path.normpath(os.path.join(root, name)) for name in pair)
         if files in seen:
             raise row.fault(f"the pair {' '.join(pair)} already appears in {seen[files]}")
-        if files[0] == files[1]:
-            raise row.fault(f"image1 and image2 are the same file, {pair[0]}")
+        if len(set(files)) < len(files):
+            raise row.fault(f"image1 and image2 are the same file, {pair[0]}: a still image has no image2")
         seen[files] = row.place
         storage = _read_storage(row)
         if "flow" in paths and (mismatch := storage.units.mismatch(paths["flow"])):
@@ -85,11 +90,24 @@ def read_pair_table(path: Path) -> dict[str, PairRow]:
         if scene and "/" not in scene:  # `North` and `north` are one scene, but paths are case-sensitive.
             scene = spellings.setdefault(fold_name(scene), scene)
         split = row.choice("split", SPLITS) or "train"
-        rows.append(PairRow(paths, storage, scene or Path(pair[0]).parent.as_posix(), split))
+        default_scene = Path(pair[0]).parent if "image2" in paths else Path(pair[0]).with_suffix("")
+        rows.append(PairRow(paths, storage, scene or default_scene.as_posix(), split))
     stems = [Path(row.paths["image1"]).with_suffix("").as_posix() for row in rows]
     uses = Counter(stems)
-    both = ("+".join(unprotect_path(row.paths[name]) for name in ("image1", "image2")) for row in rows)
+    both = ("+".join(map(unprotect_path, _frames(row.paths))) for row in rows)
     return {stem if uses[stem] == 1 else long: row for stem, long, row in zip(stems, both, rows, strict=True)}
+
+
+def _frames(paths: dict[str, str]) -> list[str]:
+    return [paths[role] for role in ("image1", "image2") if role in paths]
+
+
+def _require_still(row: Row) -> None:
+    """Raise a ValueError unless a row without a second frame describes a labeled still image."""
+    if column := next(filter(row.get, OF_PAIRS), None):
+        raise row.fault(f"has no image2, which a row with {column} needs")
+    if not row.get("labels1"):
+        raise row.fault("has no image2: a pair needs image2, and a still image needs labels1")
 
 
 def _read_storage(row: Row) -> Storage:

@@ -21,6 +21,7 @@ from semraft.data.files.pictures import decode_image, read_image, whole
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import (
+    IGNORE_LABEL,
     OPTIONAL_FIELDS,
     Choose,
     FlowDataset,
@@ -41,6 +42,8 @@ Fields = tuple[dict[str, Any], FramePart]
 """The fields of a `FlowSample` that is cropped to a window, and the position of that window in the frame."""
 SamplePart = tuple[FlowSample, tuple[int, int]]
 """A window of a pair, and the height and width of the whole frame."""
+UNKNOWN = {"labels1": IGNORE_LABEL, "labels2": IGNORE_LABEL, "instances1": 0, "instances2": 0}
+"""The fill value of each field, for a pair that lacks a file that other pairs have."""
 
 
 def new_listing() -> Listing:
@@ -144,6 +147,14 @@ def read_frames(
     image2 = image1 if pair.is_still else read_image(pair.files["image2"], part, bits)
     others = {role: fields[role](path, part=part) for role, path in pair.files.items() if role in fields}
     return {"image1": image1, "image2": image2, "flow": flow, "valid": valid, **others}, part
+
+
+def placeholders(fields: Iterable[str], size: tuple[int, ...]) -> dict[str, Any]:
+    """Return a neutral array for each of these fields that is in UNKNOWN."""
+    return {
+        field: np.full(size, UNKNOWN[field], np.uint8 if field.startswith("labels") else np.int32)
+        for field in UNKNOWN.keys() & fields
+    }
 
 
 def add_out_of_frame(arrays: dict[str, Any], part: FramePart) -> None:

@@ -110,7 +110,9 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
     if any(guess.about == "flow" and guess.sure == "guess" for guess in description.guesses):
         yield f"delete {out / TABLES[0]}, and state --frames, --flow, --encoding or --flow-scale"
         return
-    if "flow" in columns:
+    if any("image2" not in row for row in description.rows):
+        recipe = ["files-segmentation", "--model.weights", "small"]
+    elif "flow" in columns:
         recipe = ["files-base", "--model.weights", "small"]
     else:
         recipe = ["files-unsupervised" if {"labels1", "labels2"} <= columns else "files-frames"]

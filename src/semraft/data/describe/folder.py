@@ -7,9 +7,10 @@ from pathlib import Path
 
 import numpy as np
 
+from semraft.data.datasets.pair_table import OF_PAIRS
 from semraft.data.describe.description import Description, Guess
 from semraft.data.describe.kinds import Kind, kind_of
-from semraft.data.describe.names import files_in, series_name
+from semraft.data.describe.names import collection_names, files_in, series_name
 from semraft.data.describe.pairing import (
     MAX_ERROR_RATIO,
     NEXT,
@@ -20,9 +21,10 @@ from semraft.data.describe.pairing import (
     pair_up,
     read_frame,
 )
-from semraft.data.describe.roles import Roles, assign_roles
+from semraft.data.describe.roles import Roles, assign_roles, labeled_frames
 from semraft.data.describe.scenes import assign_splits, group_scenes
 from semraft.data.describe.stated import Role, Stated
+from semraft.data.describe.stills import separate_stills
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import narrow_range, read_full_depth, used_bits
 from semraft.data.frames.folders import find_outputs
@@ -44,7 +46,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     """Describe a folder based on its file names, a sample of its files, and the user's options.
 
     Raises:
-        ValueError: If the folder has no pair of frames, or a stated role does not fit its files.
+        ValueError: If the folder has no pair of frames and no labeled image, or an option does not fit it.
     """
     if not folder.is_dir():
         raise ValueError(f"{folder} is not a folder")
@@ -60,12 +62,19 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     flows = [
         one for one in families if one.kind.name == "flow" and (one.kind.stated or not stated.has("flow"))
     ]
-    pairs, fit = pair_up(folder, frames, flows, stated.units, bits or 16)
+    pairs: Pairs
+    pairs, fit = pair_up(folder, frames, [] if stated.stills else flows, stated.units, bits or 16)
+    why_stills = ""
+    if stated.stills or (stated.stills is None and not flows):
+        if labeled := labeled_frames(folder, families, set(frames), stated):
+            pairs, why_stills = separate_stills(folder, pairs, labeled, bits or 16, bool(stated.stills))
+        elif stated.stills:
+            raise ValueError(f"--stills needs labels, but none were found in {folder}: pass --labels")
     if not pairs:
         found = "; ".join(f"{series_name(paths[0])} ({kind.why})" for kind, paths in series[:5]) or "no files"
         raise ValueError(
-            f"{folder}: found no two frames with consecutive numbers in their names (--frames selects the "
-            f"frames). The folder has {found}"
+            f"{folder}: found no two frames with consecutive numbers in their names, and no labeled "
+            f"image (--frames and --labels select them). The folder has {found}"
         )
     paired = {frame for pair, _ in pairs for frame in (pair.image1, pair.image2)}
     roles = assign_roles(folder, families, paired, fit, stated)
@@ -80,10 +89,10 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         for family in families
         if not (fit and family is fit.family) and (reason := roles.reason_not_used(family))
     ]
-    unused += _unused_series(series, paired)
+    unused += _unused_series(series, paired, "have no labels" if why_stills else "are unpaired")
     if orphans:
         unused.append(f"{len(orphans)} files that belong to no frame, such as {orphans[0]}")
-    shapes = [MAX_CROP, *(image.shape for image in _sampled_frames(folder, sorted(paired)))]
+    moving = [(pair, flow) for pair, flow in pairs if not pair.is_still]
     return Description(
         folder=folder,
         files=len(kinds),
@@ -92,14 +101,22 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         guesses=[
             _guess_of_frames(series, bits, stated),
             *_low_contrast(folder, deep_frames),
-            *_guesses_of_pairs(pairs, fit, scene_of, sparse, stated),
-            *_scene_changes(folder, pairs, bits or 16),
+            *_guesses_of_stills(len(pairs) - len(moving), why_stills, stated),
+            *_guesses_of_pairs(moving, fit, scene_of, sparse, stated),
+            *_scene_changes(folder, moving, bits or 16),
             *_guesses_of_roles(roles, paired),
         ],
         unused=unused,
         has_unfit_flow=bool(sizes) and fit is None,
-        crop=(min(shape[0] for shape in shapes) // 8 * 8, min(shape[1] for shape in shapes) // 8 * 8),
+        crop=_crop(folder, sorted(paired), has_stills=bool(why_stills)),
     )
+
+
+def _crop(folder: Path, frames: Sequence[Path], has_stills: bool) -> tuple[int, int]:
+    """Choose a crop that fits all frames, or half of the still images, since the others are enlarged."""
+    sizes = [image.shape[:2] for image in _sampled_frames(folder, frames)] or [MAX_CROP]
+    height, width = np.minimum(np.quantile(sizes, 0.5 if has_stills else 0, axis=0), MAX_CROP)
+    return int(height) // 8 * 8, int(width) // 8 * 8
 
 
 def _classify(folder: Path, stated: Stated) -> _Series:
@@ -107,8 +124,8 @@ def _classify(folder: Path, stated: Stated) -> _Series:
     paths = files_in(folder)
     roles, outputs = stated.roles_of(folder, paths), find_outputs([folder / path for path in paths])
     groups: dict[tuple[str, tuple[Role, ...]], list[Path]] = defaultdict(list)
-    for path in paths:
-        groups[series_name(path), roles.get(path, ())].append(path)
+    for path, name in collection_names(paths).items():
+        groups[name, roles.get(path, ())].append(path)
     series = []
     for (_, own_roles), members in groups.items():
         kind = kind_of([folder / path for path in spread(members, LOOKED_AT)], members[0], own_roles)
@@ -185,12 +202,12 @@ def _is_sparse(folder: Path, fit: Fit) -> bool:
     return bool(dense) and float(np.mean(dense)) < MIN_DENSE_FRAC
 
 
-def _unused_series(series: _Series, paired: set[Path]) -> Iterator[str]:
+def _unused_series(series: _Series, paired: set[Path], why: str) -> Iterator[str]:
     for kind, paths in series:
         if kind.name == "other":
             yield f"{series_name(paths[0])}: {kind.why}"
         elif kind.name == "frames" and (left := [path for path in paths if path not in paired]):
-            yield f"{series_name(paths[0])}: {len(left)} of {len(paths)} frames are unpaired, e.g. {left[0]}"
+            yield f"{series_name(paths[0])}: {len(left)} of {len(paths)} frames {why}, e.g. {left[0]}"
 
 
 def _scene_changes(folder: Path, pairs: Pairs, bits: int) -> Iterator[Guess]:
@@ -236,6 +253,8 @@ def _rows(
             "scene": scene_of[pair.scene],
             "split": split,
         }
+        if pair.is_still:
+            cells = {name: cell for name, cell in cells.items() if name not in OF_PAIRS}
         yield {name: str(cell) for name, cell in cells.items() if cell}
 
 
@@ -250,9 +269,18 @@ def _guess_of_frames(series: _Series, bits: int | None, stated: Stated) -> Guess
     return Guess("frames", found, "sure", why)
 
 
+def _guesses_of_stills(count: int, why: str, stated: Stated) -> Iterator[Guess]:
+    if count:
+        found = f"{count} labeled still images, which train only the segmentation decoder"
+        yield Guess("stills", found, "sure" if stated.stills else "likely", why)
+
+
 def _guesses_of_pairs(
     pairs: Pairs, fit: Fit | None, scene_of: dict[str, str], sparse: bool, stated: Stated
 ) -> Iterator[Guess]:
+    if not pairs:
+        return
+    scene_of = {pair.scene: scene_of[pair.scene] for pair, _ in pairs}
     scenes = len(set(scene_of.values()))
     found = f"{len(pairs)} in {scenes} scene{'s' if scenes > 1 else ''}: "
     if fit is None:

@@ -36,7 +36,7 @@ _HINTS: dict[Hint, str] = {
     "occlusion": r"occ|occl|occlu(sions?|ded)|invalid",
     "panoptic": r"panoptic|bitmasks?",
     "instances": r"ins|inst|insseg|instance\w*|obj|objects?",
-    "labels": r"label\w*|segs?|segm|semseg|segmentations?|semantics?|class(es|gt)?|cls|annotations?",
+    "labels": r"label\w*|segs?|segm|semseg|segmentations?|semantics?|class(es|gt)?|cls|annotations?|\w*annot",
     "frames": r"frames?|images?|imgs?|rgb|colou?r|cam|camera",
 }
 """The words in a name that suggest each kind of file. Earlier entries take precedence."""

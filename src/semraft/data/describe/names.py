@@ -10,6 +10,12 @@ from pathlib import Path
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import TABLES
 from semraft.data.frames import files_below
+from semraft.sample import Item
+
+MIN_UNNUMBERED = 20
+"""A folder with this many files outside any series is a collection of freely named images."""
+_SPLIT_PREFIX = re.compile(r"(?<![a-z])(train|val|test)(?=annot|label|mask|seg|gt|image|img)")
+"""A split that is joined to the next word, as in CamVid's folder `trainannot`."""
 
 
 def files_in(folder: Path) -> list[Path]:
@@ -30,10 +36,33 @@ def series_of(paths: Sequence[Path]) -> dict[str, list[Path]]:
     return dict(found)
 
 
+def collection_names(paths: Sequence[Path]) -> dict[Path, str]:
+    """Name the group of each file: its series, or its collection if its name is free text or a hash.
+
+    The files of a collection share their folder, their suffix and their frequent words, such as `mask`.
+    """
+    names = {path: series_name(path) for path in paths}
+    sizes = Counter(names.values())
+    single: dict[tuple[Path, str], list[Path]] = defaultdict(list)
+    for path in paths:
+        if sizes[names[path]] == 1:
+            single[path.parent, path.suffix].append(path)
+    for (parent, suffix), members in single.items():
+        if len(members) < MIN_UNNUMBERED:
+            continue
+        own = {path: set(re.findall(r"[^\W\d_]+", path.stem)) for path in members}
+        uses = Counter(word for some in own.values() for word in some)
+        for path in members:
+            frequent = sorted(word for word in own[path] if 8 * uses[word] > len(members))
+            names[path] = (parent / "*".join(["", *frequent, suffix])).as_posix()
+    return names
+
+
 @lru_cache(maxsize=1 << 16)
 def words(path: Path) -> Counter[str]:
     """Count the numbers and the lowercase words in a path, without its suffix."""
-    return Counter(re.findall(r"\d+|[^\W\d_]+", path.with_suffix("").as_posix().lower()))
+    text = _SPLIT_PREFIX.sub(r"\1 ", path.with_suffix("").as_posix().lower())
+    return Counter(re.findall(r"\d+|[^\W\d_]+", text))
 
 
 def numbers(text: str) -> tuple[int, ...]:
@@ -51,8 +80,9 @@ class FrameNames:
 
     A file belongs to the frame whose file name has the same numbers. If there is none, the numbers of either
     name may be a run of the numbers of the other. A file without a number in its name is matched by the
-    numbers of its folders, or else to the two frames beside it. Among several frames, the best matches share
-    the most words and numbers with the file's path, not counting the words that all frames have.
+    numbers of its folders, or to the two frames beside it, or else by its name. Among several frames, the
+    best matches share the most words and numbers with the file's path, not counting the words that all frames
+    have.
     """
 
     def __init__(self, frames: Sequence[Path]) -> None:
@@ -60,6 +90,7 @@ class FrameNames:
         self.parts: dict[tuple[int, ...], list[Path]] = defaultdict(list)
         self.by_folder: dict[tuple[int, ...], list[Path]] = defaultdict(list)
         self.beside: dict[Path, list[Path]] = defaultdict(list)
+        self.by_name: dict[tuple[str, ...], list[Path]] = defaultdict(list)
         self.common: Counter[str] = (
             reduce(and_, map(words, frames), words(frames[0])) if frames else Counter()
         )
@@ -69,6 +100,7 @@ class FrameNames:
             for part in _parts(own):
                 self.parts[part].append(frame)
             self.beside[frame.parent].append(frame)
+            self.by_name[_name_parts(frame)].append(frame)
             every = numbers(frame.as_posix())
             for part in (*_parts(every), *([every] if every and not own else [])):
                 self.by_folder[part].append(frame)
@@ -78,9 +110,16 @@ class FrameNames:
         own = numbers(path.stem)
         if not own:
             beside = self.beside.get(path.parent, [])
-            return self.by_folder.get(numbers(path.parent.as_posix())) or (beside if len(beside) == 2 else [])
+            near = self.by_folder.get(numbers(path.parent.as_posix())) or (beside if len(beside) == 2 else [])
+            named = self._named_like(path)
+            return [frame for frame in named if frame in near] or near or named
         found = self.whole.get(own) or self.parts.get(own)
         return found or [frame for part in _parts(own) for frame in self.whole.get(part, ())]
+
+    def _named_like(self, path: Path) -> list[Path]:
+        """Return the frames whose name is the longest part of a file's, as `bridge` is of `bridge_mask`."""
+        name = _name_parts(path)
+        return next((self.by_name[part] for part in (name, *_parts(name)) if part in self.by_name), [])
 
     def of(self, path: Path) -> list[Path]:
         """Return the frames that a file may belong to.
@@ -100,13 +139,17 @@ class FrameNames:
         return list(first.values())
 
 
+def _name_parts(path: Path) -> tuple[str, ...]:
+    return tuple(re.findall(r"[^\W_]+", path.stem.lower()))
+
+
 def _mirrors(path: Path, frame: Path) -> bool:
     """Return whether a file's folders end with the frame's folders, as in a tree that mirrors the frames."""
     folders = frame.parts[:-1]
     return bool(folders) and path.parts[:-1][-len(folders) :] == folders
 
 
-def _parts(values: tuple[int, ...]) -> Iterator[tuple[int, ...]]:
+def _parts(values: tuple[Item, ...]) -> Iterator[tuple[Item, ...]]:
     """Yield each shorter run of consecutive values, the longest first."""
     for length in range(len(values) - 1, 0, -1):
-        yield from {values[start : start + length] for start in range(len(values) - length + 1)}
+        yield from dict.fromkeys(values[start : start + length] for start in range(len(values) - length + 1))

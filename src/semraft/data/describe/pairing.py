@@ -57,8 +57,11 @@ class Family:
 
     @property
     def name(self) -> str:
-        """The names of the first series in this group."""
+        """The names of the first series in this group, or of their folders if there are many series."""
         series = sorted({series_name(path) for path in self.files})
+        folders = sorted({name.rpartition("/")[0] or "." for name in series})
+        if len(series) > 2 and len(folders) <= 3:
+            return ", ".join(f"{folder}/" for folder in folders)
         return ", ".join(series[:2]) + (f" and {len(series) - 2} more" if len(series) > 2 else "")
 
     def of_frame(self) -> dict[Path, Path]:
@@ -73,6 +76,11 @@ class Candidate(NamedTuple):
     image2: Path
     scene: str
     how: str
+
+    @property
+    def is_still(self) -> bool:
+        """Whether this is a single still image."""
+        return self.image1 == self.image2
 
 
 Pairs = Sequence[tuple[Candidate, Path | None]]

@@ -14,6 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.data.describe.kinds import marks_leaving_pixels
+from semraft.data.describe.names import series_name
 from semraft.data.describe.pairing import Family, Fit
 from semraft.data.describe.stated import Role, Stated
 from semraft.data.files.arrays import read_mask_file
@@ -82,6 +83,12 @@ def assign_roles(
     return roles
 
 
+def labeled_frames(folder: Path, families: Sequence[Family], frames: set[Path], stated: Stated) -> set[Path]:
+    """Return the frames that have a label file."""
+    labels = _choose_labels(folder, _eligible(families, "labels", stated), frames, stated)
+    return set(labels[0].family.of_frame()) if labels else set()
+
+
 def _eligible(families: Sequence[Family], role: Role, stated: Stated) -> list[Family]:
     """Return the groups of files that are known to have a role, or else the undecided groups."""
     known = [family for family in families if role in family.kind.stated]
@@ -106,7 +113,7 @@ def _choose_labels(
         if kind.name not in ("labels", "colour labels", "panoptic") or not _coverage(family, frames):
             continue
         classes = identify_classes(
-            _sample(folder, family), family.name, stated.label_table, stated.label_channel
+            _sample(folder, family), series_name(min(family.files)), stated.label_table, stated.label_channel
         )
         is_known = classes.sure != "guess"
         if is_known or kind.stated or kind.hint != "instances":

@@ -27,6 +27,8 @@ class Stated:
     instance_channels: Channels = ()
     units: FlowUnits | None = None
     bits: int | None = None
+    stills: bool | None = None
+    """Whether the labeled images are still images or consecutive frames. By default their content decides."""
 
     def has(self, role: Role) -> bool:
         """Return whether the user specified the files of a role. If so, no other file gets that role."""

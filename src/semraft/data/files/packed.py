@@ -18,7 +18,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Literal, NotRequired, TypedDict
 
-from semraft.data.datasets.pairs import SamplePart, new_listing, read_whole
+import numpy as np
+
+from semraft.data.datasets.pairs import SamplePart, new_listing, placeholders, read_whole
 from semraft.data.files.packed_arrays import OF_A_FRAME, PackedFile, Stored, to_bytes
 from semraft.data.files.pictures import has_16_bits
 from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, Origin, Pair, Problem, Window
@@ -30,16 +32,16 @@ MANIFEST = "manifest.json"
 UNFINISHED = "packing.json"
 
 ROLES: tuple[Literal["flow", "image1", "image2"], ...] = ("flow", "image1", "image2")
-"""The files that each pair has in a pack."""
+"""The files that each pair has in a pack. A still image has only `image1`."""
 Images = Literal["pixels", "files"]
 
 
 class PackedFiles(TypedDict):
     """The path and the size in bytes of each file of a packed pair."""
 
-    flow: tuple[str, Count]
+    flow: NotRequired[tuple[str, Count]]
     image1: tuple[str, Count]
-    image2: tuple[str, Count]
+    image2: NotRequired[tuple[str, Count]]
 
 
 class PackedPair(TypedDict):
@@ -164,7 +166,9 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
     problems = [Problem(pair, Path(path), kind, detail) for pair, path, kind, detail in entry["problems"]]
     for row in entry["pairs"]:
         known, files = len(problems), dict[str, Path]()
-        for role in ROLES:
+        if len(row["files"].keys() & ROLES) == 2:
+            raise DamagedFile(root / MANIFEST, f"lacks a file of the pair {row['id']}")
+        for role in (role for role in ROLES if role in row["files"]):
             place, size = row["files"][role]
             path = files[role] = root / place
             found = listing(path.parent).get(path.name)
@@ -176,7 +180,7 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
             pairs.append(Pair(id=row["id"], scene=row["scene"], files=files))
             origins[row["id"]] = Origin(row["sizes"], row["image1_sha256"])
     sparse = frozenset(row["id"] for row in entry["pairs"] if row.get("sparse", entry["sparse"]))
-    reads = partial(_read_part, name, sparse)
+    reads = partial(_read_part, name, sparse, frozenset(entry["provides"]))
     return FlowDataset(
         name=name,
         split=split,
@@ -188,6 +192,7 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
         problems=tuple(problems),
         read_window=reads,
         origin=partial(_origin, origins),
+        stills=bool(pairs) and all(pair.is_still for pair in pairs),
     )
 
 
@@ -195,7 +200,24 @@ def _origin(origins: dict[str, Origin], pair: Pair) -> Origin:
     return origins[pair.id]
 
 
-def _read_part(name: str, sparse: frozenset[str], pair: Pair, choose: Choose) -> SamplePart:
+def _read_still(name: str, provides: frozenset[str], pair: Pair, choose: Choose) -> SamplePart:
+    frame = PackedFile(pair.files["image1"])
+    arrays: dict[str, Any] = {f"{kind}1": array for kind, array in frame.read(choose(frame.frame)).items()}
+    size = arrays["image1"].shape[:2]
+    arrays |= {
+        "image2": arrays["image1"],
+        "flow": np.zeros((*size, 2), np.float32),
+        "valid": np.zeros(size, bool),
+    }
+    arrays |= placeholders(provides - arrays.keys(), size)
+    return FlowSample(id=pair.id, scene=pair.scene, dataset=name, **arrays), frame.frame
+
+
+def _read_part(
+    name: str, sparse: frozenset[str], provides: frozenset[str], pair: Pair, choose: Choose
+) -> SamplePart:
+    if pair.is_still:
+        return _read_still(name, provides, pair, choose)
     own = PackedFile(pair.files["flow"])
     window = choose(own.frame)
     arrays = own.read(window)
@@ -234,7 +256,8 @@ def _pack_pair(
     pair = dataset.pairs[number]
     if not pair.files:
         raise ValueError(f"{dataset.name} has no files to pack: its scenes are synthetic")
-    paths = {role: _place(pair, role, root, dataset.provides) for role in ROLES}
+    roles = ("image1",) if pair.is_still else ROLES
+    paths = {role: _place(pair, role, root, dataset.provides) for role in roles}
     is_packed, is_sparse = all((out / path).exists() for path in paths.values()), dataset.sparse
     try:
         if not is_packed:
@@ -253,6 +276,8 @@ def _pack_pair(
                 continue
             is_of_frame = field[:-1] in OF_A_FRAME
             name, role = (field[:-1], f"image{field[-1]}") if is_of_frame else (field, "flow")
+            if role not in paths:
+                continue
             file = pair.files[field].read_bytes() if name == "image" and images == "files" else b""
             # A pack does not record how many bits a 16-bit frame uses, so it stores the decoded pixels.
             contents[role][name] = file if file and not has_16_bits(file) else array

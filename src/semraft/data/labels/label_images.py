@@ -4,6 +4,7 @@ A label image stores ids (grayscale, palette indices or one color channel) or co
 reported only on strong evidence. Otherwise the ids or colors are listed for the user to name.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -179,10 +180,14 @@ def _classes_of_ids(counts: IdCounts, series: str, table: IdTable | None) -> Cla
         if is_named and allows_table(counts, table) and "road" in landmarks(counts, table):
             why = "the file names mention the table, and the ids are consistent with it"
             return ClassGuess(LABEL_TABLES[table], False, TABLE_NAMES[table], "likely", why)
+    if re.search(r"(train|val|test)annot\b", series) and matches_table(counts, "camvid"):
+        why = "the folders are named as in CamVid, and its classes are at their usual positions"
+        return ClassGuess(LABEL_TABLES["camvid"], False, TABLE_NAMES["camvid"], "likely", why)
     ids = np.flatnonzero(counts.whole).tolist()
     classes = tuple(SourceClass(number, f"class {number}", (0, 0, 0), IGNORE_LABEL) for number in ids)
     found = f"{len(ids)} ids of no public table: {', '.join(map(str, ids))}"
-    unsure = tuple(number for number in ids if number != IGNORE_LABEL)
+    is_binary = len(ids) <= 2  # In a binary mask, 255 is the foreground.
+    unsure = tuple(number for number in ids if is_binary or number != IGNORE_LABEL)
     return ClassGuess(classes, False, found, "guess", NAME_THEM, unsure)
 
 

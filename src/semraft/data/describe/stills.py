@@ -1,0 +1,101 @@
+"""Recognition of labeled still images: photographs, and frames of a video that are too far apart for flow."""
+
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.data.describe.names import in_order, numbers, series_name
+from semraft.data.describe.pairing import Candidate, Pairs, read_frame
+from semraft.data.frames.scene_change import MIN_MATCHED_FRAC, MIN_SIDE_PX, THUMBNAIL_PIXELS, matched_fraction
+from semraft.geometry.sizes import reduced_size, resize
+from semraft.sample import DamagedFile, spread
+
+LOOKED_AT = 8
+"""Number of pairs of a series, spread evenly, whose frames are compared."""
+MIN_CONSECUTIVE_FRAC = 0.25
+"""Minimum median fraction of the texture that consecutive frames share.
+
+Drives at 10 frames per second have 0.45 or more. At one frame per second, they have 0 to 0.35.
+"""
+SKIPPING_STEPS = range(10, 1001)
+"""Steps between frame numbers that suggest skipped frames. They could also be milliseconds."""
+MIN_SKIPPING_FRAC = 0.45
+"""With such steps, three quarters of the pairs must share this fraction, because the camera may pause."""
+
+
+class Stills(NamedTuple):
+    """The rows of a folder's table, and the reason why some of them are still images."""
+
+    pairs: Pairs
+    why: str = ""
+
+
+def separate_stills(
+    folder: Path, pairs: Pairs, labeled: Collection[Path], bits: int, is_stated: bool
+) -> Stills:
+    """Replace the pairs that are not consecutive frames with the labeled images among them.
+
+    Labeled images outside all pairs become still images too, unless they are a few strays of a video.
+
+    Args:
+        pairs: The pairs that the file names suggest.
+        labeled: The images that have labels.
+        bits: The number of bits that 16-bit frames use.
+        is_stated: Whether the user has stated that all images are still images.
+    """
+    series: dict[str, list[Candidate]] = defaultdict(list)
+    for pair, _ in pairs:
+        series[series_name(pair.image1)].append(pair)
+    kept: list[Candidate] = []
+    videos: dict[Path, str] = {}
+    reasons = []
+    for name, members in series.items():
+        shared = _shared_fractions(folder, members, bits)
+        if not is_stated and _are_consecutive(members[0], shared):
+            kept += members
+            continue
+        reasons.append(f"successive images of {name} differ too much for flow")
+        if np.median(shared) >= MIN_MATCHED_FRAC:  # Related frames must stay in one split.
+            videos |= {image: pair.scene for pair in members for image in (pair.image1, pair.image2)}
+    alone = set(labeled).difference(*((pair.image1, pair.image2) for pair in kept))
+    if not alone or (not reasons and 2 * len(alone) < len(labeled)):
+        return Stills(pairs)
+    for image in alone:
+        scene = videos.get(image, image.with_suffix("").as_posix())
+        kept.append(Candidate(image, image, scene, "still images"))
+    kept.sort(key=lambda pair: in_order(pair.image1))
+    why = "their names have no consecutive numbers"
+    if is_stated:
+        why = "stated with --stills"
+    elif reasons:
+        why = f"{reasons[0]} (--consecutive pairs them anyway)"
+    return Stills([(pair, None) for pair in kept], why)
+
+
+def _are_consecutive(example: Candidate, shared: Sequence[float]) -> bool:
+    both = zip(numbers(example.image1.stem), numbers(example.image2.stem), strict=False)
+    steps = [second - first for first, second in both if first != second]
+    if len(steps) == 1 and steps[0] in SKIPPING_STEPS:
+        return bool(np.quantile(shared, 0.25) >= MIN_SKIPPING_FRAC)
+    return bool(np.median(shared) >= MIN_CONSECUTIVE_FRAC)
+
+
+def _shared_fractions(folder: Path, pairs: Sequence[Candidate], bits: int) -> list[float]:
+    """Measure how much texture the frames of some pairs share. Without evidence, the result is [1]."""
+    shared = []
+    for pair in spread(pairs, LOOKED_AT):
+        with suppress(DamagedFile, OSError):
+            images = [read_frame(folder / path, bits) for path in (pair.image1, pair.image2)]
+            size = reduced_size(images[0].shape, THUMBNAIL_PIXELS)
+            if images[0].shape != images[1].shape:
+                shared.append(0.0)
+            elif min(size) >= MIN_SIDE_PX:
+                gray1, gray2 = (resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in images)
+                if (fraction := matched_fraction(gray1, gray2)) is not None:
+                    shared.append(fraction)
+    return shared or [1.0]
