@@ -12,7 +12,7 @@ import numpy as np
 from jaxtyping import Float32, Float64, Shaped
 
 from semraft.data.synthetic.world import geometry, layout, photograph, route
-from semraft.data.synthetic.world.bodies import ROAD, SKY, Scene, Street
+from semraft.data.synthetic.world.bodies import ROAD, SKY, SceneBuilder, Street
 from semraft.data.synthetic.world.dashcam import Part, draw_cockpit
 from semraft.data.synthetic.world.drive import FIELD_OF_VIEW_DEG, FRAMES_PER_S, Drive
 from semraft.data.synthetic.world.driving_scene import CAMERA_PASSED_M, CONDITIONS, draw_daylight
@@ -147,7 +147,7 @@ class HillRoute(route.Route):
         return now
 
 
-def draw_route(scene: Scene, footage: Footage, duration_s: float) -> route.Route:
+def draw_route(scene: SceneBuilder, footage: Footage, duration_s: float) -> route.Route:
     """Sample a route with the crossing traffic, the separate markings and the hill that a footage needs."""
     rng, motion, length = scene.rng, footage.motion, footage.motion.distance_m(duration_s)
     street = layout.draw_street(rng)
@@ -163,7 +163,7 @@ def draw_route(scene: Scene, footage: Footage, duration_s: float) -> route.Route
     return add_hill(path, motion.slope, length / 2) if motion.slope else path
 
 
-def add_markings(scene: Scene, street: Street, start: float, end: float) -> None:
+def add_markings(scene: SceneBuilder, street: Street, start: float, end: float) -> None:
     """Paint a solid line along each edge of the road and dashes between the lanes."""
     body, period = layout.static_body(0, 0, ROAD), scene.rng.uniform(9, 15)
     lines = [(x, start - 200, end - start + 400) for x in (street.left + 0.2, street.right - 0.2)]
@@ -248,7 +248,7 @@ def drive(
     footage = footage or draw_footage(seed, index)
     name = f"{split}/drive-{index:05d}"
     rng, bank = random.Random(f"{name}/{seed}"), texture_bank(split)
-    path = draw_route(Scene(rng, bank), footage, frames / footage.frames_per_s)
+    path = draw_route(SceneBuilder(rng, bank), footage, frames / footage.frames_per_s)
     patches, daylight = path.patches, draw_daylight(rng, footage.condition)
     tints = daylight.tints(patches).astype(np.float32)
     looks = photograph.draw(rng, patches)._replace(gloss=footage.gloss)

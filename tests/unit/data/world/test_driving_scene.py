@@ -10,7 +10,7 @@ import pytest
 
 from semraft.config import WorldConfig
 from semraft.data.synthetic.world import bodies, driving_scene, geometry, world_dataset
-from semraft.data.synthetic.world.geometry import Camera
+from semraft.data.synthetic.world.geometry import RenderCamera
 from semraft.data.synthetic.world.textures import LEVEL_STARTS, SIDE, TextureBank, texture_bank
 from semraft.sample import OPTIONAL_FIELDS, FlowSample
 
@@ -166,7 +166,7 @@ def dot(a: np.ndarray, b: np.ndarray) -> np.ndarray:
 class RayCaster:
     """A reference renderer that casts one ray at a time in world coordinates."""
 
-    def __init__(self, patches: np.ndarray, frame: int, camera: Camera) -> None:
+    def __init__(self, patches: np.ndarray, frame: int, camera: RenderCamera) -> None:
         self.patches, self.camera = patches, camera
         self.rotations = body_rotations(patches[f"turn{frame}"])
         self.positions = patches[f"position{frame}"]

@@ -50,7 +50,9 @@ def test_shadows_lie_on_the_ground() -> None:
 
 def test_a_wet_road_mirrors_the_sky_above_it() -> None:
     stage = driving_scene.stage(0, 1, "train")
-    level = geometry.Camera(size=SIZE, focal_px=150.0, position=np.array([0, -1.5, 0]), rotation=np.eye(3))
+    level = geometry.RenderCamera(
+        size=SIZE, focal_px=150.0, position=np.array([0, -1.5, 0]), rotation=np.eye(3)
+    )
     view = geometry.view(stage.patches, 1, level)
     looks = photograph.draw(random.Random(0), stage.patches)._replace(
         light=draw_light(random.Random(0)), shadow_left=1.0, mirrored=(1.0, 0.0)

@@ -47,7 +47,7 @@ class Layers(NamedTuple):
     """True for layers that move relative to the static part of the scene."""
 
 
-class Scene(NamedTuple):
+class LayeredScene(NamedTuple):
     """A scene before rendering."""
 
     layers: Layers
@@ -83,7 +83,7 @@ def draw_scene(
     effects: bool,
     outlines: OutlineBank,
     textures: TextureBank,
-) -> Scene:
+) -> LayeredScene:
     """Sample a scene, and generate the outlines and textures that it uses."""
     height, width = size
     side = math.sqrt(height * width)
@@ -102,7 +102,7 @@ def draw_scene(
     if effects:
         light = with_effects(light, of_effects, layer_motion.apply(camera, 0.0, 0.0))
     shadows = draw_shadows(of_effects, 0.35 if effects else 0.0, size, speed_px, outlines)
-    return Scene(_packed(rng, view, layers, light, textures), light, shadows)
+    return LayeredScene(_packed(rng, view, layers, light, textures), light, shadows)
 
 
 def _background(rng: random.Random, view: _View) -> _Layer:

@@ -38,7 +38,7 @@ class Body(NamedTuple):
 
 
 @dataclass(slots=True)
-class Scene:
+class SceneBuilder:
     """A scene under construction: its patches, its random generator and its textures."""
 
     rng: random.Random
@@ -123,7 +123,7 @@ class Street(NamedTuple):
     lane_width: float
 
 
-def add_traffic(scene: Scene, street: Street, speed: Number, kind: str) -> None:
+def add_traffic(scene: SceneBuilder, street: Street, speed: Number, kind: str) -> None:
     """Add vehicles to the lanes, often side by side, so that neighbors share a class but differ in motion."""
     rng = scene.rng
     taken: list[tuple[int, float]] = []
@@ -140,7 +140,7 @@ def add_traffic(scene: Scene, street: Street, speed: Number, kind: str) -> None:
             _vehicle(scene, street, lane, z, speed, kind)
 
 
-def _vehicle(scene: Scene, street: Street, lane: int, z: Number, speed: Number, kind: str) -> None:
+def _vehicle(scene: SceneBuilder, street: Street, lane: int, z: Number, speed: Number, kind: str) -> None:
     rng = scene.rng
     oncoming = lane < len(street.lane_x) // 2
     outermost = lane in (0, len(street.lane_x) - 1) and lane != street.own_lane
@@ -162,7 +162,7 @@ def _vehicle(scene: Scene, street: Street, lane: int, z: Number, speed: Number, 
 
 
 def moving_body(
-    scene: Scene, x: Number, z: Number, heading: Number, advance: Number, turn: Number, label: int
+    scene: SceneBuilder, x: Number, z: Number, heading: Number, advance: Number, turn: Number, label: int
 ) -> Body:
     """Create a body that moves `advance` meters along its heading and turns by `turn` radians per frame."""
     mean = heading + turn / 2
@@ -174,7 +174,7 @@ def moving_body(
 
 
 def _box(
-    scene: Scene, body: Body, faces: dict[str, Edges], tint: Vector, sides: str, rear: str, front: str
+    scene: SceneBuilder, body: Body, faces: dict[str, Edges], tint: Vector, sides: str, rear: str, front: str
 ) -> None:
     """Add a box with separate kinds of texture for its sides, rear and front."""
     kinds = {"rear": rear, "front": front, "top": "plain"}
@@ -182,7 +182,7 @@ def _box(
         scene.place(body, edges, kinds.get(face, sides), tint=tint, closed=True)
 
 
-def add_car(scene: Scene, body: Body) -> None:
+def add_car(scene: SceneBuilder, body: Body) -> None:
     rng = scene.rng
     width, length, height = rng.uniform(1.7, 1.95), rng.uniform(3.7, 4.8), rng.uniform(0.62, 0.78)
     dark = rng.choice((0.3, 0.85))  # Colorful or nearly gray.
@@ -196,7 +196,9 @@ def add_car(scene: Scene, body: Body) -> None:
     _wheels(scene, body, width, (-0.31 * length, 0.31 * length), 0.33)
 
 
-def _wheels(scene: Scene, body: Body, width: Number, places: tuple[Number, Number], radius: Number) -> None:
+def _wheels(
+    scene: SceneBuilder, body: Body, width: Number, places: tuple[Number, Number], radius: Number
+) -> None:
     """Add wheels on both sides, slightly outside the body so that it does not hide them."""
     for side in (-1, 1):
         for z in places:
@@ -205,7 +207,7 @@ def _wheels(scene: Scene, body: Body, width: Number, places: tuple[Number, Numbe
             scene.place(body, edges, "wheel", tint=(200, 200, 200), ellipse=True, closed=True)
 
 
-def add_large_vehicle(scene: Scene, body: Body) -> None:
+def add_large_vehicle(scene: SceneBuilder, body: Body) -> None:
     rng = scene.rng
     width, length, height = rng.uniform(2.2, 2.5), rng.uniform(6, 10), rng.uniform(2.2, 3.0)
     tint = scene.color((0.6, 0.6, 0.6), (1, 1, 1), rng.uniform(100, 270))
@@ -214,7 +216,7 @@ def add_large_vehicle(scene: Scene, body: Body) -> None:
     _wheels(scene, body, width, (-0.33 * length, 0.33 * length), 0.46)
 
 
-def _two_wheeler(scene: Scene, body: Body) -> None:
+def _two_wheeler(scene: SceneBuilder, body: Body) -> None:
     """Add two wheels and a frame in the plane of travel, and a rider as a separate person instance."""
     body = body._replace(turn1=(body.turn1[0] + 0.25, 0.0), turn2=(body.turn2[0] + 0.25, 0.0))
     for z in (-0.55, 0.55):
@@ -228,7 +230,7 @@ def _two_wheeler(scene: Scene, body: Body) -> None:
     _torso(scene, rider, 0.8, 0.72, z=-0.15)
 
 
-def add_people(scene: Scene, street: Street) -> None:
+def add_people(scene: SceneBuilder, street: Street) -> None:
     """Add groups of people on the sidewalks or sometimes on the road, each with an independent motion."""
     rng = scene.rng
     for _ in range(rng.randrange(1, 4)):
@@ -244,7 +246,7 @@ def add_people(scene: Scene, street: Street) -> None:
             z += rng.uniform(-0.6, 0.6)
 
 
-def _person(scene: Scene, x: Number, z: Number, *, along: bool) -> None:
+def _person(scene: SceneBuilder, x: Number, z: Number, *, along: bool) -> None:
     """Add a person with a head, a torso and two legs. The legs swing at the hip, so the motion is not
     rigid."""
     rng = scene.rng
@@ -268,7 +270,7 @@ def _person(scene: Scene, x: Number, z: Number, *, along: bool) -> None:
         scene.place(leg, edges, "cloth", tint=tint, tile_m=1.2)
 
 
-def _torso(scene: Scene, body: Body, hip: Number, height: Number, z: Number = 0.0) -> None:
+def _torso(scene: SceneBuilder, body: Body, hip: Number, height: Number, z: Number = 0.0) -> None:
     rng = scene.rng
     tint = scene.color((0.5, 0.5, 0.5), (1, 1, 1), rng.uniform(60, 270))
     trunk = upright(0, hip, 0.46, height * 0.85, z - 0.02)

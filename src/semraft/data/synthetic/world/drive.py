@@ -12,7 +12,7 @@ from jaxtyping import Float32
 from semraft.data.synthetic.shapes.palettes import Light
 from semraft.data.synthetic.shapes.photo import develop
 from semraft.data.synthetic.world import geometry, photograph, route
-from semraft.data.synthetic.world.bodies import Scene
+from semraft.data.synthetic.world.bodies import SceneBuilder
 from semraft.data.synthetic.world.dashcam import draw_cockpit
 from semraft.data.synthetic.world.driving_scene import Daylight, draw_daylight
 from semraft.data.synthetic.world.example_labels import label_objects, to_coco
@@ -59,7 +59,9 @@ class Drive(NamedTuple):
     ) -> tuple[geometry.Projection, Float32[np.ndarray, "H W 3"]]:
         """Return the view at a time, and the light that reaches the windshield from patches with `tints`."""
         position, rotation = self.path.pose(time_s)
-        camera = geometry.Camera(size=self.size, focal_px=self.focal_px, position=position, rotation=rotation)
+        camera = geometry.RenderCamera(
+            size=self.size, focal_px=self.focal_px, position=position, rotation=rotation
+        )
         view, patches = geometry.view(self.path.patches_at(time_s), 1, camera), self.path.patches
         fog = self.daylight.fog_color.astype(np.float32), self.daylight.fog_per_m
         color = shade(view, patches, texture_bank(self.split), tints, *fog, self.looks.contrast)
@@ -96,7 +98,7 @@ def write_video(
             f"got {frames} of {size[0]} x {size[1]}"
         )
     rng = random.Random(f"val/drive-00000/{seed}")
-    course = draw_example_route(Scene(rng, texture_bank("val")), (frames + 1) / FRAMES_PER_S)
+    course = draw_example_route(SceneBuilder(rng, texture_bank("val")), (frames + 1) / FRAMES_PER_S)
     daylight = draw_daylight(rng, "clear")._replace(ambient=0.7)
     looks = photograph.draw(rng, course.patches)._replace(light=GOOD_EXPOSURE, gloss=0.1)
     drive = Drive(course, daylight, looks, "val", size)

@@ -17,7 +17,7 @@ from jaxtyping import Bool, Float32, Float64, Shaped
 
 from semraft.data.synthetic.world import geometry, layout, photograph
 from semraft.data.synthetic.world.bodies import SKY, Vector
-from semraft.data.synthetic.world.geometry import Camera, Projection
+from semraft.data.synthetic.world.geometry import Projection, RenderCamera
 from semraft.data.synthetic.world.layout import Ego
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
@@ -92,10 +92,10 @@ def draw_daylight(rng: random.Random, condition: str) -> Daylight:
     return Daylight(brightness, light, ambient, toward_sun, 255 * np.array(fog_color), fog_per_m)
 
 
-def cameras(ego: Ego, size: tuple[int, int]) -> tuple[Camera, Camera]:
+def cameras(ego: Ego, size: tuple[int, int]) -> tuple[RenderCamera, RenderCamera]:
     """Return the cameras of both frames. The field of view is at least 80 degrees wide and 53 degrees
     high."""
-    lens = partial(Camera, size=size, focal_px=max(0.58 * size[1], 1.0 * size[0]))
+    lens = partial(RenderCamera, size=size, focal_px=max(0.58 * size[1], 1.0 * size[0]))
     first = lens(position=np.array(ego.position1), rotation=geometry.camera_rotation(*ego.angles1))
     return first, lens(position=np.array(ego.position2), rotation=geometry.camera_rotation(*ego.angles2))
 

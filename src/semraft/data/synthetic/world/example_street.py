@@ -6,7 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.data.synthetic.world import bodies, route
-from semraft.data.synthetic.world.bodies import CAR, PERSON, Scene, Street
+from semraft.data.synthetic.world.bodies import CAR, PERSON, SceneBuilder, Street
 
 LANE_M = 3.2
 STREET = Street(
@@ -19,7 +19,7 @@ PITCH_RAD = -0.03
 """The camera looks slightly down, so that the road is visible above the hood."""
 
 
-def draw_example_route(scene: Scene, duration_s: float) -> route.Route:
+def draw_example_route(scene: SceneBuilder, duration_s: float) -> route.Route:
     """Sample a drive at a constant speed along a city street."""
     motion = route.Motion()
     surroundings = route.build_surroundings(scene, STREET, "city", motion, duration_s)
@@ -31,7 +31,7 @@ def draw_example_route(scene: Scene, duration_s: float) -> route.Route:
     return replace(course, height_m=round(scene.rng.uniform(1.3, 1.6), 2), tilt=(PITCH_RAD, 0.0))
 
 
-def _add_traffic(scene: Scene, speed_m_s: float, duration_s: float) -> None:
+def _add_traffic(scene: SceneBuilder, speed_m_s: float, duration_s: float) -> None:
     rng = scene.rng
     oncoming_x, own_x, parked_x = STREET.lane_x
     route.add_vehicle(scene, own_x, rng.uniform(16, 22), 0.0, speed_m_s)

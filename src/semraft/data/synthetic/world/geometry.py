@@ -41,7 +41,7 @@ _FARTHEST_INVERSE_M = 1e-6
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Camera:
+class RenderCamera:
     """A pinhole camera in one frame. `rotation` maps world directions to camera directions."""
 
     size: tuple[int, int]
@@ -59,7 +59,7 @@ class Projection:
     is that point in camera coordinates. A pixel is `uncertain` if a nearer patch ends next to it.
     """
 
-    camera: Camera
+    camera: RenderCamera
     planes: Float64[np.ndarray, "Q 3 3"]
     surfaces: Float64[np.ndarray, "Q 3 3"]
     boxes: Int[np.ndarray, "Q 4"]
@@ -80,7 +80,7 @@ def camera_rotation(yaw: float, pitch: float, roll: float) -> Float64[np.ndarray
 
 
 def planes_in_camera(
-    patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera
+    patches: Shaped[np.ndarray, " Q"], frame: int, camera: RenderCamera
 ) -> Float64[np.ndarray, "Q 3 3"]:
     """Return each patch's corner, right and down vectors as columns in camera coordinates, in meters."""
     yaw, roll = patches[f"turn{frame}"].T
@@ -99,7 +99,7 @@ def planes_in_camera(
     return np.asarray(camera.rotation @ world)
 
 
-def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: Camera) -> Projection:
+def view(patches: Shaped[np.ndarray, " Q"], frame: int, camera: RenderCamera) -> Projection:
     """Find the patch that is visible at each pixel center, with a depth buffer over exact plane equations."""
     planes = planes_in_camera(patches, frame, camera)
     flatness = np.linalg.det(planes)
@@ -169,7 +169,7 @@ def _nearest_depth(planes: Float64[np.ndarray, "Q 3 3"]) -> Float64[np.ndarray, 
 
 
 def _pixel_boxes(
-    planes: Float64[np.ndarray, "Q 3 3"], seen: Bool[np.ndarray, " Q"], camera: Camera
+    planes: Float64[np.ndarray, "Q 3 3"], seen: Bool[np.ndarray, " Q"], camera: RenderCamera
 ) -> Int[np.ndarray, "Q 4"]:
     """Return each patch's padded bounding box (x0, x1, y0, y1) with exclusive ends, or zeros if not visible.
 
@@ -199,7 +199,7 @@ def _edge_functions(
     surfaces: Float64[np.ndarray, "Q 3 3"],
     ellipse: Bool[np.ndarray, " Q"],
     boxes: Int[np.ndarray, "Q 4"],
-    camera: Camera,
+    camera: RenderCamera,
 ) -> Float64[np.ndarray, "Q 5 3"]:
     """Return five affine functions of the centered pixel (x, y, 1) per patch. The last is the inverse depth.
 

@@ -20,7 +20,7 @@ from semraft.data.synthetic.world.bodies import (
     THIN,
     VEGETATION,
     Body,
-    Scene,
+    SceneBuilder,
     Street,
     Vector,
     add_people,
@@ -45,7 +45,7 @@ class Ego(NamedTuple):
 
 def build(rng: random.Random, bank: TextureBank) -> tuple[Shaped[np.ndarray, " Q"], Ego]:
     """Sample the patches of one scene and the camera's motion through it."""
-    scene = Scene(rng, bank)
+    scene = SceneBuilder(rng, bank)
     ego = _ego(rng)
     speed = ego.position2[2] - ego.position1[2]
     street = draw_street(rng)
@@ -108,7 +108,7 @@ def static_body(x: Number, z: Number, label: int) -> Body:
     return Body((x, 0.0, z), (0.0, 0.0), (x, 0.0, z), (0.0, 0.0), label, 0, False)
 
 
-def add_sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
+def add_sky_and_ground(scene: SceneBuilder, street: Street, ego: Ego) -> None:
     """Add the sky, which moves with the camera, and the road, which hides the terrain slightly below it."""
     sky = Body(ego.position1, (0.0, 0.0), ego.position2, (0.0, 0.0), SKY, 0, False)
     edges = ((-25_000.0, -5_500.0, SKY_DISTANCE_M), (50_000.0, 0.0, 0.0), (0.0, 5_700.0, 0.0))
@@ -125,7 +125,7 @@ def add_sky_and_ground(scene: Scene, street: Street, ego: Ego) -> None:
     scene.rows[-1]["texel_start"] = 0.0, scene.rng.random() * SIDE
 
 
-def add_roadside(scene: Scene, street: Street, side: int, kind: str) -> None:
+def add_roadside(scene: SceneBuilder, street: Street, side: int, kind: str) -> None:
     """Add one side of the street, from the curb outward: sidewalk or barrier, poles, trees, buildings,
     hills."""
     rng = scene.rng
@@ -158,7 +158,7 @@ def add_roadside(scene: Scene, street: Street, side: int, kind: str) -> None:
     scene.place(hill, edges, "foliage", tint=(150, 170, 150), tile_m=25)
 
 
-def _pavement(scene: Scene, edge: Number, side: int, width: Number) -> None:
+def _pavement(scene: SceneBuilder, edge: Number, side: int, width: Number) -> None:
     near = edge if side > 0 else edge - width
     body = static_body(0, 0, SIDEWALK)
     tint = scene.color((0.95, 0.95, 0.93), (1, 1, 1), scene.rng.uniform(170, 260))
@@ -168,14 +168,14 @@ def _pavement(scene: Scene, edge: Number, side: int, width: Number) -> None:
     scene.place(body, kerb, "plain", tint=scale_color(tint, 0.8), tile_m=3)
 
 
-def _barrier_line(scene: Scene, x: Number, height: Number) -> None:
+def _barrier_line(scene: SceneBuilder, x: Number, height: Number) -> None:
     start, length = scene.rng.uniform(-5, 10), scene.rng.uniform(30, 120)
     edges = ((x, -height, start), (0.0, 0.0, length), (0.0, height + 0.05, 0.0))
     tint = scene.color((0.8, 0.8, 0.8), (1, 1, 1), scene.rng.uniform(150, 260))
     scene.place(static_body(0, 0, BARRIER), edges, "barrier", tint=tint, tile_m=(4, height))
 
 
-def _tree(scene: Scene, x: Number, z: Number) -> None:
+def _tree(scene: SceneBuilder, x: Number, z: Number) -> None:
     rng = scene.rng
     body = static_body(x, z, VEGETATION)
     trunk, crown = rng.uniform(1.8, 3.2), rng.uniform(1.3, 2.6)
@@ -190,7 +190,7 @@ def _tree(scene: Scene, x: Number, z: Number) -> None:
         scene.place(body, edges, "foliage", tint=leaves, tile_m=3, ellipse=True)
 
 
-def _bush(scene: Scene, x: Number, z: Number) -> None:
+def _bush(scene: SceneBuilder, x: Number, z: Number) -> None:
     rng = scene.rng
     tint = scene.color((130, 160, 110), (230, 240, 190))
     for _ in range(2):
@@ -200,7 +200,7 @@ def _bush(scene: Scene, x: Number, z: Number) -> None:
         scene.place(body, edges, "foliage", tint=tint, tile_m=2.5, ellipse=True)
 
 
-def _pole(scene: Scene, x: Number, z: Number, side: int) -> None:
+def _pole(scene: SceneBuilder, x: Number, z: Number, side: int) -> None:
     """Add a lamp post, a sign or a traffic light."""
     rng = scene.rng
     body = static_body(x, z, THIN)
@@ -221,7 +221,7 @@ def _pole(scene: Scene, x: Number, z: Number, side: int) -> None:
             scene.place(body, light, "plain", tint=tint, tile_m=1, ellipse=True)
 
 
-def _buildings(scene: Scene, verge: Number, side: int, *, dense: bool) -> None:
+def _buildings(scene: SceneBuilder, verge: Number, side: int, *, dense: bool) -> None:
     """Add box-shaped buildings along the street, with only the two faces that the camera can see."""
     rng = scene.rng
     z = rng.uniform(-12, 6)

@@ -17,7 +17,7 @@ from jaxtyping import Float32, Float64, Shaped, UInt8
 from semraft.data.synthetic.shapes.palettes import Light, draw_light, with_effects
 from semraft.data.synthetic.shapes.photo import develop
 from semraft.data.synthetic.world.bodies import CAR, ROAD, SIDEWALK, SKY, TERRAIN
-from semraft.data.synthetic.world.geometry import Camera, Projection
+from semraft.data.synthetic.world.geometry import Projection, RenderCamera
 from semraft.data.synthetic.world.textures import SIDE, Split, noise, texture_bank
 
 _SHADOWS_END_M = 15.0
@@ -98,7 +98,7 @@ def add_shadows_and_reflections(
 
 
 def _seen_by(
-    camera: Camera, picture: Shaped[np.ndarray, "..."], places: Float64[np.ndarray, "3 3"], border: int
+    camera: RenderCamera, picture: Shaped[np.ndarray, "..."], places: Float64[np.ndarray, "3 3"], border: int
 ) -> Shaped[np.ndarray, "..."]:
     """Sample an image through a homography that is applied to the camera's centered pixel coordinates."""
     height, width = camera.size
@@ -108,7 +108,7 @@ def _seen_by(
     return np.asarray(found)
 
 
-def _mirrored(camera: Camera, axis: int) -> Float64[np.ndarray, "3 3"]:
+def _mirrored(camera: RenderCamera, axis: int) -> Float64[np.ndarray, "3 3"]:
     """Return the homography from centered pixels to the pixels that show their distant mirror reflection."""
     height, width = camera.size
     flip = np.eye(3)
@@ -118,7 +118,7 @@ def _mirrored(camera: Camera, axis: int) -> Float64[np.ndarray, "3 3"]:
     return np.asarray(back @ lens @ camera.rotation @ flip @ camera.rotation.T @ np.linalg.inv(lens))
 
 
-def _onto_ground(camera: Camera, looks: Looks) -> Float64[np.ndarray, "3 3"]:
+def _onto_ground(camera: RenderCamera, looks: Looks) -> Float64[np.ndarray, "3 3"]:
     """Return the homography from centered pixels to texels of the shadow noise on the plane y = 0."""
     x, y, z = camera.position
     rays = camera.rotation.T @ np.diag([1 / camera.focal_px, 1 / camera.focal_px, 1])

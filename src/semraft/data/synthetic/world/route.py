@@ -95,7 +95,7 @@ def speeds_m_s(patches: Shaped[np.ndarray, " Q"]) -> Float64[np.ndarray, " Q"]:
 
 
 def build_street(
-    scene: bodies.Scene, street: bodies.Street, motion: Motion, duration_s: float
+    scene: bodies.SceneBuilder, street: bodies.Street, motion: Motion, duration_s: float
 ) -> Shaped[np.ndarray, " Q"]:
     """Sample the patches of a street with traffic that is long enough for a drive."""
     kinds = ("city", "city", "suburb", "suburb", "country")
@@ -106,7 +106,7 @@ def build_street(
 
 
 def build_surroundings(
-    scene: bodies.Scene, street: bodies.Street, kind: str, motion: Motion, duration_s: float
+    scene: bodies.SceneBuilder, street: bodies.Street, kind: str, motion: Motion, duration_s: float
 ) -> Shaped[np.ndarray, " Q"]:
     """Sample the sky, the ground and the roadsides of a "city", "suburb" or "country" street."""
     yaw, length = math.radians(motion.yaw_deg), motion.distance_m(duration_s)
@@ -122,7 +122,7 @@ def build_surroundings(
 
 
 def _block(
-    scene: bodies.Scene, street: bodies.Street, kind: str, z: float, yaw: float
+    scene: bodies.SceneBuilder, street: bodies.Street, kind: str, z: float, yaw: float
 ) -> Shaped[np.ndarray, " Q"]:
     """Sample both roadsides from `z` on, for a camera that looks in the direction `yaw`."""
     for side in (-1, 1):
@@ -150,7 +150,7 @@ def _block(
     return np.concatenate([block, far_ends])
 
 
-def add_vehicle(scene: bodies.Scene, x: float, z: float, heading: float, speed: float) -> None:
+def add_vehicle(scene: bodies.SceneBuilder, x: float, z: float, heading: float, speed: float) -> None:
     """Add a car or a large vehicle that drives at `speed` meters per second."""
     large = scene.rng.random() < 0.12
     turn = scene.rng.gauss(0, 0.002) * (speed > 0)
@@ -159,7 +159,9 @@ def add_vehicle(scene: bodies.Scene, x: float, z: float, heading: float, speed: 
     add_parts(scene, body._replace(turn2=(heading + turn, 0.0)))
 
 
-def _add_traffic(scene: bodies.Scene, street: bodies.Street, motion: Motion, duration_s: float) -> None:
+def _add_traffic(
+    scene: bodies.SceneBuilder, street: bodies.Street, motion: Motion, duration_s: float
+) -> None:
     """Add oncoming, overtaking and preceding vehicles."""
     rng, length = scene.rng, motion.distance_m(duration_s)
     for lane, x in enumerate(street.lane_x):
