@@ -22,10 +22,12 @@ if TYPE_CHECKING:
     from semraft.geometry.camera import Camera as Camera
     from semraft.geometry.types import Scene as Scene
     from semraft.geometry.types import SceneOptions as SceneOptions
+    from semraft.inference import estimate as estimate
     from semraft.inference import estimate_scene as estimate_scene
     from semraft.inference import load as load
     from semraft.inference import predict as predict
     from semraft.inference import refine_flow as refine_flow
+    from semraft.inference import segment as segment
     from semraft.inference.label import label as label
     from semraft.losses.auxiliary_term import Term as Term
     from semraft.metrics import evaluate_flow as evaluate_flow
@@ -65,6 +67,7 @@ _HOMES = {
     "adapt": "semraft.adaptation.adapt",
     "calibrate": "semraft.sequence.calibration.calibrate",
     "collate": "semraft.data.torch_data",
+    "estimate": "semraft.inference",
     "estimate_scene": "semraft.inference",
     "evaluate": "semraft.api",
     "evaluate_flow": "semraft.metrics",
@@ -81,6 +84,7 @@ _HOMES = {
     "read_flow": "semraft.data.files.formats",
     "read_image": "semraft.data.files.pictures",
     "refine_flow": "semraft.inference",
+    "segment": "semraft.inference",
     "train": "semraft.api",
     "warp": "semraft.ops.user_arrays",
     "write_flow": "semraft.data.files.formats",

@@ -21,7 +21,7 @@ from semraft.config import (
     load_config,
     parse_term,
 )
-from semraft.config.data import IdTable
+from semraft.config.data import IdTable, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES
 from semraft.data.checks.requirements import refuse_doubtful_table
@@ -175,7 +175,7 @@ def open_dataset(
     Args:
         name: A name that `semraft datasets` lists.
         root: The folder of the dataset. The synthetic datasets `world` and `shapes` need none.
-        split: "train" or "val".
+        split: "train" or "val". CamVid also has "test".
         transform: A function that is applied to every sample, such as `Augment`.
         size: Height and width of the images of `world` or `shapes`.
         label_table: The table of the ids in the label files, if it is not the dataset's usual one.
@@ -223,7 +223,7 @@ def evaluate(
     damaged: Literal["refuse", "skip"] = "refuse",
     plugins: Plugins = (),
     progress: bool = False,
-    split: Literal["train", "val"] = "val",
+    split: Split = "val",
     held_out: str = "",
     missing: Literal["skip", "refuse"] = "skip",
     label_table: IdTable | None = None,

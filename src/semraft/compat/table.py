@@ -79,7 +79,7 @@ MOVED_MODULES: dict[str, str] = {
 """Maps each old module path to its current path. An entry for a package also covers its submodules."""
 
 OLD_NAMES: dict[str, dict[str, str]] = {
-    "semraft.analysis.conclusion": {"FEWEST_SEEDS": "MIN_SEEDS"},
+    "semraft.analysis.conclusion": {"FEWEST_SEEDS": "MIN_SEEDS", "doubt": "explain_undecided"},
     "semraft.analysis.statistics": {
         "FEWEST_SCENES": "MIN_SCENES",
         "MOST_SEEDS": "MAX_SEEDS",
