@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import fields, is_dataclass
 
 from semraft.cli.plugin_option import PLUGIN_COMMANDS
+from semraft.cli.spellings import RUN_OPTIONS, spellings_of
 
 SCRIPT = """_semraft() {{
   local current="${{COMP_WORDS[COMP_CWORD]}}" words=""
@@ -35,6 +36,11 @@ def completion_script(commands: Mapping[str, Callable[..., object]]) -> str:
 
 def words_of(command: str, function: Callable[..., object]) -> list[str]:
     """List the words that may follow a command: recipe or study names, then options."""
+    common = [name for name in spellings_of(command, function) if name in RUN_OPTIONS]
+    return list(dict.fromkeys([*_parser_words(command, function), *common]))
+
+
+def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
     if command in ("train", "study run"):
         from semraft.cli.study_commands import RunOptions
         from semraft.cli.train_help import options_of

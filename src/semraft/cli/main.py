@@ -14,22 +14,23 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
+import semraft
 from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
 from semraft.cli.adapt_command import adapt
 from semraft.cli.calibrate_command import calibrate
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
-from semraft.cli.listings import print_groups
+from semraft.cli.listings import recipes
 from semraft.cli.messages import command_messages
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
 from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.predict_command import predict
+from semraft.cli.predict_help import exit_with_help
+from semraft.cli.spellings import translate_spellings
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
-from semraft.config.purpose import purpose_of
-from semraft.config.recipes import RECIPES
 
 OUT_OF_TIME = 75
 """The exit code of a run that --max-minutes stopped. It is EX_TEMPFAIL in sysexits.h."""
@@ -41,6 +42,7 @@ def report(
     out: Path = Path("report.html"),
     without_pictures: Annotated[tuple[str, ...], tyro.conf.arg(metavar="SPLIT ...")] = (),
     metric: Annotated[str, tyro.conf.arg(metavar="NAME")] = "",
+    step: int | None = None,
 ) -> None:
     """Compare runs and write a self-contained HTML report.
 
@@ -51,23 +53,14 @@ def report(
             still shown.
         metric: The metric that decides the verdict, such as `epe_moving` or `fl`. A study sets its own.
             Default: epe.
+        step: Compare the validations at this step instead of the last ones. A step that was chosen after
+            looking at the curves is not a fair test.
     """
     from semraft.report.report import write_report
 
     require_writable(out)
-    print(write_report(list(runs), out, without_pictures, metric or None))
+    print(write_report(list(runs), out, without_pictures, metric or None, step))
     print(f"report: {out.resolve()}")
-
-
-def recipes(json: Json = False) -> None:
-    """List the recipes of `semraft train`, grouped by purpose."""
-    from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
-
-    every = RECIPES | ALTERED_RECIPES
-    if json:
-        print_table({name: recipe.about for name, recipe in every.items()}, json)
-    else:
-        print_groups({name: (purpose_of(r.config, r.experiment), r.about) for name, r in every.items()})
 
 
 def losses(json: Json = False) -> None:
@@ -173,8 +166,6 @@ def run(arguments: Sequence[str]) -> int:
         print(_help(f"{group} " if group else ""))
         return 0
     if command in ("--version", "version"):
-        import semraft
-
         print(f"semraft {semraft.__version__}")
         return 0
     if command not in COMMANDS:
@@ -184,6 +175,9 @@ def run(arguments: Sequence[str]) -> int:
         plugins, options = split_plugins(arguments[words:])
         with command_messages(), command_plugins(command, plugins, options):
             function = COMMANDS[command]
+            options = translate_spellings(command, function, options)
+            if command == "predict":
+                exit_with_help(options)
             if command in ("train", "study run"):  # These options depend on the recipe or study.
                 return function(options) or 0
             return tyro.cli(function, args=options, prog=f"semraft {command}", registry=plain_metavars()) or 0
@@ -220,7 +214,7 @@ def _help(prefix: str = "") -> str:
         if name.startswith(prefix)
     ]
     return (
-        "usage: semraft COMMAND ...\n\nRAFT optical flow with semantic supervision on driving data.\n\n"
+        f"usage: semraft COMMAND ...\n\n{semraft.__doc__}\n\n"
         f"{''.join(rows)}\n`semraft COMMAND --help` lists the options of a command."
     )
 

@@ -7,8 +7,9 @@ from semraft.cli import fast_imports
 from semraft.plugins.registry import use_plugins
 
 PLUGIN_HELP = (
-    "--plugin FILE.py  Import a file or module whose dicts TERMS, DATASETS or ARCHITECTURES add loss terms,\n"
-    "                  datasets or networks. The option can be repeated."
+    "--plugin FILE.py  Import a file or module whose dicts TERMS, DATASETS or\n"
+    "                  ARCHITECTURES add loss terms, datasets or networks. The\n"
+    "                  option can be repeated."
 )
 PLUGIN_COMMANDS = (
     *("train", "study run", "evaluate", "predict", "submit", "convert"),

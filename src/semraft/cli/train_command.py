@@ -4,17 +4,21 @@ import dataclasses
 import math
 import os
 import sys
+import textwrap
 from collections.abc import Callable, Sequence
 from json import dumps
 from pathlib import Path
 
 from semraft.cli import fast_imports
+from semraft.cli.listings import ORIGINAL_RECIPES
 from semraft.cli.options import run_config
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config
+from semraft.runs.find import is_run
 from semraft.storage.quoting import shell_command
 
 MACHINE_OPTIONS = ("--device", "--kernels", "--optim.micro-batch")
+WEIGHTS_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors")
 
 
 def train(arguments: Sequence[str]) -> None:
@@ -22,9 +26,10 @@ def train(arguments: Sequence[str]) -> None:
     from semraft.config.recipes import RECIPES
     from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 
-    leads = os.environ.get("RANK", "0") == "0"
+    is_main = os.environ.get("RANK", "0") == "0"
     if not arguments or arguments[0] in ("-h", "--help"):
-        print(TRAIN_HELP.format(recipes="\n".join(f"  {name}" for name in RECIPES)))
+        names = textwrap.fill(", ".join(ORIGINAL_RECIPES), break_on_hyphens=False)
+        print(TRAIN_HELP.format(recipes=textwrap.indent(names, "  ")))
         return
     if arguments[0] == "--help-all":
         print(train_help("RECIPE", RunConfig(), True))
@@ -56,7 +61,7 @@ def train(arguments: Sequence[str]) -> None:
                 raise ValueError(f"{run} has no checkpoint to extend: start it with `{start}`")
         if further:
             raise ValueError(f"--resume cannot change the settings of a run: remove {' '.join(further)}")
-        if not resume and leads:
+        if not resume and is_main:
             print(f"! {run} has no checkpoint to resume from, so it starts again", file=sys.stderr)
     elif "--extend" in rest:
         raise ValueError("--extend requires --resume RUN; for a new run, set --optim.steps")
@@ -65,7 +70,8 @@ def train(arguments: Sequence[str]) -> None:
         if first == "--from":
             source = Path(rest.pop(0))
             named = f"--from {source}"
-            base = load_config(source if source.is_file() else _run_folder(source) / "config.json")
+            is_config = source.is_file() and source.suffix not in WEIGHTS_SUFFIXES
+            base = load_config(source if is_config else _run_folder(source) / "config.json")
             base = dataclasses.replace(base, output="")
         elif recipe := (RECIPES | ALTERED_RECIPES).get(first):
             base = recipe.config
@@ -98,7 +104,7 @@ def train(arguments: Sequence[str]) -> None:
         altered_training.train(config, run, resume, max_minutes)
     else:
         loop.train(config, run, resume, max_minutes)
-    if leads:
+    if is_main:
         from semraft.training.score_lines import summary_lines
 
         print(*summary_lines(run, config), f"run: {run}", sep="\n")
@@ -137,27 +143,51 @@ def _profile(config: RunConfig, as_json: bool) -> None:
     print(dumps(found.to_json(), indent=2) if as_json else found.table())
 
 
-TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--model.weights NAME] [--seed N] [OPTION ...]
-       semraft train --from RUN [OPTION ...]     repeat a run from its folder or its config.json
-       semraft train --resume RUN [--device D] [--kernels K] [--optim.micro-batch N]   resume a run
-       semraft train --resume RUN --extend STEPS [--peak RATE]   train for more steps than planned
-       semraft train RECIPE --profile [--json] [OPTION ...]      time the parts of a step, without training
-       semraft train RECIPE --validate-only [OPTION ...]         score the initial weights, without training
-       ... --max-minutes M                       save a checkpoint after M minutes and exit with code 75
+TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--weights NAME] [--out RUN] ...
+       semraft train --from RUN [OPTION ...]
+       semraft train --resume RUN [--extend STEPS [--peak RATE]]
 
-`semraft train RECIPE --help` lists the common options with the recipe's values, and --help-all lists
-every option. Under torchrun, the same command trains on several GPUs or machines (docs/how-to/slurm.md).
+examples:
+  semraft train world-base --out runs/first
+        Train a tiny network on synthetic scenes. This needs no dataset.
+  semraft train viper-v1 --data.root viper=data/viper --weights raft-things
+        Fine-tune RAFT on VIPER with the semantic loss of the original study.
 
-A resumed run is bit-identical to an uninterrupted one on a CPU, and on a GPU with --deterministic.
+recipes of the original study (`semraft recipes` describes all recipes):
+{recipes}
 
---extend keeps the optimizer state, the sample order and the step count. After the planned last step,
-a new learning-rate cycle begins: the rate rises to the previous peak, or to RATE, and decays again.
+options:
+  --from RUN        Repeat a run from its folder or its config.json.
+  --resume RUN      Continue a run. Only --device, --kernels and
+                    --optim.micro-batch may change. The result is bit-identical
+                    to an uninterrupted run on a CPU, and on a GPU with
+                    --deterministic.
+  --extend STEPS    Train for more steps than planned, with the same optimizer
+                    state and sample order. A new learning-rate cycle follows
+                    the planned last step.
+  --peak RATE       The highest rate of that cycle. Default: the previous peak.
+  --max-minutes M   Save a checkpoint after M minutes and exit with code 75.
+  --validate-only   Score the initial weights, without training.
+  --profile         Time the parts of a step, without training. Accepts --json.
 
-recipes (`semraft recipes` describes them):
-{recipes}"""
+`semraft train RECIPE --help` lists the common settings with the recipe's
+values, and --help-all lists every setting. Under torchrun, the same command
+trains on several GPUs or machines (docs/how-to/slurm.md)."""
 
 
-def _run_folder(run: Path) -> Path:
-    if not (run / "config.json").exists():
-        raise ValueError(f"{run} is not a run: it has no config.json")
-    return run
+def _run_folder(path: Path) -> Path:
+    """Return `path` if it is a run. If it lies inside a run, the error names that run."""
+    if (path / "config.json").exists():
+        return path
+    if not path.exists():
+        raise ValueError(f"{path} is not a run: it does not exist")
+    run = next(filter(is_run, [*path.parents[:2], *path.resolve().parents[:2]]), None)
+    advice = []
+    if run is not None:
+        resume = shell_command("semraft", "train", "--resume", run)
+        advice.append(f"`{resume}` continues from the run's last checkpoint")
+    if path.suffix in WEIGHTS_SUFFIXES:
+        settings = ["RECIPE"] if run is None else ["--from", str(run)]
+        start = shell_command("semraft", "train", *settings, "--model.weights", path, "--out", "NEW")
+        advice.append(f"`{start}` starts a new run from these weights")
+    raise ValueError(f"{path} is not a run: {', and '.join(advice) or 'it has no config.json'}")

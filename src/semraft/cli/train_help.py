@@ -9,6 +9,7 @@ import typing
 from collections.abc import Iterator
 from typing import Any, Literal, NamedTuple
 
+from semraft.cli.spellings import RUN_OPTIONS
 from semraft.config import RunConfig, TermConfig, term_text
 
 USUAL = {
@@ -24,18 +25,17 @@ USUAL = {
     ),
     "optimization": (
         *("optim.steps", "optim.batch", "optim.micro-batch", "optim.learning-rate", "optim.weight-decay"),
-        *("optim.clip-norm", "optim.ema", "num-updates", "validation-updates"),
+        *("optim.clip-norm", "optim.ema", "optim.head-lr", "num-updates", "validation-updates"),
     ),
-    "losses": (
-        *("loss.terms", "loss.gamma", "loss.normalize", "loss.occluded", "loss.combine", "loss.share-cap"),
-    ),
+    "losses": (*("loss.terms", "loss.gamma", "loss.normalize", "loss.occluded", "loss.combine"),),
     "network": (
         *("model.weights", "model.arch", "model.heads", "model.conditioning", "model.batch-norm"),
-        *("model.freeze", "model.recompute"),
+        *("model.backbone", "model.freeze", "model.recompute"),
     ),
 }
 """The options that `--help` lists, by group. `--help-all` also lists the remaining options."""
-WIDTH, INDENT = 100, " " * 8
+WIDTH = 80
+INDENT = " " * 8
 
 
 class Option(NamedTuple):
@@ -61,7 +61,9 @@ def train_help(recipe: str, config: RunConfig, everything: bool = False) -> str:
     for title, members in groups.items():
         lines += ["", f"{title}:"]
         for option in members:
-            lines.append(f"  --{option.name} {option.value}".rstrip())
+            flag = f"--{option.name}"
+            spellings = [flag, *(short for short, long in RUN_OPTIONS.items() if long == flag)]
+            lines.append(f"  {', '.join(spellings)} {option.value}".rstrip())
             lines += textwrap.wrap(option.about, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT)
     if not everything:
         lines += ["", f"{len(options)} more options are listed by --help-all."]
