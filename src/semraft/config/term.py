@@ -47,10 +47,11 @@ class TermConfig:
     where: str = "all"
     """The pixels that the term applies to: `all`, `things`, `static`, `unsupervised` (no ground-truth flow),
     or a list of classes such as `car+person`."""
-    mask: Literal["auto", "none", "exact", "forward-backward", "predicted", "same-label"] = "auto"
-    """How occluded pixels are found: from the ground truth (`exact`), by the forward-backward check, by the
-    occlusion head (`predicted`), or by differing labels at the same position (`same-label`). `auto` is
-    `exact` for terms that sample frame 2, `same-label` for V1, and `none` for the others."""
+    mask: Literal["auto", "none", "exact", "flow", "forward-backward", "predicted", "same-label"] = "auto"
+    """How occluded pixels are found: from the dataset's masks (`exact`), from its dense ground-truth flow
+    (`flow`), by the forward-backward check, by the occlusion head (`predicted`), or by differing labels at
+    the same position (`same-label`). `auto` is `exact` for terms that sample frame 2, `same-label` for V1,
+    and `none` for the others."""
     labels: Literal["truth", "decoder"] = "truth"
     """The source of the labels: the ground truth or the network's segmentation decoder."""
     boundary: Literal["class", "instance"] = "class"

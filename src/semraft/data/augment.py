@@ -62,7 +62,7 @@ def augment(
 
     Unlike in RAFT's augmentor, the window lies at whole pixels of the original frame rather than of the
     resized frame. The mean gray for the contrast and the color of the eraser come from the crop rather than
-    the frame.
+    the frame. The window's position is uniform for sparse data too, where RAFT favors the bottom and sides.
 
     Args:
         part: The part of a pair inside `window`.
@@ -71,7 +71,7 @@ def augment(
         crop: The height and width of the result in pixels. A frame that is too small is enlarged.
         rng: The source of all randomness. Equal generators give equal results.
     """
-    result = _hide_outside(resized(part, crop))
+    result = hide_outside(resized(part, crop))
     if not config.enabled:
         return result
     first = _draw_colour(config, rng)
@@ -114,7 +114,7 @@ def resize(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
     changes: dict[str, Any] = {
         name: _resize(getattr(sample, name), crop, cv2.INTER_LINEAR) for name in ("image1", "image2")
     }
-    frame1 = ("flow", "valid", "valid_noc", "labels1", "instances1", "occluded1", "moving1")
+    frame1 = ("flow", "valid", "valid_noc", "labels1", "instances1", "moving1", *_occlusion_masks(sample))
     frame2 = ("backward_flow", "backward_valid", "labels2", "instances2", "occluded2")
     for flow, valid, names in (("flow", "valid", frame1), ("backward_flow", "backward_valid", frame2)):
         known = {name: getattr(sample, name) for name in names if getattr(sample, name) is not None}
@@ -152,12 +152,12 @@ def erase(sample: FlowSample, erased: Bool[np.ndarray, "H W"]) -> FlowSample:
         if getattr(sample, name) is not None:
             changes[name] = getattr(sample, name).copy()
             changes[name][erased] = nothing
-    if sample.occluded1 is not None:
+    if masks := _occlusion_masks(sample):
         x, y = match_positions(sample.flow)
         seen = sample.valid & in_frame(x, y)
         hidden = np.zeros_like(seen)
         hidden[seen] = erased[np.rint(y[seen]).astype(np.int64), np.rint(x[seen]).astype(np.int64)]
-        changes["occluded1"] = sample.occluded1 | hidden
+        changes |= {name: mask | hidden for name, mask in masks.items()}
     return dataclasses.replace(sample, **changes)
 
 
@@ -248,19 +248,25 @@ def _moved(
     return tuple(source[kept].T), tuple(target[kept].T)
 
 
-def _hide_outside(sample: FlowSample) -> FlowSample:
+def hide_outside(sample: FlowSample) -> FlowSample:
     """Mark the pixels whose match lies outside the crop as occluded, and remove them from `valid_noc`."""
     changes: dict[str, Any] = {}
-    if sample.occluded1 is not None or sample.valid_noc is not None:
+    masks = _occlusion_masks(sample)
+    if masks or sample.valid_noc is not None:
         stays = in_frame(*match_positions(sample.flow))
-        if sample.occluded1 is not None:
-            changes["occluded1"] = sample.occluded1 | (sample.valid & ~stays)
+        changes |= {name: mask | (sample.valid & ~stays) for name, mask in masks.items()}
         if sample.valid_noc is not None:
             changes["valid_noc"] = sample.valid_noc & stays
     if sample.occluded2 is not None and sample.backward_flow is not None:
         stays = in_frame(*match_positions(sample.backward_flow))
         changes["occluded2"] = sample.occluded2 | (required(sample.backward_valid) & ~stays)
     return dataclasses.replace(sample, **changes)
+
+
+def _occlusion_masks(sample: FlowSample) -> dict[str, Bool[np.ndarray, "H W"]]:
+    """Return the occlusion masks of frame 1 that a sample has, by the names of their fields."""
+    masks = {"occluded1": sample.occluded1, "occluded_by_flow": sample.occluded_by_flow}
+    return {name: mask for name, mask in masks.items() if mask is not None}
 
 
 def _as_one(flow: Float32[np.ndarray, "H W 2"]) -> Complex64[np.ndarray, "H W"]:

@@ -17,11 +17,13 @@ from torch import Tensor
 
 from semraft.data.checks.sample_checks import LAYOUTS
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, FlowSample
+from semraft.sample.samples import DERIVED_FIELDS
 
 ALIGNED_BYTES = 64
 """Fields start at multiples of this size, because devices require aligned reads."""
 BYTES_PER_PIXEL = {name: np.dtype(kind).itemsize * prod(shape) for name, (kind, *shape) in LAYOUTS.items()}
 """The size of each field of a sample."""
+BYTES_PER_PIXEL |= dict.fromkeys(DERIVED_FIELDS, 1)
 
 
 class Place(NamedTuple):
@@ -74,7 +76,9 @@ def block_bytes(samples: int, size: tuple[int, int], optional: Collection[str]) 
     return sum(samples * prod(size) * BYTES_PER_PIXEL[name] + ALIGNED_BYTES for name in fields)
 
 
-def block_of(samples: Sequence[FlowSample], optional: Collection[str] = OPTIONAL_FIELDS) -> Block:
+def block_of(
+    samples: Sequence[FlowSample], optional: Collection[str] = OPTIONAL_FIELDS + DERIVED_FIELDS
+) -> Block:
     """Stack samples of one size into a block, including only the `optional` fields that are named."""
     places, end = dict[str, Place](), 0
     for name in ("image1", "image2", "flow", "valid", *optional):

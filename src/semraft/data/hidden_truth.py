@@ -56,14 +56,16 @@ def pictures_only(dataset: FlowDataset) -> FlowDataset:
     It provides label fields even if it has no label files, so that the other datasets of a mixture keep their
     labels.
     """
-    return dataclasses.replace(dataset, hide=_pictures_of, provides=frozenset({"labels1", "labels2"}))
+    return dataclasses.replace(
+        dataset, hide=_pictures_of, sparse=False, provides=frozenset({"labels1", "labels2"})
+    )
 
 
 def _pictures_of(sample: FlowSample) -> FlowSample:
     ignored = np.full(sample.valid.shape, IGNORE_LABEL, np.uint8)
     fields: dict[str, Any] = dict.fromkeys(OPTIONAL_FIELDS) | {"labels1": ignored, "labels2": ignored}
     flow, valid = np.zeros_like(sample.flow), np.zeros_like(sample.valid)
-    return dataclasses.replace(sample, flow=flow, valid=valid, sparse=False, **fields)
+    return _limit_derived(dataclasses.replace(sample, flow=flow, valid=valid, sparse=False, **fields))
 
 
 def _without_truth(with_truth: set[str], truth: Literal["all", "static"], sample: FlowSample) -> FlowSample:
@@ -74,4 +76,11 @@ def _without_truth(with_truth: set[str], truth: Literal["all", "static"], sample
     valid, noc = sample.valid & known, None if sample.valid_noc is None else sample.valid_noc & known
     flow = np.where(valid[..., None], sample.flow, np.float32(0))
     hidden = {"flow": flow, "valid": valid, "valid_noc": noc, "backward_flow": None, "backward_valid": None}
-    return dataclasses.replace(sample, **hidden)
+    return _limit_derived(dataclasses.replace(sample, **hidden))
+
+
+def _limit_derived(sample: FlowSample) -> FlowSample:
+    """Clear the derived occlusion where the flow was removed, because it would reveal that flow."""
+    if sample.occluded_by_flow is None:
+        return sample
+    return dataclasses.replace(sample, occluded_by_flow=sample.occluded_by_flow & sample.valid)

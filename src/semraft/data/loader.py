@@ -22,9 +22,11 @@ from torch.utils.data import DataLoader, Dataset, get_worker_info
 
 from semraft.config import DataConfig, OptimConfig
 from semraft.data import shared_memory
-from semraft.data.augment import Resize, augment, draw_window, resize
+from semraft.data.augment import Resize, augment, draw_window, hide_outside, resize
 from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
+from semraft.data.derived_occlusion import read_with_occlusion
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
+from semraft.data.still_motion import move_still
 from semraft.notices import option
 from semraft.sample import (
     OPTIONAL_FIELDS,
@@ -36,6 +38,7 @@ from semraft.sample import (
     Window,
     WrongSize,
 )
+from semraft.sample.samples import DERIVED_FIELDS
 from semraft.storage.user_code import PluginError
 
 CPU = torch.device("cpu")
@@ -123,8 +126,13 @@ def _augmented(
         drawn.append(draw_window(frame, config.crop, changes, generator))
         return drawn[-1]
 
-    part, frame = dataset.read_part(pair, choose)
+    if "occluded_by_flow" in dataset.provides:
+        part, frame = read_with_occlusion(dataset, pair, choose)
+    else:
+        part, frame = dataset.read_part(pair, choose)
     sample = augment(part, frame, drawn[-1], changes, config.crop, generator, resized)
+    if changes.still_motion_px and (dataset.stills or pair.is_still):
+        sample = hide_outside(move_still(sample, changes.still_motion_px, generator))
     return sample if dataset.hide is None else dataset.hide(sample)
 
 
@@ -192,7 +200,8 @@ def usable_workers(datasets: Sequence[FlowDataset], config: DataConfig, samples:
 
 def _common_fields(datasets: Sequence[FlowDataset]) -> tuple[str, ...]:
     """Return the optional fields that all datasets have, so that every batch supports the same losses."""
-    return tuple(name for name in OPTIONAL_FIELDS if all(name in dataset.provides for dataset in datasets))
+    names = OPTIONAL_FIELDS + DERIVED_FIELDS
+    return tuple(name for name in names if all(name in dataset.provides for dataset in datasets))
 
 
 class _Loaded(NamedTuple):

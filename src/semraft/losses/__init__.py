@@ -10,6 +10,7 @@ iteration t. With `gamma=None` it returns the mean of each iteration.
 
 from semraft.losses.boundary import boundary_weight
 from semraft.losses.label_consistency import label_distance, label_warp, signed_distance
+from semraft.losses.masks import occlusion_from_flow
 from semraft.losses.matching import matching
 from semraft.losses.motion import motion_model
 from semraft.losses.objective import sequence_loss
@@ -28,6 +29,7 @@ __all__ = [
     "matching",
     "motion_model",
     "occlusion",
+    "occlusion_from_flow",
     "segmentation",
     "semantic_smoothness_v1",
     "sequence_loss",

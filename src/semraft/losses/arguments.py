@@ -19,7 +19,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _SHAPES = {
-    **dict.fromkeys(("flows", "flow_gt", "transformed_flow"), "B 2 H W"),
+    **dict.fromkeys(("flow", "flows", "flow_gt", "transformed_flow"), "B 2 H W"),
     **dict.fromkeys(("image1", "image2"), "B 3 H W"),
     **dict.fromkeys(("valid", "mask", "occluded"), "B H W"),
     **dict.fromkeys(("labels1", "labels2", "segments1"), "B H W"),

@@ -9,10 +9,13 @@ from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import PLACE, Term, TermInputs
 from semraft.losses.masks import occluded_pixels
 from semraft.losses.reduction import at_least_float32, masked_mean
+from semraft.ops.occlusion import out_of_frame
 from semraft.sample import required
 
 OCCLUSION_PRIOR = 0.05
 """The cost of predicting a pixel as occluded, in nats. It keeps the head from marking every pixel."""
+COVERED_WEIGHT = 3.0
+"""The weight of a covered pixel in the balanced cross-entropy. Larger weights trade precision for recall."""
 
 
 @checked_loss
@@ -44,10 +47,36 @@ def occlusion(
     return masked_mean(entropy + prior * torch.sigmoid(full), mask)
 
 
-def _occlusion(inputs: TermInputs, *, prior: float = OCCLUSION_PRIOR) -> Float[Tensor, " 1"]:
+def balanced_occlusion(
+    logits: Float[Tensor, "B H W"],
+    occluded: Bool[Tensor, "B H W"],
+    mask: Bool[Tensor, "B H W"],
+    inside: Bool[Tensor, "B H W"],
+    prior: float = OCCLUSION_PRIOR,
+) -> Float[Tensor, ""]:
+    """Compute `occlusion` with a higher weight for covered pixels, plus the mean Dice loss of the pairs.
+
+    The Dice loss is one minus a differentiable F1, so it does not shrink if covered pixels are rare. It counts
+    only the pixels whose match is `inside` frame 2, because the many that leave the frame are easy to find.
+    """
+    full = at_least_float32(logits)
+    counted = mask & inside
+    covered = (occluded & counted).to(full.dtype)
+    extra = masked_mean((COVERED_WEIGHT - 1) * covered * F.softplus(-full), mask)
+    found = torch.where(counted, torch.sigmoid(full), 0)
+    f1 = (2 * (found * covered).sum((1, 2)) + 1) / ((found + covered).sum((1, 2)) + 1)
+    return occlusion(full, occluded, mask, prior) + extra + masked_mean(1 - f1, counted.flatten(1).any(1))
+
+
+def _occlusion(inputs: TermInputs, *, prior: float = OCCLUSION_PRIOR, balanced: bool = False) -> Float[Tensor, " 1"]:
     """Compute the term. Here the option `mask` selects the target, and does not exclude pixels."""
     occluded = required(occluded_pixels(inputs.mask, inputs.prediction, inputs.batch))
-    return occlusion(required(inputs.prediction.occlusion), occluded, inputs.region, prior)[None]
+    logits = required(inputs.prediction.occlusion)
+    known = inputs.region & inputs.batch.valid if inputs.mask == "flow" else inputs.region
+    if not balanced:
+        return occlusion(logits, occluded, known, prior)[None]
+    flow = inputs.prediction.flow if inputs.mask == "forward-backward" else inputs.batch.flow
+    return balanced_occlusion(logits, occluded, known, ~out_of_frame(flow), prior)[None]
 
 
 OCCLUSION = Term(

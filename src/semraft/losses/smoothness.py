@@ -5,6 +5,7 @@ from typing import Literal
 import torch
 from jaxtyping import Bool, Float, Int64, Shaped
 from torch import Tensor
+from torch.nn import functional as F
 
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
@@ -64,7 +65,7 @@ def semantic_smoothness_v1(
 
     The loss equals `smoothness` with order 1 and the L1 penalty, on the valid pixels that have the same class
     in both frames at the same coordinates. The study used that condition in place of an occlusion mask,
-    although it does not detect occlusion. It is kept so that the study's divergence can be reproduced.
+    although it does not detect occlusion. It is kept so that the loss equals the study's.
 
     Args:
         flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
@@ -118,8 +119,15 @@ def _smoothness(inputs: TermInputs, *, order: Order = 2, penalty: Penalty = "l1"
     return smoothness(inputs.flows, inputs.segments1, inputs.acting, order, None, penalty)
 
 
-def _semantic_v1(inputs: TermInputs) -> Loss:
-    return smoothness(inputs.flows, inputs.labels1, inputs.acting & inputs.trusted, 1, gamma=None)
+def _semantic_v1(inputs: TermInputs, *, normalize: Literal["masked", "valid"] = "masked") -> Loss:
+    roughness = _roughness(inputs.labels1, inputs.acting & inputs.trusted, 1, "l1")
+
+    def over_valid_pixels(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
+        # With the divisor of the flow loss, the ratio of the two losses is the same as in the original study.
+        values, counted = roughness(flows)
+        return F.pad(torch.where(counted, values, 0), (1, 0, 1, 0)), inputs.trusted
+
+    return over_refinements(over_valid_pixels if normalize == "valid" else roughness, inputs.flows, None)
 
 
 def _gradient_matching(inputs: TermInputs) -> Loss:
@@ -139,7 +147,7 @@ SMOOTHNESS = Term(
 SEMANTIC_V1 = Term(
     values=_semantic_v1,
     scalar="semantic_loss",
-    about="first-order smoothness of the flow inside classes (the original study's loss, at weight 0.5)",
+    about="first-order smoothness of the flow inside classes (the original study's loss)",
     source="the original study",
     needs=("labels1",),
     place=("mask",),

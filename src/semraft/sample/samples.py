@@ -71,6 +71,7 @@ class FlowSample:
         occluded1: The pixels of frame 1 that are covered or outside the image in frame 2.
         occluded2: The pixels of frame 2 that are not visible in frame 1.
         moving1: The pixels of frame 1 that belong to independently moving objects.
+        occluded_by_flow: Like `occluded1`, but derived from the flow by the training loader for `mask=flow`.
     """
 
     id: str
@@ -91,14 +92,21 @@ class FlowSample:
     occluded1: Mask | None = None
     occluded2: Mask | None = None
     moving1: Mask | None = None
+    occluded_by_flow: Mask | None = None
 
     def part(self, window: Window) -> "FlowSample":
         """Crop every array to a window without copying. The occlusion masks are not updated."""
         return map_fields(self, np.ndarray, window.of)
 
 
-OPTIONAL_FIELDS = tuple(field.name for field in dataclasses.fields(FlowSample) if field.default is None)
-"""The fields of a sample or batch that may be None. A dataset's `provides` is a subset of them."""
+DERIVED_FIELDS = ("occluded_by_flow",)
+"""The masks that the training loader computes on request. No dataset reads or stores them."""
+OPTIONAL_FIELDS = tuple(
+    field.name
+    for field in dataclasses.fields(FlowSample)
+    if field.default is None and field.name not in DERIVED_FIELDS
+)
+"""The annotations that a dataset may lack. Its `provides` lists the ones that it has."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -120,6 +128,7 @@ class FlowBatch:
     occluded1: Bool[torch.Tensor, "B H W"] | None = None
     occluded2: Bool[torch.Tensor, "B H W"] | None = None
     moving1: Bool[torch.Tensor, "B H W"] | None = None
+    occluded_by_flow: Bool[torch.Tensor, "B H W"] | None = None
     _trusted: dict[float, Bool[torch.Tensor, "B H W"]] = dataclasses.field(
         default_factory=dict, init=False, repr=False, compare=False
     )
