@@ -26,8 +26,10 @@ LAYERS = [
     ["shipped", "geometry"],
     ["kernels", "sample", "distributed"],
     ["config"],
-    ["ops", "runs", "engine"],
-    ["data", "models", "losses", "metrics"],
+    ["ops", "engine"],
+    ["metrics"],
+    ["runs"],
+    ["data", "models", "losses"],
     ["runtime", "plugins"],
     ["objects", "scene"],
     ["inference", "diagnosis"],
@@ -58,6 +60,7 @@ TEXT_OF_COMMANDS = (
     *("semraft.data.describe", "semraft.data.labels.label_images"),
     *("semraft.diagnosis", "semraft.report.caveats", "semraft.report.diagnosis_section"),
     "semraft.evaluation.evaluate_command",
+    "semraft.evaluation.score_table",
     "semraft.studies.exit_with_parent",
 )
 """Modules whose texts are the output of a command, so that they may name its options."""

@@ -254,8 +254,8 @@ def evaluate(
         precision: "float32", "bfloat16" or "float16". Default: the precision stored with the weights.
         start: The initial flow, as for `predict`.
         finish: The post-processing, as for `predict`.
-        objects: The objects for the finish "rigid": "dataset" for the dataset's labels, "detect", or a folder
-            of label images. By default no labels are used.
+        objects: The objects for the finish "rigid": "dataset" for the dataset's labels, "detect", "decoder"
+            for the network's own classes, or a folder of label images. By default no labels are used.
         fast: Use the fast pipeline, as for `predict`.
         damaged: Whether a corrupt pair raises an error ("refuse") or is listed in `skipped` ("skip").
         plugins: Files or modules that define the architecture or the dataset.
