@@ -2,12 +2,15 @@
 
 import csv
 import json
+import re
 import shutil
 import tomllib
+import warnings
 from contextlib import chdir
 from pathlib import Path
 
 import av
+import cv2
 import numpy as np
 import pytest
 from benchmarks.tools.wheel_check import ROOT, readme_block, readme_commands
@@ -102,7 +105,23 @@ def test_the_command_for_your_own_video_runs(tmp_path: Path) -> None:
         assert main.run(command + tiny) == 0
     with av.open(str(tmp_path / command[command.index("--overlay") + 1])) as overlay:
         assert len(list(overlay.decode(video=0))) == 2
-    assert "pip install '.[labels]'" in (ROOT / "README.md").read_text()
+
+
+def test_the_flow_of_two_images(tmp_path: Path, rng: np.random.Generator) -> None:
+    texture = cv2.resize(rng.integers(0, 256, (24, 40, 3), np.uint8), (160, 96))
+    names = {}
+    with chdir(tmp_path), warnings.catch_warnings(action="ignore", category=semraft.SemraftWarning):
+        cv2.imwrite("frame1.png", texture[:, 3:])
+        cv2.imwrite("frame2.png", texture[:, :-3])
+        exec(readme_block("semraft.predict"), names)
+    assert np.median(names["flow"], axis=(0, 1)).tolist() == pytest.approx([3, 0], abs=0.3)
+
+
+def test_no_page_replaces_the_editable_installation() -> None:
+    text = "".join(page.read_text() for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
+    of_the_clone = re.findall(r"""pip install[^`\n]*? ['"]?\.(?![\w/])""", text)
+    assert of_the_clone
+    assert [command for command in of_the_clone if " -e " not in command] == []
 
 
 def test_the_package_describes_itself_as_the_readme_does() -> None:
