@@ -28,9 +28,11 @@ setup: $(VENV)/.ready $(VENV)/.compiled
 # Install only semraft and its runtime dependencies, which is all that the demo needs.
 install: $(VENV)/.compiled
 
+# An environment that uv has created has no pip.
 $(VENV)/.installed: pyproject.toml constraints.txt
-	@$(PYTHON) -c 'import sys; assert (3, 11) <= sys.version_info < (3, 14), "semraft needs Python 3.11 to 3.13, this is " + sys.version'
+	@$(PYTHON) -c 'import sys; assert (3, 11) <= sys.version_info < (3, 15), "semraft needs Python 3.11 to 3.14, this is " + sys.version'
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	@$(BIN)/python -m pip --version > /dev/null 2>&1 || $(BIN)/python -m ensurepip --default-pip
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable .
 	@touch $@
 
@@ -52,11 +54,11 @@ $(VENV)/.ready: $(VENV)/.installed
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev]'
 	@touch $@
 
-# Predict one synthetic pair with and without scene geometry and labels, then run the study `demo`.
+# Run the original study in miniature, on synthetic files in VIPER's layout.
 demo: install
-	@rm -rf "$(DEMO)/study.json" "$(DEMO)/jobs" "$(DEMO)/runs"
-	$(BIN)/python examples/scene_geometry.py --out "$(DEMO)"
-	$(BIN)/semraft study run demo --out "$(DEMO)" --jobs 3 --device $(DEVICE)
+	@rm -rf "$(DEMO)/study.json" "$(DEMO)/jobs" "$(DEMO)/runs" "$(DEMO)/synthetic-viper"
+	$(BIN)/semraft data synthesize "$(DEMO)/synthetic-viper" --layout viper --train 60 --val 10 --size 160 320
+	$(BIN)/semraft study run viper-mini --data.root "$(DEMO)/synthetic-viper" --out "$(DEMO)" --jobs 3 --device $(DEVICE)
 
 # Pre-train from scratch, which takes many hours. Repeat the command to resume (docs/weights.md).
 weights: setup

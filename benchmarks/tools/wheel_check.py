@@ -1,8 +1,8 @@
-"""Build the wheel, and run the README's example drive from it in a new environment for each given Python.
+"""Install semraft from a wheel and from this clone's git URL, and train and predict with each given Python.
 
-    python -m benchmarks.tools.wheel_check ~/.pyenv/versions/3.1[123]*/bin/python
+    python -m benchmarks.tools.wheel_check ~/.pyenv/versions/3.1[1-4]*/bin/python
 
-The environment has no development tools and cannot import this checkout. The check needs a package index.
+Each environment has no development tools and cannot import this checkout. The check needs a package index.
 """
 
 import os
@@ -17,6 +17,10 @@ from zipfile import ZipFile
 
 ROOT = Path(__file__).parents[2]
 EXTRAS = "clearml,ray,spring,export,labels"
+TRAIN = (
+    "train world-semantic-v1 --out run --device cpu --optim.steps 2 --optim.batch 1 "
+    "--data.world.size 64 96 --data.crop 64 64 --data.validation-pairs 1"
+)
 VERSIONS = textwrap.dedent("""
     import importlib.resources, platform, torch
     assert (importlib.resources.files("semraft") / "py.typed").is_file()
@@ -57,8 +61,8 @@ def build(place: Path) -> Path:
     return built
 
 
-def check(python: str, wheel: Path) -> str:
-    """Install the wheel, run the example drive, and return a table row with the versions and output files."""
+def check(python: str, url: str) -> str:
+    """Install semraft from a URL, train, run the README's example drive, and return a table row."""
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with tempfile.TemporaryDirectory() as place:
 
@@ -71,22 +75,23 @@ def check(python: str, wheel: Path) -> str:
         programs = Path(place, "env", "bin")
         constraints = f"--constraint={ROOT / 'constraints.txt'}"
         install = [str(programs / "pip"), "install", "-q", "--only-binary=:all:", constraints]
-        run(*install, "--no-compile", str(wheel))
+        run(*install, "--no-compile", f"semraft @ {url}")
         versions = run(str(programs / "python"), "-c", VERSIONS)
-        for arguments in readme_commands("data synthesize"):
+        for arguments in [TRAIN.split(), *readme_commands("data synthesize")]:
             run(str(programs / "semraft"), *arguments)
         run(str(programs / "python"), "-c", readme_block("semraft.Stream"))
-        run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
+        run(*install, "--dry-run", f"semraft[{EXTRAS}] @ {url}")
         written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))
         return f"| {versions} | {written} | {EXTRAS.replace(',', ', ')} |"
 
 
 def main() -> None:
-    """Check the wheel with every Python on the command line."""
+    """Check both sources with every Python on the command line."""
     with tempfile.TemporaryDirectory() as place:
         wheel = build(Path(place))
         for python in sys.argv[1:]:
-            print(check(python, wheel), flush=True)
+            for url in (wheel.as_uri(), f"git+{ROOT.as_uri()}"):
+                print(check(python, url), flush=True)
 
 
 if __name__ == "__main__":
