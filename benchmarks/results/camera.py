@@ -71,13 +71,15 @@ STEPS = {
     "the corners' term of the likelihood": {
         "semraft.drive.camera.odometry.Odometry.lowest_level": lambda _: 1e-4
     },
-    "road's tilt": {"semraft.drive.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
-    "lane's direction": {"semraft.drive.camera.heading.find_lane_direction": lambda *_: None},
+    "road tilt": {"semraft.drive.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
+    "heading from lane lines": {"semraft.drive.camera.heading.find_lane_direction": lambda *_: None},
     "landmarks": {"semraft.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
     "fixed parts": {"semraft.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before: before},
     "road behind reflections": {"semraft.drive.camera.state.find_veiled_road": lambda *_: None},
-    "carried depth": {"semraft.sequence.pairs.steps.use_known_depth": lambda _, scene, *__: (scene, None)},
-    "confirmation of what moves": {
+    "depth propagation": {
+        "semraft.sequence.pairs.steps.use_known_depth": lambda _, scene, *__: (scene, None)
+    },
+    "confirmation of moving regions": {
         "semraft.sequence.pairs.steps.confirm_moving": lambda _, scene, *__: scene
     },
 }

@@ -281,7 +281,7 @@ def synthetic(options: argparse.Namespace) -> None:
     )
 
 
-def keep_polynomial(pair, camera, box, mask, motion, stands) -> np.ndarray:
+def keep_polynomial(pair, camera, box, mask, motion, is_stationary) -> np.ndarray:
     """Replace `fit_rigid_body` with the motion that it starts from."""
     return motion.targets(pair.pixels[:, *box])
 

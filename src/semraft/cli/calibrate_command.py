@@ -44,8 +44,8 @@ def calibrate(
 ) -> None:
     """Measure a camera on its own drives, and write a file for --camera.
 
-    The turns give the focal length and the distortion. Stated values are kept. Each value that cannot be
-    measured stays assumed, with a notice that names the footage that would help.
+    The focal length and the distortion are estimated from turns. Stated values are kept. A value that cannot
+    be measured keeps its default, and a warning describes the footage that would help.
 
     Args:
         inputs: One or more videos, a folder of videos, or a folder of frames, all from the same camera.
@@ -53,7 +53,7 @@ def calibrate(
         objects: Measure the camera's height from the size of cars, which `detect` finds with a pretrained
             model, or which a file or folder labels as for `semraft predict`.
         known_speed: A time of the first input, and the speedometer's reading at that time. It gives the
-            scale of all meters, also without a turn.
+            metric scale, even without a turn.
     """
     with fast_imports():
         from semraft import runtime

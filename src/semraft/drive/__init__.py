@@ -1,1 +1,1 @@
-"""The estimation of a drive: the state of its camera and of its objects, from one pair to the next."""
+"""Estimation of ego-motion, depth and object motion over the consecutive pairs of a drive."""

@@ -1,6 +1,6 @@
-"""The depth that a drive reports, which is only the depth that was measured.
+"""The depth map of a drive, restricted to the pixels whose depth was measured.
 
-The flow gives every pixel a parallax, also where it was only smoothed and where a thing is not static. The
+The flow gives every pixel a parallax, even where it was only interpolated or belongs to a moving object. The
 inverse depth of such pixels is set to 0, which is NaN in meters.
 """
 
@@ -32,21 +32,21 @@ FLAT_SLOPE = 1.0
 MIN_FLAT_SIDE = 5
 """A smaller flat region, in grid steps, has the depth of the texture around it."""
 MAX_PATCH_SIDE = 11
-"""So has a narrower region that texture encloses, such as a patch of a wall, unless it may be sky."""
+"""The same holds for an enclosed region below this size, such as a patch of wall, unless it may be sky."""
 SKY_FRAC = 0.6
-"""It may be sky if it has this fraction of the image's brightest blue."""
+"""A region may be sky if its blue channel reaches this fraction of the image's brightest blue."""
 SUNKEN_FRAC = 0.3
-"""A point with this much less parallax than the road behind it is a thing that drives ahead."""
+"""A point with this much less parallax than the road behind it belongs to a vehicle that drives ahead."""
 SAME_FRAC = 0.25
-"""The points above it belong to that thing while their parallax differs by less than this fraction."""
+"""The points above belong to that vehicle while their parallax differs by less than this fraction."""
 NEAREST_FRAC = 0.2
 """This fraction of an object's pixels is taken as its nearest side."""
 AGREEMENT_FRAC = 0.05
-"""A standing object's parallax is scaled until it gives the object's distance within this fraction."""
+"""A stationary object's parallax is scaled until it gives the object's distance within this fraction."""
 
 
 class DepthSources(NamedTuple):
-    """What decides about the depth of a pair, besides its scene."""
+    """The inputs, besides the scene, that determine the depth of a pair."""
 
     image: Image
     """The first frame, at the size at which it was solved."""
@@ -80,7 +80,7 @@ def keep_measured_depth(scene: Scene, sources: DepthSources) -> Scene:
 
 
 def _find_measured(parallax: Map, moving: Region, camera: CameraMotion, sources: DepthSources) -> Region:
-    """Leave out the sky, what has too little parallax, and traffic that looks static, on a coarse grid."""
+    """Exclude the sky, points with too little parallax, and traffic that looks static, on a coarse grid."""
     size = reduced_size(moving.shape, GRID_PIXELS)
     px_per_step = reduced_size(sources.image.shape, SceneOptions().max_pixels)[1] / size[1]
     camera = camera.warped(scaling(moving.shape, size))
@@ -98,7 +98,7 @@ def _find_measured(parallax: Map, moving: Region, camera: CameraMotion, sources:
     is_measured &= ~_drives_ahead(depth, ground, px_per_unit, moving)
     # The flow at the rim of a moving region mixes two motions.
     is_measured &= ~dilate(moving, 5)
-    return np.asarray(is_measured | _shows_its_foot(moving, resize_mask(sources.fixed, size)))
+    return np.asarray(is_measured | _has_visible_base(moving, resize_mask(sources.fixed, size)))
 
 
 def _place_objects(inverse_depth: Map, moving: Region, sources: DepthSources) -> None:
@@ -113,7 +113,7 @@ def _place_objects(inverse_depth: Map, moving: Region, sources: DepthSources) ->
         window = inverse_depth[box]
         # The corners of a box show the background, unless they move.
         own = mask & (is_core[box] | moving[box])
-        if reading.moves or (reading.distance_m is not None and not reading.stands):
+        if reading.moves or (reading.distance_m is not None and not reading.is_stationary):
             window[mask] = 0
         if reading.distance_m is None:
             continue
@@ -148,7 +148,7 @@ def _is_flat(image: Image, along: Positions) -> Region:
 
 
 def _drives_ahead(depth: Map, ground: Map, px_per_unit: Map, moving: Region) -> Region:
-    """Find the things that would lie below the road if they were static, from their foot to their top."""
+    """Find the objects that would lie below the road if they were static, including their upper parts."""
     is_sunken = (depth < (1 - SUNKEN_FRAC) * ground) & ((ground - depth) * px_per_unit > MOVING_PX / 2)
     is_sunken = dilate(~dilate(~is_sunken | moving, 3), 3)
     found = is_sunken.copy()
@@ -162,7 +162,7 @@ def _drives_ahead(depth: Map, ground: Map, px_per_unit: Map, moving: Region) -> 
     return found
 
 
-def _shows_its_foot(moving: Region, fixed: Region) -> Region:
+def _has_visible_base(moving: Region, fixed: Region) -> Region:
     """Return the moving regions whose lowest row is hidden by neither the image's border nor the hood."""
     _, parts = cv2.connectedComponents(moving.view(np.uint8))
     is_cut = dilate(fixed, 5)

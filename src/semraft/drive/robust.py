@@ -1,4 +1,4 @@
-"""The solution of linear equations of which some are outliers."""
+"""Robust solution of linear equations with outliers."""
 
 import numpy as np
 from jaxtyping import Float
@@ -14,11 +14,11 @@ def fit_robustly(
     power: int = 2,
     ridge: float = 1.0,
 ) -> tuple[Float[np.ndarray, " M"], Float[np.ndarray, " N"]]:
-    """Solve `rows @ x = wanted` as `fit_reweighted` describes, and return x and each group's squared miss."""
+    """Solve `rows @ x = wanted` with `fit_reweighted`, and return x and each group's squared residual."""
     equations = np.empty((*wanted.shape, len(start) + 1))
     equations[..., :-1] = rows
     equations[..., -1] = wanted
     solution = np.array(start, float)
-    misses = np.empty(len(rows))
-    fit_reweighted(equations, np.array(scales, float), power, ridge, solution, misses)
-    return solution, misses
+    residuals = np.empty(len(rows))
+    fit_reweighted(equations, np.array(scales, float), power, ridge, solution, residuals)
+    return solution, residuals

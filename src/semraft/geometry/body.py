@@ -22,8 +22,8 @@ class Body(NamedTuple):
     length_m: float
     inner: float
     """The x of the ray to the far end of the side, or 0 if no side is seen."""
-    stands: bool = False
-    """Whether standing explains the object better than moving does, even if that is not certain."""
+    is_stationary: bool = False
+    """Whether the object is more likely stationary than moving, even if that is not certain."""
 
     def nearness(self, x: np.ndarray) -> np.ndarray:
         """Return `depth_m` divided by the depth in the columns `x`."""

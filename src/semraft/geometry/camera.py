@@ -1,4 +1,4 @@
-"""The description of a camera: its frame size, its lens and its height, and how well each is known."""
+"""The description of a camera: its frame size, its lens and its height, with their uncertainties."""
 
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
@@ -16,7 +16,7 @@ LensModel = Literal["plumb_bob", "rational_polynomial", "equidistant"]
 Points = Float[np.ndarray, "_ 2"]
 
 MAX_ANGLE_DEG = 85.0
-"""Rays are followed up to this angle from the axis."""
+"""The largest angle of a ray from the optical axis."""
 
 
 class Certainty(NamedTuple):
@@ -67,7 +67,7 @@ class Camera:
 
     @property
     def has_assumed_lens(self) -> bool:
-        """Whether the meters rest on an assumed focal length."""
+        """Whether speeds and distances depend on an assumed focal length."""
         return self.focal_certainty.source == "assumed" and self.measured_scale_std is None
 
     @property
@@ -84,7 +84,7 @@ class Camera:
         return float(np.degrees(np.arctan(right) - np.arctan(left)))
 
     def warped(self, pixel_map: Matrix, size: tuple[int, ...]) -> "Camera":
-        """Return the camera for frames of a height and width, to which an affine map takes its pixels."""
+        """Apply an affine map to the camera's pixels. `size` is the new height and width."""
         return replace(self, size=(size[0], size[1]), intrinsics=pixel_map @ self.intrinsics)
 
     def to_pixels(self, rays: Points) -> Points:

@@ -10,7 +10,7 @@ class Deferring:
     __slots__ = ("_makers",)
 
     def _defer(self, **makers: Callable[[], Any]) -> None:
-        """Empty these fields of a new instance. Each gets its function's result when it is first read."""
+        """Defer these fields of a new instance. Each is computed by its function when it is first read."""
         object.__setattr__(self, "_makers", makers)
         for name in makers:
             object.__delattr__(self, name)

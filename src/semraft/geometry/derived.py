@@ -1,4 +1,4 @@
-"""Images that are derived from a frame only once, although it is part of two pairs and of several stages."""
+"""A cache of images that are derived from a frame, which is used by two pairs and several stages."""
 
 import weakref
 from collections.abc import Callable, Hashable
@@ -12,11 +12,11 @@ Arguments = ParamSpec("Arguments")
 Derivation = Callable[Concatenate[np.ndarray, Arguments], np.ndarray]
 
 _derived: dict[int, dict[Hashable, np.ndarray]] = {}
-"""What has been derived from each shared image, by the image's `id`."""
+"""The cached results for each shared image, by the image's `id`."""
 
 
 def share(*images: np.ndarray) -> None:
-    """Promise that images do not change any more, so that what is derived from each can live as long."""
+    """Mark images as immutable, so that results derived from them are cached for their lifetime."""
     for image in images:
         if id(image) not in _derived:
             _derived[id(image)] = {}
@@ -24,7 +24,7 @@ def share(*images: np.ndarray) -> None:
 
 
 def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:
-    """Keep a function's result for each shared image. The result is shared too, and must not be changed."""
+    """Cache a function's result for each shared image. The result must not be modified."""
 
     @wraps(function)
     def derive(image: np.ndarray, /, *arguments: Arguments.args, **options: Arguments.kwargs) -> np.ndarray:

@@ -8,7 +8,7 @@ FIELD_OF_VIEW_DEG = 80.0
 CAMERA_HEIGHT_M = 1.3
 """The height of a camera behind the windshield of a car."""
 HEIGHT_RANGE_M = (0.02, 20.0)
-"""A stated height outside this range has another unit."""
+"""A stated height outside this range is probably not in meters."""
 
 
 def centered_intrinsics(size: tuple[int, ...], field_of_view_deg: float = FIELD_OF_VIEW_DEG) -> Matrix:

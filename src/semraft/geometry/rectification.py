@@ -1,4 +1,4 @@
-"""The maps between the frames of a distorted lens and the images of a pinhole with the same rays."""
+"""Rectification: the maps between distorted frames and the images of an ideal pinhole camera."""
 
 from dataclasses import replace
 from typing import Any

@@ -18,9 +18,9 @@ Status = Literal["driving", "standing", "unknown", "not rigid", "no texture"]
 """How two views are related.
 
 `driving`: the camera translates through a rigid scene. `standing`: one homography explains the background, as
-for a camera that stands or only rotates. `unknown`: the same in a drive that does not show that the camera
-stands, as behind a wet windshield. `not rigid`: no camera motion explains most of the matches. `no texture`:
-there are too few matches to tell. The last two are rejected pairs, which get no geometry.
+for a camera that is stationary or only rotates. `unknown`: the same, but the sequence does not confirm a
+stop, as behind a wet windshield. `not rigid`: no camera motion explains most of the matches. `no texture`:
+there are too few matches. The last two are rejected pairs, which get no geometry.
 """
 
 
@@ -49,7 +49,7 @@ class SceneOptions:
     max_pixels: int = 600_000
     """Larger images are matched at this number of pixels. The given flow keeps its full resolution."""
     min_texture: float = 3.0
-    """The standard deviation of gray levels in 9 x 9 pixels below which a region is flat and has no vote."""
+    """The minimum standard deviation of the gray levels in 9 x 9 pixels for a match to be fitted."""
     min_rigid_frac: float = 0.6
     """The fraction of the matches that must fit one camera motion if no road is found."""
     min_object_pixels: int = 150
@@ -81,11 +81,11 @@ class CameraMotion:
     """The matrix K in pixels, as given or as assumed."""
     rotation: Matrix
     translation: Float[np.ndarray, " 3"]
-    """A unit vector, which is near (0, 0, -1) if the camera moves ahead. It is zero if the camera stands."""
+    """A unit vector, which is near (0, 0, -1) if the camera moves ahead, or zero for a stationary camera."""
 
     @property
     def focus_of_expansion(self) -> tuple[float, float] | None:
-        """The point (x, y) of image 1 that the camera moves toward or away from, or None if it stands."""
+        """The point (x, y) of image 1 that the camera moves toward or away from. None if it is stationary."""
         x, y, z = self.intrinsics @ self.rotation.T @ self.translation
         return (float(x / z), float(y / z)) if abs(z) > 1e-6 else None
 
@@ -113,21 +113,21 @@ class RoadMotion:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Hints:
-    """What is known about a pair from outside it, in the pixels of its images."""
+    """Prior knowledge about a pair, in the pixels of its images."""
 
     intrinsics: Matrix | None = None
     fixed: Region | None = None
-    """The pixels that are fixed to the camera. They get zero flow and have no vote."""
+    """The pixels that are fixed to the camera. They get zero flow and are excluded from the fits."""
     road: RoadMotion | None = None
     """The road as fitted to a sequence. It replaces the search for the road in the pair."""
     veiled: Region | None = None
     """The pixels of that road that show mainly reflections. Unless labeled, they get the road's flow."""
-    is_standing: bool = False
-    """Whether a sequence shows that the camera stands, whatever the traffic suggests."""
+    is_stationary: bool = False
+    """Whether the sequence shows that the camera is stationary, regardless of the traffic's motion."""
     bodies: tuple[Body | None, ...] = ()
-    """The motion that a sequence expects of each labeled object, from object 1 on."""
+    """The predicted motion of each labeled object, starting with object 1."""
     incomplete: frozenset[int] = frozenset()
-    """The labeled objects whose masks may lack parts, because a model made them or they were carried."""
+    """The labeled objects whose masks may be incomplete, because they were detected or propagated."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""
@@ -151,7 +151,7 @@ class Hints:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Scene(Deferring):
-    """The refined flow of an image pair, and what it shows. All arrays are on the grid of image 1."""
+    """The refined flow of an image pair and its scene geometry. All arrays are on the grid of image 1."""
 
     flow: Float32[np.ndarray, "_ _ 2"]
     """The flow in pixels. It is finite for every status."""
@@ -181,7 +181,7 @@ class Scene(Deferring):
         return self.camera is None
 
     def resized(self, size: tuple[int, ...], fixed: Region | None = None, on_demand: bool = False) -> "Scene":
-        """Return the scene for images of another height and width, in which the pixels `fixed` stand still.
+        """Resize the scene to another height and width, and set the flow of the pixels `fixed` to zero.
 
         Few callers read the confidence, the depth and the static flow. With `on_demand`, these are resized
         when they are first read, so the result keeps this scene alive, which must not change.

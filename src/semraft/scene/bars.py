@@ -17,7 +17,7 @@ MIN_PICTURE_PX = 64
 def find_picture(image1: Image, image2: Image) -> Box:
     """Return the rows and columns of two images that lie between their black bars.
 
-    Flow into a bar leaves the picture, but without this cut it would look like a bad match.
+    Flow into a bar leaves the image, but without cropping it would look like a bad match.
     """
     rows = _between_bars(_brightest(image1[:, ::16], image2[:, ::16]))
     return rows, _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)

@@ -1,4 +1,4 @@
-"""Labels that are boxes, which hold some background besides their object."""
+"""Separation of object and background inside box labels."""
 
 import numpy as np
 
@@ -11,7 +11,7 @@ MIN_FILLED_FRAC = 0.97
 """A label is a box if it fills this fraction of its bounding box, together with the labels that cover it."""
 SAME_PX = 1.0
 PRIOR_WEIGHT = 0.1
-"""The difference of matching costs that the position in a box is worth."""
+"""The weight of the position prior, in units of the matching cost."""
 
 
 def rate_boxes(objects: ObjectIds) -> tuple[Region, Map]:

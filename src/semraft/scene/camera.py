@@ -20,10 +20,10 @@ _MIN_DEPTH_RATIO = np.float32(0.3)
 """Minimum ratio of a point's depth in image 2 to its depth in image 1. It keeps all targets finite."""
 
 
-class Camera(NamedTuple):
+class ParallaxModel(NamedTuple):
     """A static point moves to `at_infinity + parallax * epipole` in homogeneous coordinates.
 
-    Parallax is inverse depth, so on a plane it is linear in x and y. A standing camera has a zero epipole.
+    Parallax is inverse depth, so on a plane it is linear in x and y. A stationary camera has a zero epipole.
     """
 
     at_infinity: Float32[np.ndarray, "3 _ _"]
@@ -50,7 +50,7 @@ class Camera(NamedTuple):
     def _flatten(self, count: int) -> Float32[np.ndarray, "3 _"]:
         return np.ascontiguousarray(self.at_infinity, np.float32).reshape(3, count)
 
-    def at(self, rows: slice, columns: slice) -> "Camera":
+    def at(self, rows: slice, columns: slice) -> "ParallaxModel":
         """Return the camera for a part of its grid."""
         return self._replace(at_infinity=np.ascontiguousarray(self.at_infinity[:, rows, columns]))
 
@@ -60,10 +60,12 @@ def to_pixels(homogeneous: Float32[np.ndarray, "3 ..."]) -> np.ndarray:
     return np.asarray(homogeneous[:2] / np.maximum(homogeneous[2], _MIN_DEPTH_RATIO))
 
 
-def to_camera(intrinsics: Matrix, rotation: Matrix, translation: np.ndarray, pixels: Positions) -> Camera:
+def to_parallax_model(
+    intrinsics: Matrix, rotation: Matrix, translation: np.ndarray, pixels: Positions
+) -> ParallaxModel:
     """Evaluate a motion on a grid of pixels."""
     at_infinity = transform(intrinsics @ rotation @ np.linalg.inv(intrinsics), pixels)
-    return Camera(at_infinity, (intrinsics @ translation).astype(np.float32))
+    return ParallaxModel(at_infinity, (intrinsics @ translation).astype(np.float32))
 
 
 def nearest_rotation(matrix: Matrix) -> Matrix:
@@ -108,7 +110,7 @@ def _fit_fundamental(
     step = max(1, len(equations) // 300)
     matrices = guesses
     some = first[:, ::step], second[:, ::step]
-    # A guess that fits needs no rivals, and fewer iterations.
+    # A good initial guess needs no other hypotheses, and fewer iterations.
     if not len(guesses) or np.median(_sampson_distances(guesses, *some)[0]) > 2 * tolerance:
         samples = equations[np.random.default_rng(0).integers(len(equations), size=(HYPOTHESES, 8))]
         matrices = _with_rank_two(np.linalg.qr(samples.transpose(0, 2, 1), "complete")[0][..., -1])

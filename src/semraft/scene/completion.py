@@ -1,14 +1,14 @@
-"""The rest of a near vehicle whose mask covers only a part of it.
+"""Completion of masks that cover only a part of a near vehicle.
 
-A mask that is carried from an earlier frame lacks what has come into view since, and a model leaves holes in
-dark paint. The selector trusts the labels, so these parts would get the flow of the static scene.
+A mask that is propagated from an earlier frame lacks what has come into view since, and a model leaves holes
+in dark paint. The selector trusts the labels, so these parts would get the flow of the static scene.
 """
 
 import cv2
 import numpy as np
 
 from semraft.scene.affinities import Affinities, spread
-from semraft.scene.matches import Matches, tells_apart
+from semraft.scene.matches import Matches, can_distinguish
 from semraft.scene.matching import NEUTRAL_COST, Box, ImagePair, Map, Positions, Region, dilate, length
 from semraft.scene.object_motion import Motion
 
@@ -21,9 +21,9 @@ MIN_FLOW_PX = 8.0
 SIMILAR_FRAC = 0.25
 """A dense match within this fraction of that difference from the object's flow counts for the object."""
 MASK_GAIN = 0.1
-"""The difference of matching costs that a point of the mask is worth. It spreads to points of its color."""
+"""The bonus for a point of the mask, in units of the matching cost. It spreads to points of similar color."""
 FLAT_LOSS = 0.01
-"""The least difference that a flat point counts against the object, because any flow matches it."""
+"""The minimum penalty for adding a flat point to the object, because any flow matches such a point."""
 MIN_GAIN = 0.02
 """The mean difference by which the object's motion must match better than the static scene."""
 MAX_GAP_FRAC = 0.5
@@ -64,12 +64,12 @@ def _matching_gain(pair: ImagePair, matches: Matches, box: Box, moved: Positions
     """Return by how much each point of a box matches better with the object than with the static scene."""
     static = static[:, *box]
     cost = pair.local_cost(moved, 3, box)
-    # The rear of a vehicle does not continue the motion of its side, but the dense matches may know it.
+    # The rear of a vehicle does not continue the motion of its side, but the dense matches may cover it.
     matched = matches.targets[:, *box]
     is_similar = length(matched - moved) < SIMILAR_FRAC * length(moved - static)
     cost = np.where(is_similar, np.minimum(cost, pair.local_cost(matched, 3, box)), cost)
     gain = np.minimum(pair.local_cost(static, 3, box), NEUTRAL_COST) - cost
-    return np.asarray(np.where(tells_apart(pair, moved, static, box), gain, np.minimum(gain, -FLAT_LOSS)))
+    return np.asarray(np.where(can_distinguish(pair, moved, static, box), gain, np.minimum(gain, -FLAT_LOSS)))
 
 
 def _widen(part: slice, side: int) -> slice:

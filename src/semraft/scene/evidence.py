@@ -98,7 +98,7 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
 
 
 def _compare_images(pair: ImagePair, targets: Positions) -> tuple[Map, Map, Map, Map]:
-    """Return each point's cost, and each cell's cost, difference in gray levels, and share inside image 2."""
+    """Return each point's cost, and each cell's cost, gray-level difference and fraction inside image 2."""
     sums = np.zeros((len(pair.texture) // 2, pair.texture.shape[1] // 2, 5), np.float32)
     point_cost = pair.cost(targets, cells=sums)
     brightness, slope_x, slope_y, gray, inside = cv2.split(sums / 4)

@@ -25,9 +25,9 @@ ObjectIds = Int32[np.ndarray, "_ _"]
 MAX_TRUSTED_COST = 0.7
 """A match is trusted if its target is inside the image and its local matching cost is below this value."""
 MIN_SLOPE = 0.6
-"""The gradient in gray levels per pixel, along the difference of two flows, that can tell them apart."""
+"""The gradient along the difference of two flows, in gray levels per pixel, that distinguishes them."""
 SLOW_PX = 6.0
-"""Dirt and the blocks of compression match at a flow below this length."""
+"""Dirt and compression blocks match at a flow below this length."""
 SLOW_SLOPE = 1.5
 """The gradient that such a flow needs instead."""
 MIN_SINE = 0.3
@@ -35,7 +35,7 @@ MIN_SINE = 0.3
 
 
 class Matches(NamedTuple):
-    """A match for each point of the half grid, and how far it can be relied on."""
+    """A match for each point of the half grid, with its reliability."""
 
     targets: Positions
     usable: Region
@@ -69,8 +69,8 @@ def find_matches(
     return Matches(targets, usable, trusted, textured, voters, objects, find_affinities(colors, objects))
 
 
-def tells_apart(pair: ImagePair, targets: Positions, others: Positions, box: Box = EVERYWHERE) -> Region:
-    """Return the points of a box whose texture can speak for their targets and against the others."""
+def can_distinguish(pair: ImagePair, targets: Positions, others: Positions, box: Box = EVERYWHERE) -> Region:
+    """Return the points of a box whose texture can distinguish their targets from the other targets."""
     gray = np.ascontiguousarray(pair.sources[box][..., 3])
     gradient = np.stack([cv2.Sobel(gray, -1, x, 1 - x, scale=1 / 16) for x in (1, 0)])
     apart = targets - others

@@ -15,13 +15,13 @@ MOVING_FRAC = 0.03
 FOOT_FRAC = 0.2
 """Maximum relative difference between the parallax of a static object and of the road below it."""
 MIN_PROBABILITY = {"standing": 0.35, "driving": 0.8}
-"""A driving camera needs more support, because its wrong flow and a wrong road also look like motion."""
+"""A moving camera needs more evidence, because errors of the flow and the road also look like motion."""
 _MIN_REGION = 3
 _MAX_GAP = 7
 
 
 def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> Region:
-    """Find the points whose flow no static scene has, where the selector finds that the images support this.
+    """Find the points whose flow is inconsistent with a static scene, if the selector confirms it.
 
     A labeled object is marked as a whole. Traffic that drives parallel to the camera stays on its epipolar
     lines and looks like a static object at another distance. It is found if it would lie below the road, or

@@ -8,7 +8,7 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.geometry.body import Body
-from semraft.scene.camera import Camera
+from semraft.scene.camera import ParallaxModel
 from semraft.scene.completion import complete_mask
 from semraft.scene.matches import Matches, ObjectIds
 from semraft.scene.matching import Box, Features, ImagePair, Positions, Region, contrast_features
@@ -20,8 +20,8 @@ _SCALES = (3.0, 21), (1.0, 9)
 TRACK_BONUS = 0.04
 """Subtracted from the cost of a track's motion."""
 LEAVING_BONUS = 0.3
-"""Also subtracted, times the share of the object that the track's motion moves out of the image. For such
-points, any wrong motion within the image finds a better match."""
+"""A further bonus, multiplied by the fraction of the object that the track's motion moves out of the image.
+For such points, any wrong motion within the image finds a better match."""
 GOOD_COST = 0.3
 """No other motion is tried if the track's has less than this cost."""
 _FIT_PX = 2.0
@@ -43,7 +43,7 @@ class MovedObjects(NamedTuple):
 def move_objects(
     pair: ImagePair,
     matches: Matches,
-    camera: Camera,
+    camera: ParallaxModel,
     static: Positions,
     near_objects: bool,
     bodies: tuple[Body | None, ...],
@@ -62,13 +62,13 @@ def move_objects(
     for box, whole in list(object_masks(found.ids)):
         number = found.ids[box][whole][0]
         body = bodies[number - 1] if number <= len(bodies) else None
-        stands = body is not None and body.stands
+        is_stationary = body is not None and body.is_stationary
         mask = whole & core[box] if (whole & core[box]).sum() >= _MIN_MATCHES else whole
         is_near = mask.sum() >= NEAR_POINTS
         motion = _fit_motion(pair, matches, box, mask, body, scales)
         if motion is None:
             continue
-        if number in incomplete and is_near and not stands:
+        if number in incomplete and is_near and not is_stationary:
             box, whole = complete_mask(pair, matches, static, box, whole, motion)
             found.ids[box][whole] = number
             mask = whole
@@ -77,9 +77,9 @@ def move_objects(
         np.copyto(found.affine[:, *box], proposed, where=whole)
         if near_objects and is_near:
             curved = motion.as_quadratic()
-            if motion.base is None or stands:
+            if motion.base is None or is_stationary:
                 curved = align(curved, _thin(pair.pixels[:, *box][:, mask]), scales)
-            proposed = fit_rigid_body(pair, camera, box, mask & matches.usable[box], curved, stands)
+            proposed = fit_rigid_body(pair, camera, box, mask & matches.usable[box], curved, is_stationary)
         np.copyto(found.near[:, *box], proposed, where=whole)
         found.has_motion[box] |= whole
     return found
@@ -96,7 +96,7 @@ def _fit_motion(
     """Align several initial motions of an object to the images, and return the best one.
 
     They are the motion of its track, a fit to its trusted matches, a fit to all its matches, and a search
-    that ignores them. The track is enough if it matches well, or if the object stands or is small.
+    that ignores them. The track is enough if it matches well, or if the object is stationary or is small.
     """
     pixels = pair.pixels[:, *box]
     some = _thin(pixels[:, mask])
@@ -107,7 +107,7 @@ def _fit_motion(
         for motion, share in ((expected, 1), (align(expected, some, scales), 0.8)):
             rated.append((_mean_cost(pair, some, motion) - share * bonus, motion))
         cost, best = min(rated, key=itemgetter(0))
-        if cost < GOOD_COST or body.stands or mask.sum() < NEAR_POINTS:
+        if cost < GOOD_COST or body.is_stationary or mask.sum() < NEAR_POINTS:
             return best
     targets = matches.targets[:, *box]
     parts = (part for part in (matches.trusted[box] & mask, mask) if part.sum() >= _MIN_MATCHES)

@@ -106,7 +106,7 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
 
 
 def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds | None) -> Scene:
-    """Find what moves under the final flow and the depth of the rest, and return both at the flow's size."""
+    """Compute the moving mask and the depth from the final flow, and return both at the flow's size."""
     pair = proposals.pair
     geometry = proposals.geometry
     size = flow.shape[:2]
@@ -151,7 +151,7 @@ def _flow_to(targets: Positions, pair: ImagePair, size: tuple[int, ...]) -> Flow
 
 
 def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:
-    """Pad the scene of the picture between black bars, which are fixed to the camera, to the whole image."""
+    """Pad a scene with the black bars that were cropped, which are fixed to the camera."""
     margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
     shift = np.array([[1.0, 0, box[1].start], [0, 1, box[0].start], [0, 0, 1]])
     return replace(

@@ -7,7 +7,7 @@ from jaxtyping import UInt32
 from semraft.kernels.cpu import sweep_numba
 from semraft.ops.bounds import in_frame
 from semraft.scene.affinities import Affinities
-from semraft.scene.camera import Camera
+from semraft.scene.camera import ParallaxModel
 from semraft.scene.matching import Features, ImagePair, Map, Region
 
 NEAREST = 1.6
@@ -43,7 +43,7 @@ _UNIT = 3 * _CODE_SCALE
 
 def sweep(
     pair: ImagePair,
-    camera: Camera,
+    camera: ParallaxModel,
     parallax: Map,
     px_per_unit: Map,
     known: Region,

@@ -32,7 +32,7 @@ class Candidates(NamedTuple):
 
 
 class Proposals(NamedTuple):
-    """The candidate flows of a pair on the half grid, and what was found on the way to them."""
+    """The candidate flows of a pair on the half grid, and their intermediate results."""
 
     pair: ImagePair
     geometry: TwoView
@@ -73,11 +73,13 @@ def propose(
     nowhere = np.zeros(pair.texture.shape, bool)
     fixed = nowhere if hints.fixed is None else hints.fixed[HALF]
     ids = np.zeros(fixed.shape, np.int32) if objects is None else np.where(fixed, np.int32(0), objects[HALF])
-    if hints.veiled is not None and options.road:  # Like a fixed part, a reflection has no vote.
+    if (
+        hints.veiled is not None and options.road
+    ):  # Like a fixed part, a reflection is excluded from the fits.
         fixed = fixed | (hints.veiled[HALF] & (ids == 0))
     ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
 
-    # The static scene continues behind the outline of a box, but nothing in a box has a vote.
+    # The static scene continues behind the outline of a box, but the box is excluded from the fits.
     boxed, prior = rate_boxes(ids)
     matches = find_matches(pair, given, dis, ids * ~boxed, fixed, options.min_texture)
     matches = matches._replace(voters=matches.voters & ~boxed)

@@ -9,7 +9,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
-from semraft.scene.camera import Camera, to_pixels
+from semraft.scene.camera import ParallaxModel, to_pixels
 from semraft.scene.dense import dense_inverse_search
 from semraft.scene.matching import NEUTRAL_COST, Box, ImagePair, Positions, Region, length, sample
 from semraft.scene.object_motion import Motion
@@ -22,18 +22,20 @@ _MAX_MATCHES = 1500
 
 
 def fit_rigid_body(
-    pair: ImagePair, camera: Camera, box: Box, mask: Region, motion: Motion, stands: bool
+    pair: ImagePair, camera: ParallaxModel, box: Box, mask: Region, motion: Motion, is_stationary: bool
 ) -> Positions:
     """Return the targets in `box` of a rigid body near a quadratic motion, or of that motion if none fits.
 
-    A body that `stands` has the epipole of the static scene.
+    A stationary body has the epipole of the static scene.
     """
     pixels = pair.pixels[:, *box]
     model = motion.targets(pixels)
     matches = _match_along(pair, box, motion)
     use = mask & pair.contains(matches) & (pair.local_cost(matches, box=box) < NEUTRAL_COST)
     use &= length(matches - model) < 4 + 0.15 * length(model - pixels)
-    if motion.base and not stands:  # A track knows more about the points that leave than an extrapolation.
+    if (
+        motion.base and not is_stationary
+    ):  # For points that leave the image, a track is more reliable than an extrapolation.
         leaves = mask & ~pair.contains(model)
         matches = np.where(leaves, model, matches)
         use |= leaves
@@ -41,7 +43,7 @@ def fit_rigid_body(
         return model
     camera = camera.at(*box)
     some = np.s_[..., :: -(-use.sum() // _MAX_MATCHES)]
-    if not stands:
+    if not is_stationary:
         starts = to_pixels(camera.at_infinity)[:, use][some]
         camera = camera._replace(epipole=_fit_epipole(starts, matches[:, use][some]))
     parallax, px_per_unit = camera.parallax(matches)

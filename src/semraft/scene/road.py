@@ -3,7 +3,7 @@
 import numpy as np
 from jaxtyping import Bool, Float
 
-from semraft.scene.camera import Camera
+from semraft.scene.camera import ParallaxModel
 from semraft.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, length, transform
 
 LOWER_FRAC = 0.4
@@ -15,7 +15,7 @@ MAX_BELOW_FRAC = 0.4
 MAX_CLIMB = 0.1
 """The largest angle between the camera's motion and the road, in radians."""
 MIN_ROAD_PX = 1.5
-"""Minimum median parallax flow on the road. Less could be the noise of a standing camera."""
+"""Minimum median parallax flow on the road. Less could be the noise of a stationary camera."""
 CAMBER_FRAC = 0.02
 """Allowed deviation of the road from a plane, as a fraction of its parallax. 1 px is added to it."""
 MAX_ROLL = 0.2
@@ -27,14 +27,14 @@ _MAX_POINTS = 1500
 _HYPOTHESES = 200
 
 
-def static_matches(pixels: Positions, camera: Camera, matches: Positions) -> tuple[Map, Map, Region]:
+def static_matches(pixels: Positions, camera: ParallaxModel, matches: Positions) -> tuple[Map, Map, Region]:
     """Return the parallax of matches, its flow per unit, and where they lie on their epipolar lines."""
     parallax, px_per_unit = camera.parallax(matches)
     on_line = length(camera.targets(parallax) - matches) < 1 + 0.02 * length(matches - pixels)
     return parallax, px_per_unit, on_line
 
 
-def find_road(pair: ImagePair, camera: Camera, matches: Positions, voters: Region) -> Map | None:
+def find_road(pair: ImagePair, camera: ParallaxModel, matches: Positions, voters: Region) -> Map | None:
     """Return the parallax of the road's plane at every point, or None if there is no road.
 
     The road is the level plane with its horizon in the image that explains most of the lower part of the
@@ -69,7 +69,7 @@ def find_road(pair: ImagePair, camera: Camera, matches: Positions, voters: Regio
     return road if is_road and _below_frac(pair, camera, matches, voters, road) < MAX_BELOW_FRAC else None
 
 
-def verify_road(pair: ImagePair, camera: Camera, road: Map, marks: Region) -> Map:
+def verify_road(pair: ImagePair, camera: ParallaxModel, road: Map, marks: Region) -> Map:
     """Replace a road by a level plane if that matches clearly more of the `marks`, such as ends of dashes.
 
     On flat asphalt, most matches lie on the verge and on lines along which the flow cannot be measured.
@@ -96,7 +96,9 @@ def verify_road(pair: ImagePair, camera: Camera, road: Map, marks: Region) -> Ma
     return np.asarray(factors[best] * level) if is_better else road
 
 
-def _below_frac(pair: ImagePair, camera: Camera, matches: Positions, voters: Region, road: Map) -> float:
+def _below_frac(
+    pair: ImagePair, camera: ParallaxModel, matches: Positions, voters: Region, road: Map
+) -> float:
     grid = np.s_[::3, ::3]
     pixels = pair.pixels[:, *grid]
     targets = matches[:, *grid]

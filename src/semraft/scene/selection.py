@@ -23,11 +23,11 @@ ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
 The geometry fails more often on the synthetic scenes than on real streets, so the selector underrates it.
 """
 KNOWN_ROAD_PRIOR = 2.5
-"""Added to the logit of a road from a sequence, which knows more than one pair's matches show."""
+"""Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
 COST_WEIGHT = 8.0
 """The selector sees cells of 4 x 4 pixels. A point's own matching cost, times this, decides their borders."""
 OBJECT_AFFINITY = 0.95
-"""The least affinity of neighbors in one labeled object, whose inside thereby decides for its rim."""
+"""The minimum affinity of neighbors in a labeled object, which propagates the choice to its edge."""
 
 
 class Selection(NamedTuple):

@@ -25,7 +25,7 @@ def _convolution(inputs: int, outputs: int, size: int = 3, stride: int = 1) -> n
 
 
 class Selector(nn.Module):
-    """A U-Net over the evidence, with a global branch that judges how good the given flow is overall."""
+    """A U-Net over the evidence, with a global branch that rates the overall quality of the given flow."""
 
     def __init__(self, width: int = 32) -> None:
         super().__init__()
@@ -38,7 +38,7 @@ class Selector(nn.Module):
         self.head = nn.Conv2d(width, COUNT + 2, 1)
 
     def forward(self, evidence: Float[Tensor, "B C h w"]) -> Float[Tensor, "B outputs h w"]:
-        """Return the logits of the proposals, of the selected flow being no outlier, and of moving."""
+        """Return the logits of the proposals, of the confidence and of the moving mask."""
         # As a product of matrices, the first layer also converts to channels_last, without a copy.
         first: Any = self.stem.get_submodule("0.0")
         cells = F.linear(evidence.flatten(2).mT, first.weight.flatten(1), first.bias).relu_()

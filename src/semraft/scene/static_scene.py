@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 
 from semraft.scene.affinities import fit_local_planes, spread
-from semraft.scene.camera import Camera
+from semraft.scene.camera import ParallaxModel
 from semraft.scene.matches import Matches
 from semraft.scene.matching import ImagePair, Map, Positions, Region, length, local_mean
 from semraft.scene.plane_sweep import sweep
@@ -88,7 +88,7 @@ def solve_static_scene(
     return camera.targets(np.where(known, parallax, filled)), known, road
 
 
-def _slope_along_lines(pair: ImagePair, camera: Camera) -> Map:
+def _slope_along_lines(pair: ImagePair, camera: ParallaxModel) -> Map:
     """Return the local gradient along the epipolar lines, without which depth cannot be measured."""
     along = pair.pixels * camera.epipole[2] - camera.epipole[:2, None, None]
     gray = np.ascontiguousarray(pair.sources[..., 3])

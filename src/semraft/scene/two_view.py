@@ -8,7 +8,7 @@ import numpy as np
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, Hints, RoadMotion, SceneOptions, Status
-from semraft.scene.camera import HYPOTHESES, Camera, fit_motion, nearest_rotation, to_camera
+from semraft.scene.camera import HYPOTHESES, ParallaxModel, fit_motion, nearest_rotation, to_parallax_model
 from semraft.scene.matching import ImagePair, Map, Positions, Region, length, transform
 from semraft.scene.road import find_road
 
@@ -16,12 +16,12 @@ MIN_POINTS = 60
 MAX_POINTS = 2000
 PLANE_PX = 1.0
 """Maximum reprojection error of an inlier of a homography."""
-STANDING_FRAC = 0.85
-"""The camera counts as standing if a homography has this fraction of the fundamental matrix's inliers."""
+STATIONARY_FRAC = 0.85
+"""The camera counts as stationary if a homography has this fraction of the fundamental matrix's inliers."""
 MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
 ROCKING_PX = 4.0
-"""The largest flow of the background of a camera that is known to stand."""
+"""The largest flow of the background of a camera that is known to be stationary."""
 STILL_PX = 0.5
 """The flow below which a match may be fixed to the camera."""
 MIN_FLOWING_FRAC = 0.15
@@ -29,11 +29,11 @@ MIN_FLOWING_FRAC = 0.15
 
 
 class TwoView(NamedTuple):
-    """The result of `estimate_two_view`. A rejected pair has no motion, and a camera that stands still."""
+    """The result of `estimate_two_view`. A rejected pair has no motion, and its model gives zero flow."""
 
     status: Status
     reason: str
-    camera: Camera
+    camera: ParallaxModel
     motion: CameraMotion | None = None
     road: Map | None = None
     """The parallax of the road's plane, which is negative above the horizon."""
@@ -45,11 +45,11 @@ def estimate_two_view(
     """Estimate the camera's motion and the road from the matches of the points in `voters`."""
     intrinsics = _intrinsics(pair.size, hints, options)
     known = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
-    if hints.is_standing:
-        # Traffic may outvote the background, which a standing camera moves by very little.
+    if hints.is_stationary:
+        # Traffic may outvote the background, which a stationary camera moves by very little.
         resting = voters & (length(matches - pair.pixels) < ROCKING_PX)
-        standing, _ = _fit_standing(pair, matches, resting, intrinsics)
-        return standing._replace(reason="the sequence shows that the camera stands")
+        stationary, _ = _fit_stationary(pair, matches, resting, intrinsics)
+        return stationary._replace(reason="the sequence shows that the camera is stationary")
     # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
     flowing = voters & (length(matches - pair.pixels) > STILL_PX)
     if known or flowing.sum() > MIN_FLOWING_FRAC * voters.sum():
@@ -61,17 +61,17 @@ def estimate_two_view(
             if road is not None:
                 return drive._replace(road=road)
 
-    still = to_camera(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
+    still = to_parallax_model(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
     drive, inlier_frac = _fit_drive(pair, matches, voters, intrinsics, None)
     if drive is None:
         return TwoView("no texture", "too few textured pixels match between the images", still)
     if inlier_frac < options.min_rigid_frac:
         return TwoView("not rigid", f"only {inlier_frac:.0%} of the matches fit one camera motion", still)
-    standing, plane_frac = _fit_standing(pair, matches, voters, intrinsics)
-    return drive if plane_frac < STANDING_FRAC * inlier_frac else standing
+    stationary, plane_frac = _fit_stationary(pair, matches, voters, intrinsics)
+    return drive if plane_frac < STATIONARY_FRAC * inlier_frac else stationary
 
 
-def _fit_standing(
+def _fit_stationary(
     pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix
 ) -> tuple[TwoView, float]:
     """Fit a camera that only rotates, and return it with the fraction of the matches that fit it."""
@@ -84,7 +84,7 @@ def _fit_standing(
             homography = found
             plane_frac = float(on_plane.mean())
     rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
-    camera = Camera(transform(homography, pair.pixels), np.zeros(3, np.float32))
+    camera = ParallaxModel(transform(homography, pair.pixels), np.zeros(3, np.float32))
     reason = f"{plane_frac:.0%} of the matches fit one homography"
     return TwoView("standing", reason, camera, CameraMotion(intrinsics, rotation, np.zeros(3))), plane_frac
 
@@ -120,7 +120,7 @@ def _fit_drive(
     found = TwoView(
         "driving",
         f"{inlier_frac:.0%} of the matches fit the camera's motion",
-        to_camera(intrinsics, homography, translation, pair.pixels),
+        to_parallax_model(intrinsics, homography, translation, pair.pixels),
         CameraMotion(intrinsics, nearest_rotation(homography), translation),
     )
     return found, inlier_frac
@@ -129,7 +129,7 @@ def _fit_drive(
 def _with_known_road(pair: ImagePair, drive: TwoView | None, known: RoadMotion) -> TwoView:
     """Add a road from the hints to the pair's own camera if the two agree, or else take the hint's camera."""
     motion = known.camera
-    camera = to_camera(motion.intrinsics, motion.rotation, motion.translation, pair.pixels)
+    camera = to_parallax_model(motion.intrinsics, motion.rotation, motion.translation, pair.pixels)
     plane = transform(np.linalg.solve(motion.intrinsics.T, known.plane)[None], pair.pixels)[0]
     some = np.s_[::4, ::4]
     if drive is not None and (is_road := plane[some] > 0).any():

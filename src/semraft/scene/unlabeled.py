@@ -82,7 +82,7 @@ def find_unlabeled_objects(
     own = ends - explained[:, y, x]
     is_new = length(own) > AGREE_PX
     if geometry.status == "driving" and geometry.road is None:
-        # This may be no street, and repeated patterns match too, so only crossing traffic is proposed.
+        # The scene may not be a street, and repeated patterns match too, so only crossing traffic counts.
         is_new &= (np.abs(own[1]) < np.abs(own[0]) / 4) & (length(own) > _PATCH)
     targets = explained.copy()
     cost = np.full(free.shape, np.inf, np.float32)

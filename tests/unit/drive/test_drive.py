@@ -268,12 +268,12 @@ def test_a_scene_takes_the_camera_of_the_drive_with_a_depth_that_fits_it():
     np.testing.assert_array_equal(adopted.confidence, scene.confidence)
 
 
-def test_without_a_speed_a_still_scene_is_unknown_and_its_road_is_doubtful():
+def test_without_a_speed_a_still_scene_is_unknown_and_its_road_is_uncertain():
     scene = replace(true_scene(film("turning")[0][2]), status="standing", inverse_depth=None)
     assert adopt_travel(scene, Travel(distance_m=0.0), np.zeros_like(scene.moving)).status == "standing"
-    doubted = adopt_travel(scene, Travel(), np.zeros_like(scene.moving))
-    assert doubted.status == "unknown"
-    assert doubted.confidence[-20:][~scene.moving[-20:]].max() < 0.3 < doubted.confidence[:20].max()
+    adopted = adopt_travel(scene, Travel(), np.zeros_like(scene.moving))
+    assert adopted.status == "unknown"
+    assert adopted.confidence[-20:][~scene.moving[-20:]].max() < 0.3 < adopted.confidence[:20].max()
 
 
 def test_a_region_is_moving_only_if_it_also_moved_in_the_preceding_pair():

@@ -54,6 +54,6 @@ def test_a_padded_video_has_the_speed_of_its_original():
 def test_a_camera_that_stops_tells_its_pairs_and_can_back_up():
     frames = film("stop")[1]
     steps = follow_film("stop", [*frames[4:], *frames[-2:3:-1]])
-    assert [steps[at].hints.is_standing for at in (0, 9, -1)] == [False, True, False]
+    assert [steps[at].hints.is_stationary for at in (0, 9, -1)] == [False, True, False]
     assert steps[-1].travel.camera.translation[2] > 0.9
     assert steps[-1].travel.speed_m_s == pytest.approx(2.2, abs=0.7)

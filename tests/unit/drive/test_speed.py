@@ -118,7 +118,7 @@ def test_a_few_misread_pairs_do_not_move_the_speed_but_lasting_evidence_does():
     assert believe(30 * [6], steady).estimate().speed_m_s == pytest.approx(6, rel=0.05)
 
 
-def test_the_doubt_grows_while_the_road_shows_nothing():
+def test_the_uncertainty_grows_while_the_road_shows_nothing():
     steady = believe(10 * [20])
     before, after = steady.estimate(), believe(120 * [None], steady).estimate()
     assert after.speed_m_s == pytest.approx(20, rel=0.05)

@@ -243,4 +243,4 @@ def test_only_a_car_whose_path_meets_the_camera_is_on_a_collision_course(right_m
     times = np.arange(-5, 2) / 10
     last = follow([frame(14 - 12 * time, right_m + across_m_s * time) for time in times], 8)[0][-1]
     assert last.time_to_collision_s == pytest.approx(14 / 12, rel=0.2)
-    assert last.meets_camera is meets
+    assert last.is_on_collision_course is meets

@@ -64,12 +64,12 @@ def test_labels_lower_the_error():
 
 
 def test_outliers_are_among_the_least_confident_pixels():
-    doubtful = []
+    is_flagged = []
     for one, flow in zip(samples(), poor_flows(), strict=True):
         scene = semraft.estimate_scene(one.image1, one.image2, flow)
         is_outlier = one.valid & (np.linalg.norm(scene.flow - one.flow, axis=2) > 3)
-        doubtful += list(scene.confidence[is_outlier] < np.percentile(scene.confidence[one.valid], 20))
-    assert np.mean(doubtful) > 0.65
+        is_flagged += list(scene.confidence[is_outlier] < np.percentile(scene.confidence[one.valid], 20))
+    assert np.mean(is_flagged) > 0.65
 
 
 @pytest.mark.parametrize("motion", MOTIONS)
@@ -135,7 +135,7 @@ def test_a_label_acts_only_near_its_object():
         ("forward", CROSSING, False),
         ("standing", CROSSING, False),
     ],
-    ids=["parked", "oncoming", "overtaking", "crossing", "camera-stands"],
+    ids=["parked", "oncoming", "overtaking", "crossing", "stationary"],
 )
 def test_moving_objects_are_marked_and_nothing_else(motion, car_m, labeled):
     scene = street(motion, car_m)

@@ -80,4 +80,4 @@ def test_a_camera_that_is_known_to_stand_ignores_traffic_that_fills_the_image():
     scene, still = street(), street("standing").targets
     targets = np.where(np.arange(HEIGHT // 2)[:, None] < HEIGHT // 10, still, scene.targets)
     assert two_view(scene, targets).status == "driving"
-    assert two_view(scene, targets, hints=Hints(is_standing=True)).status == "standing"
+    assert two_view(scene, targets, hints=Hints(is_stationary=True)).status == "standing"

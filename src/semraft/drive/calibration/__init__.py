@@ -1,1 +1,1 @@
-"""The calibration of a camera from its own drive, and the files that hold a calibration."""
+"""Self-calibration of a camera from a drive, and the reading and writing of camera files."""

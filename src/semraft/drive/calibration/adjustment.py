@@ -20,15 +20,15 @@ from semraft.drive.camera.corners import Points, Values
 SPAN = 12
 """A corner is used in this many key frames. With fewer, a steady turn gives too short a focal length."""
 STARTS = (0.45, 1.0, 2.5)
-"""The focal lengths from which the fit starts, in image sides."""
+"""The initial focal lengths, as multiples of the image's longer side."""
 ROUGH_SCALES_PX = (16.0, 8.0, 6.0, 4.0, 3.0, 2.0, 2.0, 2.0)
-"""The scale of the robust cost in each iteration from those starts."""
+"""The scale of the robust cost in each iteration of the coarse fit."""
 FINE_SCALE_PX = 1.2
-"""The scale for the best start."""
+"""The scale of the robust cost in the final fit, which continues the best coarse fit."""
 MAX_ITERATIONS = 20
 MAX_LENS_STEP = 0.3
 ROUGH_CORNERS = 500
-"""The starts are compared on this many corners."""
+"""The number of corners in the coarse fits."""
 MIN_INVERSE_DEPTH = -0.01
 """Only noise puts a static corner beyond infinity. The unit of length is about one step."""
 MIN_LINKS = 12
@@ -37,19 +37,19 @@ MIN_FRAMES = 8
 
 
 class LensFit(NamedTuple):
-    """The lens that one turn shows."""
+    """The lens parameters that are estimated from one turn."""
 
     lens: Float[np.ndarray, " 2"]
     """The logarithm of the focal length in pixels, and k."""
     covariance: Float[np.ndarray, "2 2"]
-    """The covariance if the errors of the corners were independent, which they are not."""
+    """The covariance under the optimistic assumption that the errors of the corners are independent."""
     turned_deg: float
-    miss_px: float
-    """The median distance of a corner from where the fit puts it."""
+    residual_px: float
+    """The median reprojection error."""
 
 
 class _Links(NamedTuple):
-    """Each later observation of a corner, with its first one. Pixels are relative to the center."""
+    """Pairs of a corner's first observation and a later one. Pixels are relative to the image center."""
 
     corners: Integer[np.ndarray, " N"]
     hosts: Integer[np.ndarray, " N"]
@@ -66,16 +66,16 @@ class _Unknowns(NamedTuple):
 
 
 class _Projection(NamedTuple):
-    """The misses of all links in pixels, and their derivatives."""
+    """The reprojection residuals of all links in pixels, and their Jacobians."""
 
-    misses: Points
+    residuals: Points
     by_depth: Points
     by_camera: Float[np.ndarray, "N 2 14"] | None
     """The columns are the lens, and the rotation and translation of the host and of the frame."""
 
 
 def fit_lens(seen: Observations, side_px: float) -> LensFit | None:
-    """Fit a lens to corners whose pixels are square and centered, or return None if they show none."""
+    """Fit a lens to corners in square, centered pixels. Return None if the fit is not possible."""
     seen = _longest_connected_part(_without_still_corners(seen))
     if not len(seen.frames) or seen.frames.max() + 1 < MIN_FRAMES:
         return None
@@ -103,13 +103,13 @@ def _adjust(seen: Observations, side_px: float) -> LensFit:
         unknowns, _, covariance = _improve(unknowns, links, FINE_SCALE_PX, holds_lens=False)
         if number > 3 and np.abs(unknowns.lens - before).max() < 1e-3:
             break
-    miss_px = float(np.median(np.hypot(*_project(unknowns, links).misses.T)))
+    residual_px = float(np.median(np.hypot(*_project(unknowns, links).residuals.T)))
     turned = np.linalg.norm(Rotation.from_matrix(unknowns.steps[:, :3, :3]).as_rotvec().sum(axis=0))
-    return LensFit(unknowns.lens, covariance * miss_px**2, float(np.degrees(turned)), miss_px)
+    return LensFit(unknowns.lens, covariance * residual_px**2, float(np.degrees(turned)), residual_px)
 
 
 def _without_still_corners(seen: Observations) -> Observations:
-    """Drop the corners that keep their place in a turn, which are on the hood or on the vehicle ahead."""
+    """Drop the corners that do not move in a turn, which are on the hood or on the vehicle ahead."""
     _, first, corners, counts = np.unique(
         seen.corners, return_index=True, return_inverse=True, return_counts=True
     )
@@ -141,7 +141,7 @@ def _link(seen: Observations, every: int) -> _Links:
 
 
 def _guess_steps(seen: Observations, focal_px: float) -> Float[np.ndarray, "F 4 4"]:
-    """Take each rotation from the two frames alone, for a pinhole that moves by 1 along its axis."""
+    """Initialize each rotation from its two frames, assuming a pinhole that moves by 1 along its axis."""
     steps = np.tile(np.eye(4), (seen.frames.max(), 1, 1))
     is_linked = np.r_[np.diff(seen.corners) == 0, False]
     growth = 0.0
@@ -204,21 +204,21 @@ def _project(unknowns: _Unknowns, links: _Links, with_cameras: bool = False) -> 
     return _Projection(pixels - links.ends, by_depth, np.concatenate(columns, axis=2))
 
 
-def _weigh(misses: Points, scale_px: float) -> Values:
-    """Return the weights of Geman and McClure's cost, under which a gross outlier holds nothing back."""
-    return np.asarray(1 / (1 + (misses * misses).sum(axis=1) / scale_px**2) ** 2)
+def _weigh(residuals: Points, scale_px: float) -> Values:
+    """Return the Geman-McClure weights, which approach 0 for gross outliers."""
+    return np.asarray(1 / (1 + (residuals * residuals).sum(axis=1) / scale_px**2) ** 2)
 
 
-def _cost(misses: Points, scale_px: float) -> float:
-    return float((1 - np.sqrt(_weigh(misses, scale_px))).sum())
+def _cost(residuals: Points, scale_px: float) -> float:
+    return float((1 - np.sqrt(_weigh(residuals, scale_px))).sum())
 
 
 def _fit_depths(unknowns: _Unknowns, links: _Links, scale_px: float, iterations: int) -> _Unknowns:
     """Improve only the depths, which are independent of each other."""
     for _ in range(iterations):
-        misses, slopes, _ = _project(unknowns, links)
-        weights = _weigh(misses, scale_px)
-        gradient = np.bincount(links.corners, weights * (slopes * misses).sum(axis=1))
+        residuals, slopes, _ = _project(unknowns, links)
+        weights = _weigh(residuals, scale_px)
+        gradient = np.bincount(links.corners, weights * (slopes * residuals).sum(axis=1))
         curvature = np.bincount(links.corners, weights * (slopes * slopes).sum(axis=1)) + 1
         inverse_depths = (unknowns.inverse_depths - gradient / curvature).clip(min=MIN_INVERSE_DEPTH)
         unknowns = unknowns._replace(inverse_depths=inverse_depths)
@@ -229,23 +229,23 @@ def _improve(
     unknowns: _Unknowns, links: _Links, scale_px: float, holds_lens: bool
 ) -> tuple[_Unknowns, float, Float[np.ndarray, "2 2"]]:
     """Take a step of the Gauss-Newton method. Also return the cost and the lens's covariance."""
-    misses, by_depth, by_camera = _project(unknowns, links, with_cameras=True)
+    residuals, by_depth, by_camera = _project(unknowns, links, with_cameras=True)
     assert by_camera is not None
-    roots = np.sqrt(_weigh(misses, scale_px))[:, None]
+    roots = np.sqrt(_weigh(residuals, scale_px))[:, None]
     count = 2 + 6 * (len(unknowns.steps) + 1)
     pose = 2 + np.arange(6)
-    columns = np.c_[np.tile([0, 1], (len(misses), 1)), 6 * links.hosts[:, None] + pose]
+    columns = np.c_[np.tile([0, 1], (len(residuals), 1)), 6 * links.hosts[:, None] + pose]
     columns = np.c_[columns, 6 * links.frames[:, None] + pose]
     cameras = _to_sparse(by_camera * roots[..., None], columns, count)
     depths = _to_sparse((by_depth * roots)[..., None], links.corners[:, None], len(unknowns.inverse_depths))
-    residuals = (misses * roots).ravel()
+    weighted = (residuals * roots).ravel()
 
-    # The depths are eliminated with Schur's complement.
+    # The depths are eliminated with the Schur complement.
     curvatures = (depths.T @ depths).diagonal() + 1
     mixed = (cameras.T @ depths).toarray()
-    depth_gradient = depths.T @ residuals
+    depth_gradient = depths.T @ weighted
     normal = (cameras.T @ cameras).toarray() - (mixed / curvatures) @ mixed.T
-    gradient = cameras.T @ residuals - mixed @ (depth_gradient / curvatures)
+    gradient = cameras.T @ weighted - mixed @ (depth_gradient / curvatures)
     normal[np.diag_indices(count)] += np.r_[np.full(2, 1e12 if holds_lens else 1.0), np.full(count - 2, 1e-6)]
     normal[np.diag_indices(count)] *= 1 + 1e-11
     factor = linalg.cho_factor(normal, check_finite=False)
@@ -261,10 +261,10 @@ def _improve(
             unknowns.lens + length * change[:2], steps, unknowns.inverse_depths + length * depth_change
         )
         moved = _fit_depths(moved, links, scale_px, 1)
-        return _cost(_project(moved, links).misses, scale_px), moved
+        return _cost(_project(moved, links).residuals, scale_px), moved
 
     # Reweighting overrates the curvature, so a longer step is often better.
-    best = _cost(misses, scale_px), unknowns
+    best = _cost(residuals, scale_px), unknowns
     first = move(1.0)
     lengths = (2.5, 6.0) if first[0] < best[0] else (0.3, 0.1)
     best = min(best, first, key=itemgetter(0))

@@ -1,4 +1,4 @@
-"""Corners that are followed through many frames without drifting."""
+"""Drift-free tracking of corners through many frames."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -17,9 +17,9 @@ SPACING_FRAC = 0.022
 RADIUS_PX = 6
 """The radius of a corner's patch."""
 MIN_CORRELATION = 0.85
-"""A corner ends when its patch correlates less with its first patch, as where one thing hides another."""
+"""A track ends when its patch correlates less than this with its first patch, as at an occlusion."""
 MAX_CORRECTION_PX = 1.5
-"""It also ends if its first patch is found farther from where it was followed to."""
+"""A track also ends if aligning its first patch moves it by more than this distance."""
 MIN_OBSERVATIONS = 3
 """A corner is used if this many key frames show it."""
 
@@ -38,7 +38,7 @@ class Observations(NamedTuple):
 
 
 class _Corners(NamedTuple):
-    """The corners that are being followed."""
+    """The corners that are being tracked."""
 
     numbers: Integer[np.ndarray, " N"]
     warps: Float[np.ndarray, "N 2 3"]
@@ -52,10 +52,10 @@ class _Corners(NamedTuple):
 
 
 def track_through(frames: Iterable[tuple[Gray, bool]], ignored: Region | None) -> Observations:
-    """Follow corners through consecutive frames, each of which comes with whether it is a key frame.
+    """Track corners through consecutive frames. Each frame comes with a flag that marks key frames.
 
-    From frame to frame, a growing corner slides by an amount that resembles another lens. Each key frame
-    therefore aligns the corner's first patch again (Shi and Tomasi, 1994).
+    Frame-to-frame tracking drifts as a corner grows, which biases the lens. The corner's first patch is
+    therefore aligned again in each key frame (Shi and Tomasi, 1994).
     """
     corners: _Corners | None = None
     before = None
@@ -111,7 +111,7 @@ def find_corners(gray: Gray, most: int, quality: float, spacing_px: int, mask: G
 
 
 def _start(points: Points, image: Map, first_number: int) -> _Corners:
-    """Cut the patches of new corners, and prepare their inverse compositional alignment."""
+    """Extract the patches of new corners, and prepare their inverse compositional alignment."""
     warps = np.tile(np.eye(2, 3, dtype=np.float32), (len(points), 1, 1))
     warps[:, :, 2] = points
     patches = _cut(image, warps)
@@ -119,7 +119,7 @@ def _start(points: Points, image: Map, first_number: int) -> _Corners:
     gradients = np.stack(np.gradient(squares, axis=(2, 1)), axis=1).reshape(-1, 2, 1, _SIDE.size**2)
     slopes = (gradients * _OFFSETS).reshape(-1, 6, _SIDE.size**2)
     slopes -= slopes.mean(axis=2, keepdims=True)
-    # The ridge keeps the shape of a patch that is too plain to show it.
+    # The ridge term keeps a patch with little texture from deforming.
     ridge = np.diag(np.array([0.02, 0.02, 1e-4] * 2, np.float32))
     solvers = np.linalg.inv(slopes @ slopes.transpose(0, 2, 1) + ridge) @ slopes
     return _Corners(first_number + np.arange(len(points)), warps, patches, solvers)

@@ -1,4 +1,4 @@
-"""The camera for frames of a given size, with their pixels' aspect and their black bars."""
+"""Adaptation of a camera to the size, the pixel aspect ratio and the black bars of the frames."""
 
 from dataclasses import replace
 from typing import NamedTuple
@@ -13,21 +13,21 @@ from semraft.sample import Image
 from semraft.scene.bars import find_picture
 
 PHONE_DEG = 68.0
-"""An upright video comes from a phone, whose main lens spans about this angle along the longer side."""
+"""Portrait video is assumed to come from a phone, whose lens spans this angle along the longer side."""
 FISHEYE_DEG = 120.0
 """The field of view that is assumed for a fisheye."""
 ASPECT_TOLERANCE = 0.02
 MAX_OFF_CENTER_FRAC = 0.12
 """A principal point that is farther from the center, in widths, is probably meant for another size."""
 MIN_SIZE_RATIO = 1.15
-"""So is a principal point whose two coordinates differ from the center's by the same factor, above this."""
+"""The same holds if both coordinates differ from the center's by a common factor above this value."""
 
 
 class FrameShape(NamedTuple):
-    """What a frame shows about its camera."""
+    """The size, the active area and the pixel aspect ratio of a frame."""
 
     size: tuple[int, int]
-    picture: tuple[int, int]
+    active_size: tuple[int, int]
     """The height and width between the black bars."""
     pixel_aspect: float
     """The width of a pixel divided by its height."""
@@ -43,11 +43,11 @@ class FrameShape(NamedTuple):
 
 
 def camera_with_angle(shape: FrameShape, field_of_view_deg: float, is_fisheye: bool) -> Camera:
-    """Return the centered camera whose picture has this horizontal field of view."""
+    """Return the centered camera with this horizontal field of view between the black bars."""
     intrinsics = centered_intrinsics(shape.size, field_of_view_deg)
     if is_fisheye:
         intrinsics[[0, 1], [0, 1]] = shape.size[1] / np.radians(field_of_view_deg)
-    intrinsics[[0, 1], [0, 1]] *= shape.picture[1] / shape.size[1] * np.array([1, shape.pixel_aspect])
+    intrinsics[[0, 1], [0, 1]] *= shape.active_size[1] / shape.size[1] * np.array([1, shape.pixel_aspect])
     camera = Camera(size=shape.size, intrinsics=intrinsics)
     return as_fisheye(camera) if is_fisheye else camera
 
@@ -58,8 +58,8 @@ def as_fisheye(camera: Camera) -> Camera:
 
 
 def assume_camera(shape: FrameShape, is_fisheye: bool) -> Camera:
-    """Return the usual camera for frames of this shape. Its field of view spans their longer side."""
-    aspect = shape.picture[1] * shape.pixel_aspect / shape.picture[0]
+    """Return the default camera for frames of this shape. Its field of view spans their longer side."""
+    aspect = shape.active_size[1] * shape.pixel_aspect / shape.active_size[0]
     if is_fisheye:
         angle_deg = FISHEYE_DEG * min(aspect, 1)
     elif aspect < 1:
@@ -71,10 +71,10 @@ def assume_camera(shape: FrameShape, is_fisheye: bool) -> Camera:
 
 
 def scale_camera(camera: Camera, shape: FrameShape) -> Camera | None:
-    """Scale a camera to the frames or to the picture between their bars, or return None if neither fits."""
+    """Scale a camera to the frames or to the area between their bars. Return None if neither fits."""
     if camera.size is None or camera.size == shape.size:
         return replace(camera, size=shape.size)
-    for size in (shape.size, shape.picture):
+    for size in (shape.size, shape.active_size):
         stretch = size[1] / size[0] * camera.size[0] / camera.size[1]
         # The file may describe the stored pixels or the displayed ones.
         if min(abs(stretch - 1), abs(stretch * shape.pixel_aspect - 1)) < ASPECT_TOLERANCE:
@@ -96,7 +96,7 @@ def check_principal_point(camera: Camera, name: str, remedy: str) -> None:
 
 
 def _suits_size(camera: Camera) -> bool:
-    """Return whether the principal point is where a camera of this frame size has it."""
+    """Return whether the principal point is plausible for the camera's frame size."""
     assert camera.size is not None
     x, y = (camera.intrinsics[:2, 2] + 0.5) / camera.size[::-1]
     if abs(x - 0.5) > MAX_OFF_CENTER_FRAC or not 0 < y < 1:

@@ -1,4 +1,4 @@
-"""The camera's height from the usual size of cars, and the scale of all meters from a known speed."""
+"""Estimation of the camera's height from the size of cars, and of the metric scale from a known speed."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -13,21 +13,21 @@ from semraft.geometry.types import Hints
 from semraft.objects import Instances
 
 MIN_CAR_RAD = 0.035
-"""A car counts if it is this high, so that it is within about 40 m and the road is flat up to it."""
+"""The minimum angular height of a car. It selects cars within about 40 m, where the road is flat."""
 MIN_CAR_PX = 16
 MIN_CARS = 5
-"""The number of times that a car must be seen."""
+"""The minimum number of sightings of cars."""
 FLEET_STD = 0.05
-"""The cars of a region are higher or lower than usual by this fraction."""
+"""The relative standard deviation of the mean height of cars between regions."""
 SPEEDOMETER_STD = 0.03
-"""The relative error of a known speed together with the measurement that it is compared with."""
+"""The combined relative error of a known speed and of the estimate that it is compared with."""
 
 
 def measure_heights(objects: Instances, hints: Hints, down: Vector) -> list[tuple[float, float]]:
-    """Return the camera's height that each whole car of a pinhole's image gives, and the weight of each.
+    """Return an estimate of the camera's height, and its weight, for each fully visible car.
 
-    A car's foot is below the horizon by the camera's height, at the scale at which the car has its usual
-    height. The focal length cancels.
+    The distance from the horizon to the bottom of a car, divided by the car's height in the image, equals the
+    camera's height divided by the car's true height. The focal length cancels.
 
     Args:
         hints: The pinhole's matrix, and its pixels that are fixed to the camera.
@@ -51,7 +51,7 @@ def measure_heights(objects: Instances, hints: Hints, down: Vector) -> list[tupl
 
 
 def with_measured_height(camera: Camera, heights: Sequence[tuple[float, float]]) -> Camera | None:
-    """Give a camera the weighted median of `measure_heights`, or return None if the cars are too few."""
+    """Set the height to the weighted median of `measure_heights`. Return None for too few cars."""
     if len(heights) < MIN_CARS:
         return None
     values, weights = np.array(sorted(heights)).T
@@ -69,7 +69,10 @@ def with_measured_height(camera: Camera, heights: Sequence[tuple[float, float]])
 
 
 def with_known_scale(camera: Camera, factor: float, std: float) -> Camera:
-    """Multiply a camera's speeds by a factor, which its focal length and height share by their doubt."""
+    """Rescale the camera so that estimated speeds change by `factor`.
+
+    The correction is split between the focal length and the height in proportion to their relative variances.
+    """
     variances = np.array([camera.focal_certainty.std, camera.height_certainty.std]) ** 2
     focal_factor, height_factor = factor ** (variances / variances.sum())
     intrinsics = camera.intrinsics.copy()

@@ -1,4 +1,4 @@
-"""The calibration that a drive of KITTI raw or of KITTI's odometry benchmark brings with its frames."""
+"""Reading of the calibration files of KITTI raw and of KITTI's odometry benchmark."""
 
 import os
 import re
@@ -13,7 +13,7 @@ HEIGHT_M = 1.65
 
 
 def find_kitti_camera(frame: Path) -> tuple[Camera, Path] | None:
-    """Return the camera of a frame that lies in KITTI's layout beside its calibration, and that file."""
+    """Return the camera and the calibration file of a frame in KITTI's layout, or None."""
     folder = Path(os.path.abspath(frame)).parent
     if folder.name == "data" and (raw := re.fullmatch(r"image_(0[0-3])", folder.parent.name)):
         drive = folder.parent.parent

@@ -1,4 +1,4 @@
-"""The lens on which the turns of a drive agree, as a camera."""
+"""Combination of the lens estimates from several turns."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -9,34 +9,34 @@ from semraft.drive.calibration.adjustment import LensFit
 from semraft.geometry.camera import Camera, Certainty
 
 INFLATION = 3.0
-"""The corners of a turn share their errors, so its lens scatters by this multiple of its fit's error."""
+"""The factor on a fit's standard deviation, which accounts for the correlated errors of its corners."""
 TURN_STD = np.array([0.02, 0.015])
-"""The further error of the focal length and of k in each turn, as from an off-center principal point."""
+"""The additional error of the focal length and of k per turn, as from an off-center principal point."""
 SHARED_STD = np.array([0.015, 0.01])
 """The part of that error that all turns share."""
 MAX_TURN_STD = 0.3
-"""A turn that leaves the focal length more uncertain is not used."""
+"""A turn is rejected if the relative standard deviation of its focal length exceeds this value."""
 MAX_STD = 0.2
-"""A lens whose focal length is more uncertain is undetermined."""
+"""The lens is undetermined if the combined relative standard deviation exceeds this value."""
 MIN_TURN_DEG = (10.0, 20.0)
 """A turn must exceed half the field of view, clipped to this range. A gentler bend hardly constrains the
 focal length: the two halves of a real bend of 13 degrees give values that differ by 30 %."""
-MAX_MISS_PX = 1.0
-"""A fit whose median corner is farther off shows no rigid scene."""
+MAX_RESIDUAL_PX = 1.0
+"""The maximum median reprojection error. A larger error indicates a scene that is not rigid."""
 K_RANGE = (-0.6, 0.25)
 FOCAL_RANGE = (0.2, 6.0)
-"""The focal lengths of real cameras, in frame sides."""
+"""The plausible focal lengths, as multiples of the frame's longer side."""
 MIN_SHIFT_FRAC = 0.02
 """Distortion that shifts the frame's corners by less than this fraction of their radius is left out."""
 
 
 def is_usable(fit: LensFit, side_px: float) -> bool:
-    """Return whether a turn has determined a lens that a camera can have."""
+    """Return whether a turn gives a well-determined and plausible lens."""
     focal = np.exp(fit.lens[0]) / side_px
     is_possible = FOCAL_RANGE[0] < focal < FOCAL_RANGE[1] and K_RANGE[0] < fit.lens[1] < K_RANGE[1]
     min_turn_deg = np.clip(np.degrees(np.arctan(0.5 / focal)), *MIN_TURN_DEG)
     is_determined = fit.turned_deg > min_turn_deg and _stds(fit)[0] < MAX_TURN_STD
-    return bool(is_possible and is_determined and fit.miss_px < MAX_MISS_PX)
+    return bool(is_possible and is_determined and fit.residual_px < MAX_RESIDUAL_PX)
 
 
 def _stds(fit: LensFit) -> np.ndarray:
@@ -57,9 +57,9 @@ def combine_fits(fits: Sequence[LensFit]) -> tuple[np.ndarray, np.ndarray]:
 
 
 def with_measured_lens(camera: Camera, fits: Sequence[LensFit]) -> Camera | None:
-    """Give a centered camera the lens of some turns, or return None if they do not determine it.
+    """Set the lens of a centered camera from these fits. Return None if they do not determine it.
 
-    The focal lengths of the fits are in the width of the camera's pixels.
+    The focal lengths of the fits are in units of the camera's pixel width.
     """
     assert camera.size is not None
     (log_focal, k), (focal_std, k_std) = combine_fits(fits)

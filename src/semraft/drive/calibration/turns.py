@@ -1,4 +1,4 @@
-"""The turns of a drive, which are the only stretches that show the focal length, and their corners."""
+"""Detection of turns, which are the only parts of a drive in which the focal length is observable."""
 
 import math
 from typing import NamedTuple
@@ -15,7 +15,7 @@ SCAN_CORNERS = 40
 MIN_SWEEP = 0.25
 """In a turn, the distant scene passes through at least this fraction of the image's longer side."""
 MIN_GAIN = 0.05
-"""It also exceeds by this much what the gentlest turn would sweep in the same time."""
+"""The margin by which a turn's sweep must exceed the sweep at the minimum turn rate."""
 MAX_TURN_S = 15.0
 """A turn is cut to this duration."""
 
@@ -29,7 +29,7 @@ class Turn(NamedTuple):
 
 
 def measure_sweep(gray1: Gray, gray2: Gray) -> float:
-    """Return how far the scene ahead moves sideways, in image sides, or NaN if it cannot be followed."""
+    """Return the horizontal motion of the scene ahead in image sides, or NaN if tracking fails."""
     height, width = gray1.shape
     left, top = width // 4, height // 8
     ahead = gray1[top : 2 * height // 3, left : width - left]

@@ -1,1 +1,1 @@
-"""The camera on a drive: its heading, its speed, the road, the parts fixed to it and the carried depth."""
+"""Ego-motion estimation: the heading, the speed, the road plane, the fixed parts and propagated depth."""

@@ -1,4 +1,4 @@
-"""A pair's scene, brought into agreement with the state of the camera."""
+"""Reconciliation of a pair's scene with the ego-motion that is estimated over the drive."""
 
 from dataclasses import replace
 
@@ -6,31 +6,35 @@ import numpy as np
 
 from semraft.drive.camera.travel import Travel
 from semraft.geometry.types import CameraMotion, Scene
-from semraft.scene.camera import to_camera
+from semraft.scene.camera import to_parallax_model
 from semraft.scene.matching import Map, Region
 
-DOUBTFUL = 0.3
-"""The largest confidence of a road whose speed is not known."""
+UNKNOWN_SPEED_CONFIDENCE = 0.3
+"""The factor on the road's confidence while the speed is unknown."""
 SAMPLES_PER_SIDE = 40
 
 
 def adopt_travel(scene: Scene, travel: Travel, fixed: Region) -> Scene:
-    """Give a scene the drive's camera in place of the pair's own fit, and the drive's doubt.
+    """Replace a scene's camera motion with the drive's, and lower its confidence if the speed is unknown.
 
-    `fixed` marks the scene's pixels that are fixed to the camera, which are never in doubt.
+    `fixed` marks the pixels that are fixed to the camera, which keep their confidence.
     """
     if scene.camera is None:
         return scene
     if scene.status == "standing" and travel.distance_m != 0:
-        scene = replace(scene, status="unknown", reason="nothing shows whether the camera stands or drives")
+        scene = replace(
+            scene, status="unknown", reason="there is no evidence whether the camera is stationary"
+        )
     elif scene.status == "standing" and travel.camera is not None:
         scene = replace(scene, camera=travel.camera)
     elif scene.inverse_depth is not None and travel.camera is not None and travel.camera.translation.any():
         inverse_depth = _convert_depth(scene, scene.inverse_depth, travel.camera)
         scene = replace(scene, camera=travel.camera, inverse_depth=inverse_depth)
     if travel.distance_m is None:
-        is_doubtful = _below_horizon(scene) & ~scene.moving & ~fixed
-        confidence = np.where(is_doubtful, scene.confidence * np.float32(DOUBTFUL), scene.confidence)
+        is_uncertain = _below_horizon(scene) & ~scene.moving & ~fixed
+        confidence = np.where(
+            is_uncertain, scene.confidence * np.float32(UNKNOWN_SPEED_CONFIDENCE), scene.confidence
+        )
         scene = replace(scene, confidence=confidence)
     return scene
 
@@ -54,7 +58,7 @@ def _convert_depth(scene: Scene, inverse_depth: Map, camera: CameraMotion) -> Ma
     grid = np.s_[:: 1 + height // SAMPLES_PER_SIDE, :: 1 + width // SAMPLES_PER_SIDE]
     rows, columns = (axis.astype(np.float32) for axis in np.ogrid[:height, :width])
     pixels = np.stack(np.broadcast_arrays(columns[:, grid[1]], rows[grid[0]]))
-    on_grid = to_camera(camera.intrinsics, camera.rotation, camera.translation, pixels)
+    on_grid = to_parallax_model(camera.intrinsics, camera.rotation, camera.translation, pixels)
     wanted, weights = on_grid.parallax(pixels + scene.static_flow[grid].transpose(2, 0, 1))
     weights = (weights * (inverse_depth[grid] != 0)).ravel()
     terms = np.stack([inverse_depth[grid], *pixels, np.ones_like(wanted)]).reshape(4, -1).astype(float)

@@ -1,4 +1,4 @@
-"""The corners of an image, followed to the next image."""
+"""Tracking of corners from one image to the next."""
 
 from typing import NamedTuple
 
@@ -15,7 +15,7 @@ Values = Float[np.ndarray, " _"]
 CELL_PX = 16
 """One corner is tracked in each square of this side, so that foliage does not outvote the rest."""
 FAINT_CORNER = 2e-5
-"""The strength from which a corner is tracked."""
+"""The minimum corner response."""
 STILL_PX = 0.15
 """The motion below which a track may be fixed to the camera."""
 REGION_ROWS, REGION_COLUMNS = 6, 10
@@ -23,7 +23,7 @@ REGION_ROWS, REGION_COLUMNS = 6, 10
 
 
 class CornerTracks(NamedTuple):
-    """The corners that were followed from image 1 to image 2 and back, and the number of those tried."""
+    """The corners that passed the forward-backward check, and the number of corners that were tried."""
 
     starts: Points
     ends: Points
@@ -31,11 +31,11 @@ class CornerTracks(NamedTuple):
 
     @property
     def moves(self) -> Bool[np.ndarray, " _"]:
-        """Which tracks are not still."""
+        """The mask of the tracks that move in the image."""
         return np.asarray(np.linalg.norm(self.ends - self.starts, axis=1) > STILL_PX)
 
     def regions(self, size: tuple[int, ...]) -> np.ndarray:
-        """Number the part of the image in which each track starts, row by row."""
+        """Return the row-major index of the image region in which each track starts."""
         cells = self.starts // (size[1] / REGION_COLUMNS, size[0] / REGION_ROWS)
         return np.asarray(cells @ (1, REGION_COLUMNS), int)
 
@@ -56,7 +56,7 @@ class GrayPair(NamedTuple):
 
 
 def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> CornerTracks:
-    """Follow the strongest corner of each cell with the Lucas-Kanade method."""
+    """Track the strongest corner of each cell with the Lucas-Kanade method."""
     strength = cv2.cornerMinEigenVal(gray1, 5)
     strength[dilate(ignored, 11)] = 0
     rows, columns = ((side - 8) // CELL_PX for side in gray1.shape)
@@ -75,7 +75,7 @@ def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> CornerTracks:
 def follow_both_ways(
     gray1: Gray, gray2: Gray, starts: Points, max_return_px: float = 0.5, levels: int = 3
 ) -> tuple[Points, Bool[np.ndarray, " _"]]:
-    """Find points in image 2, and mark those that return to their start when they are followed back."""
+    """Track points to image 2, and mark the points that pass a forward-backward check."""
     ends, is_found = _follow(gray1, gray2, starts, levels)
     back, is_found_back = _follow(gray2, gray1, ends, levels)
     return ends, is_found & is_found_back & (np.linalg.norm(back - starts, axis=1) < max_return_px)

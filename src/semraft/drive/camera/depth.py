@@ -1,7 +1,7 @@
-"""The depth that earlier pairs have measured, for static pixels that this pair cannot match.
+"""Propagation of depth from earlier pairs to static pixels that the current pair cannot match.
 
-A pixel that leaves the image or becomes hidden usually had a match some frames before. Each pair keeps the
-more trustworthy of that depth and its own, and passes it on.
+A pixel that leaves the image or becomes occluded usually had a match some frames before. Each pair keeps the
+more reliable of the propagated and the measured depth. "Trust" is that reliability, from 0 to 1.
 """
 
 from dataclasses import dataclass, replace
@@ -17,7 +17,7 @@ from semraft.sample import Image, required
 from semraft.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
 
 MIN_GRID_PIXELS, GRID_PIXELS = 20_000, 52_000
-"""Within these limits, the depth is carried on a grid of every third pixel."""
+"""Within these limits, the depth is propagated on a grid of every third pixel."""
 STATIC_PX = 1.5
 """Flow is static within this distance of the static flow."""
 STATIC_FRAC = 0.05
@@ -25,20 +25,20 @@ STATIC_FRAC = 0.05
 MIN_TRUST = 0.05
 """The trust below which a depth is forgotten."""
 GOOD_TRUST = 0.4
-"""The trust from which a depth helps to convert between two pairs."""
+"""The minimum trust of the points that align the depths of two pairs."""
 MIN_AGREEING_FRAC = 0.6
-"""The fraction of the points that both pairs have matched whose depths must agree."""
+"""The minimum fraction of the points matched in both pairs whose depths agree."""
 MISMATCH = 18.0
-"""The mean difference of gray levels that halves the trust in a pair's own match. Carried depth, which is
+"""The mean difference of gray levels that halves the trust in a pair's own match. Propagated depth, which is
 less exact, may differ by twice as much."""
 FADING = 0.9
-"""The factor on the trust for each pair that a depth is carried."""
+"""The factor on the trust for each pair that a depth is propagated."""
 UNSEEN = 0.1
 """The factor on the trust in a flow that leaves the image."""
 NOT_STATIC = 0.3
 """The factor on the trust in a flow that is off its epipolar line."""
 LEAVING = 3.0
-"""The factor in favor of a carried depth that leaves the image, where any match of the pair is false."""
+"""The factor in favor of a propagated depth that leaves the image, where any match of the pair is false."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,9 +99,9 @@ def _rate_match(
 ) -> Map:
     """Rate each match from 0 to 1 by its gray levels, or as `unseen` if it is not in image 2."""
     difference = sample(grays[1], np.ascontiguousarray(targets)) - grays[0]
-    misses = local_mean(np.abs(difference - local_mean(difference, 7)), 5) / np.float32(mismatch)
+    residuals = local_mean(np.abs(difference - local_mean(difference, 7)), 5) / np.float32(mismatch)
     is_visible = cv2.remap((~is_fixed).view(np.uint8), targets[0], targets[1], cv2.INTER_NEAREST) > 0
-    return np.where(is_visible, 1 / (1 + misses * misses), np.float32(unseen))
+    return np.where(is_visible, 1 / (1 + residuals * residuals), np.float32(unseen))
 
 
 def _paste(scene: Scene, fixed: Region, region: Region, flow: Positions, inverse_depth: Map) -> Scene:
@@ -127,7 +127,7 @@ def _depth_ratio(camera: CameraMotion, pixels: Positions, inverse_depth: Map) ->
 
 
 def _carry_forward(depth: Map, trust: Map, targets: Positions) -> KnownDepth:
-    """Move the inverse depth and the trust to their targets. Where nothing lands, the trust is 0."""
+    """Warp the inverse depth and the trust forward to their targets. Holes get a trust of 0."""
     x, y = np.rint(targets).astype(np.int32)
     inside = (x >= 0) & (x < depth.shape[1]) & (y >= 0) & (y < depth.shape[0]) & (trust > MIN_TRUST)
     # Each key holds a point's nearness above its index, so the largest key names the point in front.
@@ -145,7 +145,7 @@ def _carry_forward(depth: Map, trust: Map, targets: Positions) -> KnownDepth:
 
 
 def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Region) -> Map | None:
-    """Convert the carried depth to this pair's, or return None if the two disagree.
+    """Convert the propagated depth to this pair's units. Return None if the two depths disagree.
 
     The factor is the ratio of the speeds. A plane is added, which absorbs the errors of both rotations.
     """
@@ -158,7 +158,7 @@ def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Re
     wanted = depth.ravel()[some] / limits
     start = np.eye(4)[0]
     scales = (8, 4, 2, 1, 0.5, 0.5)
-    factors, misses = fit_robustly(rows.T[:, None], wanted[:, None], start, scales, power=1, ridge=1e-3)
-    if (misses < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
+    factors, residuals = fit_robustly(rows.T[:, None], wanted[:, None], start, scales, power=1, ridge=1e-3)
+    if (residuals < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
         return None
     return np.asarray(np.tensordot(factors.astype(np.float32), terms, 1))

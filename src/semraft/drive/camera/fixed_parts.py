@@ -1,8 +1,8 @@
-"""What is fixed to the camera: the hood, the body, text and bars.
+"""Detection of the parts that are fixed to the camera: the hood, the body, overlaid text and black bars.
 
-While the camera drives, the street blurs in the mean image and the edges of these parts stay sharp. Their
-interior tells little, because paint mirrors the moving street and asphalt is flat. They are therefore found
-by their outlines.
+While the vehicle drives, the street blurs in the mean image and the edges of these parts stay sharp. Their
+interior is ambiguous, because paint reflects the moving street and asphalt has no texture. They are therefore
+detected by their outlines.
 """
 
 from dataclasses import dataclass, replace
@@ -19,7 +19,7 @@ from semraft.scene.matching import Gray, Map, Region, dilate, sample
 MEMORY_FRAMES = 75
 """The means cover about this many frames of driving."""
 RECENT_FRAMES = 5
-"""The mean that follows reflections covers about this many."""
+"""The number of frames in the short-term mean, which tracks reflections."""
 EDGE_NOISE = 0.7
 """The gradient in gray levels per pixel below which an edge is too faint to count as persistent."""
 MIN_PERSISTENCE = 0.25
@@ -27,7 +27,7 @@ MIN_PERSISTENCE = 0.25
 CHANCE = 1.4
 """This number, divided by the number of frames, is added to that fraction."""
 MIN_FRAMES = 10
-"""Text is searched for after this many frames, and so is a hood if no road shows where the hood ends."""
+"""The number of frames before text is searched for. It also applies to the hood if no road is known."""
 FIXED_EVERY = 8
 """The fixed parts are searched for in one of this many pairs, and in the first pairs."""
 KEPT_SEARCHES = 4
@@ -35,7 +35,7 @@ KEPT_SEARCHES = 4
 HOOD_FRAC = 0.45
 """The hood lies within this fraction of the image's height."""
 ROAD_AGREEMENT = 0.04
-"""The agreement of pixels in which the road shows clearly."""
+"""The minimum `Exposure.agreement` of pixels in which the road is clearly visible."""
 SALIENCE = 2.0
 """The hood's outline must exceed the persistent edges above it by about this factor."""
 MAX_TRANSMISSION = 0.3
@@ -49,15 +49,15 @@ WINDOW_PX = 21
 MIN_REFLECTION = 0.1
 """Reflections count where their mean squared gradient is above this value."""
 MIN_VEILED_DIP = 0.05
-"""Reflections veil the road from this angle below the horizon on, in radians."""
+"""The minimum angle below the horizon at which reflections can obscure the road, in radians."""
 DARK_LEVEL = 45
 """The largest mean gray level of a bar or a matte part."""
 DARK_SPREAD = 4.0
 """The largest standard deviation of its gray level."""
 DARK_GRADIENT = 1.5
-"""The least gradient of its outline, which is steeper than the glow of a town in the sky."""
+"""The minimum gradient of such a part's outline. It excludes the glow of a town in the night sky."""
 CLEAR_VIEW = 0.2
-"""Within this angle of the heading in radians, distant things hardly move, and nothing is taken as fixed."""
+"""No fixed parts are detected within this angle of the heading, in radians, where there is little flow."""
 TEXT_MARGIN_FRAC = 0.12
 """In this fraction of the rows at the top and the bottom, any text is taken as opaque."""
 OPAQUE_LEVEL = 200
@@ -97,7 +97,7 @@ def expose(before: Exposure | None, gray: Gray) -> Exposure:
 
 
 def add_agreement(exposure: Exposure, grays: list[Gray], road: RoadMotion) -> Map:
-    """Return the mean agreement with the road's motion, including that of a new pair."""
+    """Update the mean agreement with the road's motion by a new pair."""
     changes = (gray - exposure.gray for gray in grays)
     near, far = (np.clip((cv2.blur(image, (3, 3)) - cv2.blur(image, (9, 9))) / 4, -1, 1) for image in changes)
     homography = road_homography(road)
@@ -120,7 +120,7 @@ def _gradient(image: Map) -> tuple[Map, Map]:
 
 
 class FixedParts(NamedTuple):
-    """What the mean image shows in front of the street."""
+    """The occluders and reflections that were detected in the mean image."""
 
     fixed: Region
     """The opaque parts."""
@@ -137,7 +137,7 @@ def learn_fixed_parts(
     camera: CameraMotion,
     road: RoadMotion | None,
 ) -> tuple[Exposure, FixedParts]:
-    """Add a pair in which the camera drives to the means, and search them if that is due."""
+    """Add a pair with ego-motion to the running means, and periodically search them for fixed parts."""
     if before is None:
         before = expose(None, grays[0])
     exposure = expose(before, grays[1])
@@ -174,7 +174,7 @@ def find_fixed_parts(exposure: Exposure, camera: CameraMotion, before: FixedPart
         road = cv2.blur(np.clip(exposure.agreement / ROAD_AGREEMENT, -1, 1), (5, 3))
         slant = np.clip(along_x * along_y / (along_y**2 + 1), -3, 3)
         upper, lower = (sample(road, np.stack([columns + rise * slant, rows + rise])) for rise in (-5, 5))
-        # Only the road behind it tells a tall reflection from a hood. A side camera has no such road.
+        # Only the road behind it distinguishes a tall reflection from a hood. A side camera has no such road.
         if exposure.frames < MIN_FRAMES or (is_ahead.any() and not exposure.agreement.any()):
             edges[: int((1 - HOOD_FRAC / 2) * len(edges))] = 0
         fixed |= _find_hood(edges, np.maximum(upper, 0), lower, _find_seen_road(exposure.agreement))
@@ -193,7 +193,7 @@ def find_fixed_parts(exposure: Exposure, camera: CameraMotion, before: FixedPart
 
 
 def find_veiled_road(parts: FixedParts, exposure: Exposure, gray: Gray, road: RoadMotion) -> Region | None:
-    """Find the road that shows less than the reflections do in image 1."""
+    """Find the road pixels of image 1 in which reflections dominate."""
     veiled = parts.reflection > MIN_REFLECTION
     if not veiled.any():
         return None
@@ -225,7 +225,7 @@ def _find_dark_parts(exposure: Exposure, edges: Region, is_ahead: Region) -> Reg
 
 
 def _may_hold_text(gray: Map, camera: CameraMotion) -> Region:
-    """Leave out watermarks, and the horizon, where far buildings and traffic stay as sharp as text does."""
+    """Exclude watermarks and the horizon, where distant buildings and traffic stay as sharp as text."""
     rows = np.arange(len(gray))[:, None]
     focus = camera.focus_of_expansion
     horizon = focus[1] if focus is not None and 0 < focus[1] < len(gray) else camera.intrinsics[1, 2]
@@ -246,7 +246,7 @@ def _find_text(x: Map, y: Map, persistent: Region) -> Region:
 
 
 def _find_seen_road(agreement: Map) -> Region:
-    """Find the tall regions that clearly move with the road. Paint that mirrors agrees only in patches."""
+    """Find the tall regions that clearly move with the road. Glossy paint agrees only in patches."""
     clear = cv2.blur(np.clip(agreement / ROAD_AGREEMENT, -4, 2), (5, 5)) > 1
     clear = dilate(~dilate(~clear, 5), 5)  # Thin threads would join those patches into a tall region.
     _, parts, boxes, _ = cv2.connectedComponentsWithStats(clear.view(np.uint8))
@@ -254,7 +254,7 @@ def _find_seen_road(agreement: Map) -> Region:
 
 
 def _find_hood(edges: Map, road_above: Map, road_below: Map, seen_road: Region) -> Region:
-    """Find what lies below the long persistent edges at the bottom, unless the road shows through them.
+    """Find the area below the long persistent edges at the bottom, unless the road shows through it.
 
     `edges` is about 1 on an outline. Reflections in paint agree with the road as often as they disagree.
     """
@@ -292,5 +292,5 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map, seen_road: Region) 
 def _is_arc(rows: np.ndarray, width: int) -> bool:
     """Return whether a path is one smooth curve over at least half of the image's width."""
     powers = np.vander(np.linspace(-1, 1, len(rows)), 5)
-    misses = rows - powers @ np.linalg.lstsq(powers, rows.astype(float), rcond=None)[0]
-    return bool(2 * len(rows) > width and np.abs(misses).mean() < 1)
+    residuals = rows - powers @ np.linalg.lstsq(powers, rows.astype(float), rcond=None)[0]
+    return bool(2 * len(rows) > width and np.abs(residuals).mean() < 1)

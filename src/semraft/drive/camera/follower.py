@@ -1,4 +1,4 @@
-"""A drive, which follows the state of its camera through consecutive pairs, cuts and gaps."""
+"""Tracking of the ego-motion through consecutive pairs, cuts and gaps."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -22,9 +22,9 @@ from semraft.sample import Image
 from semraft.scene.matching import Gray
 
 ENOUGH_PAIRS = 30
-"""The number of pairs that `warm_up` reads if they show the speed."""
+"""The number of pairs that `warm_up` reads if they determine the speed."""
 WARM_UP_PAIRS = 90
-"""The most pairs that it reads."""
+"""The maximum number of pairs that `warm_up` reads."""
 WORKING_PIXELS = 130_000
 """Larger frames are reduced to this size, which all thresholds in pixels assume."""
 MIN_SIDE_PX = 48
@@ -33,7 +33,7 @@ CUT_FRAC = 0.25
 
 
 class CameraFollower:
-    """Follows the state of a camera through consecutive pairs.
+    """Tracks the state of a camera through consecutive pairs.
 
     It uses past frames only, and its time and memory for a pair are constant.
 
@@ -42,7 +42,7 @@ class CameraFollower:
         intrinsics: The camera matrix, if it is known.
         state: The `state` of another drive to continue from.
         height_m: The camera's height above the road, which is the scale of all distances.
-        max_side: The working size of the pairs, with which the drive's shrinks.
+        max_side: The longer side at which pairs are solved. It also limits the working size here.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class CameraFollower:
     def observe(
         self, image1: Image, image2: Image, follows: bool = True, duration_s: float | None = None
     ) -> Step:
-        """Learn from the next pair, and report on it. Without `follows`, it comes after a gap."""
+        """Update the state with the next pair and return its estimates. `follows` is False after a gap."""
         if min(image1.shape[:2]) < MIN_SIDE_PX:
             return Step(self._given, is_repeated=np.array_equal(image1, image2))
         full = image1.shape[:2]
@@ -97,7 +97,8 @@ def warm_up(
 ) -> DriveState | None:
     """Look ahead at the first pairs of a clip, up to a cut, and return the state to start the clip with.
 
-    One pass learns the heading and the fixed parts. A second pass follows the speed back to the first pair.
+    A forward pass estimates the heading and the fixed parts. A backward pass propagates the speed to the
+    first pair.
     """
     given = Hints(fixed=fixed, intrinsics=intrinsics)
     state = None
@@ -161,7 +162,7 @@ def _blank(size: tuple[int, ...]) -> DriveState:
 
 
 def _after_gap(state: DriveState, gray: Gray, is_cut: bool) -> DriveState:
-    """Forget the speed. Keep the heading and the fixed parts only if nothing suggests another camera."""
+    """Reset the speed. Keep the heading and the fixed parts only if the camera seems to be the same."""
     is_same = not is_cut
     if state.exposure is not None and state.parts.fixed.any():
         old, new = (

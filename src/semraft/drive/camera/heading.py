@@ -12,7 +12,7 @@ from semraft.geometry.sizes import Matrix
 from semraft.scene.matching import Gray
 
 KEPT_BEARINGS = 96
-"""The number of bearings that are kept. A bearing is the heading as one pair measures it."""
+"""The number of bearings that are kept. A bearing is a measurement of the heading from one pair."""
 FIRST_BEARINGS = 24
 """Until there are this many bearings, each pair measures one."""
 BEARING_EVERY_S = 0.5
@@ -26,7 +26,7 @@ STREAK_GAIN = 12
 LONG_PX = 4.0
 """A measurement has a weight of 1 if its tracks are this long, and no track disagrees."""
 MIN_AGREEING_FRAC = 0.5
-"""If fewer tracks show one motion, the lane's direction is added as a bearing."""
+"""If a smaller fraction of the tracks are inliers, the lane's direction is added as a bearing."""
 LANE_WEIGHT = 0.3
 """The weight of that bearing. The lane differs from the heading in a bend and when changing lanes."""
 MIN_GRADIENT = 1.5
@@ -41,7 +41,7 @@ LINE_ANGLE = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Heading:
-    """The direction on which most of the independent measurements of the last seconds agree."""
+    """The mode of the recent independent measurements of the heading."""
 
     direction: Values = field(default_factory=lambda: np.array([0, 0, 1.0]))
     std: float = 1.0
@@ -60,9 +60,9 @@ class Heading:
 
 
 def observe_heading(
-    before: Heading, pair: GrayPair, step_s: float, distance_m: float, is_standing: bool
+    before: Heading, pair: GrayPair, step_s: float, distance_m: float, is_stationary: bool
 ) -> Heading:
-    """Measure the heading if that is due: from the tracks, and where they disagree, from the lane.
+    """Periodically measure the heading from the tracks, or from the lane if the tracks disagree.
 
     The lane shows in the mean difference of the frames, in which dashes join and reflections vanish.
     """
@@ -80,7 +80,7 @@ def observe_heading(
         length_px = np.median(np.linalg.norm(odometry.ends - odometry.starts, axis=1))
         weight = agreeing**2 * min(length_px / LONG_PX, 1) ** 0.5
         heading = add_bearing(heading, weight * mounted_heading(odometry, distance_m))
-    if agreeing < MIN_AGREEING_FRAC and not is_standing:
+    if agreeing < MIN_AGREEING_FRAC and not is_stationary:
         image_weight = 0.5 if agreeing == 0 else 0.0
         lines = cv2.addWeighted(streaks, 1, pair.grays[0], image_weight, 0)
         if (lane := find_lane_direction(lines, pair.intrinsics)) is not None:
@@ -89,7 +89,7 @@ def observe_heading(
 
 
 def add_bearing(before: Heading, bearing: Values) -> Heading:
-    """Add a measurement, and find the mode of all. The result keeps its side of the camera if it can."""
+    """Add a measurement and find the mode of all measurements. The direction keeps its sign if possible."""
     bearings = np.r_[before.bearings[1 - KEPT_BEARINGS :], bearing[None]]
     weights = np.linalg.norm(bearings, axis=1)
     units = bearings / weights[:, None]
@@ -109,7 +109,7 @@ def add_bearing(before: Heading, bearing: Values) -> Heading:
 
 
 def find_lane_direction(gray: Gray, intrinsics: Matrix) -> Values | None:
-    """Find the direction in the middle of the image at which slanted edges from both sides below it aim."""
+    """Find the vanishing point of the slanted edges on both sides, and return it as a unit ray."""
     height, width = gray.shape
     x, y = (cv2.Sobel(gray, cv2.CV_32F, order, 1 - order, ksize=5, scale=1 / 128) for order in (1, 0))
     # The structure tensor gives the direction of a line more exactly than one gradient does.
@@ -123,8 +123,8 @@ def find_lane_direction(gray: Gray, intrinsics: Matrix) -> Values | None:
     normal = np.arctan2(2 * xy[rows, columns], (xx - yy)[rows, columns]) / 2
     places = np.mgrid[0.3 * width : 0.7 * width : 32j, 0.25 * height : 0.75 * height : 32j].reshape(2, -1, 1)
     right, down = (2 * columns - places[0]).astype(np.float32), (2 * rows - places[1]).astype(np.float32)
-    misses = (right * np.cos(normal) + down * np.sin(normal)) / (LINE_ANGLE * np.hypot(right, down) + 2)
-    votes = np.maximum(1 - misses**2, 0) * (down > 0.03 * height)
+    residuals = (right * np.cos(normal) + down * np.sin(normal)) / (LINE_ANGLE * np.hypot(right, down) + 2)
+    votes = np.maximum(1 - residuals**2, 0) * (down > 0.03 * height)
     scores = np.sqrt((votes * (right < 0)).sum(axis=1) * (votes * (right > 0)).sum(axis=1))
     if scores.max() < MIN_VOTES:
         return None

@@ -1,4 +1,4 @@
-"""What one pair shows about the camera's motion, and how much that counts for each distance driven."""
+"""The ego-motion measurements of one pair, and their likelihood as a function of the distance driven."""
 
 from typing import NamedTuple
 
@@ -10,14 +10,14 @@ from semraft.drive.camera.fixed_parts import Exposure
 from semraft.drive.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry, fit_rotation
 from semraft.drive.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
 from semraft.drive.camera.speed import CREEP_M, DRAG_M_S, MAX_EVIDENCE, ROAD_CHANCE, TRAFFIC, TRAFFIC_M_S
-from semraft.drive.camera.standing import count_still_landmarks
+from semraft.drive.camera.stationary import count_still_landmarks
 from semraft.geometry.types import CameraMotion
 from semraft.scene.matching import Map
 
 MIN_LANDMARKS = 6
-"""The number of regions with still landmarks that shows that a camera stands."""
+"""The number of regions with motionless landmarks that indicates a stationary camera."""
 KEPT_LANDMARKS = 4
-"""The number that shows it if the camera was slow before."""
+"""The same threshold for a camera that was already slow."""
 MEAN_FRAMES = 20
 """The mean image of this many frames shows the reflections and little of the street."""
 
@@ -26,24 +26,24 @@ class Measurements(NamedTuple):
     """The measurements of one pair."""
 
     camera: CameraMotion
-    """The motion that the camera has if it drives."""
-    standing: CameraMotion
-    """The motion that it has if it stands."""
+    """The camera's motion under the hypothesis that the vehicle is driving."""
+    stationary: CameraMotion
+    """The camera's motion under the hypothesis that the vehicle is stationary."""
     odometry: Odometry | None
-    """The tracks' motion, if they show that the camera drives."""
+    """The visual odometry, if the tracks indicate that the vehicle is driving."""
     road: RoadMatches | None
     landmarks: int
-    """The number of regions with large things, if the tracks show no drive."""
+    """The number of regions with large structures, if the tracks indicate no translation."""
     still_landmarks: int
-    """How many of them are still, or 0 if they are too few to show anything."""
+    """The number of these regions that do not move, or 0 if they are too few to be evidence."""
 
 
 def measure_pair(
     pair: GrayPair, prior: Prior, tilt: Tilt, exposure: Exposure | None, was_slow: bool, height_m: float
 ) -> Measurements:
-    """Measure the camera's rotation and direction, the road, and what stays in its place.
+    """Measure the camera's rotation and direction, the road's motion and the motionless landmarks.
 
-    `was_slow` says that the camera is known to have stood or crept in the pair before.
+    `was_slow` is True if the camera was known to be stationary or slow in the preceding pair.
     """
     odometry = fit_odometry(pair, prior)
     if odometry is not None and not odometry.is_driving:
@@ -52,8 +52,8 @@ def measure_pair(
     rotation = np.eye(3)
     still = moving = 0
     if odometry is None or prior.may_reverse:
-        rotation, misses_px = fit_rotation(pair.tracks, pair.intrinsics)
-        still, moving = count_still_landmarks(pair, rotation, misses_px, prior.heading)
+        rotation, residuals_px = fit_rotation(pair.tracks, pair.intrinsics)
+        still, moving = count_still_landmarks(pair, rotation, residuals_px, prior.heading)
         if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None
     is_enough = still >= MIN_LANDMARKS or (was_slow and still >= max(KEPT_LANDMARKS, 2 * moving))
@@ -64,7 +64,7 @@ def measure_pair(
         road = match_road(_subtract_mean(pair, exposure), pair.ignored, camera, tilt, height_m)
     return Measurements(
         camera=camera,
-        standing=CameraMotion(pair.intrinsics, rotation, np.zeros(3)),
+        stationary=CameraMotion(pair.intrinsics, rotation, np.zeros(3)),
         odometry=odometry,
         road=road,
         landmarks=still + moving,
@@ -73,7 +73,7 @@ def measure_pair(
 
 
 def _subtract_mean(pair: GrayPair, exposure: Exposure | None) -> list[Map]:
-    """Smooth the images, and remove the mean image, in which all that is fixed to the camera stays."""
+    """Smooth the images and subtract the mean image, which contains everything fixed to the camera."""
     mean: np.ndarray | int = 0
     if exposure is not None:
         mean = exposure.gray * np.float32(min(exposure.frames // 4 * 4 / MEAN_FRAMES, 1))

@@ -1,4 +1,4 @@
-"""Whether the camera is upright and rigidly fixed to the vehicle, as the measurement of its speed assumes."""
+"""Checks that the camera is upright and rigidly mounted, which the speed estimation assumes."""
 
 from dataclasses import dataclass, field
 from typing import Literal
@@ -12,21 +12,22 @@ from semraft.drive.camera.road import Tilt, ground_axes
 
 Fault = Literal["upside down", "on its side", "loose", "shaking"]
 REMEDIES: dict[Fault, str] = {
-    "upside down": "the camera seems to be upside down: turn the frames by 180 degrees",
-    "on its side": "the camera seems to lie on its side: turn the frames so that the road is at the bottom",
-    "loose": "the camera seems to turn against the vehicle, as on a helmet: fix it, or state its true lens",
-    "shaking": "the frames are warped against each other, as by a vibrating rolling shutter or by digital "
+    "upside down": "the camera seems to be upside down: rotate the frames by 180 degrees",
+    "on its side": "the camera seems to lie on its side: rotate the frames so that the road is at the bottom",
+    "loose": "the camera seems to rotate relative to the vehicle, as on a helmet: mount it rigidly, or "
+    "state its true lens",
+    "shaking": "the frames seem to wobble, as from a vibrating rolling shutter or from digital "
     "stabilization: mount the camera more firmly, and turn the stabilization off",
 }
-"""What each fault looks like, and what the user can do."""
+"""The description of each fault, with its remedy."""
 
 BESIDE_HEIGHTS = 0.72
-"""Nothing static passes beside the line of travel within this fraction of the camera's height. If it seems
-to, then it is the road, and something else was taken for the road."""
+"""The minimum lateral distance of static points from the line of travel, in camera heights. Nearer points
+indicate that the road is at the side of the image."""
 ABOVE_HEIGHTS = 0.5
 """The same limit above the line of travel, which allows for the ceiling of a garage."""
 SUNKEN_HEIGHTS = 1.25
-"""If most corners below the line of travel are this far from it, no floor is there, and so no ceiling."""
+"""If most corners below the line of travel are this many camera heights away, the road is not below."""
 MIN_OFFSET_FRAC = 0.1
 """Corners within this fraction of the image's shorter side around the heading may be traffic ahead."""
 MIN_NEAR_FRAC = 0.2
@@ -34,9 +35,9 @@ MIN_NEAR_FRAC = 0.2
 MIN_CORNERS = 4
 """The number of corners whose median distance counts."""
 MIN_VOTES_FRAC = 0.35
-"""The camera is turned over if the recent pairs give this many votes per pair."""
+"""The camera is considered rotated if the recent pairs give this many votes per pair."""
 KEPT_VOTES_FRAC = 0.25
-"""It remains so down to this many."""
+"""The lower threshold of the hysteresis, below which that fault is cleared."""
 VOTES_MEMORY_S = 8.0
 MISFIT_QUANTILE = 0.35
 """The misfit is this quantile of the corners' distances from their epipolar lines, which ignores traffic."""
@@ -49,12 +50,12 @@ MIN_BEARINGS = 6
 LOOSE_RAD = np.radians(6)
 """A camera is loose if half of those bearings are farther from its heading."""
 TURNED_RAD = np.radians(10)
-"""It is turned away for the moment if one of the last two bearings is farther, and the misfit is high."""
+"""The camera is also loose if one of the last two bearings deviates by more and the misfit is high."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mounting:
-    """The evidence of the recent pairs in which the camera drove. The sums fade with time."""
+    """The evidence from recent pairs with ego-motion. The sums decay exponentially."""
 
     votes: Values = field(default_factory=lambda: np.zeros(3))
     """The number of pairs that show the road on one side, above, and on the other side."""
@@ -133,5 +134,5 @@ def _measure_misfit(odometry: Odometry, tracks: CornerTracks) -> float:
     camera = odometry.camera
     first, second = (rays[tracks.moves] for rays in tracks.rays(camera.intrinsics))
     lines = np.cross(camera.translation, first @ camera.rotation.T)
-    misses = np.abs((lines * second).sum(axis=1)) / (np.hypot(lines[:, 0], lines[:, 1]) + 1e-9)
-    return float(np.quantile(misses, MISFIT_QUANTILE) * camera.intrinsics[0, 0])
+    residuals = np.abs((lines * second).sum(axis=1)) / (np.hypot(lines[:, 0], lines[:, 1]) + 1e-9)
+    return float(np.quantile(residuals, MISFIT_QUANTILE) * camera.intrinsics[0, 0])

@@ -1,4 +1,4 @@
-"""The camera's rotation and direction in one pair of a drive, from tracked corners."""
+"""Visual odometry: the camera's rotation and direction of travel in one pair, from tracked corners."""
 
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -13,7 +13,7 @@ from semraft.geometry.types import CameraMotion
 from semraft.kernels.cpu.fitting_numba import fit_epipolar
 
 CLEAR_PX = 0.4
-"""The parallax above which it is not noise."""
+"""The minimum parallax that can be distinguished from noise."""
 LINE_PX = 0.3
 """The scale of the robust cost of a track's distance from its epipolar line."""
 MIN_TRACKS = 12
@@ -62,7 +62,7 @@ class Odometry:
 
 
 class Prior(NamedTuple):
-    """What the camera's state expects of a pair."""
+    """The prior on a pair's ego-motion."""
 
     heading: Values
     heading_std: float
@@ -72,7 +72,7 @@ class Prior(NamedTuple):
 
 
 def search_odometry(pair: GrayPair, distance_m: float) -> Odometry | None:
-    """Fit the motion of a pair alone, with any heading."""
+    """Fit the ego-motion of a pair without a prior on the heading."""
     moves = pair.tracks.moves
     focal_px = float(pair.intrinsics[0, 0])
     if moves.sum() < MIN_TRACKS:
@@ -92,10 +92,10 @@ def _rate_fit(fit: Odometry) -> float:
 
 
 def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
-    """Fit the motion of a pair, or return None if too few tracks show one.
+    """Fit the ego-motion of a pair. Return None if there are too few inliers.
 
-    One pair confuses a turn with a change of the heading, and follows large vehicles. The prior prevents
-    both.
+    In a single pair, rotation and heading are ambiguous, and large vehicles can dominate the fit. The prior
+    resolves both problems.
     """
     tracks = pair.tracks
     intrinsics = pair.intrinsics
@@ -105,7 +105,7 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     if moves.sum() < MIN_TRACKS:
         return None
     first, second = (rays[moves] for rays in tracks.rays(intrinsics))
-    rotation, translation, misses_px = _refine(first, second, focal_px, prior)
+    rotation, translation, residuals_px = _refine(first, second, focal_px, prior)
     # Parallax moves each point of the normalized image in the direction `along`.
     turned = first @ rotation.T
     along = translation[:2] - second[:, :2] * translation[2]
@@ -113,7 +113,7 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     inverse_depth = (rest * along).sum(axis=1) / ((along**2).sum(axis=1) + 1e-6)
     parallax_px = focal_px * inverse_depth * np.linalg.norm(along, axis=1)
     tolerance_px = np.minimum(2 * LINE_PX + 0.03 * np.abs(parallax_px), LINE_PX / 2 + np.abs(parallax_px) / 4)
-    on_line = np.abs(misses_px) < tolerance_px
+    on_line = np.abs(residuals_px) < tolerance_px
     # Overtaking traffic looks like driving backward, but it is seldom above the horizon.
     votes = (np.sign(parallax_px) * np.where(first[:, 1] < translation[1] * translation[2], 3, 1))[on_line]
     needed = MIN_REVERSE_VOTES if prior.heading_std < UNKNOWN_STD else 0
@@ -124,7 +124,7 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
         return None
     return Odometry(
         CameraMotion(intrinsics, rotation, sign * translation),
-        _drives(tracks, size, shows, first[shows], sign * translation),
+        _is_ego_motion(tracks, size, shows, first[shows], sign * translation),
         tracks.starts[moves][shows],
         tracks.ends[moves][shows],
         sign * inverse_depth[shows],
@@ -154,12 +154,12 @@ def fit_rotation(tracks: CornerTracks, intrinsics: Matrix) -> tuple[Matrix, Valu
     return cv2.Rodrigues(angles)[0], np.sqrt(squares)
 
 
-def _drives(
+def _is_ego_motion(
     tracks: CornerTracks, size: tuple[int, ...], shows: np.ndarray, rays: np.ndarray, translation: Values
 ) -> bool:
-    """Tell a drive from traffic in front of a standing camera, which also fits a translation.
+    """Distinguish ego-motion from traffic in front of a stationary camera, which also fits a translation.
 
-    `shows` selects the moving tracks that have clear parallax under that translation, and `rays` are theirs.
+    `shows` selects the moving tracks with clear parallax, and `rays` holds the rays of these tracks.
     """
     regions = tracks.regions(size)
     count = REGION_ROWS * REGION_COLUMNS
@@ -199,17 +199,17 @@ def distance_ratio(before: Odometry, now: Odometry) -> tuple[float, float] | Non
 
 
 def _search_heading(first: np.ndarray, second: np.ndarray, focal_px: float) -> Values:
-    """Try level headings all around, each with the rotation that suits it best."""
+    """Search all horizontal headings, each with its best-fitting rotation."""
     yaws = np.radians(np.arange(-90, 90, 10))
     certain = np.full(3, 1e15)
     headings = np.c_[np.sin(yaws), 0 * yaws, np.cos(yaws)]
-    misses = np.empty((len(yaws), len(first)))
-    for heading, own in zip(headings, misses, strict=True):
+    residuals = np.empty((len(yaws), len(first)))
+    for heading, own in zip(headings, residuals, strict=True):
         rotation = np.eye(3)
         for scale_px in (8.0, 3.0, 1.0, 1.0):
             step = fit_epipolar(first, second, focal_px, scale_px, certain, heading, rotation, heading, own)
             rotation = cv2.Rodrigues(step[:3])[0] @ rotation
-    return np.asarray(headings[np.log1p((misses / 0.5) ** 2).sum(axis=1).argmin()])
+    return np.asarray(headings[np.log1p((residuals / 0.5) ** 2).sum(axis=1).argmin()])
 
 
 def _refine(
@@ -222,7 +222,7 @@ def _refine(
     """
     rotation = np.eye(3)
     translation = -prior.heading
-    misses = np.empty(len(first))
+    residuals = np.empty(len(first))
     slips = (np.array([1, 0.3, 1]) * LEVER_STD_M / prior.distance_m) ** 2
     step = np.zeros(6)
     for scale_px in (16.0, 8.0, 4.0, 2.0, 1.0, 0.5, LINE_PX, LINE_PX, LINE_PX, LINE_PX):
@@ -232,6 +232,6 @@ def _refine(
         expected = -_swing(rotation, prior.heading, prior.distance_m) @ prior.heading
         precision = 1 / (SWAY**2 + prior.heading_std**2 + slips * rotation[0, 2] ** 2)
         step = fit_epipolar(
-            first, second, focal_px, scale_px, precision, expected, rotation, translation, misses
+            first, second, focal_px, scale_px, precision, expected, rotation, translation, residuals
         )
-    return rotation, translation, misses
+    return rotation, translation, residuals

@@ -1,4 +1,4 @@
-"""The repeated frames of a video, and what they mean for the time of the others."""
+"""Detection of repeated frames, and their effect on the duration of the other pairs."""
 
 from dataclasses import dataclass, replace
 
@@ -9,7 +9,7 @@ from semraft.drive.camera.corners import CornerTracks
 from semraft.scene.matching import Gray
 
 ASSUMED_STEP_S = 1 / 15
-"""The time of a pair whose time is unknown. It only scales the accelerations that are allowed."""
+"""The duration that is assumed for a pair without timestamps. It only scales the allowed accelerations."""
 SAME_LEVELS = 2
 """Two images are copies if no gray level differs by more."""
 MIN_CHANGE = 8.0
@@ -24,10 +24,10 @@ MEMORY_S = 4.0
 
 @dataclass(frozen=True, slots=True)
 class Repeats:
-    """What the pairs so far show about their timing."""
+    """The timing statistics of the pairs so far."""
 
     change: float = 0.0
-    """The result of `measure_change` for the last pair that was no repeat."""
+    """The result of `measure_change` for the last pair that was not a repeat."""
     frozen_s: float = 0.0
     """The time of the repeats since then."""
     used_s: float = 0.0
@@ -37,7 +37,7 @@ class Repeats:
 
     @property
     def stretch(self) -> float:
-        """The factor from a pair's stamps to its true duration, in a video with a padded rate."""
+        """The ratio of a pair's true duration to its timestamp interval, if the frame rate was padded."""
         return 1 + self.padded_s / max(self.used_s, 1e-9)
 
     def repeat(self, step_s: float) -> "Repeats":
@@ -45,7 +45,7 @@ class Repeats:
         return replace(self, change=0.7 * self.change, frozen_s=self.frozen_s + step_s)
 
     def advance(self, change: float, step_s: float, duration_s: float) -> "Repeats":
-        """Count a pair that is no repeat, and whose motion took `duration_s`."""
+        """Count a pair that is not a repeat, and whose motion took `duration_s`."""
         keep = float(np.exp(-step_s / MEMORY_S))
         # Padding comes in single frames. A longer freeze has lost its time.
         padded_s = self.frozen_s if duration_s == step_s and self.frozen_s < 1.5 * step_s else 0.0
@@ -61,12 +61,12 @@ def measure_change(gray1: Gray, gray2: Gray) -> float:
 
 
 def is_repeat(
-    repeats: Repeats, grays: list[Gray], change: float, tracks: CornerTracks, is_standing: bool
+    repeats: Repeats, grays: list[Gray], change: float, tracks: CornerTracks, is_stationary: bool
 ) -> bool:
-    """Return whether image 2 is a copy of image 1. A standing camera's images may be equal by themselves."""
-    if not is_standing and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
+    """Return whether image 2 is a copy of image 1. Equal images of a stationary camera are not copies."""
+    if not is_stationary and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
         return True
-    strictness = 4 if is_standing else 1  # Traffic that leaves the image also ends the change.
+    strictness = 4 if is_stationary else 1  # Traffic that leaves the image also ends the change.
     was_changing = repeats.change > strictness * MIN_CHANGE
     is_frozen = strictness * change < REPEAT_FRAC * repeats.change
     moves = np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX

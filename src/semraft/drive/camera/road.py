@@ -1,9 +1,9 @@
-"""What the road's texture and marks tell about the distance that the camera has driven in a pair.
+"""Measurement of the distance driven in a pair from the road's texture and markings.
 
-The camera travels parallel to the road, so the road's plane has two unknowns: its tilt about the line of
-travel, and the distance in camera heights. Each patch of the road with contrast along its flow is matched at
-all distances. It may also be traffic, a reflection or a drop, so it can only speak for a distance, and one
-that matches everywhere or in its own place says nothing.
+The camera travels parallel to the road, so the road plane has two unknowns: its tilt about the line of
+travel, and the distance in camera heights. Each road patch with contrast along its flow is matched at all
+distances. A patch may also show traffic, a reflection or a raindrop, so it can support a distance but never
+rule one out. A patch that matches everywhere or at zero flow gives no evidence.
 """
 
 from collections.abc import Sequence
@@ -27,15 +27,15 @@ CELL_PX = 8
 """The distance between two patches."""
 MAX_PATCHES = 96
 PATCH = 1.5 * np.stack(np.meshgrid(np.arange(-4, 5), np.arange(-2, 3))).astype(np.float32)
-"""The places of a patch's samples along the flow and across it, in pixels."""
+"""The positions of a patch's samples along the flow and across it, in pixels."""
 MIN_DIP = 0.05
 """The angle below the horizon from which the road is used, in radians."""
 MIN_SLOPE = 0.5
-"""The gradient along the flow, in gray levels per pixel, below which compression drags the asphalt along."""
+"""The minimum gradient along the flow, in gray levels per pixel. Compression corrupts fainter texture."""
 NOISE = 1.0
-"""A true match differs by this noise in gray levels."""
+"""The noise of a correct match, in gray levels."""
 MISFIT = 0.06
-"""It also differs by this fraction of the patch's variance."""
+"""The additional squared error of a correct match, as a fraction of the patch's variance."""
 SHARPNESS = 3
 """The likelihood of a match falls with this power of the difference."""
 LANE_M = 2.2
@@ -43,24 +43,24 @@ LANE_M = 2.2
 USUAL_TILT = np.array([0.01, 0.025])
 """The standard deviation of the angles of a `Tilt`."""
 TILT_MEMORY_S = 5.0
-"""The time in which the tilt changes."""
+"""The correlation time of the tilt."""
 MIN_FORWARD_COSINE = 0.8
 """A side camera sees little road and much traffic and paint, so it measures no distance."""
 
 
 class RoadMatches(NamedTuple):
-    """The patches of a pair."""
+    """The matching results for the road patches of a pair."""
 
     odds: Float[np.ndarray, "P L"]
     """The odds that each patch is road, if the camera has driven each of `LEVELS`."""
     places: Float[np.ndarray, "P 2"]
-    """The place of each patch ahead of the camera and to the side, in camera heights."""
+    """The position of each patch ahead of the camera and to the side, in camera heights."""
 
     def log_likelihood(self) -> Values:
         """Return the evidence of all patches for each of `LEVELS`.
 
-        A patch counts only as far as it matches better than at a distance of 0. Otherwise, the many patches
-        of a reflection, which stays in its place, would add up to a slow drive.
+        A patch counts only to the extent that it matches better than at a distance of 0. Otherwise, the many
+        patches of a motionless reflection would add up to evidence for a low speed.
         """
         evidence = np.log1p(self.odds)
         return np.asarray(np.maximum(evidence - evidence[:, :1], 0).sum(axis=0))
@@ -68,31 +68,33 @@ class RoadMatches(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Tilt:
-    """How the road rises ahead of the line of travel and to its side, in radians, with the covariance."""
+    """The road's pitch and roll relative to the line of travel, in radians, with their covariance."""
 
     angles: Values = field(default_factory=lambda: np.zeros(2))
     covariance: Float[np.ndarray, "2 2"] = field(default_factory=lambda: np.diag(USUAL_TILT**2))
 
     @property
     def distance_std(self) -> float:
-        """The relative error that the doubt about the tilt causes in a distance measured on the near road."""
+        """The relative error of a distance on the near road that is due to the uncertainty of the tilt."""
         return 5 * float(np.sqrt(self.covariance[0, 0]))
 
     def corrected(self, matches: RoadMatches, level: float, duration_s: float) -> "Tilt":
-        """Add the patches that agree with a distance. A wrong tilt makes theirs vary with the place."""
+        """Update the tilt from the inlier patches, whose distances vary with position if it is wrong."""
         offsets = np.log((LEVELS + 1e-6) / level)
         is_near = np.abs(offsets) < 0.25
         near = matches.odds[:, is_near]
-        misses = near**4 @ offsets[is_near] / ((near**4).sum(axis=1) + 1e-30)
-        widths = (near * (offsets[is_near] - misses[:, None]) ** 2).sum(axis=1) / (near.sum(axis=1) + 1e-30)
+        residuals = near**4 @ offsets[is_near] / ((near**4).sum(axis=1) + 1e-30)
+        widths = (near * (offsets[is_near] - residuals[:, None]) ** 2).sum(axis=1) / (
+            near.sum(axis=1) + 1e-30
+        )
         weights = near.max(axis=1, initial=0) / (2 + matches.odds.max(axis=1)) / (widths + LEVEL_STEP**2)
-        # The patches share their errors, so that many count as a few.
-        weights *= 1 / (1 + (misses / 0.1) ** 2) / max(2, len(weights) / 16)
+        # The errors of the patches are correlated, so their total weight is limited.
+        weights *= 1 / (1 + (residuals / 0.1) ** 2) / max(2, len(weights) / 16)
         places = matches.places - weights @ matches.places / (weights.sum() + 1e-9)
         keep = np.exp(-duration_s / TILT_MEMORY_S)
         prior = keep**2 * self.covariance + (1 - keep**2) * np.diag(USUAL_TILT**2)
         covariance = np.linalg.inv(np.linalg.inv(prior) + (weights * places.T) @ places)
-        gradient = (weights * misses) @ places + np.linalg.solve(prior, (keep - 1) * self.angles)
+        gradient = (weights * residuals) @ places + np.linalg.solve(prior, (keep - 1) * self.angles)
         return Tilt((self.angles + covariance @ gradient).clip(-3 * USUAL_TILT, 3 * USUAL_TILT), covariance)
 
 
@@ -166,10 +168,10 @@ def _odds_of_road(
     variances = patches.var(axis=2).mean(axis=1)[:, None]
     tolerance = NOISE**2 + MISFIT * variances
     likelihoods = np.exp(-SHARPNESS * np.log1p(costs.clip(0) / tolerance))
-    # Traffic may match anywhere on the patch's path, whose steps are these.
+    # Traffic may match anywhere along the patch's epipolar line.
     steps = np.diff(1 / (1 + np.outer(dip, LEVELS)), prepend=1).astype(np.float32)
     anywhere = (likelihoods * steps).sum(axis=1, keepdims=True) / steps.sum(axis=1, keepdims=True)
-    # A reflection or a drop stays in its place.
+    # A reflection or a raindrop has zero flow.
     in_place = (1 + (patches - unmoved).var(axis=2).mean(axis=1)[:, None] / tolerance) ** -SHARPNESS
     # A patch that becomes hidden has no match.
     unmatched = (1 + 0.5 * variances / tolerance) ** -SHARPNESS
@@ -179,7 +181,7 @@ def _odds_of_road(
 def _choose_patches(
     near: Map, far: Map, ignored: Region, to_ground: Matrix, focus: Values, lane: float
 ) -> tuple[Float[np.ndarray, "P 2"], Values]:
-    """Return the places of the most telling patches of the road, and the prior odds that each is road."""
+    """Return the positions of the most informative road patches, and the prior odds that each is road."""
     height, width = near.shape
     horizon = ((MIN_DIP - to_ground[2, 2] - to_ground[2, 0] * np.array([0, width])) / to_ground[2, 1]).min()
     top = int(np.clip(horizon, 3, height - 8))

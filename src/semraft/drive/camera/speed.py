@@ -1,7 +1,7 @@
-"""The camera's speed, as a histogram filter: each of `SPEEDS` has a probability.
+"""A histogram filter for the camera's speed, with one probability for each of `SPEEDS`.
 
-A video may lack frames although its stamps are regular, so the state also covers the true duration of the
-last pair. docs/drives.md derives the likelihood of the measurements.
+A video may lack frames although its timestamps are regular, so the state also includes the true duration of
+the last pair. docs/drives.md derives the likelihood of the measurements.
 """
 
 from dataclasses import dataclass, field
@@ -14,17 +14,17 @@ from semraft.drive.camera.corners import Values
 
 # The state.
 SPEEDS = np.expm1(np.linspace(0, np.log(101), 280))  # m/s. The range allows for a wrong lens, height or rate.
-SPANS = np.array([1.0, 2.0, 3.0])  # The duration of the pair, in intervals of its stamps.
+SPANS = np.array([1.0, 2.0, 3.0])  # The duration of the pair, in timestamp intervals.
 
 # The initial probabilities.
-STANDING_PRIOR = 0.3
+STATIONARY_PRIOR = 0.3
 MOVING_PRIOR = 0.7  # It is spread evenly over the other speeds.
 SPAN_ODDS = np.array([1, 0.01, 0.003])  # Frames are seldom dropped.
 
 # The process noise, which `predict` applies.
 DRIFT = 1.25  # m/s in a second: the standard deviation of the change of the speed.
-START_RATE = 0.2  # 1/s: the probability that a standing vehicle starts.
-SURPRISE = 1e-15  # 1/pair: the probability that all earlier evidence was misread.
+START_RATE = 0.2  # 1/s: the probability that a stationary vehicle starts.
+RESET_PROBABILITY = 1e-15  # 1/pair: the probability that all earlier evidence was misread.
 
 # The measurement of the change of the speed, which `predict` takes: `odometry.distance_ratio`.
 WRONG_RATIO = 0.003  # The likelihood of a ratio that fits no duration, relative to a ratio that fits.
@@ -34,15 +34,15 @@ MAX_EVIDENCE = 5.0  # nats/pair: the limit for the road and for the corners, who
 ROAD_CHANCE = 1.0  # nats: the part of the road's evidence that chance explains.
 TRAFFIC = 6.0  # nats: the part that traffic explains in addition, at a speed of 0.
 TRAFFIC_M_S = 4.0  # m/s: the speed over which that part falls to 1/e.
-DRAG_M_S = 8.0  # m/s: running drops and dragged asphalt imitate a road up to this speed.
+DRAG_M_S = 8.0  # m/s: running raindrops and compression artifacts imitate a road up to this speed.
 CREEP_M = 0.012  # m: the distance that moves landmarks by as much as the noise of their tracks.
 BIAS = 0.02  # The relative error that remains after many pairs, because the road is not a plane.
 
 _WIDTHS = np.gradient(SPEEDS)
-_ANY_SPEED = np.r_[STANDING_PRIOR, MOVING_PRIOR * np.ones(len(SPEEDS) - 1) / (len(SPEEDS) - 1)]
+_ANY_SPEED = np.r_[STATIONARY_PRIOR, MOVING_PRIOR * np.ones(len(SPEEDS) - 1) / (len(SPEEDS) - 1)]
 
 
-class Estimate(NamedTuple):
+class SpeedEstimate(NamedTuple):
     """The most probable speed, with the probability that the true speed is near it."""
 
     speed_m_s: float
@@ -66,21 +66,21 @@ class Belief:
         """Return the probability of a lower speed."""
         return float(self.probabilities[:, speed_m_s > SPEEDS].sum())
 
-    def estimate(self) -> Estimate:
+    def estimate(self) -> SpeedEstimate:
         """Summarize the mode of a moving camera's speeds."""
         marginal = self.probabilities.sum(axis=0) + 1e-300
         best = int(np.convolve(marginal, np.ones(21), "same").argmax())
         near = marginal * (np.abs(SPEEDS - SPEEDS[best]) < 0.5 + 0.35 * SPEEDS[best])
         speed = float(near @ SPEEDS / near.sum())
         variance = near @ (SPEEDS - speed) ** 2 / near.sum() + (BIAS * speed) ** 2
-        return Estimate(speed, float(variance**0.5), float(near.sum()))
+        return SpeedEstimate(speed, float(variance**0.5), float(near.sum()))
 
 
 def predict(before: Belief, step_s: float, frozen_s: float, ratio: tuple[float, float] | None) -> Belief:
-    """Carry the belief to the next pair.
+    """Run the filter's prediction step for the next pair.
 
     Args:
-        step_s: The time between the pair's stamps.
+        step_s: The time between the pair's timestamps.
         frozen_s: The time of the repeated frames before it. A camera that has stalled makes up for it.
         ratio: The result of `distance_ratio` for the last pair and this one.
     """
@@ -95,13 +95,13 @@ def predict(before: Belief, step_s: float, frozen_s: float, ratio: tuple[float, 
     if ratio is not None:
         carried = WRONG_RATIO * carried + _follow_ratio(before, ratio, durations_s, variance, step_s)
     carried = carried * odds[:, None]
-    return Belief(carried / carried.sum() + SURPRISE * odds[:, None] * _ANY_SPEED, durations_s)
+    return Belief(carried / carried.sum() + RESET_PROBABILITY * odds[:, None] * _ANY_SPEED, durations_s)
 
 
 def _follow_ratio(
     before: Belief, ratio: tuple[float, float], durations_s: Values, variance: Values, step_s: float
 ) -> np.ndarray:
-    """Carry the belief with a Kalman update of each speed, for the durations that explain the ratio."""
+    """Apply a Kalman update to each speed, for the durations that explain the ratio."""
     log_ratio, ratio_std = ratio
     changes = log_ratio - np.log(durations_s[:, None] / before.durations_s)
     best = changes.ravel()[np.abs(changes).argmin()]
@@ -128,7 +128,7 @@ def _spread(probabilities: np.ndarray, means: Values, variances: Values, step_s:
 
 
 def update(predicted: Belief, distances_m: Values, log_likelihood: Values) -> Belief:
-    """Weigh the belief with the evidence for each distance that the pair may have covered."""
+    """Run the filter's update step with the log-likelihood of each distance."""
     evidence = np.interp(np.outer(predicted.durations_s, SPEEDS), distances_m, log_likelihood)
     weighted = predicted.probabilities * np.exp(evidence - evidence.max())
     return Belief(weighted / weighted.sum(), predicted.durations_s)

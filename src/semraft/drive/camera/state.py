@@ -17,16 +17,16 @@ from semraft.drive.camera.road import LEVELS, Tilt, road_motion
 from semraft.drive.camera.travel import Travel
 from semraft.geometry.types import Hints, RoadMotion
 
-STANDING_M_S = 0.25
-"""A camera below this speed stands."""
+STATIONARY_M_S = 0.25
+"""A camera below this speed is considered stationary."""
 SLOW_M_S = 2.0
 """A camera below this speed can reverse."""
 USUAL_M_S = 10.0
-"""The speed that stands in for an unknown speed."""
+"""The speed that is assumed while the speed is unknown."""
 ROCKING = 0.003
-"""The rotation in radians up to which a standing camera only rocks. One that pans is left to each pair."""
+"""The maximum rotation of a stationary camera, in radians. A panning camera is solved pair by pair."""
 CERTAIN = 0.9
-"""The probability from which the camera is said to stand, or to have a speed."""
+"""The minimum probability for reporting a stop or a speed."""
 MAX_STD_FRAC = 0.1
 """The largest standard deviation of a speed that is reported, as a fraction of the speed."""
 MAX_ROAD_STD_FRAC = 0.2
@@ -36,7 +36,7 @@ STD_ALLOWANCE_M_S = 0.2
 
 
 class Step(NamedTuple):
-    """What a drive knows about one pair."""
+    """The estimates of a drive for one pair."""
 
     hints: Hints
     is_cut: bool = False
@@ -45,12 +45,12 @@ class Step(NamedTuple):
     """Whether image 2 is a copy of image 1."""
     travel: Travel = Travel()
     fault: Fault | None = None
-    """Why the mounting of the camera allows no speed."""
+    """The mounting fault that prevents a speed estimate."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DriveState:
-    """All that a `CameraFollower` remembers, at its working size. The arrays are never modified."""
+    """The state of a `CameraFollower`, at its working size. The arrays are never modified."""
 
     parts: FixedParts
     exposure: Exposure | None = None
@@ -60,17 +60,17 @@ class DriveState:
     belief: speed.Belief = field(default_factory=speed.Belief)
     repeats: Repeats = field(default_factory=Repeats)
     odometry: Odometry | None = None
-    """The last pair, whose depths the next pair compares with its own."""
+    """The odometry of the last pair, whose depths are compared with the next pair's depths."""
 
     @property
-    def is_standing(self) -> bool:
-        """Whether the camera is known to stand."""
-        return self.belief.below(STANDING_M_S) > CERTAIN
+    def is_stationary(self) -> bool:
+        """Whether the camera is known to be stationary."""
+        return self.belief.below(STATIONARY_M_S) > CERTAIN
 
-    def speed_within(self, std_frac: float) -> speed.Estimate | None:
+    def speed_within(self, std_frac: float) -> speed.SpeedEstimate | None:
         """Return the speed of a moving camera, if it is known with this relative standard deviation."""
         found = self.belief.estimate()
-        is_moving = self.belief.below(STANDING_M_S) < 1 - CERTAIN
+        is_moving = self.belief.below(STATIONARY_M_S) < 1 - CERTAIN
         is_precise = found.std_m_s < STD_ALLOWANCE_M_S + std_frac * found.speed_m_s
         return found if is_moving and is_precise and found.probability > CERTAIN else None
 
@@ -83,12 +83,12 @@ def update_state(
 
     # A repeated frame only adds its time to the next pair.
     change = measure_change(*pair.grays)
-    if is_repeat(state.repeats, pair.grays, change, pair.tracks, state.is_standing):
+    if is_repeat(state.repeats, pair.grays, change, pair.tracks, state.is_stationary):
         return replace(state, repeats=state.repeats.repeat(step_s)), Step(Hints(), is_repeated=True)
 
     # The heading comes first, because the pair's rotation and its road are measured along it.
     heading = observe_heading(
-        state.heading, pair, step_s, _rough_distance_m(state, step_s), state.is_standing
+        state.heading, pair, step_s, _rough_distance_m(state, step_s), state.is_stationary
     )
     state = replace(state, heading=heading)
 
@@ -98,7 +98,7 @@ def update_state(
 
     # A camera that is not upright and rigid gets no speed, and no road from it.
     state = _update_mounting(state, pair, measured, height_m)
-    if state.mounting.fault is not None and not state.is_standing:
+    if state.mounting.fault is not None and not state.is_stationary:
         duration_s = None if duration_s is None else state.belief.duration_s * state.repeats.stretch
         return state, Step(Hints(), travel=Travel(duration_s=duration_s), fault=state.mounting.fault)
 
@@ -114,7 +114,7 @@ def update_state(
 def update_speed(
     state: DriveState, pair: GrayPair, step_s: float, height_m: float
 ) -> tuple[DriveState, Measurements]:
-    """Measure a pair, carry the belief to it, and weigh the belief with the measurements."""
+    """Measure a pair, and run the prediction and the update of the speed filter."""
     slow = state.belief.below(SLOW_M_S)
     prior = Prior(
         heading=state.heading.direction,
@@ -178,8 +178,8 @@ def _hints(state: DriveState, pair: GrayPair, measured: Measurements, road: Road
     veiled = None
     if road is not None and state.exposure is not None:
         veiled = find_veiled_road(state.parts, state.exposure, pair.grays[0], road)
-    only_rocks = bool(np.trace(measured.standing.rotation) > 3 - ROCKING**2)
-    return Hints(road=road, veiled=veiled, is_standing=state.is_standing and only_rocks)
+    only_rocks = bool(np.trace(measured.stationary.rotation) > 3 - ROCKING**2)
+    return Hints(road=road, veiled=veiled, is_stationary=state.is_stationary and only_rocks)
 
 
 def _rough_distance_m(state: DriveState, step_s: float) -> float:
@@ -188,12 +188,12 @@ def _rough_distance_m(state: DriveState, step_s: float) -> float:
 
 
 def _travel(state: DriveState, measured: Measurements, is_timed: bool) -> Travel:
-    """Report what is known about a pair's motion."""
+    """Return the ego-motion of a pair, with None for the values that are unknown."""
     seconds = state.belief.duration_s
     duration_s = seconds * state.repeats.stretch if is_timed else None
-    if state.is_standing:
-        std_m = STANDING_M_S / 2 * seconds
-        return Travel(camera=measured.standing, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
+    if state.is_stationary:
+        std_m = STATIONARY_M_S / 2 * seconds
+        return Travel(camera=measured.stationary, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)
     known = state.speed_within(MAX_STD_FRAC)
     if known is None:
         is_driving = measured.odometry is not None or state.speed_within(MAX_ROAD_STD_FRAC) is not None

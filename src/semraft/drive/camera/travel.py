@@ -1,4 +1,4 @@
-"""How the camera has traveled in one pair of a drive, in meters and seconds."""
+"""The ego-motion of one pair of a drive, in meters and seconds."""
 
 import math
 from dataclasses import dataclass, replace
@@ -20,13 +20,13 @@ class Travel:
     camera: CameraMotion | None = None
     """The rotation and the direction, in the pixels of the full frames."""
     distance_m: float | None = None
-    """The distance that the camera has moved, which is exactly 0 if it stands."""
+    """The distance that the camera has moved, which is exactly 0 if it is stationary."""
     distance_std_m: float | None = None
     """Its standard deviation, if the lens and the camera's height are right."""
     duration_s: float | None = None
-    """The time between the two exposures, which includes frames that were dropped without a trace."""
+    """The time between the two exposures, including dropped frames that the timestamps do not show."""
     scale_std: float = 0.0
-    """The relative standard deviation that the doubt about the lens and the height adds to the distance."""
+    """The relative standard deviation of the distance that is due to the lens and the height."""
 
     @property
     def speed_m_s(self) -> float | None:
@@ -35,7 +35,7 @@ class Travel:
 
     @property
     def speed_std_m_s(self) -> float | None:
-        """The standard deviation of the speed, which includes the doubt about the lens and the height."""
+        """The standard deviation of the speed, including the uncertainty of the lens and the height."""
         if self.distance_m is None or self.distance_std_m is None or not self.duration_s:
             return None
         return math.hypot(self.distance_std_m, self.scale_std * self.distance_m) / self.duration_s

@@ -1,4 +1,4 @@
-"""What the tracks of the objects need to know about the camera."""
+"""The camera's calibration and ego-motion, as input to the object tracks."""
 
 from typing import NamedTuple
 
@@ -13,7 +13,7 @@ from semraft.sample import Mask
 
 
 class CameraFacts(NamedTuple):
-    """What is known about the camera in one pair."""
+    """The calibration and the ego-motion of the camera in one pair."""
 
     travel: Travel
     intrinsics: Matrix
@@ -26,16 +26,16 @@ class CameraFacts(NamedTuple):
     frame_s: float | None = None
     """The time between the two frames of the input. After a repeated frame, the travel lasts longer."""
     carried: frozenset[int] = frozenset()
-    """The ids whose outlines come from earlier frames. One that the border had cut then looks whole."""
+    """The ids whose masks were propagated from earlier frames. A truncated mask can then look complete."""
 
     @property
     def duration_s(self) -> float:
-        """The measured or else the usual duration."""
+        """The measured duration, or the default if it is unknown."""
         return self.travel.duration_s or ASSUMED_STEP_S
 
     @property
     def outlook(self) -> Outlook:
-        """What a detector needs to know."""
+        """The parts of the ego-motion that guide the detector."""
         camera = self.travel.camera
         if camera is None or self.is_repeated:
             return Outlook(self.frame_s or self.duration_s, fixed=self.fixed)

@@ -1,4 +1,4 @@
-"""The usual size and speed of each class of objects."""
+"""The typical size and speed of each class of objects."""
 
 from typing import NamedTuple
 
@@ -7,7 +7,7 @@ from semraft.ops.classes import CLASSES
 
 
 class Kind(NamedTuple):
-    """The usual size of a class, the relative spread of its height, and its usual speed if it moves."""
+    """The typical size of a class, the relative standard deviation of its height, and its typical speed."""
 
     height_m: float
     spread: float

@@ -33,7 +33,7 @@ class ObjectMotion:
     relative_flow: tuple[float, float] | None
     """The median difference from the flow that the object would have if it were static."""
     is_moving: bool | None
-    """Whether the object is known to move in the scene. It is None if a rejected pair leaves that open."""
+    """Whether the object is known to move in the scene. It is None if that is unknown in a rejected pair."""
     time_to_collision_frames: float | None
     """The time until the object reaches the camera's plane at the present speed, if it approaches."""
     time_to_collision_s: float | None
@@ -41,9 +41,9 @@ class ObjectMotion:
     distance_m: float | None = None
     """The depth of the object's nearest side."""
     speed_m_s: float | None = None
-    """The object's own speed over the ground, which is 0 if it is known to stand."""
+    """The object's speed over the ground, which is 0 if it is known to be stationary."""
     is_motion_known: bool = True
-    """False if it cannot be told yet whether the object moves. `is_moving` is then not True either."""
+    """False until the object is classified as moving or stationary. `is_moving` is then not True."""
     is_on_collision_course: bool = False
     """Whether the object is known to arrive within 1 m to the side of the camera, at the present velocity."""
 
@@ -86,14 +86,14 @@ def describe_objects(
                 distance_m=reading.distance_m,
                 speed_m_s=reading.speed_m_s if has_seconds and moves is not None else None,
                 is_motion_known=moves is not None,
-                is_on_collision_course=reading.meets_camera,
+                is_on_collision_course=reading.is_on_collision_course,
             )
         )
     return motions
 
 
 def _moves_in_pair(scene: Scene, moving: np.ndarray) -> bool | None:
-    """Decide by the flow alone. Without a road, traffic along the camera's path looks static."""
+    """Classify by the flow only. Without a road, traffic along the camera's path looks static."""
     if moving.mean() > 0.5:
         return True
     return False if scene.status == "standing" or scene.has_road else None

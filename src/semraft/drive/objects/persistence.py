@@ -15,7 +15,7 @@ from semraft.scene.matches import ObjectIds
 from semraft.scene.matching import Region, dilate
 
 GRID_PIXELS = 40_000
-"""The mask is carried on a grid of about this size."""
+"""The mask is propagated on a grid of about this size."""
 MIN_CONFIRMED_FRAC = 0.1
 """The fraction of a moving region that must have moved in the preceding pair."""
 

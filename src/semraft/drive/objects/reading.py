@@ -1,4 +1,4 @@
-"""What a track tells about its object: whether it moves, how far it is, and when it arrives."""
+"""The estimates from an object's track: its motion state, distance, speed and time to collision."""
 
 from typing import NamedTuple
 
@@ -10,9 +10,9 @@ from semraft.drive.objects.track_filter import (
     Lane,
     State,
     Track,
-    add_lasting_errors,
+    add_systematic_errors,
     line_of_sight,
-    measure_standing,
+    measure_zero_velocity,
     static_velocity,
 )
 from semraft.drive.objects.verdict import Verdict, decide_motion
@@ -29,7 +29,7 @@ MAX_RATE_STD = 0.1
 
 
 class Reading(NamedTuple):
-    """What a track tells about its object in one pair. None means that a value is not known."""
+    """The estimates for one object in one pair. None means that a value is not known."""
 
     moves: bool | None
     distance_m: float | None
@@ -38,21 +38,21 @@ class Reading(NamedTuple):
     body: Body | None
     """The expected motion, if it is known well enough to be proposed."""
     matched: Body | None = None
-    """The motion that the object's texture shows in this pair alone, if it could be matched."""
+    """The motion that was measured on the object's texture in this pair, if it could be matched."""
     lane: Lane | None = None
-    meets_camera: bool = False
+    is_on_collision_course: bool = False
     """Whether the paths of the object and of the camera meet, at their present velocities."""
 
     @property
-    def stands(self) -> bool:
+    def is_stationary(self) -> bool:
         """Whether the flow treats the object as static."""
-        return self.moves is False or (self.body is not None and self.body.stands)
+        return self.moves is False or (self.body is not None and self.body.is_stationary)
 
 
 def read_track(
     track: Track, kind: Kind, box: np.ndarray, body: Body, facts: CameraFacts, lanes: list[Lane]
 ) -> Reading:
-    """Decide whether an object moves, and return what is known about it.
+    """Classify an object as moving or stationary, and return its estimates.
 
     Args:
         lanes: The lanes of the other vehicles.
@@ -62,14 +62,14 @@ def read_track(
     static_m_s = static_velocity(track, facts)
     if static_m_s is None:
         return _to_reading(track, Verdict(), box, body, facts)
-    doubted = add_lasting_errors(track, box, static_m_s, facts)
-    standing = measure_standing(doubted, static_m_s, facts)
+    inflated = add_systematic_errors(track, box, static_m_s, facts)
+    stationary = measure_zero_velocity(inflated, static_m_s, facts)
     position_m = np.exp(track.mean[State.DEPTH]) * line_of_sight(box, facts)
-    verdict = decide_motion(doubted, kind, standing, static_m_s, position_m, lanes)
+    verdict = decide_motion(inflated, kind, stationary, static_m_s, position_m, lanes)
     if verdict.moves is False:
-        # The parallax of a standing object also measures its depth. The stored track stays without this
+        # The parallax of a stationary object also measures its depth. The stored track omits this
         # measurement, so that a wrong verdict does not confirm itself.
-        track = doubted.updated(standing)
+        track = inflated.updated(stationary)
     return _to_reading(track, verdict, box, body, facts)
 
 
@@ -80,19 +80,19 @@ def _to_reading(track: Track, verdict: Verdict, box: np.ndarray, body: Body, fac
     has_rate = np.linalg.norm(std[State.RATE]) < MAX_RATE_STD_FRAC * np.linalg.norm(rate) + MAX_RATE_STD
     has_depth = std[State.DEPTH] < MAX_DEPTH_STD and not track.passed_m
     approaches = rate[State.APPROACH] < -2 * std[State.APPROACH]
-    stands = verdict.seems_static or verdict.moves is False
+    is_stationary = verdict.seems_static or verdict.moves is False
     return Reading(
         moves=verdict.moves,
         distance_m=float(np.exp(track.mean[State.DEPTH])) if has_depth else None,
         speed_m_s=verdict.speed_m_s,
         time_to_collision_s=float(-1 / rate[State.APPROACH]) if approaches else None,
-        body=body._replace(shift=rate * facts.duration_s, stands=stands) if has_rate else None,
+        body=body._replace(shift=rate * facts.duration_s, is_stationary=is_stationary) if has_rate else None,
         lane=verdict.lane,
-        meets_camera=bool(approaches) and _meets_camera(track, box, facts),
+        is_on_collision_course=bool(approaches) and _is_on_collision_course(track, box, facts),
     )
 
 
-def _meets_camera(track: Track, box: np.ndarray, facts: CameraFacts) -> bool:
+def _is_on_collision_course(track: Track, box: np.ndarray, facts: CameraFacts) -> bool:
     """Return whether an approaching object is clearly in the corridor when it reaches the camera's plane."""
     time_s = -1 / track.mean[State.APPROACH]
     # These lengths are in units of the present depth.

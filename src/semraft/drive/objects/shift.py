@@ -1,7 +1,7 @@
 """The motion of one object in a pair, measured on its texture.
 
-A label's outline jitters, and dense flow is smoothed toward the background, so neither shows a growth of a
-fraction of a pixel. Corners on the object do, once the expected motion is undone.
+A label's outline jitters, and dense flow is smoothed toward the background, so neither resolves a subpixel
+change of scale. Corners on the object do, once the expected motion is compensated.
 """
 
 from typing import Any, NamedTuple
@@ -22,7 +22,7 @@ MARGIN_PX = 12
 WINDOW_PX = 9
 """The side of the window in which a corner is matched."""
 MIN_POINTS = 5
-"""Fewer matches do not measure a shift."""
+"""The minimum number of matches for a measurement."""
 MAX_POINTS = 60
 """The number of corners that are matched at most."""
 POINT_NOISE_PX = 0.15
@@ -30,7 +30,7 @@ POINT_NOISE_PX = 0.15
 INDEPENDENT_POINTS = 10
 """The number of matches that count as independent, although their windows overlap."""
 RELIEF_M = 0.6
-"""How far the depth of a point differs from the depth that the `Body` gives it."""
+"""The typical deviation of a point's depth from the shape of the `Body`."""
 _NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
 
 
@@ -128,8 +128,8 @@ def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> 
     values = wanted[pairs].reshape(-1, 4, 1)
     trials = np.linalg.solve(some.swapaxes(1, 2) @ some + np.eye(3), some.swapaxes(1, 2) @ values)[..., 0]
     costs = np.square(rows @ trials.T - wanted[..., None]).sum(axis=1).clip(max=9).sum(axis=0)
-    shift, misses = fit_robustly(rows, wanted, trials[costs.argmin()], (3, 3, 3, 3))
-    weights = 1 / (1 + misses / 9) ** 2
+    shift, residuals = fit_robustly(rows, wanted, trials[costs.argmin()], (3, 3, 3, 3))
+    weights = 1 / (1 + residuals / 9) ** 2
     normal = (rows * weights[:, None, None]).reshape(-1, 3).T @ rows.reshape(-1, 3) + np.eye(3)
-    scatter = max(weights @ misses / weights.sum(), 0.3) * max(weights.sum() / INDEPENDENT_POINTS, 1)
-    return Shift(shift, scatter * np.linalg.inv(normal), float((misses < 9).sum()))
+    scatter = max(weights @ residuals / weights.sum(), 0.3) * max(weights.sum() / INDEPENDENT_POINTS, 1)
+    return Shift(shift, scatter * np.linalg.inv(normal), float((residuals < 9).sum()))

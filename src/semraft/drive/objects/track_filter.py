@@ -1,9 +1,9 @@
 """The Kalman filter of one object: its state, its process noise and its measurements.
 
-The filter keeps the velocity relative to the camera, divided by the depth. The images measure this rate
-without any scale, so the time to collision does not depend on the camera's speed. The depth follows from the
-usual height of the class and from the contact with the ground. The errors of both last as long as the track,
-so they are part of the state, and do not average out.
+The state holds the velocity relative to the camera, divided by the depth. This rate is observable without a
+metric scale, so the time to collision does not depend on the camera's speed. The depth follows from the
+typical height of the class and from the contact with the ground. Both have systematic errors that do not
+average out, so these errors are part of the state.
 """
 
 from collections.abc import Iterable
@@ -27,12 +27,12 @@ class State:
     DEPTH = 3  # The depth of the nearest side, in log m
     HEIGHT = 4  # The object's height, in log m
     TILT = 5  # The slope of the ground toward the object, in rad
-    SCALE = 6  # The log of the camera's true height divided by the assumed one; its speed is wrong alike
+    SCALE = 6  # The log ratio of the camera's true height to the assumed one, which also scales its speed
     SIZE = 7
 
 
 class InitialStd:
-    """The standard deviations of a new track. That of the height is `Kind.spread`."""
+    """The standard deviations of a new track. The height uses `Kind.spread`."""
 
     VELOCITY_M_S = np.array([8, 2, 30])  # To the right, down and ahead
     DEPTH = 0.6  # log m
@@ -44,7 +44,7 @@ class InitialStd:
 
 
 class ProcessStd:
-    """How much each part of the state changes in one second. The scale does not change."""
+    """The process noise, as standard deviations after one second. The scale is constant."""
 
     VELOCITY_M_S = np.array([1.0, 0.3, 1.0])  # To the right, down and ahead
     DEPTH = 0.02  # log m
@@ -53,7 +53,7 @@ class ProcessStd:
 
 
 class MeasurementStd:
-    """The errors of the measurements, which the functions `measure_...` below predict from the state."""
+    """The standard deviations of the measurements in the functions `measure_...` below."""
 
     # The outline: its height is f exp(HEIGHT - DEPTH), and its foot is h exp(SCALE - DEPTH) + TILT below the
     # horizon, for the focal length f and the camera's height h.
@@ -71,20 +71,20 @@ class MeasurementStd:
     # The RATE of an earlier track of the object, which had no depth
     EARLIER_RATE = 0.2  # Relative
 
-    # A standing object has the velocity v of the static scene: RATE exp(DEPTH) - exp(SCALE) v is 0.
+    # A stationary object has the velocity v of the static scene: RATE exp(DEPTH) - exp(SCALE) v is 0.
     STILL_M_S = 0.15
     HEADING_RAD = 0.02  # The direction of the camera's travel
 
     # Two errors are the same in every frame. The side of an object stretches as if the object approached.
-    LASTING_OUTLINE_PX = 2.0
+    SYSTEMATIC_OUTLINE_PX = 2.0
     OBLIQUE = 0.5  # Along the line of sight, relative to the speed at which the static scene crosses it
     OBLIQUE_RAD = 0.5  # The angle from the camera's path beyond which that error does not grow
 
 
 OUTLINE_S = 0.1
-"""The time after which the error of an outline is a new one. More frames per second do not reduce it."""
+"""The correlation time of an outline's error. A higher frame rate does not reduce the error."""
 UNCOVERED = 0.15
-"""An outline that is this much higher than expected shows that the earlier ones were only a part."""
+"""An outline that is this much taller than predicted shows that the object was partly occluded before."""
 MIN_DEPTH_M = 1.0
 """The state describes the part of an object that is at least this far ahead."""
 
@@ -92,25 +92,25 @@ MIN_DEPTH_M = 1.0
 class Measurement(NamedTuple):
     """A measurement, linearized at the state's mean."""
 
-    misses: np.ndarray
+    innovation: np.ndarray
     """The measured values minus the predicted ones."""
-    rows: np.ndarray
-    """The derivatives of the predicted values by the state."""
+    jacobian: np.ndarray
+    """The derivatives of the predicted values with respect to the state."""
     noise: np.ndarray
     """The covariance of the measured values."""
 
 
 class Lane(NamedTuple):
-    """The place and the speed of a vehicle, which others in its lane are likely to share."""
+    """The lateral position and the speed of a vehicle, which others in its lane are likely to share."""
 
     offset_m: float
     """The distance to the right of the camera's path."""
     approach: float
-    """The speed of approach as a multiple of the camera's speed, which is 1 for a standing object."""
+    """The speed of approach as a multiple of the camera's speed, which is 1 for a stationary object."""
 
     @property
-    def is_parking(self) -> bool:
-        """Whether the vehicle stands."""
+    def is_parked(self) -> bool:
+        """Whether the vehicle is stationary."""
         return self.approach == 1
 
 
@@ -131,19 +131,21 @@ class Track:
     usual_height_m: float | None = None
     """The height of the class that the state assumes."""
     lane: Lane | None = None
-    """The vehicle's lane at the latest reading, if its verdict was sure."""
+    """The vehicle's lane at the latest reading, if its classification was confident."""
 
     def updated(self, measurement: Measurement) -> "Track":
-        """Add a measurement. One that misses its prediction by far counts less."""
-        misses, rows, noise = measurement
-        expected = rows @ self.covariance @ rows.T
-        surprise = misses @ np.linalg.solve(expected + noise, misses) / (3 + 2 * len(misses))
-        gain = np.linalg.solve(expected + noise * max(surprise, 1), rows @ self.covariance).T
-        covariance = self.covariance - gain @ rows @ self.covariance
-        return replace(self, mean=self.mean + gain @ misses, covariance=(covariance + covariance.T) / 2)
+        """Apply a Kalman update. A measurement with a large innovation is downweighted."""
+        innovation, jacobian, noise = measurement
+        expected = jacobian @ self.covariance @ jacobian.T
+        normalized_innovation = (
+            innovation @ np.linalg.solve(expected + noise, innovation) / (3 + 2 * len(innovation))
+        )
+        gain = np.linalg.solve(expected + noise * max(normalized_innovation, 1), jacobian @ self.covariance).T
+        covariance = self.covariance - gain @ jacobian @ self.covariance
+        return replace(self, mean=self.mean + gain @ innovation, covariance=(covariance + covariance.T) / 2)
 
-    def loosened(self, parts: list[int], std: float) -> "Track":
-        """Allow some parts of the state to jump together by about this much."""
+    def with_noise(self, parts: list[int], std: float) -> "Track":
+        """Add fully correlated noise of this standard deviation to some parts of the state."""
         jump = np.zeros(State.SIZE)
         jump[parts] = std
         return replace(self, covariance=self.covariance + np.outer(jump, jump))
@@ -178,7 +180,7 @@ class Track:
 
 
 def start_track(kind: Kind, height_px: int, facts: CameraFacts, others: Iterable[Track]) -> Track:
-    """Return a track that knows the class, the height in the image, and what others know of the scale."""
+    """Initialize a track from its class, its height in the image and the scale of the other tracks."""
     depth_m = max(facts.intrinsics[1, 1] * kind.height_m / height_px, MIN_DEPTH_M)
     mean = np.zeros(State.SIZE)
     mean[[State.DEPTH, State.HEIGHT]] = np.log([depth_m, kind.height_m])
@@ -198,18 +200,20 @@ def start_track(kind: Kind, height_px: int, facts: CameraFacts, others: Iterable
 
 
 def change_kind(track: Track, kind: Kind) -> Track:
-    """Let a track assume the height of another class. The depth follows."""
-    track = track.loosened([State.DEPTH, State.HEIGHT], InitialStd.OTHER_CLASS)
-    rows = np.eye(State.SIZE)[[State.HEIGHT]]
-    height = Measurement(np.log(kind.height_m) - rows @ track.mean, rows, np.array([[kind.spread**2]]))
+    """Update a track with the height of another class, which also changes its depth."""
+    track = track.with_noise([State.DEPTH, State.HEIGHT], InitialStd.OTHER_CLASS)
+    jacobian = np.eye(State.SIZE)[[State.HEIGHT]]
+    height = Measurement(
+        np.log(kind.height_m) - jacobian @ track.mean, jacobian, np.array([[kind.spread**2]])
+    )
     return replace(track.updated(height), usual_height_m=kind.height_m)
 
 
 def add_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labeled: bool) -> Track:
-    """Update a track with an outline that shows the object's whole height, as far as can be told."""
+    """Update a track with an outline that appears to show the object's full height."""
     outline = measure_outline(track, box, facts, is_labeled)
-    if is_labeled and outline.misses[0] > UNCOVERED:
-        track = track.loosened([State.DEPTH], outline.misses[0])
+    if is_labeled and outline.innovation[0] > UNCOVERED:
+        track = track.with_noise([State.DEPTH], outline.innovation[0])
     return replace(track.updated(outline), was_whole=True, passed_m=0.0)
 
 
@@ -220,9 +224,9 @@ def measure_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labele
     focal_px = facts.intrinsics[1, 1]
     foot_rad = facts.height_m * np.exp(track.mean[State.SCALE] - track.mean[State.DEPTH])
 
-    rows = np.zeros((2, State.SIZE))
-    rows[0, [State.HEIGHT, State.DEPTH]] = 1, -1
-    rows[1, [State.SCALE, State.DEPTH, State.TILT]] = foot_rad, -foot_rad, 1
+    jacobian = np.zeros((2, State.SIZE))
+    jacobian[0, [State.HEIGHT, State.DEPTH]] = 1, -1
+    jacobian[1, [State.SCALE, State.DEPTH, State.TILT]] = foot_rad, -foot_rad, 1
 
     outline_std = MeasurementStd.LABELED_OUTLINE if is_labeled else MeasurementStd.DISCOVERED_OUTLINE
     height_std = np.hypot(MeasurementStd.OUTLINE_PX / height_px, outline_std)
@@ -233,12 +237,12 @@ def measure_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labele
     )
     noise = np.diag([height_std**2, foot_variance]) * (OUTLINE_S / facts.duration_s)
 
-    height_miss = np.log([height_px / focal_px]) - rows[:1] @ track.mean
+    height_innovation = np.log([height_px / focal_px]) - jacobian[:1] @ track.mean
     if facts.down is None:
-        return Measurement(height_miss, rows[:1], noise[:1, :1])
+        return Measurement(height_innovation, jacobian[:1], noise[:1, :1])
     below_rad = facts.down @ np.linalg.solve(facts.intrinsics, [(left + right) / 2, bottom - 0.5, 1])
-    foot_miss = below_rad - foot_rad - track.mean[State.TILT]
-    return Measurement(np.r_[height_miss, foot_miss], rows, noise)
+    foot_innovation = below_rad - foot_rad - track.mean[State.TILT]
+    return Measurement(np.r_[height_innovation, foot_innovation], jacobian, noise)
 
 
 def measure_texture(track: Track, shift: Shift, facts: CameraFacts) -> Measurement:
@@ -248,20 +252,20 @@ def measure_texture(track: Track, shift: Shift, facts: CameraFacts) -> Measureme
         turn_rad = MeasurementStd.UNKNOWN_ROTATION_RAD_S * facts.duration_s
     noise = shift.covariance + np.diag([turn_rad**2, turn_rad**2, 0])
     noise += MeasurementStd.SHIFT**2 * np.outer(shift.mean, shift.mean)
-    rows = facts.duration_s * np.eye(3, State.SIZE)
-    return Measurement(shift.mean - rows @ track.mean, rows, noise)
+    jacobian = facts.duration_s * np.eye(3, State.SIZE)
+    return Measurement(shift.mean - jacobian @ track.mean, jacobian, noise)
 
 
 def measure_earlier_rate(earlier: Track) -> Measurement:
-    """Measure the rate of a new track, which is 0, by an earlier track that had no depth."""
+    """Measure the rate of a new track, whose mean is 0, with an earlier track that had no depth."""
     rate = earlier.mean[State.RATE]
     noise = earlier.covariance[State.RATE, State.RATE] + MeasurementStd.EARLIER_RATE**2 * np.outer(rate, rate)
     return Measurement(rate, np.eye(3, State.SIZE), noise)
 
 
-def add_lasting_errors(track: Track, box: np.ndarray, static_m_s: Vector, facts: CameraFacts) -> Track:
-    """Add the errors that all measurements of an object share, and that the filter would average out."""
-    track = track.loosened([State.DEPTH], MeasurementStd.LASTING_OUTLINE_PX / (box[3] - box[1]))
+def add_systematic_errors(track: Track, box: np.ndarray, static_m_s: Vector, facts: CameraFacts) -> Track:
+    """Add the errors that all measurements of an object share, which the filter would wrongly average out."""
+    track = track.with_noise([State.DEPTH], MeasurementStd.SYSTEMATIC_OUTLINE_PX / (box[3] - box[1]))
     sight = line_of_sight(box, facts)
     sight /= np.linalg.norm(sight)
     passing_m_s = np.linalg.norm(static_m_s - sight * (sight @ static_m_s))
@@ -272,19 +276,19 @@ def add_lasting_errors(track: Track, box: np.ndarray, static_m_s: Vector, facts:
     return replace(track, covariance=covariance)
 
 
-def measure_standing(track: Track, static_m_s: Vector, facts: CameraFacts) -> Measurement:
-    """Measure the object's own velocity as 0, given the result of `static_velocity`."""
-    rows = np.exp(track.mean[State.DEPTH]) * np.eye(3, State.SIZE)
-    own_m_s = rows @ track.mean - static_m_s
-    # The slope is taken midway between standing and the measured velocity.
-    rows[:, State.DEPTH] = static_m_s + own_m_s / 2
-    rows[:, State.SCALE] = -rows[:, State.DEPTH]
+def measure_zero_velocity(track: Track, static_m_s: Vector, facts: CameraFacts) -> Measurement:
+    """Return a zero-velocity measurement of the object, given the result of `static_velocity`."""
+    jacobian = np.exp(track.mean[State.DEPTH]) * np.eye(3, State.SIZE)
+    own_m_s = jacobian @ track.mean - static_m_s
+    # The Jacobian is evaluated midway between zero and the measured velocity.
+    jacobian[:, State.DEPTH] = static_m_s + own_m_s / 2
+    jacobian[:, State.SCALE] = -jacobian[:, State.DEPTH]
 
     camera_m_s = float(np.linalg.norm(static_m_s))
     ahead = static_m_s / max(camera_m_s, 1e-6)
     noise = ((facts.travel.distance_std_m or 0) / facts.duration_s) ** 2 * np.outer(ahead, ahead)
     noise += (MeasurementStd.STILL_M_S**2 + (MeasurementStd.HEADING_RAD * camera_m_s) ** 2) * np.eye(3)
-    return Measurement(-own_m_s, rows, noise)
+    return Measurement(-own_m_s, jacobian, noise)
 
 
 def line_of_sight(box: np.ndarray, facts: CameraFacts) -> Vector:

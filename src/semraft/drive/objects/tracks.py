@@ -1,4 +1,4 @@
-"""The tracks of all objects over a drive: each pair measures them, reads them and advances them."""
+"""The tracks of all objects in a drive, which are updated, evaluated and predicted for each pair."""
 
 from dataclasses import replace
 
@@ -28,7 +28,7 @@ LOST_S = 1.0
 GUESSED_SPEEDS = 1.0, 0.0, 0.5, 1.5, 2.0, 2.5, 3.0
 """The speeds of approach that are tried for a new or lost object, as multiples of the camera's speed."""
 MIN_HEIGHT_PX = 12
-"""A lower object has too little texture to be matched."""
+"""A smaller object has too little texture to be matched."""
 BORDER_FRAC = 0.01
 """A label within this fraction of the width from the image's border may be cut by that border."""
 MAX_HIDDEN_FRAC = 0.9
@@ -48,7 +48,7 @@ def follow_objects(
 ) -> tuple[list[Reading], ObjectTracks]:
     """Measure the objects of a pair's first frame. Return a reading of each, and the next value of `earlier`.
 
-    A `flow` gives a first guess of each motion. The outlines of objects without a label count little.
+    `flow` gives an initial guess of each motion. The outlines of unlabeled objects have a low weight.
     """
     pyramids = [_halve_repeatedly(image) for image in images] if objects.count else []
     readings = []

@@ -1,1 +1,1 @@
-"""The camera of an input: what the user has stated, and what its frames show."""
+"""Calibration of an input's camera from the user's options and from its frames."""

@@ -44,7 +44,7 @@ def find_camera(
         source: The objects, whose cars give the height.
 
     Raises:
-        ValueError: The camera file is for frames of another aspect.
+        ValueError: The camera file is for frames of another aspect ratio.
     """
     shape = FrameShape.of(first.image1, float(clip.pixel_aspect(first.image1.shape[:2])))
     camera = state_camera(options, shape, first.source if isinstance(first.source, Path) else None)

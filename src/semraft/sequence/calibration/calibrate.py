@@ -31,7 +31,7 @@ DETECTED_FRAMES = 40
 LABELED_FRAMES = 150
 """The number of frames whose cars are read from files."""
 SPEED_RANGE_KM_H = (10.0, 300.0)
-"""A lower speed is neither read nor measured exactly enough."""
+"""At a lower speed, neither the speedometer nor the estimate is accurate enough."""
 
 
 class _Input(NamedTuple):
@@ -61,15 +61,15 @@ def calibrate(
 ) -> Camera:
     """Measure a camera on its own drives, as `semraft calibrate` does.
 
-    The turns give the focal length and the distortion. Stated values are kept. Each value that cannot be
-    measured stays assumed, and issues a `SemraftWarning` that names the footage that would help.
+    The focal length and the distortion are estimated from turns. Stated values are kept. A value that cannot
+    be measured keeps its default, and a `SemraftWarning` describes the footage that would help.
 
     Args:
         inputs: One or more videos, a folder of videos, or a folder of frames, all from the same camera.
         out: The camera file to write.
         objects: "detect", or a file or folder with the objects of one input. Their cars give the height.
         known_speed: A time of the first input in seconds, and the speed at that time in km/h. It gives the
-            scale of all meters, also without a turn.
+            metric scale, even without a turn.
         camera: An earlier result or a camera file, whose stated and measured values are kept.
         intrinsics: The lens, as for `Stream`.
         field_of_view: The lens, as for `Stream`.
@@ -86,7 +86,7 @@ def calibrate(
         The camera, which `Stream`, `predict_files` and `adapt` take as `camera`.
 
     Raises:
-        ValueError: An input or an option is invalid, the inputs have frames of different aspects, or `out`
+        ValueError: An input or an option is invalid, the inputs have different aspect ratios, or `out`
             is a file that semraft did not write.
 
     Examples:
@@ -175,7 +175,7 @@ def _scale_to(camera: Camera, one: _Input) -> Camera:
         height, width = one.shape.size
         raise ValueError(
             f"{one.file or one.clip.inputs[0]} has frames of {width}x{height} pixels (width x height), with "
-            "another aspect than the first input: pass the videos of one camera in one mode"
+            "a different aspect ratio than the first input: pass the videos of one camera in one mode"
         )
     return scaled
 
@@ -189,7 +189,7 @@ def _measure_lens(camera: Camera, opened: Sequence[_Input], options: JobOptions)
         angles = ", ".join(f"{angle:.0f}" for angle in lens.angles_deg)
         inform(f"measured the lens in {len(lens.angles_deg)} of {lens.turns} turns, of {angles} degrees")
         return lens.camera
-    reason = "its turns are too gentle or show too little that is static" if lens.turns else "it has no turn"
+    reason = "its turns are too gentle or show too few static features" if lens.turns else "it has no turn"
     warn(
         f"the lens is undetermined by this footage, because {reason}: add a video of the same camera with "
         f"turns at junctions, by day and between buildings or trees, state {option('field_of_view')}, "
@@ -212,8 +212,8 @@ def _measure_height(
         inform(f"measured the height on {len(heights)} sightings of cars")
         return measured
     warn(
-        f"the height is undetermined by {len(heights)} sightings of whole cars within about 40 m: add a "
-        f"video that drives past parked cars, with labels of classes, or state {option('camera_height')}"
+        f"the height is undetermined by {len(heights)} sightings of unoccluded cars within about 40 m: add a "
+        f"video that drives past parked cars, with class labels, or state {option('camera_height')}"
     )
     return camera
 
@@ -256,7 +256,7 @@ def _apply_known_speed(
     if scaled is None:
         raise ValueError(
             f"{name}: no speed can be measured at {time_s:g} s: choose a time at which the vehicle drives "
-            "steadily on a straight, dry road with marks"
+            "steadily on a straight, dry road with lane markings"
         )
     factor = scaled.intrinsics[0, 0] * scaled.height_m / (camera.intrinsics[0, 0] * camera.height_m)
     inform(f"the known speed multiplies all speeds by {factor:.2f}")

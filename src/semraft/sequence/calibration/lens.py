@@ -1,4 +1,4 @@
-"""The lens of a camera, from the largest turns in its footage and in a bounded time."""
+"""Estimation of the lens from the largest turns in the footage, within a bounded time."""
 
 import math
 from collections.abc import Sequence
@@ -43,7 +43,7 @@ class Effort(NamedTuple):
 
 
 class LensResult(NamedTuple):
-    """What the turns have shown."""
+    """The result of `measure_lens`."""
 
     camera: Camera | None
     """The camera with its measured lens, or None if the lens is undetermined."""
@@ -107,7 +107,7 @@ def _choose_windows(footage: Footage, most: int) -> list[range]:
 
 
 def _scan(footage: Footage, window: range, stride: int) -> np.ndarray:
-    """Measure the sweep of each step. What a cut separates from the chosen pairs may show another camera."""
+    """Measure the sweep of each step. Footage beyond a cut is ignored, as it may be from another camera."""
     frames = footage.read_frames(window.start, len(window) // stride, stride)
     small = (shrink(frame, reduced_size(frame.shape, SCAN_PIXELS)) for frame in frames)
     sweeps: list[float] = []

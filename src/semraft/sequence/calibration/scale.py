@@ -20,7 +20,7 @@ from semraft.sequence.pairs.pinhole import Pinhole
 MAX_HEADING_STD = 0.012
 """The horizon is known if the heading has at most this standard deviation, in radians."""
 LEAD_S = 3.0
-"""The speed is followed for this time before a known speed."""
+"""The speed filter starts this long before the time of a known speed."""
 READING_S = 0.5
 """A known speed is compared with the pairs within this time of it."""
 MAX_ROUNDS = 3
@@ -37,7 +37,7 @@ def measure_cars(
     """Return the result of `measure_heights` for this many frames, which are spread over the footage."""
     pinhole = Pinhole(camera, fixed)
     chosen = footage.chosen
-    # The vehicle may stand at first.
+    # The vehicle may be stationary at first.
     states = (_warm_up(pinhole, footage, start) for start in chosen[:: max(len(chosen) // 3, WARM_UP_PAIRS)])
     state = next((one for one in states if one is not None and one.heading.std < MAX_HEADING_STD), None)
     if state is None or state.mounting.fault is not None:
@@ -59,7 +59,7 @@ def measure_cars(
 def fit_known_speed(
     camera: Camera, footage: Footage, time_s: float, speed_m_s: float, fixed: Mask | None
 ) -> Camera | None:
-    """Scale a camera so that it gives a speed at a time, or return None if no speed is measured there."""
+    """Rescale a camera to match a known speed. Return None if no speed is measured at that time."""
     for _ in range(MAX_ROUNDS):  # The speed is only nearly proportional to the focal length and the height.
         if (measured := measure_speed(camera, footage, time_s, fixed)) is None:
             return None

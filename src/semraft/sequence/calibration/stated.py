@@ -1,4 +1,4 @@
-"""The camera as far as the options and the input state it, and the usual values for the rest."""
+"""The camera that the options and the input state, with defaults for the remaining values."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -27,7 +27,7 @@ def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = 
         file: The file of a frame, beside which a KITTI drive has its calibration.
 
     Raises:
-        ValueError: The camera file is for frames of another aspect.
+        ValueError: The camera file is for frames of another aspect ratio.
     """
     if options.camera is not None:
         camera = _from_file(options.camera, shape)
@@ -40,8 +40,8 @@ def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = 
         camera = camera_with_angle(shape, options.field_of_view, options.fisheye)
         if options.field_of_view > MAX_PINHOLE_DEG and not options.fisheye:
             warn(
-                f"{option('field_of_view', options.field_of_view)} is taken for a lens without distortion: "
-                f"if straight lines look bent, add {option('fisheye')}, or the speeds are far too low"
+                f"{option('field_of_view', options.field_of_view)} assumes a lens without distortion: "
+                f"if straight lines look bent, add {option('fisheye')}, or the speeds will be far too low"
             )
     else:
         camera = _from_kitti(file, shape) or assume_camera(shape, options.fisheye)
@@ -56,8 +56,8 @@ def _from_file(stated: Camera, shape: FrameShape) -> Camera:
         assert stated.size is not None
         raise ValueError(
             f"{option('camera')} is for frames of {stated.size[1]}x{stated.size[0]} pixels (width x height), "
-            f"which have another aspect than these of {shape.size[1]}x{shape.size[0]}: pass the file of this "
-            "video mode, or measure one with `semraft calibrate`"
+            f"but the input has another aspect ratio at {shape.size[1]}x{shape.size[0]}: pass the file "
+            "of this video mode, or measure one with `semraft calibrate`"
         )
     if stated.size is None:
         check_principal_point(camera, option("camera"), "add image_width and image_height to the file")
@@ -78,7 +78,7 @@ def _from_kitti(file: Path | None, shape: FrameShape) -> Camera | None:
 
 
 def _with_height(camera: Camera, height_m: float) -> Camera:
-    """State the height. If a known speed has given the scale, the focal length keeps that scale."""
+    """Set the height. If a known speed has determined the scale, adjust the focal length to keep it."""
     intrinsics = camera.intrinsics.copy()
     scale_std = None
     if camera.measured_scale_std is not None and camera.focal_certainty.source == "assumed":

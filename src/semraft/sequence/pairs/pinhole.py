@@ -88,7 +88,7 @@ class Pinhole:
         if step.hints.fixed is not None:
             found = rectifier.labels_to_frame(step.hints.fixed) & ~rectifier.beyond
             fixed = found if fixed is None else found | fixed
-        hints = Hints(intrinsics=self.camera.intrinsics, fixed=fixed, is_standing=step.hints.is_standing)
+        hints = Hints(intrinsics=self.camera.intrinsics, fixed=fixed, is_stationary=step.hints.is_stationary)
         travel = replace(step.travel, camera=rectifier.motion_to_frame(step.travel.camera))
         return step._replace(hints=hints, travel=travel)
 

@@ -143,8 +143,8 @@ def test_a_camera_is_scaled_to_the_frames_their_pixels_and_their_bars():
 
 def test_an_angle_spans_the_picture_and_the_assumed_one_its_longer_side():
     image = np.pad(np.full((100, 200, 3), 90, np.uint8), [(0, 0), (50, 50), (0, 0)])
-    assert FrameShape.of(image).picture == (100, 200)
-    assert FrameShape.of(image[:, 50:]).picture == (100, 250)
+    assert FrameShape.of(image).active_size == (100, 200)
+    assert FrameShape.of(image[:, 50:]).active_size == (100, 250)
     assert camera_for((100, 300), (100, 200), field_of_view=90).intrinsics[0, 0] == pytest.approx(100)
     assert camera_for((100, 200), aspect=4 / 3, field_of_view=90).intrinsics[1, 1] == pytest.approx(400 / 3)
     assert camera_for((640, 360)).intrinsics[1, 1] == pytest.approx(320 / np.tan(np.radians(34)))

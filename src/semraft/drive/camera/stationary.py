@@ -1,7 +1,8 @@
-"""The evidence that a camera stands: large things beside and above the road that stay in their place.
+"""Stop detection from landmarks, which are large structures beside and above the road.
 
-Still corners alone prove nothing. Drops, text and frozen blocks are small, reflections and the hood lie at
-the bottom, a truck ahead is narrow, and the horizon and the lane's lines look the same at any speed.
+Motionless corners are not sufficient evidence, because many things stay fixed while driving too. Raindrops,
+text and frozen compression blocks are excluded by their small size, and reflections and the hood by their low
+position. A truck ahead is narrow, and the horizon and lane lines look the same at any speed.
 """
 
 import cv2
@@ -11,21 +12,21 @@ from semraft.drive.camera.corners import REGION_COLUMNS, REGION_ROWS, STILL_PX, 
 from semraft.geometry.sizes import Matrix
 
 SHRINK = 4
-"""Large things are those that survive a median of 5 x 5 pixels in an image that is reduced by this factor."""
+"""Landmarks must survive a 5 x 5 median filter in an image that is reduced by this factor."""
 MIN_GRADIENT = 2.5
-"""The least gradient of their outline along the flow of a drive, in gray levels per reduced pixel."""
+"""The minimum gradient of a landmark's outline along the expected flow, in gray levels per reduced pixel."""
 MAX_SHIFT = 0.2
-"""The shift of a still outline in reduced pixels, as its change of gray levels shows it."""
+"""The maximum shift of a motionless outline in reduced pixels, estimated from its change in gray levels."""
 MIN_OFF_AXIS = 0.15
-"""Within this angle of the heading in radians, things hardly move at any speed."""
+"""Within this angle of the heading, in radians, there is little flow at any speed."""
 
 
 def count_still_landmarks(
-    pair: GrayPair, rotation: Matrix, misses_px: Values, heading: Values
+    pair: GrayPair, rotation: Matrix, residuals_px: Values, heading: Values
 ) -> tuple[int, int]:
-    """Count the regions of the upper image whose large things are still, and those in which they move.
+    """Count the regions of the upper image with motionless landmarks, and the regions with moving ones.
 
-    `rotation` and `misses_px` are the result of `fit_rotation`.
+    `rotation` and `residuals_px` are the result of `fit_rotation`.
     """
     gray = pair.grays[0]
     tracks = pair.tracks
@@ -46,9 +47,9 @@ def count_still_landmarks(
         np.abs(cv2.blur(one, (5, 5))[row, column])
         for one in (slope, cv2.absdiff(small, later).astype(np.float32))
     )
-    # A track may stick to a drop in front of a thing that moves.
+    # A track may stick to a raindrop in front of a moving background.
     counts = slopes > MIN_GRADIENT
-    is_still = (misses_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)
+    is_still = (residuals_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)
     regions = tracks.regions(gray.shape)
     upper = REGION_COLUMNS * REGION_ROWS // 2
     votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], upper)[:upper]
