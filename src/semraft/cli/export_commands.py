@@ -1,9 +1,9 @@
 """The commands `convert`, `export`, `submit` and `view`."""
 
 from pathlib import Path
-from typing import Literal
+from typing import Annotated, Literal
 
-from tyro.conf import Positional
+from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli.frame_options import ObjectFlags, Objects, object_options
 from semraft.cli.options import (
@@ -28,6 +28,7 @@ def convert(
     layout: Literal["semraft", "princeton", "torchvision"] = "semraft",
     mix_with: str = "",
     mix_frac: float = 0.7,
+    drop_heads: FlagCreatePairsOff[bool] = False,
 ) -> None:
     """Convert weights to another layout or file format, and verify that the flow does not change.
 
@@ -41,14 +42,16 @@ def convert(
         layout: The naming scheme of the tensors: semraft, princeton (the RAFT repository) or torchvision.
         mix_with: Weights of the same architecture to mix with, given in the same way as the source.
         mix_frac: The fraction of the --mix-with weights in the mean, from 0 to 1.
+        drop_heads: Remove the decoder and the occlusion head, also from the --mix-with weights.
     """
     require_writable(out, source, mix_with)
-    from semraft.export.conversion import convert_weights, mix_weights
+    from semraft.export.conversion import convert_weights, mix_weights, remove_heads
     from semraft.inference.loading import load
 
-    model = load(source)
-    if mix_with:
-        model = mix_weights(model, load(mix_with), mix_frac)
+    models = [load(source), load(mix_with)] if mix_with else [load(source)]
+    if drop_heads:
+        remove_heads(*models)
+    model = mix_weights(models[0], models[1], mix_frac) if mix_with else models[0]
     difference_px, lost = convert_weights(model, out, layout)
     if lost:
         warn(lost)
@@ -59,30 +62,39 @@ def export(
     checkpoint: Positional[Weights],
     out: Positional[Path],
     /,
-    format: Literal["onnx", "torch-export"] = "onnx",
+    format: Literal["onnx", "torch-export"] | None = None,
     num_updates: NumUpdates = None,
+    heads: FlagCreatePairsOff[bool] = False,
+    opset: Annotated[int | None, arg(metavar="N")] = None,
+    size: Annotated[tuple[int, int] | None, arg(metavar="HEIGHT WIDTH")] = None,
 ) -> None:
-    """Export a network as a graph that runs without semraft, and verify its flow.
+    """Export a network as a graph that runs without semraft, and verify its outputs.
 
     The inputs image1 and image2 are uint8 RGB of shape 1 x H x W x 3. H and W must be multiples of 8 and at
     least 128. The output flow is float32 of shape 1 x H x W x 2, in pixels. The number of iterations is fixed
     in the graph.
 
     Args:
-        out: The file to write.
-        format: ONNX, which needs the `export` extra, or torch.export.
+        out: The file to write: .onnx for ONNX, which needs the `export` extra, or .pt2 for torch.export.
+        format: The format of a file with another extension.
+        heads: Also output the logits of the network's heads: segmentation1 and segmentation2 of shape
+            1 x H x W x classes, and occlusion of shape 1 x H x W.
+        opset: The version of ONNX's operator set. Default: 18.
+        size: Fix the frame size in the graph. Default: any size.
     """
     require_writable(out, checkpoint)
     from semraft import inference
-    from semraft.export.network_export import export_network
+    from semraft.export.network_export import OPSET, choose_format, export_network
 
+    kind = choose_format(out, format)
     model = inference.load(checkpoint)
     updates = model.validation_updates if num_updates is None else num_updates
-    difference_px = export_network(model, out, format, updates)
+    difference_px = export_network(model, out, kind, updates, heads=heads, opset=opset, size=size)
     compared = "not compared: onnxruntime is not installed"
     if difference_px is not None:
         compared = f"flow on a synthetic pair differs by {difference_px:.1g} px"
-    print(f"network: {out} ({updates} iterations, {compared})")
+    name = f"ONNX with opset {opset or OPSET}" if kind == "onnx" else "torch.export"
+    print(f"network: {out} ({name}, {updates} iterations, {compared})")
     own = f"--start {model.validation_start} --finish {model.validation_finish}"
     if own != (alone := "--start zero --finish none"):
         warn(f"the graph contains only the network ({alone}), but predict uses {own} by default")

@@ -16,13 +16,29 @@ from semraft.inference.api import predict
 from semraft.inference.loading import load
 from semraft.models.custom import CustomNetwork
 from semraft.models.network import FlowNetwork
+from semraft.models.raft import RAFT
 from semraft.models.weights import CHECKPOINT_VERSION, Layout, revert
-from semraft.notices import option
+from semraft.notices import inform, option
 from semraft.storage.atomic import write_bytes
 
 ENDINGS = (".pt", ".pth", ".safetensors")
 PARITY_PX = 1e-3
 """The largest allowed difference between the flow of a network and the flow of its converted copy."""
+
+
+def remove_heads(*models: FlowNetwork) -> None:
+    """Remove the heads of these networks in place, and report which were removed.
+
+    Raises:
+        ValueError: If the flow depends on a head, or a head is part of a custom network.
+    """
+    heads = dict.fromkeys(head for model in models for head in model.heads)
+    for model in models:
+        if isinstance(model, RAFT):
+            model.drop_heads()
+        elif model.heads:
+            raise ValueError(f"the heads of the custom network {model.arch} can be removed only in its code")
+    inform(f"dropped heads: {', '.join(heads) or 'none, because the weights have no heads'}")
 
 
 def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> FlowNetwork:
@@ -33,12 +49,21 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     if not 0 <= other_frac <= 1:
         raise ValueError(f"{option('mix_frac')} is {other_frac}: expected a fraction from 0 to 1")
     state, others = model.state_dict(), other.state_dict()
-    if model.arch != other.arch or state.keys() != others.keys():
+    if model.arch != other.arch:
         raise ValueError(
             f"only weights of the same architecture can be mixed, but got RAFT {model.arch} and {other.arch}"
-            f"{', with different heads' if model.arch == other.arch else ''}"
+        )
+    if model.conditioning != other.conditioning:
+        raise ValueError(
+            f"weights with the conditioning {model.conditioning} and {other.conditioning} cannot be mixed"
+        )
+    if state.keys() != others.keys() or any(state[name].shape != others[name].shape for name in state):
+        raise ValueError(
+            f"weights with different heads cannot be mixed: pass {option('drop_heads')} to mix only the flow "
+            "networks"
         )
     model = copy.deepcopy(model)
+    model.untrained_heads = tuple(dict.fromkeys(model.untrained_heads + other.untrained_heads))
     model.load_state_dict(
         {
             name: torch.lerp(value, others[name], other_frac) if value.is_floating_point() else value
@@ -64,7 +89,10 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     """
     if out.suffix not in ENDINGS:
         raise ValueError(f"{out}: the extension selects the format and must be one of {', '.join(ENDINGS)}")
-    tensors = {name: value.clone() for name, value in in_layout(model, layout).items()}
+    tensors = {
+        name: value.clone(memory_format=torch.contiguous_format)
+        for name, value in in_layout(model, layout).items()
+    }
     image1, image2 = made_pair()
     updates = model.validation_updates
     own = predict(model, image1, image2, updates, "float32", start="zero", finish="none")
@@ -82,6 +110,8 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     }
     if isinstance(model, CustomNetwork) and model.plugin:
         notes["plugins"] = json.dumps([model.plugin]) if out.suffix == ".safetensors" else [model.plugin]
+    if untrained := list(model.untrained_heads):
+        notes["untrained_heads"] = json.dumps(untrained) if out.suffix == ".safetensors" else untrained
     if out.suffix == ".safetensors":
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else None
         write_bytes(out, safetensors.torch.save(tensors, metadata=metadata))
@@ -100,8 +130,8 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         setting = getattr(model, f"validation_{name}")
         if setting != getattr(written, f"validation_{name}"):
             lost.append(option(name, setting))
-    told = f"{out} does not store the validation settings of the weights: pass {' '.join(lost)}"
-    return difference_px, told if lost else ""
+    notice = f"{out} does not store the validation settings of the weights: pass {' '.join(lost)}"
+    return difference_px, notice if lost else ""
 
 
 def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
@@ -118,16 +148,17 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
     parts += ["RAFT tiny"] if model.arch == "tiny" else []
     parts += [f"the custom network {model.arch}"] if isinstance(model, CustomNetwork) else []
     if parts:
-        raise ValueError(
-            f"the {layout} layout has no names for {' and '.join(parts)}: use {option('layout', 'semraft')}"
-        )
+        remedy = option("layout", "semraft")
+        if len(parts) == len(model.heads):
+            remedy += f" or {option('drop_heads')}"
+        raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: use {remedy}")
     # The RAFT repository saves and loads the weights of a DataParallel wrapper, which have this prefix.
     prefix = "module." if layout == "princeton" else ""
     return {prefix + name: value for name, value in revert(state, layout, model.arch).items()}
 
 
-def made_pair() -> list[UInt8[np.ndarray, "128 160 3"]]:
+def made_pair(height: int = 128, width: int = 160) -> list[UInt8[np.ndarray, "H W 3"]]:
     """Create two frames of a blurred random texture that moves 3 px to the left and 2 px up."""
-    noise = np.random.default_rng(0).integers(0, 256, (136, 168, 3), np.uint8)
+    noise = np.random.default_rng(0).integers(0, 256, (height + 8, width + 8, 3), np.uint8)
     texture = cv2.normalize(cv2.GaussianBlur(noise, (0, 0), 2), None, 0, 255, cv2.NORM_MINMAX)  # type: ignore[call-overload]
-    return [np.ascontiguousarray(texture[y : y + 128, x : x + 160]) for y, x in ((0, 0), (2, 3))]
+    return [np.ascontiguousarray(texture[y : y + height, x : x + width]) for y, x in ((0, 0), (2, 3))]

@@ -2,57 +2,156 @@
 
 import copy
 import io
+import operator
 import warnings
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 import numpy as np
 import torch
-from jaxtyping import Float, UInt8
+from jaxtyping import UInt8
 from torch import Tensor, nn
 
 from semraft.export.conversion import made_pair
 from semraft.extras import install_command
-from semraft.inference.network import run_model
 from semraft.models.encoder import STRIDE
+from semraft.models.heads import given_by
+from semraft.models.kernel_choice import describe_error
 from semraft.models.network import FlowNetwork
 from semraft.models.raft import RAFT
+from semraft.notices import inform, option, warn
 from semraft.storage.atomic import write_bytes
 
 ExportFormat = Literal["onnx", "torch-export"]
+EXTENSIONS: dict[str, ExportFormat] = {".onnx": "onnx", ".pt2": "torch-export"}
+OPSET = 18
+"""The default and oldest opset. TensorRT has been reported to misread GridSample from opset 20 on."""
+MAX_OPSET = 22
+"""The newest opset of the oldest supported onnxruntime."""
 MAX_SIZE_PX = 8192
+INPUTS = ("image1", "image2")
+HEAD_OUTPUTS = ("segmentation1", "segmentation2", "occlusion")
+"""The fields of a prediction that can follow the flow, in the order of the graph's outputs."""
+MAX_MEAN_DIFFERENCE = 0.01
+"""The allowed mean difference of a head's logits. Single pixels can differ more at a threshold."""
 
 
 class FlowOfFrames(nn.Module):
-    """Wraps a network so that it takes uint8 RGB frames and returns flow in pixels, channels last."""
+    """Wraps a network so that it takes uint8 RGB frames and returns flow in pixels, channels last.
 
-    def __init__(self, model: RAFT, num_updates: int) -> None:
+    With `heads`, it returns a tuple of the flow and the heads' logits, which `outputs` names.
+    """
+
+    def __init__(self, model: RAFT, num_updates: int, heads: bool = False) -> None:
         super().__init__()
         self.model = copy.deepcopy(model).requires_grad_(False)
         self.model.correlation = "all-pairs"  # On-demand correlation uses kernels that can't be exported.
+        if not heads and model.conditioning != "decoder":
+            self.model.drop_heads()  # torch.export would store their weights.
         self.num_updates = num_updates
+        self.heads = heads
+        self.outputs = ["flow", *(name for name in HEAD_OUTPUTS if heads and name in given_by(model.heads))]
 
-    def forward(self, image1: UInt8[Tensor, "1 H W 3"], image2: UInt8[Tensor, "1 H W 3"]) -> Tensor:
+    def forward(
+        self, image1: UInt8[Tensor, "1 H W 3"], image2: UInt8[Tensor, "1 H W 3"]
+    ) -> Tensor | tuple[Tensor, ...]:
         frames = [image.permute(0, 3, 1, 2).float() for image in (image1, image2)]
-        flow: Float[Tensor, "1 2 H W"] = self.model(*frames, self.num_updates, keep="last").flows[0]
-        return flow.permute(0, 2, 3, 1)
+        prediction = self.model(*frames, self.num_updates, keep="last", with_heads=self.heads)
+        values: list[Tensor] = [getattr(prediction, name) for name in self.outputs]
+        values = [value.permute(0, 2, 3, 1) if value.ndim == 4 else value for value in values]
+        return tuple(values) if self.heads else values[0]
 
 
-def export_network(model: FlowNetwork, out: Path, kind: ExportFormat, num_updates: int) -> float | None:
-    """Write a network as a graph with a fixed number of iterations and a dynamic frame size.
-
-    The inputs `image1` and `image2` are uint8 RGB of shape (1, H, W, 3). H and W must be multiples of 8 and
-    at least 128 (64 for RAFT tiny). The output `flow` is float32 of shape (1, H, W, 2). Heads are not
-    exported.
-
-    Returns:
-        The largest difference in pixels from semraft's flow, on a synthetic pair whose size differs from the
-            size used for the export. None for ONNX if onnxruntime is not installed.
+def choose_format(out: Path, requested: ExportFormat | None) -> ExportFormat:
+    """Return the format that a file's extension implies, or else the requested format, or else ONNX.
 
     Raises:
-        ValueError: If the network is not RAFT or is conditioned on ground-truth labels, or if ONNX is
-            requested without the `export` extra.
+        ValueError: If the extension belongs to another format than the requested one.
     """
+    implied = EXTENSIONS.get(out.suffix.lower())
+    if implied and requested and implied != requested:
+        raise ValueError(
+            f"{out} has the extension of {implied}: rename it, or omit {option('format', requested)}"
+        )
+    if not implied and not requested:
+        warn(
+            f"{out} is written as ONNX: the extension .onnx or .pt2, or {option('format')}, selects a format"
+        )
+    return implied or requested or "onnx"
+
+
+def export_network(
+    model: FlowNetwork,
+    out: Path,
+    kind: ExportFormat,
+    num_updates: int,
+    *,
+    heads: bool = False,
+    opset: int | None = None,
+    size: tuple[int, int] | None = None,
+) -> float | None:
+    """Write a network as a graph with a fixed number of iterations, and compare the file with the network.
+
+    The inputs `image1` and `image2` are uint8 RGB of shape (1, H, W, 3). H and W must be multiples of 8 and
+    at least 128 (64 for RAFT tiny). The output `flow` is float32 of shape (1, H, W, 2).
+
+    Args:
+        heads: Add the logits of the network's heads: `segmentation1` and `segmentation2` of shape
+            (1, H, W, K), and `occlusion` of shape (1, H, W).
+        opset: The version of ONNX's operator set. Default: `OPSET`.
+        size: The only height and width that the graph accepts. By default the size is dynamic.
+
+    Returns:
+        The largest difference in pixels from semraft's flow on a synthetic pair. A dynamic graph is compared
+            at another size than it was traced with. None for ONNX if onnxruntime is not installed.
+
+    Raises:
+        ValueError: If the network cannot be exported with these options, or ONNX is requested without the
+            `export` extra. Also if a head's output differs from the network's; the file is then removed.
+    """
+    network = _require_exportable(model, size)
+    if heads and not network.heads:
+        raise ValueError(f"the network has no decoder and no occlusion head: omit {option('heads')}")
+    if kind == "onnx":
+        _require_onnx(OPSET if opset is None else opset)
+    elif opset is not None:
+        raise ValueError(f"{option('opset')} applies only to ONNX: omit it, or write an .onnx file")
+    if network.heads and not heads:
+        warn(f"the graph leaves out the heads ({', '.join(network.heads)}): {option('heads')} exports them")
+    wrapped = FlowOfFrames(network, num_updates, heads).eval()
+    # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
+    frames = [torch.from_numpy(image)[None] for image in made_pair(*size or (136, 168))]
+    with warnings.catch_warnings(), torch.no_grad():
+        warnings.simplefilter("ignore")  # torch warns about its own internals.
+        expected = _to_arrays(wrapped(*frames))
+        try:
+            write_graph(_trace(wrapped, size), out, kind, wrapped.outputs, opset or OPSET)
+        except RuntimeError as error:
+            if (backbone := wrapped.model.backbone) is None:
+                raise
+            remedy = "try the other format" if size else f"fix the frame size with {option('size')}"
+            raise ValueError(
+                f"torch cannot export the backbone {backbone.name} ({describe_error(error)}): {remedy}"
+            ) from error
+        found = _run_graph(out, kind, frames)
+    if heads and (height := getattr(network.decoder, "training_height", 0)):
+        inform(f"the decoder was trained on frames of {height} px height: reduce much taller frames to that")
+    if found is None:
+        return None
+    flow, *of_heads = (np.abs(one - other) for one, other in zip(found, expected, strict=True))
+    for name, difference in zip(wrapped.outputs[1:], of_heads, strict=True):
+        if not difference.mean() <= MAX_MEAN_DIFFERENCE:
+            out.unlink()
+            raise ValueError(
+                f"{out} was removed, because its output {name} differs from the network's by "
+                f"{difference.mean():.2g} on average: try {option('size')}, or the other format"
+            )
+        inform(f"output {name}: the logits on a synthetic pair differ by {difference.max():.1g}")
+    return float(flow.max())
+
+
+def _require_exportable(model: FlowNetwork, size: tuple[int, int] | None) -> RAFT:
     if torch.torch_version.TorchVersion(torch.__version__) < "2.8":  # It cannot trace a dynamic frame size.
         raise ValueError(f"torch {torch.__version__} cannot export the network: upgrade torch")
     if not isinstance(model, RAFT):
@@ -63,50 +162,87 @@ def export_network(model: FlowNetwork, out: Path, kind: ExportFormat, num_update
         raise ValueError(
             "the network is conditioned on ground-truth labels, but an exported network has no label input"
         )
-    # The coarsest correlation level needs at least two rows and columns, because torch specializes size 1.
-    fewest = 2**model.levels
-    height, width = (
-        STRIDE * torch.export.Dim(name, min=fewest, max=MAX_SIZE_PX // STRIDE) for name in ("rows", "columns")
-    )
-    frame = torch.zeros(1, STRIDE * (fewest + 2), STRIDE * (fewest + 3), 3, dtype=torch.uint8)
-    image1, image2 = (image[None] for image in made_pair())
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # torch warns about its own internals.
-        with torch.no_grad():
-            program = torch.export.export(
-                FlowOfFrames(model, num_updates).eval(),
-                (frame, frame.clone()),
-                dynamic_shapes=({1: height, 2: width},) * 2,
-                strict=False,
-            )
-        write_graph(program, out, kind)
-        if kind == "torch-export":
-            graph = torch.export.load(out).module()
-            flow = graph(torch.from_numpy(image1), torch.from_numpy(image2)).numpy()
-    if kind == "onnx":
-        try:
-            import onnxruntime
-        except ImportError:
-            return None
-        session = onnxruntime.InferenceSession(out, providers=["CPUExecutionProvider"])
-        (flow,) = session.run(None, {"image1": image1, "image2": image2})
-    expected = run_model(model, image1[0], image2[0], num_updates, keep="last", start="zero").flows[0]
-    return float(np.abs(flow - expected.permute(0, 2, 3, 1).numpy()).max())
+    sides = range(STRIDE * 2**model.levels, MAX_SIZE_PX + 1, STRIDE)
+    if size is not None and not all(side in sides for side in size):
+        raise ValueError(
+            f"{option('size')} is {size[0]} x {size[1]}: expected multiples of {STRIDE} from {sides[0]} to "
+            f"{sides[-1]}"
+        )
+    return model
 
 
-def write_graph(program: torch.export.ExportedProgram, out: Path, kind: ExportFormat) -> None:
-    """Write an exported program to a single file. ONNX needs the `export` extra."""
-    if kind == "torch-export":
-        packed = io.BytesIO()  # torch would hide a full disk behind an unrelated error.
-        torch.export.save(program, packed)
-        write_bytes(out, packed.getvalue())
-        return
+def _require_onnx(opset: int) -> None:
     try:
         import onnxscript  # noqa: F401
     except ImportError as error:
         raise ValueError(f"ONNX export needs the `export` extra: {install_command('export')}") from error
+    if not OPSET <= opset <= MAX_OPSET:
+        raise ValueError(f"{option('opset')} is {opset}: expected {OPSET} to {MAX_OPSET}")
+
+
+def _trace(wrapped: FlowOfFrames, size: tuple[int, int] | None) -> torch.export.ExportedProgram:
+    """Trace a network for one frame size, or for all sizes."""
+    # The coarsest correlation level needs at least two rows and columns, because torch specializes size 1.
+    fewest = 2**wrapped.model.levels
+    height, width = (
+        STRIDE * torch.export.Dim(name, min=fewest, max=MAX_SIZE_PX // STRIDE) for name in ("rows", "columns")
+    )
+    frame = torch.zeros(1, *size or (STRIDE * (fewest + 2), STRIDE * (fewest + 3)), 3, dtype=torch.uint8)
+    shapes = None if size else ({1: height, 2: width},) * 2
+    return torch.export.export(wrapped, (frame, frame.clone()), dynamic_shapes=shapes, strict=False)
+
+
+def write_graph(
+    program: torch.export.ExportedProgram,
+    out: Path,
+    kind: ExportFormat,
+    outputs: Sequence[str] = ("flow",),
+    opset: int = OPSET,
+) -> None:
+    """Write an exported program to a single file, without the stack traces that hold local paths."""
+    if kind == "torch-export":
+        for module in program.graph_module.modules():
+            if isinstance(module, torch.fx.GraphModule):
+                for node in module.graph.nodes:
+                    node.meta.pop("stack_trace", None)
+        packed = io.BytesIO()  # torch would hide a full disk behind an unrelated error.
+        torch.export.save(program, packed)
+        write_bytes(out, packed.getvalue())
+        return
+    _require_onnx(opset)
     exported = torch.onnx.export(
-        program, input_names=["image1", "image2"], output_names=["flow"], dynamo=True, verbose=False
+        program,
+        input_names=INPUTS,
+        output_names=outputs,
+        opset_version=opset,
+        custom_translation_table={operator.floordiv: _floor_divide},
+        dynamo=True,
+        verbose=False,
     )
     assert exported is not None
+    for operation in exported.model.graph.all_nodes():
+        operation.metadata_props.clear()
     write_bytes(out, exported.model_proto.SerializeToString())
+
+
+def _floor_divide(size: Any, divisor: Any) -> Any:
+    """Translate `//` of sizes to ONNX. torch's translation rounds toward zero, which breaks `-(-a // b)`."""
+    from onnxscript import opset18
+
+    return opset18.Div(opset18.Sub(size, opset18.Mod(size, divisor)), divisor)
+
+
+def _run_graph(file: Path, kind: ExportFormat, frames: Sequence[Tensor]) -> list[np.ndarray] | None:
+    """Load a graph and return its outputs, or None if onnxruntime is needed but not installed."""
+    if kind == "torch-export":
+        return _to_arrays(torch.export.load(io.BytesIO(file.read_bytes())).module()(*frames))
+    try:
+        import onnxruntime
+    except ImportError:
+        return None
+    session = onnxruntime.InferenceSession(file, providers=["CPUExecutionProvider"])
+    return list(session.run(None, {name: one.numpy() for name, one in zip(INPUTS, frames, strict=True)}))
+
+
+def _to_arrays(outputs: Tensor | tuple[Tensor, ...]) -> list[np.ndarray]:
+    return [one.numpy() for one in (outputs if isinstance(outputs, tuple) else [outputs])]

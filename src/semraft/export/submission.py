@@ -23,13 +23,14 @@ from semraft.export.benchmark_files import (
     wanted_files,
 )
 from semraft.inference.api import predict
+from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.network import carried_forward
 from semraft.inference.revision import METHOD_REVISION
-from semraft.inference.settings import Finish, Start, resolve_finish
-from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.inference.settings import Finish, Start, resolve_finish, resolve_settings
+from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import digest_of
 from semraft.notices import inform, option, warn
-from semraft.objects import InputFrames, ObjectOptions, open_objects
+from semraft.objects import InputFrames, ObjectOptions
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write, write_text
 from semraft.storage.quoting import shell_command
@@ -75,7 +76,7 @@ def write_submission(
         start: The initial flow. `previous` warm-starts each pair from the preceding pair of its sequence.
         partial: Whether to accept an incomplete test set, and write the files of the pairs that exist.
         finish: The post-processing, as for `predict`.
-        objects: "detect", or the files of the objects, as for `open_objects`. It implies the finish "rigid".
+        objects: "detect", "decoder", or the files of the objects. It implies the finish "rigid".
         max_side: The working resolution, as for `predict`.
 
     Raises:
@@ -108,7 +109,8 @@ def write_submission(
     if objects:
         every = dict.fromkeys(path for pair in wanted for path in (pair.image1, pair.image2))
         frames = InputFrames.of_images(every, None, dict.fromkeys(pair.image1 for pair in wanted))
-        source = open_objects(objects, frames, object_options, reference_tensor(model).device)
+        settings = resolve_settings(model, max_side=max_side)
+        source = open_network_objects(model, settings, objects, frames, object_options)
         inform(f"objects: {source.description}")
     call = [benchmark, str(root.resolve()), digest_of(model.state_dict()), num_updates, start]
     # A record of release 0.1.0 has no finish, and implies the finish that the weights had in that release.

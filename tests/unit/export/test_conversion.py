@@ -163,3 +163,38 @@ def test_a_checkpoint_of_torchvisions_training(tmp_path: Path) -> None:
     model = semraft.load(tmp_path / "raft_small_1.pth")
     theirs = revert(model.state_dict(), "torchvision", "small")
     assert all(torch.equal(theirs[name], value) for name, value in checkpoint["model"].items())
+
+
+@pytest.fixture(scope="module")
+def with_heads(small: Path) -> Path:
+    """Write the same flow network with two heads, of which the decoder is untrained."""
+    state = semraft.load(small).add_heads(("segmentation", "warp-occlusion"), 0).state_dict()
+    path = small.with_name("heads.pt")
+    torch.save(torch.load(small) | {"model": state, "untrained_heads": ["segmentation"]}, path)
+    return path
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "{heads} {out} --layout princeton",
+        "{heads} {out} --mix-with {plain}",
+        "{plain} {out} --mix-with {heads}",
+    ],
+)
+def test_dropping_the_heads_leaves_the_flow_network(
+    small: Path, with_heads: Path, tmp_path: Path, arguments: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    out = tmp_path / "out.pth"
+    command = ["convert", *arguments.format(heads=with_heads, plain=small, out=out).split()]
+    assert run(command) == 2
+    assert "--drop-heads" in capsys.readouterr().err.splitlines()[-1]
+    assert run([*command, "--drop-heads"]) == 0
+    torch.testing.assert_close(semraft.load(out).state_dict(), torch.load(small)["model"], rtol=0, atol=0)
+
+
+@pytest.mark.parametrize("name", ["out.pt", "out.safetensors"])
+def test_an_untrained_head_stays_marked(with_heads: Path, tmp_path: Path, name: str) -> None:
+    assert run(["convert", str(with_heads), str(tmp_path / name), "--mix-with", str(with_heads)]) == 0
+    with pytest.warns(UserWarning, match="segmentation"):
+        assert semraft.load(tmp_path / name).untrained_heads == ("segmentation",)

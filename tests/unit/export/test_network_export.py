@@ -1,5 +1,6 @@
 """Exported networks reproduce semraft's flow at any size, without importing semraft."""
 
+import json
 import logging
 import re
 import resource
@@ -18,8 +19,10 @@ import semraft
 from semraft import inference
 from semraft.cli.main import run
 from semraft.config import ModelConfig
+from semraft.export import network_export
 from semraft.export.network_export import write_graph
 from semraft.inference.loading import load
+from semraft.models.backbone import Backbone
 from semraft.models.correlation import lookup, make_lookup, pyramid
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
@@ -50,6 +53,11 @@ def flow_by_onnxruntime(file: Path, image1: np.ndarray, image2: np.ndarray) -> n
 
     session = onnxruntime.InferenceSession(file, providers=["CPUExecutionProvider"])
     return session.run(["flow"], {"image1": image1[None], "image2": image2[None]})[0][0]
+
+
+def assert_no_local_paths(file: Path) -> None:
+    for package in (semraft, torch):
+        assert file.read_bytes().count(bytes(Path(package.__file__).parent)) == 0
 
 
 class Lookup(nn.Module):
@@ -116,9 +124,15 @@ def load_shallow(path: str | Path) -> RAFT:
 def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(inference, "load", load_shallow)  # Tracing takes a time for each operation.
     weights, out = tmp_path / "small.pt", tmp_path / "small.onnx"
-    torch.save(build_model(ModelConfig(arch="small"), 1).state_dict(), weights)
+    torch.save(build_model(ModelConfig(arch="small", heads=("decoder",)), 1).state_dict(), weights)
     assert run(["export", str(weights), str(out), "--num-updates", "1"]) == 0
-    assert re.search("1 iteration.*differs by", capsys.readouterr().out)
+    printed = capsys.readouterr()
+    assert re.search("1 iteration.*differs by", printed.out)
+    assert re.search("leaves out .*decoder.* --heads", printed.err)
+    graph = pytest.importorskip("onnx").load(out)
+    assert [one.version for one in graph.opset_import] == [18]
+    assert [one.name for one in graph.graph.output] == ["flow"]
+    assert_no_local_paths(out)
     image1, image2 = frames(72, 128)
     expected = semraft.predict(load_shallow(weights), image1, image2, 1, "float32")
     found = flow_by_onnxruntime(out, image1, image2)
@@ -166,3 +180,75 @@ def test_onnx_on_real_pairs(tmp_path: Path) -> None:
         )
         assert apart_px.mean() < PARITY_PX * (20 if first.name == "000001_10.png" else 1)
         assert first.parent.name == "image_2" or apart_px.max() < PARITY_PX
+
+
+def save_with_heads(path: Path, heads: str) -> RAFT:
+    """Save RAFT tiny with these heads. The word `backbone` gives its decoder a small vision transformer."""
+    backbone = None
+    if "backbone" in heads:
+        pytest.importorskip("transformers")
+        config = {"model_type": "dinov2", "hidden_size": 16, "num_hidden_layers": 1, "num_attention_heads": 2}
+        described = {"name": "toy", "config": config, "image_mean": 3 * [0.5], "image_std": 3 * [0.2]}
+        backbone = Backbone(json.dumps(described))
+    names = heads.removesuffix("backbone").split()
+    torch.save(build_model(ModelConfig(arch="tiny"), 1).add_heads(names, 1, backbone).state_dict(), path)
+    return load_shallow(path)
+
+
+@pytest.mark.filterwarnings("ignore")  # torch warns when it loads the graph.
+@pytest.mark.parametrize(
+    ("heads", "arguments"),
+    [
+        pytest.param("segmentation warp-occlusion", "a.pt2 --size 152 200", marks=pytest.mark.extended),
+        pytest.param("segmentation warp-occlusion backbone", "a.onnx", marks=pytest.mark.slow),
+        pytest.param("segmentation warp-occlusion backbone", "a.pt2", marks=pytest.mark.slow),
+        pytest.param("decoder-down occlusion", "a.onnx --opset 20", marks=pytest.mark.slow),
+        pytest.param("decoder occlusion", "a.pt2", marks=pytest.mark.slow),
+    ],
+)
+def test_the_heads_are_exported(
+    heads: str, arguments: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(inference, "load", load_shallow)
+    model = save_with_heads(tmp_path / "heads.pt", heads)
+    assert run(f"export heads.pt {arguments} --heads --num-updates 1".split()) == 0
+    out = tmp_path / arguments.split()[0]
+    assert_no_local_paths(out)
+    images = [torch.from_numpy(image)[None] for image in frames(152, 200)]
+    names = ["flow", "segmentation1", "segmentation2", "occlusion"]
+    if out.suffix == ".pt2":
+        found = torch.export.load(out).module()(*images)
+    else:
+        session = pytest.importorskip("onnxruntime").InferenceSession(out, providers=["CPUExecutionProvider"])
+        found = session.run(names, {"image1": images[0].numpy(), "image2": images[1].numpy()})
+    with torch.no_grad():
+        prediction = model.double()(*(image.permute(0, 3, 1, 2).double() for image in images), 1)
+    for name, values in zip(names, found, strict=True):
+        expected = prediction.occlusion if name == "occlusion" else getattr(prediction, name).movedim(1, -1)
+        assert values.shape == expected.shape
+        assert (torch.as_tensor(values) - expected).abs().mean() < 1e-3, name
+
+
+def test_a_graph_whose_head_differs_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    model = save_with_heads(tmp_path / "heads.pt", "occlusion")
+    out = tmp_path / "a.pt2"
+    monkeypatch.setattr(network_export, "_trace", lambda *arguments: None)
+    monkeypatch.setattr(network_export, "write_graph", lambda *arguments: out.touch())
+    monkeypatch.setattr(network_export, "_run_graph", lambda *arguments: [0.0, 5.0])
+    with pytest.raises(ValueError, match="occlusion differs"):
+        network_export.export_network(model, out, "torch-export", 1, heads=True)
+    assert not out.exists()
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    ["a.pt2 --format onnx", "a.pt2 --opset 18", "a.onnx --opset 17", "a.pt2 --heads", "a.pt2 --size 100 128"],
+)
+def test_an_unsuitable_option_is_named(
+    arguments: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    save_with_heads(tmp_path / "plain.pt", "")
+    assert run(f"export {tmp_path}/plain.pt {tmp_path}/{arguments}".split()) == 2
+    assert arguments.split()[1] in capsys.readouterr().err
+    assert not list(tmp_path.glob("a.*"))
