@@ -36,7 +36,7 @@ ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False}
 ADDED_TO_PARTS: dict[str, dict[str, Any]] = {
     "data": {"augment_by_dataset": [], "augment": {"still_motion_px": 0.0}},
     "model": {"freeze": [], "backbone": ""},
-    "optim": {"micro_batch": 0, "head_lr": 0.0},
+    "optim": {"micro_batch": 0, "head_lr": 0.0, "head_optimizer": "adamw"},
 }
 """The same for the fields of the configuration's parts."""
 

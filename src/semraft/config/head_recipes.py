@@ -7,8 +7,8 @@ Described = dict[str, tuple[str, RunConfig]]
 """The description and the configuration of each recipe, by name."""
 
 HEAD_LR = 3e-3
-SEGMENTATION = "segmentation:1,balance=0.5,dice=2"
-OCCLUSION = "occlusion:1,mask=flow"
+SEGMENTATION = "segmentation:1,balance=0.5,dice=1"
+OCCLUSION = "occlusion:1,mask=flow,balanced=true"
 TEMPORAL = "temporal-consistency:10,along=truth"
 """Along the true flow, the loss cannot bend the flow to fit wrong classes, and it needs no iterations."""
 LABEL_WARP = "label-warp:share=0.4,where=things,ramp=1000"
@@ -35,7 +35,7 @@ CAMVID = with_terms(
             ),
         ),
         model=ModelConfig(weights="small", heads=("segmentation",), freeze=("flow",)),
-        optim=OptimConfig(steps=1600, batch=2, head_lr=HEAD_LR, weight_decay=0.05),
+        optim=OptimConfig(steps=1600, batch=2, head_lr=HEAD_LR, head_optimizer="muon", weight_decay=0.05),
         validation_updates=8,
         validate_start=False,
         validate_every=800,
@@ -73,7 +73,8 @@ def on_viper(base: RunConfig) -> Described:
     """Return the original study's next steps, each as a change of the configuration `base`."""
 
     def with_heads(heads: tuple[Head, ...], *terms: str) -> RunConfig:
-        return changed(with_terms(base, *terms), model={"heads": heads}, optim={"head_lr": HEAD_LR})
+        optim = {"head_lr": HEAD_LR, "head_optimizer": "muon"}
+        return changed(with_terms(base, *terms), model={"heads": heads}, optim=optim)
 
     # A decoder that has not learned its classes would satisfy this loss with a single class.
     temporal = f"{TEMPORAL},mask=flow,ramp=2000"

@@ -182,6 +182,8 @@ class OptimConfig:
     head_lr: float = 0.0
     """Peak learning rate of the heads, which follows the same schedule. New heads need a higher rate than a
     pretrained network. 0 gives them --optim.learning-rate."""
+    head_optimizer: Literal["adamw", "muon"] = "adamw"
+    """The optimizer of the heads' hidden layers. With Muon, a new head learns rare classes much sooner."""
 
     def __post_init__(self) -> None:
         require_range(self, "optim.", 1, math.inf, "steps", "batch")

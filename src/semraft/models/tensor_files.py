@@ -114,10 +114,10 @@ def _read_safetensors(path: Path) -> dict[str, Any]:
         return tensors
     values = {name: int(text) if text.isdecimal() else text for name, text in notes.items()}
     try:
-        plugins = {"plugins": json.loads(notes["plugins"])} if "plugins" in notes else {}
+        lists = {name: json.loads(notes[name]) for name in ("plugins", "untrained_heads") if name in notes}
     except (ValueError, RecursionError) as error:
-        raise DamagedFile(path, f"its list of plugins is not JSON: {error}") from error
-    return {**values, **plugins, "model": tensors}
+        raise DamagedFile(path, f"its list of plugins or heads is not JSON: {error}") from error
+    return {**values, **lists, "model": tensors}
 
 
 def digest_of(tensors: Mapping[str, Any]) -> str:

@@ -4,7 +4,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from statistics import median_high
 
-from semraft.config import Head, RunConfig
+from semraft.config import DECODERS, Head, RunConfig
+from semraft.data.derived_occlusion import with_derived_occlusion
+from semraft.data.subsets import labeled_only, without_stills
 from semraft.losses.terms import TERMS
 from semraft.models.decoder import UNetDecoder
 from semraft.models.heads import given_by
@@ -38,6 +40,20 @@ def needs_flow(config: RunConfig) -> bool:
 def needs_frame2(config: RunConfig, batch: FlowBatch) -> bool:
     """Return whether a step without flow must segment the second frames too."""
     return batch.labels2 is not None or any(chosen.name != "segmentation" for chosen in config.loss.terms)
+
+
+def adapt_to_heads(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowDataset]:
+    """Remove the samples that the run cannot learn from, and derive occlusion masks if a term reads them."""
+    terms = config.loss.terms
+    if any(chosen.name not in TERMS for chosen in terms):
+        return datasets  # `check_terms` reports it.
+    if supervised_heads(config).isdisjoint(DECODERS):
+        datasets = [without_stills(dataset) for dataset in datasets]
+    elif config.model.has_frozen_flow and all(chosen.name == "segmentation" for chosen in terms):
+        datasets = [labeled_only(dataset) for dataset in datasets]
+    if any("occluded_by_flow" in TERMS[chosen.name].needed_fields(chosen) for chosen in terms):
+        datasets = [with_derived_occlusion(dataset) for dataset in datasets]
+    return datasets
 
 
 def check_head_training(config: RunConfig, datasets: Sequence[FlowDataset]) -> None:

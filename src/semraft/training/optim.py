@@ -8,6 +8,7 @@ from torch import nn
 
 from semraft.config import OptimConfig
 from semraft.models.heads import HEAD_PREFIXES
+from semraft.training.muon import AdamWWithMuon, is_hidden_matrix
 
 
 def make_optimizer(
@@ -17,24 +18,17 @@ def make_optimizer(
 
     On a GPU the optimizer is fused: one kernel updates all weights, and the step counters are on the device.
     """
-    shared: list[nn.Parameter] = []
-    heads: list[nn.Parameter] = []
-    for name, parameter in model.named_parameters():
-        if parameter.requires_grad:
-            has_own_rate = config.head_lr and name.startswith(HEAD_PREFIXES)
-            (heads if has_own_rate else shared).append(parameter)
-    fused = (shared or heads)[0].device.type != "cpu"
-    # The first group always has the configured rate, which the monitor checks. It is empty with frozen flow.
-    groups: list[dict[str, Any]] = [{"params": shared}]
-    if heads:
-        groups.append({"params": heads, "rate_factor": config.head_lr / config.learning_rate})
-    optimizer = torch.optim.AdamW(
-        groups,
+    groups = _parameter_groups(model, config)
+    fused = any(parameter.device.type != "cpu" for group in groups for parameter in group["params"])
+    optimizer = (AdamWWithMuon if groups[-1].get("muon") else torch.optim.AdamW)(
+        groups[:1],
         lr=config.rate_at(0),
         weight_decay=config.weight_decay,
         eps=config.epsilon,
         fused=fused or None,
     )
+    for group in groups[1:]:
+        optimizer.add_param_group(group)
 
     def wait_for_overflow_flag(stepped: Any, *_: object) -> None:
         """Copy the gradient scaler's flag to the CPU. Fused AdamW reads its own copy without waiting."""
@@ -52,6 +46,25 @@ def make_optimizer(
 
     optimizer.register_load_state_dict_pre_hook(as_made)
     return optimizer
+
+
+def _parameter_groups(model: nn.Module, config: OptimConfig) -> list[dict[str, Any]]:
+    """Group the trainable parameters by their learning rate and their optimizer.
+
+    The first group always has the configured rate, which the monitor checks. With frozen flow it is empty.
+    """
+    factor = config.head_lr / config.learning_rate or 1.0
+    shared: dict[str, Any] = {"params": []}
+    heads: dict[str, Any] = {"params": [], "rate_factor": factor}
+    matrices: dict[str, Any] = {"params": [], "rate_factor": factor, "muon": True}
+    for name, parameter in model.named_parameters():
+        is_of_head = name.startswith(HEAD_PREFIXES)
+        group = heads if is_of_head and config.head_lr else shared
+        if is_of_head and config.head_optimizer == "muon" and is_hidden_matrix(parameter):
+            group = matrices
+        if parameter.requires_grad:
+            group["params"].append(parameter)
+    return [shared, *(group for group in (heads, matrices) if group["params"])]
 
 
 def average_decay(step: int, config: OptimConfig, given: bool) -> float:

@@ -24,20 +24,19 @@ from semraft.data.checks.requirements import (
     refuse_problems,
     require_labels,
 )
-from semraft.data.derived_occlusion import with_derived_occlusion
 from semraft.data.held_out import part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.labels.taxonomy import CLASSES
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, limit_pairs, validation_draw
 from semraft.data.merged_splits import merge_splits
 from semraft.evaluation.validate import Validation
-from semraft.losses.terms import TERMS, check_terms
+from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
 from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
 from semraft.sample import DamagedFile, FlowDataset, Pair, required
-from semraft.training.head_training import check_head_training
+from semraft.training.head_training import adapt_to_heads, check_head_training
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
 """Validation sets whose pairs are all scored, instead of a random subset."""
@@ -107,9 +106,7 @@ def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["tra
 def checked_training_data(config: RunConfig) -> tuple[list[FlowDataset], list[float]]:
     """Open the training data, and check that it provides everything that the losses and the network read."""
     training, weights = training_data(config.data)
-    known = [chosen for chosen in config.loss.terms if chosen.name in TERMS]
-    if any("occluded_by_flow" in TERMS[chosen.name].needed_fields(chosen) for chosen in known):
-        training = [with_derived_occlusion(dataset) for dataset in training]
+    training = adapt_to_heads(config, training)
     provides = {dataset.name: dataset.provides for dataset in training}
     # What a custom network returns is known only after a forward pass, which `try_plugin_parts` checks.
     heads = HEADS if config.model.arch in CUSTOM_ARCHITECTURES else config.model.heads

@@ -193,8 +193,11 @@ class TrainingState:
         self.model.untrained_heads = tuple(saved.get("untrained_heads", ()))
         # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.
         self.optimizer.load_state_dict(saved["optimizer"])
-        for weight, moments in self.optimizer.state.items():  # torch does not check them.
-            if any(moments[name].shape != weight.shape for name in ("exp_avg", "exp_avg_sq")):
+        for group in self.optimizer.param_groups:  # torch does not check the moments.
+            names = ("exp_avg",) if group.get("muon") else ("exp_avg", "exp_avg_sq")
+            moments = self.optimizer.state
+            stepped = [weight for weight in group["params"] if weight in moments]
+            if any(moments[weight][name].shape != weight.shape for weight in stepped for name in names):
                 raise ValueError("the optimizer's moments do not match the shapes of the parameters")
         self.scaler.load_state_dict(saved["scaler"])
         self.step, self.best = saved["step"], saved["best"]

@@ -1,0 +1,171 @@
+"""The decoder learns, by itself or beside the flow, and a run with frozen flow leaves the flow unchanged."""
+
+import itertools
+import json
+import shutil
+
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.config import changed, load_config, parse_term
+from semraft.config.recipes import RECIPES
+from semraft.data.still_motion import move_still
+from semraft.distributed import OutOfTime
+from semraft.models import hub
+from semraft.models.raft import RAFT
+from semraft.models.weights import build_model, inference_settings
+from semraft.training.loop import train
+from semraft.training.state import initial_state, resolve_config
+from semraft.training.step import training_step
+from tests.e2e.test_training import lines, weights
+from tests.helpers import collate, make_sample
+
+CPU = torch.device("cpu")
+ALONE = changed(
+    RECIPES["camvid"].config,
+    data={
+        "train": "world",
+        "validation": ("world",),
+        "validation_pairs": 1,
+        "crop": (64, 96),
+        "world": {"size": (72, 112), "scenes": 24},
+        "workers": 0,
+    },
+    optim={"steps": 3, "batch": 1},
+    num_updates=1,
+    validation_updates=1,
+    saved_pairs=0,
+    device="cpu",
+    precision="float32",
+)
+
+
+def with_only(config, *terms):
+    return changed(config, loss={"terms": tuple(map(parse_term, terms))})
+
+
+def take_step(config, pairs=2):
+    config = resolve_config(changed(config, optim={"batch": pairs}), CPU)
+    state = initial_state(config, CPU)
+    rng = np.random.default_rng(0)
+    training_step(state, collate([make_sample(rng, 64, 72) for _ in range(pairs)]), config)
+    return state.model
+
+
+@pytest.mark.extended
+def test_the_decoder_learns_and_the_flow_stays_the_same(tmp_path):
+    """A constant class scores an mIoU below 5 %."""
+    config = changed(ALONE, optim={"steps": 100}, data={"validation_pairs": 8}, validate_every=50)
+    run = train(config, tmp_path / "run")
+    best = max((line for line in lines(run) if "miou_pct" in line), key=lambda line: line["miou_pct"])
+    assert best["miou_pct"] > 20
+    assert best["iou_pct_road"] > 60
+    assert torch.load(run / "checkpoints/best.pt")["step"] == best["step"]
+    assert json.loads((run / "verdict.json").read_text())["causes"] == []
+    before = semraft.load()
+    after = semraft.load(run)
+    assert after.decoder.training_height == 72
+    assert inference_settings(after) == inference_settings(before)
+    images = 255 * torch.rand(2, 1, 3, 64, 75, generator=torch.Generator().manual_seed(0))
+    with torch.no_grad():
+        prediction = after(*images, 2)
+        assert torch.equal(prediction.flow, before(*images, 2).flow)
+        torch.testing.assert_close(after.segment(images[1]), prediction.segmentation2, atol=1e-3, rtol=0)
+
+
+@pytest.mark.parametrize(("along", "calls"), [("truth", 0), ("prediction", 1)])
+def test_the_iterations_run_only_for_a_loss_that_reads_them(along, calls, monkeypatch):
+    seen = []
+    refinements = RAFT.refinements
+    monkeypatch.setattr(RAFT, "refinements", lambda *given: seen.append(1) or refinements(*given))
+    take_step(with_only(ALONE, "segmentation:1", f"temporal-consistency:1,along={along}"))
+    assert len(seen) == calls
+
+
+def test_micro_batches_give_the_gradient_of_the_whole_batch():
+    config = changed(ALONE, optim={"clip_norm": 0.0})
+    models = [take_step(changed(config, optim={"micro_batch": size}), pairs=3) for size in (0, 2)]
+    whole, split = (torch.cat([one.grad.flatten() for one in model.decoder.parameters()]) for model in models)
+    assert (whole - split).norm() < 0.02 * whole.norm()
+
+
+def test_the_heads_have_their_own_learning_rate():
+    """AdamW's first step changes a weight by the learning rate."""
+    config = changed(ALONE, model={"freeze": ()}, optim={"head_lr": 0.01, "weight_decay": 0.0})
+    before = build_model(config.model, config.seed).state_dict()
+    after = take_step(config).state_dict()
+    for name, peak in (("decoder.classify.bias", 0.01), ("update_block.flow_head.2.bias", 1e-4)):
+        assert (after[name] - before[name]).abs().max() == pytest.approx(peak / 25, rel=0.05)
+
+
+def test_an_untrained_head_is_reported_in_training_and_when_it_is_loaded(tmp_path):
+    config = with_only(changed(ALONE, model={"freeze": ()}, optim={"steps": 1}), "temporal-consistency:1")
+    with pytest.warns(UserWarning, match="segmentation keeps its random weights"):
+        run = train(config, tmp_path / "run")
+    with pytest.warns(UserWarning, match="segmentation .* untrained"):
+        semraft.load(run)
+
+
+@pytest.mark.parametrize(("term", "named"), [("census:1", "nothing"), ("segmentation:share=1", "weight")])
+def test_frozen_flow_rejects_losses_that_cannot_train_a_head(term, named, tmp_path):
+    with pytest.raises(ValueError, match=named):
+        train(with_only(ALONE, term), tmp_path / "run")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("family", ["resnet", "dinov2"])
+def test_a_run_with_a_backbone_resumes_exactly_without_its_folder(family, tmp_path):
+    folder = tmp_path / "backbone"
+    sizes = {
+        "resnet": {"embedding_size": 8, "hidden_sizes": [8, 12, 16, 20], "depths": [1] * 4},
+        "dinov2": {"hidden_size": 16, "num_hidden_layers": 3, "num_attention_heads": 2},
+    }
+    with hub.imported_transformers("the test") as library:
+        original = library.AutoModel.from_config(library.AutoConfig.for_model(family, **sizes[family]))
+        original.save_pretrained(folder)
+    config = changed(ALONE, model={"backbone": str(folder)})
+    whole = train(config, tmp_path / "whole")
+    stopped = tmp_path / "stopped"
+    with pytest.raises(OutOfTime):
+        train(config, stopped, max_minutes=1, clock=itertools.count(0.0, 100.0).__next__)
+    shutil.rmtree(folder)
+    train(load_config(stopped / "config.json"), stopped, resume=True)
+    torch.testing.assert_close(weights(stopped), weights(whole), atol=0, rtol=0)
+    model = semraft.load(stopped)
+    assert inference_settings(model) == inference_settings(semraft.load())
+    torch.testing.assert_close(model.backbone.network.state_dict(), original.state_dict(), atol=0, rtol=0)
+
+
+def test_the_flow_of_a_moved_still_aligns_its_frames():
+    sample = semraft.open_dataset("world", size=(72, 112))[0]
+    moved = move_still(sample, 8.0, np.random.default_rng(0))
+    batch = collate([moved])
+    warped, inside = semraft.warp(batch.image2, batch.flow)
+
+    def misfit(image):
+        return (image - batch.image1).mean(dim=1)[inside].std()
+
+    assert misfit(warped) < misfit(batch.image2) / 2
+
+
+def test_the_balanced_loss_equals_its_definition():
+    generator = torch.Generator().manual_seed(0)
+    logits = torch.randn(4, 12, 5, 7, generator=generator, dtype=torch.float64, requires_grad=True)
+    labels = torch.tensor([0, 0, 0, 3, 10, 255])[torch.randint(6, (4, 5, 7), generator=generator)]
+    labels[3] = 255
+    entropies = []
+    dices = []
+    for of_frame, truth in zip(logits[:3], labels[:3], strict=True):
+        probabilities = of_frame.softmax(0)[:, truth != 255]
+        truth = truth[truth != 255]
+        weight = ((truth == truth[:, None]).double().mean(1) + 0.005) ** -0.5
+        entropies.append(-weight / weight.mean() * probabilities[truth, range(len(truth))].log())
+        for label in truth.unique():
+            own = truth == label
+            dices.append(1 - 2 * probabilities[label, own].sum() / (probabilities[label].sum() + own.sum()))
+    expected = torch.cat(entropies).mean() + 2 * torch.stack(dices).mean()
+    found = semraft.losses.segmentation(*logits.chunk(2), *labels.chunk(2), balance=0.5, dice=2.0)
+    torch.testing.assert_close(found, expected)
+    torch.testing.assert_close(torch.autograd.grad(found, logits), torch.autograd.grad(expected, logits))
