@@ -173,6 +173,10 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
         case "learning-rate" if len(acting) and acting[-1] > 0 and acting[-1] != 1:
             suffix, options = _at_rate(rate / float(acting[-1]))
             settles = "This compensates for the wrong rate. If the error stays low, the rate was the cause."
+        case "rate-too-high" if config.model.has_frozen_flow and config.optim.head_lr:
+            lower = f"{config.optim.head_lr / LOWER:g}"
+            suffix, options = f"head-lr-{lower}", ["--optim.head-lr", lower]
+            settles = "If the heads learn in the new run, this was the cause."
         case "rate-too-high" if of_limit > LARGE_UPDATE_FRAC:
             suffix, options = _at_rate(float(f"{rate * USUAL_UPDATE_FRAC / of_limit:.1g}"))
         case "half-overflow" | "skipped-steps" | "half-precision" | "learning-rate" | "rate-too-high":

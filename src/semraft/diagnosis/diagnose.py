@@ -97,7 +97,7 @@ def _learning_notes(record: Record, verdict: Verdict) -> Iterator[str]:
     """Yield the caveats that apply to a verdict without symptoms."""
     if verdict.state != "healthy":
         return
-    if record.lacks_ground_truth:
+    if record.lacks_ground_truth and not record.config.model.has_frozen_flow:
         yield "the training batches have no ground-truth flow, so only the loss terms train the network"
     for curve in zero_flow_curves(record):
         if not curve.is_below():
@@ -131,7 +131,9 @@ def _read(run: Path) -> tuple[Record, list[str]]:
             f"no {PULSE}: the diagnosis uses the {len(lines)} training lines of {METRICS}, and cannot check "
             "the batches, the learning rate or the optimizer"
         )
-    if not len(record.health.steps):
+    if record.config.model.has_frozen_flow:
+        lacks.append("the flow is frozen, so only the heads, the data and the optimizer are checked")
+    elif not len(record.health.steps):
         lacks.append(
             f"no {HEALTH}: the gradients of the loss terms and the size of the updates cannot be checked"
         )

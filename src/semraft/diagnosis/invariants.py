@@ -134,7 +134,7 @@ def flow_truth(record: Record) -> Check | None:
     shares = dict(parse_mixture(data.train))
     supervised = sum(share for name, share in shares.items() if name not in data.pictures_only)
     truth_frac = data.truth_frac * supervised / sum(shares.values())
-    if truth_frac == 0:
+    if truth_frac == 0 or record.config.model.has_frozen_flow:
         return Check("the run is configured to train without ground-truth flow", is_conclusive=False)
     if record.lacks_ground_truth and (record.pulse.finite("gradient_norm")[1] > 0).any():
         return Check("the run has no ground-truth flow and learns from its loss terms", is_conclusive=False)

@@ -84,7 +84,8 @@ def ranked_causes(
         return explains_all, cause.is_broken, pro > 0, pro - contra if pro else 0, contra > 0
 
     found = [ranked(*parts) for parts in (*_invariants(record, verdict), *_terms(record, verdict))]
-    found += [ranked(name, facts) for name, facts in _others(record, verdict).items()]
+    others = _of_heads if record.config.model.has_frozen_flow else _others
+    found += [ranked(name, facts) for name, facts in others(record, verdict).items()]
     return tuple(sorted(found, key=likelihood, reverse=True))
 
 
@@ -126,6 +127,9 @@ def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], 
             # The finding already states the term's gradient fraction and its value on the ground truth.
             facts = [Fact(cause.evidence, True), _timing(record, cause, verdict)]
             yield cause.name, [*facts, *agreement, *evidence.lengths(record, cause.first_step)], term, True
+        elif term == "temporal-consistency" and (collapsed := verdict.symptoms_named("head-collapse")):
+            rewarded = Fact("a single class has the lowest temporal loss", True)
+            yield "term-too-heavy", [*_facts_of(collapsed), rewarded], term, False
         elif record.lacks_ground_truth:  # There is no flow loss to compare the term with.
             yield "term-too-heavy", [], term, False
         else:
@@ -165,6 +169,17 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
         "overfitting": list(_overfitting(record, worse)) if worse else stable,
         "validation-differs": list(_differs(record, failed)) if failed else stable,
         "too-few-refinements": iterations,
+    }
+
+
+def _of_heads(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
+    """Collect the evidence on the causes without an invariant, for a run that trains only its heads."""
+    seen = verdict.symptoms_named
+    unstable = seen("non-finite", "head-collapse")
+    return {
+        "rate-too-high": _facts_of(unstable),
+        "half-precision": _if(bool(seen("non-finite")), evidence.numeric_precision(record)),
+        "overfitting": [] if unstable else _facts_of(seen("head-worsening")),
     }
 
 

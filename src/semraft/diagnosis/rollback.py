@@ -29,7 +29,14 @@ OF_ANY_LENGTH = (
     "normalization",
 )
 """Causes that are detected within a single step, so their false-positive rate does not grow in long runs."""
-NOT_VALIDATED = ("worse-than-start", "refinements-undone", "inactive-context", "no-better-than-zero-flow")
+NOT_VALIDATED = (
+    "worse-than-start",
+    "refinements-undone",
+    "inactive-context",
+    "no-better-than-zero-flow",
+    "head-worsening",
+    "head-collapse",
+)
 """Symptoms that `when_worse` ignores, because they were not measured on enough runs."""
 
 
@@ -97,7 +104,9 @@ def apply_rollbacks(config: RunConfig, rollbacks: Sequence[Rollback]) -> RunConf
         loss = replace(loss, terms=kept)
         lower = rollback.rate_frac
         restarts = tuple((step, lower * peak) for step, peak in optim.restarts)
-        optim = replace(optim, learning_rate=lower * optim.learning_rate, restarts=restarts)
+        optim = replace(
+            optim, learning_rate=lower * optim.learning_rate, head_lr=lower * optim.head_lr, restarts=restarts
+        )
     return replace(config, loss=loss, optim=optim)
 
 

@@ -169,6 +169,8 @@ def conflict(record: Record) -> Iterator[Finding]:
 def dead_term(record: Record) -> Iterator[Finding]:
     """Detect a weighted term whose gradient is 0 in three consecutive measurements."""
     for term in (chosen.name for chosen in record.config.loss.terms):
+        if term == "occlusion" and "warp-occlusion" in record.config.model.heads:
+            continue  # This head passes no gradient to the flow network, on which the norm is measured.
         steps, norm = record.health.known(f"gradient_norm_{term}")
         if (place := again(norm < 1e-12, 3, of=3)) is not None:
             evidence = f"the gradient of {term} is 0 in three consecutive measurements"

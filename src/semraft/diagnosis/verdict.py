@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from semraft.diagnosis.causes import CAUSES
+from semraft.diagnosis.head_symptoms import HEAD_SYMPTOMS
 from semraft.diagnosis.invariants import heavy_term
 from semraft.diagnosis.record import Record, by_cycle
 from semraft.diagnosis.symptoms import SYMPTOMS, Finding
@@ -46,7 +47,7 @@ class Verdict:
 def judge(record: Record, stopped: bool = False) -> Verdict:
     """Run all detectors and invariants on a record, and return the verdict."""
     by_step = attrgetter("first_step")
-    detectors = (*SYMPTOMS, *VALIDATION_SYMPTOMS)
+    detectors = (*SYMPTOMS, *(HEAD_SYMPTOMS if record.config.model.has_frozen_flow else VALIDATION_SYMPTOMS))
     found = [symptom for cycle in by_cycle(record) for see in detectors for symptom in see(cycle)]
     # These read the whole run, because an extension can beat zero flow after the first cycle.
     found += [*oversized_updates(record), *no_better_than_zero(record)]

@@ -43,8 +43,10 @@ def zero_flow_curves(record: Record) -> list[ZeroFlowCurve]:
     """Return a curve for each validation set that was scored after the first step.
 
     If no validation has a zero-flow score, the training batches take its place. A set in which nothing moves
-    is left out, because zero flow cannot be beaten there.
+    is left out, because zero flow cannot be beaten there. A run with frozen flow has no curves.
     """
+    if record.config.model.has_frozen_flow:
+        return []
     curves = []
     for split, found in record.validation.items():
         metric = main_metric(found)

@@ -112,7 +112,7 @@ DIVERGENCE = Study(
 DIVERGENCE_SEEDS = replace(
     DIVERGENCE,
     name="divergence-seeds",
-    about="the main variants of the divergence study with more seeds: V1, V1 at ten times its weight, and "
+    about="the main variants of the divergence study with more seeds: V1 at the weights 0.5 and 5, and "
     "the safeguards; several hours",
     variants={
         **{variant: DIVERGENCE.variants[variant] for variant in _MAIN},

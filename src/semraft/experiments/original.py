@@ -11,7 +11,7 @@ SEEDS = (0, 42, 1234)
 _BASE = RECIPES["viper-baseline"].config
 _V1 = RECIPES["viper-v1"].config
 _BASE_AS_IT_WAS, _V1_AS_IT_WAS = with_original_bugs(_BASE)
-_OF_HEADS = ("loss", "model.heads", "optim.head_lr")
+_OF_HEADS = ("loss", "model.heads", "optim.head_lr", "optim.head_optimizer")
 _NEEDS = "needs --data.root and --weights"
 _NEXT_STEPS = (
     "6-iterations",
@@ -26,7 +26,7 @@ _NEXT_STEPS = (
 
 
 def _miniature(config: RunConfig) -> RunConfig:
-    """Shrink a run to less than a minute of a CPU core, with the same loss terms.
+    """Shrink a run to about a minute of a CPU core, with the same loss terms.
 
     The settings were chosen on files of seed 1, and `make demo` writes those of seed 0.
     """
@@ -34,24 +34,29 @@ def _miniature(config: RunConfig) -> RunConfig:
         config,
         data={
             "validation": ("viper",),
-            "crop": (96, 160),
+            "crop": (128, 240),
             "workers": 0,
             # So few steps cannot teach a decoder to ignore strong changes of color, or to read upside down.
             "augment": {
-                "min_log2_scale": -0.4,
-                "max_log2_scale": 0.0,
+                "scale_probability": 1.0,
+                "stretch_probability": 0.0,
+                "min_log2_scale": -0.3,
+                "max_log2_scale": -0.1,
                 "vertical_flip_probability": 0.0,
+                "brightness": 0.1,
+                "contrast": 0.1,
+                "saturation": 0.1,
                 "hue_turns": 0.01,
                 "eraser_probability": 0.0,
             },
         },
         model={"arch": "auto", "weights": "small", "recompute": "nothing"},
-        optim={"steps": 80, "batch": 2},
+        optim={"steps": 100, "batch": 1, "ema": 0.9},
         num_updates=3,
         validation_updates=3,
         log_every=10,
-        health_every=16,
-        validate_every=20,
+        health_every=20,
+        validate_every=25,
         validate_start=False,
     )
 

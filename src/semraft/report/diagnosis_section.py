@@ -6,12 +6,15 @@ from pathlib import Path
 
 import numpy as np
 
+from semraft.analysis.metric_names import metric_label
 from semraft.diagnosis.causes import CAUSES
 from semraft.diagnosis.diagnose import Diagnosis
+from semraft.diagnosis.head_symptoms import describe_head_scores
 from semraft.diagnosis.record import Series, read_whole_lines
 from semraft.diagnosis.run_diff import Comparison
 from semraft.diagnosis.validation_symptoms import main_metric
 from semraft.diagnosis.zero_flow import zero_flow_curves
+from semraft.metrics import CONSISTENCY, COVERED_F1, MIOU
 from semraft.report.figures import Chart, Curve, Mark, iteration_charts, losses_by_iteration, make_chart
 from semraft.report.page import write_html
 from semraft.runs.directory import METRICS
@@ -115,9 +118,14 @@ def beside(against: Comparison) -> Iterator[str]:
         yield f"and {more} more"
 
 
+def _scores(diagnosis: Diagnosis) -> list[str]:
+    record = diagnosis.record
+    return [*(curve.text() for curve in zero_flow_curves(record)), *describe_head_scores(record)]
+
+
 def _head(diagnosis: Diagnosis) -> str:
     lines = [f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}"]
-    lines += [curve.text() for curve in zero_flow_curves(diagnosis.record)]
+    lines += _scores(diagnosis)
     lines += [_wrapped(f"! {text}") for text in diagnosis.notes]
     if symptom := diagnosis.first_symptom:
         text = f"{symptom.name.replace('-', ' ')} at step {symptom.first_step}: {symptom.evidence}"
@@ -155,7 +163,7 @@ def write_page(diagnosis: Diagnosis, out: Path) -> None:
         "state": state_of(diagnosis),
         "diagnosis": diagnosis,
         "names": names,
-        "scores": [curve.text() for curve in zero_flow_curves(diagnosis.record)],
+        "scores": _scores(diagnosis),
         "charts": list(charts(diagnosis)),
         "beside": list(beside(diagnosis.against)) if diagnosis.against else [],
     }
@@ -184,8 +192,15 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
         ("fraction of the gradient", "", "percent", _of_health(record.health, "share_pct_")),
         ("update norm / weight norm", "", "", _of_health(record.health, "moved_")),
     ]
+    is_frozen = record.config.model.has_frozen_flow
+    if is_frozen:
+        wanted.append(("training loss", "loss", "", _by_run(names, pulses, "total_loss")))
     for split, own in record.validation.items():
         scored = [found.validation.get(split, NOTHING) for found in records]
+        for name in (MIOU, CONSISTENCY, COVERED_F1):
+            wanted.append((f"{metric_label(name)} on {split}", name, "", _by_run(names, scored, name)))
+        if is_frozen:
+            continue
         name = main_metric(own)
         steps, zero_flow_errors = own.finite(zero_flow_name(name))
         floor = Curve("zero flow", THIRD, steps, zero_flow_errors)
