@@ -157,7 +157,7 @@ def read_rows(path: Path) -> tuple[list[dict[str, str]], np.ndarray]:
 
 
 def score_traffic(table: Path, reference: Path) -> list[str]:
-    """Return the vehicles that are marked as moving, the marks on no vehicle, and the rows that stand."""
+    """Return the vehicles that are marked as moving, the marks on no vehicle, and the stationary rows."""
     rows, boxes = read_rows(table)
     vehicles, true_boxes = read_rows(reference)
     found, false = [], []
@@ -190,7 +190,7 @@ def timed_calibration() -> Iterator[list[float]]:
 def traffic(options: argparse.Namespace) -> None:
     """Score `semraft predict CLIP --fast` on the stretches of dashcam clips in which all vehicles move."""
     print_header(
-        "clip", "labels", "vehicles found", "false marks", "rows that stand", "time", "of which calibration"
+        "clip", "labels", "vehicles found", "false marks", "stationary rows", "time", "of which calibration"
     )
     for name in options.clips:
         video, (first, last) = next(options.data.rglob(f"{name}.mp4")), STRETCHES[name]

@@ -12,9 +12,11 @@ from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.kinds import KINDS
 from semraft.drive.objects.labels import mark_moving, useful_labels
 from semraft.drive.objects.motions import describe_objects
+from semraft.drive.objects.reading import read_track
 from semraft.drive.objects.track_filter import Lane, Measurement, State, Track
 from semraft.drive.objects.tracks import LOST_S, follow_objects
 from semraft.drive.objects.verdict import decide_motion
+from semraft.geometry.body import Body
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.objects import Instances
 from tests.unit.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
@@ -244,3 +246,17 @@ def test_only_a_car_whose_path_meets_the_camera_is_on_a_collision_course(right_m
     last = follow([frame(14 - 12 * time, right_m + across_m_s * time) for time in times], 8)[0][-1]
     assert last.time_to_collision_s == pytest.approx(14 / 12, rel=0.2)
     assert last.is_on_collision_course is meets
+
+
+@pytest.mark.parametrize(("gap_m", "collides"), [(2.0, False), (0.5, True)])
+@pytest.mark.parametrize("side", [-1, 1])
+def test_a_near_car_that_shows_its_side_collides_only_within_the_corridor(gap_m, collides, side):
+    depth_m, length_m = 2.0, 4.4
+    inner, outer = side * gap_m / (depth_m + length_m), side * (gap_m + 1.8) / depth_m
+    left, right = np.clip(LENS[0, 2] + FOCAL_PX * np.sort([inner, outer]), 0, WIDTH)
+    mean = np.zeros(State.SIZE)
+    mean[[State.APPROACH, State.DEPTH]] = -10, np.log(depth_m)
+    track = Track(mean, 1e-4 * np.eye(State.SIZE))
+    body = Body(LENS, np.eye(3), np.zeros(3), depth_m, length_m, inner)
+    reading = read_track(track, KINDS["car"], np.array([left, 50, right, HEIGHT]), body, facts_of(8), [])
+    assert reading.is_on_collision_course is collides

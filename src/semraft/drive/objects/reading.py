@@ -88,17 +88,19 @@ def _to_reading(track: Track, verdict: Verdict, box: np.ndarray, body: Body, fac
         time_to_collision_s=float(-1 / rate[State.APPROACH]) if approaches else None,
         body=body._replace(shift=rate * facts.duration_s, is_stationary=is_stationary) if has_rate else None,
         lane=verdict.lane,
-        is_on_collision_course=bool(approaches) and _is_on_collision_course(track, box, facts),
+        is_on_collision_course=bool(approaches) and _is_on_collision_course(track, box, body),
     )
 
 
-def _is_on_collision_course(track: Track, box: np.ndarray, facts: CameraFacts) -> bool:
+def _is_on_collision_course(track: Track, box: np.ndarray, body: Body) -> bool:
     """Return whether an approaching object is clearly in the corridor when it reaches the camera's plane."""
     time_s = -1 / track.mean[State.APPROACH]
-    # These lengths are in units of the present depth.
+    # All lengths are in units of the present depth. The inner edge of the box shows the far end of the
+    # object's side, which is farther from the camera's axis than it appears.
+    columns = box[[0, 2]].astype(float)
+    edges = (columns - body.intrinsics[0, 2]) / body.intrinsics[0, 0] / body.nearness(columns)
     drift = track.mean[State.RATE][0] * time_s
-    miss = line_of_sight(box, facts)[0] + drift
-    slopes = time_s * np.array([1, 0, drift])
-    miss_std = np.sqrt(slopes @ track.covariance[State.RATE, State.RATE] @ slopes)
-    reach = (box[2] - box[0]) / (2 * facts.intrinsics[0, 0]) + CORRIDOR_M / np.exp(track.mean[State.DEPTH])
-    return bool(abs(miss) + miss_std < reach)
+    jacobian = time_s * np.array([1, 0, drift])
+    drift_std = np.sqrt(jacobian @ track.covariance[State.RATE, State.RATE] @ jacobian)
+    reach = np.ptp(edges) / 2 + CORRIDOR_M / np.exp(track.mean[State.DEPTH])
+    return bool(abs(edges.mean() + drift) + drift_std < reach)
