@@ -11,12 +11,14 @@ from semraft.data.files.flow_units import FLOW_ENCODINGS
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.labels import label_images
 from semraft.data.labels.label_images import ClassGuess
+from semraft.evaluation.head_scores import score_heads
 from semraft.inference.finishing import apply_finish
 from semraft.inference.network import carried_forward
 from semraft.inference.settings import Finish, resolve_finish
+from semraft.metrics import Ratio
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
-from semraft.sample import Estimate, Flow, Image
+from semraft.sample import Estimate, Flow, FlowSample, Image, Mask
 from semraft.sequence.writers.outputs import PairOutput, write_files
 from semraft.sequence.writers.overlay import Overlay
 from semraft.storage.output_folder import OutputFolder, written_before
@@ -96,3 +98,8 @@ def unwrapped(
     while state and (shared := [text for text in prefixes if all(name.startswith(text) for name in state)]):
         state = {name.removeprefix(shared[0]): value for name, value in state.items()}
     return state
+
+
+def head_scores(sample: FlowSample, found: Estimate, masks: Mapping[str, Mask]) -> dict[str, Ratio]:
+    """Call `score_heads`, and return only its ratios."""
+    return score_heads(sample, found, masks.get("occluded")).ratios

@@ -161,7 +161,15 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "WentWrong": "TrainingFailed",
         "gathered": "all_gather_objects",
     },
-    "semraft.evaluation.evaluate": {"MOST_THREADS": "MAX_THREADS"},
+    "semraft.evaluation.evaluate": {
+        "MOST_THREADS": "MAX_THREADS",
+        "head_scores": "semraft.compat.retired:head_scores",
+    },
+    "semraft.evaluation.evaluate_command": {
+        "SHOWN": "semraft.evaluation.score_table:SHOWN",
+        "FEWER_FRAC": "semraft.evaluation.score_table:FEWER_FRAC",
+        "PUBLISHED": "semraft.evaluation.score_table:PUBLISHED",
+    },
     "semraft.export.conversion": {"mixed": "mix_weights"},
     "semraft.export.submission": {"VIPER_LIST": "semraft.export.benchmark_files:VIPER_LIST"},
     "semraft.inference": {
