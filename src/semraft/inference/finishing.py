@@ -17,7 +17,6 @@ from semraft.inference.network import (
     run_model,
     to_estimate,
 )
-from semraft.inference.network import is_reentrant as is_reentrant
 from semraft.inference.segmentation import (
     has_decoder,
     has_occlusion_head,
@@ -61,20 +60,25 @@ def estimate_pair(
     size, working = image1.shape[:2], working_size(image1.shape, settings)
     first, second = shrink(image1, working), shrink(image2, working)
     ids = None if objects is None else resize_mask(objects, working)
-    small_hints, found = hints.resized(size, working), None
+    given1, given2 = (None if one is None else resize_mask(one, working) for one in labels)
+    small_labels = given1, given2
+    small_hints = hints.resized(size, working)
+    found = None
     if settings.fast:
         scene = refine_scene(first, second, None, ids, hints=small_hints, stays_reduced=True)
         if not scene.is_rejected:
             back = _refine_backward(first, second, None, small_hints) if backward else None
             found = with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
     if found is None:
-        found = run_network(network, first, second, settings, keep, backward, top_padding, labels, outputs)
+        found = run_network(
+            network, first, second, settings, keep, backward, top_padding, small_labels, outputs
+        )
         early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
         found = replace(found, flows=found.flows[-1:]) if keep == "last" else found
         found = apply_finish(first, second, found, early, settings.finish, ids, small_hints)
     elif "occlusion" in outputs and has_occlusion_head(network):
         of_network = run_network(
-            network, first, second, settings, "last", False, top_padding, labels, outputs
+            network, first, second, settings, "last", False, top_padding, small_labels, outputs
         )
         found = replace(found, occluded1=of_network.occluded1)
     if segments_apart:
