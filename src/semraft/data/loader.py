@@ -8,7 +8,9 @@ workers or processes, or on resuming, and no random state needs to be saved.
 import dataclasses
 import gc
 import hashlib
+import multiprocessing
 import signal
+import sys
 import threading
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
@@ -178,17 +180,29 @@ def training_batches(
     )
     share = optim.batch // processes
     in_all = _common_fields(datasets)
+    workers = usable_workers(datasets, config, share)
     loader = DataLoader(
         _Steps(sample, optim.batch, range(rank * share, (rank + 1) * share), in_all),
         batch_size=None,
         sampler=range(first_step, optim.steps),
-        num_workers=usable_workers(datasets, config, share),
+        num_workers=workers,
+        multiprocessing_context=start_method() if workers else None,
         worker_init_fn=_start_worker,
         pin_memory=is_pinned_for(device),
         # Keeps DataLoader from drawing its workers' seed from the global generator.
         generator=torch.Generator(),
     )
     return _on_their_way(loader, device)
+
+
+def start_method() -> str:
+    """Return how the workers are started. On Linux they are forked by default, in every version of Python.
+
+    The default of Python 3.14, "forkserver", would run the user's script again in each worker, import torch
+    there, and copy the datasets instead of sharing their memory.
+    """
+    method = multiprocessing.get_start_method()
+    return "fork" if method == "forkserver" and sys.version_info >= (3, 14) else method
 
 
 def usable_workers(datasets: Sequence[FlowDataset], config: DataConfig, samples: int) -> int:

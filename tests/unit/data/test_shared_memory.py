@@ -1,6 +1,7 @@
 """Loader workers and a small /dev/shm."""
 
 import dataclasses
+import sys
 from contextlib import closing
 
 import numpy as np
@@ -46,7 +47,7 @@ def test_shared_memory_that_fills_up_later_is_an_error(monkeypatch: pytest.Monke
     def full(tensor: torch.Tensor) -> None:
         raise RuntimeError("unable to allocate shared memory(shm): No space left on device (28)")
 
-    if torch.multiprocessing.get_start_method() != "fork":
+    if sys.platform != "linux":
         pytest.skip("the worker must inherit the patch")
     monkeypatch.setattr(torch.Tensor, "share_memory_", full)
     world = open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=1))
