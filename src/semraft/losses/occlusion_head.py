@@ -56,7 +56,7 @@ def balanced_occlusion(
 ) -> Float[Tensor, ""]:
     """Compute `occlusion` with a higher weight for covered pixels, plus the mean Dice loss of the pairs.
 
-    The Dice loss is one minus a differentiable F1, so it does not shrink if covered pixels are rare. It counts
+    The Dice loss is one minus a differentiable F1, so it does not shrink if covered pixels are rare. It uses
     only the pixels whose match is `inside` frame 2, because the many that leave the frame are easy to find.
     """
     full = at_least_float32(logits)
@@ -68,7 +68,9 @@ def balanced_occlusion(
     return occlusion(full, occluded, mask, prior) + extra + masked_mean(1 - f1, counted.flatten(1).any(1))
 
 
-def _occlusion(inputs: TermInputs, *, prior: float = OCCLUSION_PRIOR, balanced: bool = False) -> Float[Tensor, " 1"]:
+def _occlusion(
+    inputs: TermInputs, *, prior: float = OCCLUSION_PRIOR, balanced: bool = False
+) -> Float[Tensor, " 1"]:
     """Compute the term. Here the option `mask` selects the target, and does not exclude pixels."""
     occluded = required(occluded_pixels(inputs.mask, inputs.prediction, inputs.batch))
     logits = required(inputs.prediction.occlusion)
